@@ -42,8 +42,8 @@ CALM_ATTEMPTS = 8
 EARLY_SHARE = 8
 """News that a broken direction works again shorten a back-off to this part of it."""
 
-REFUSAL_JOINS = 3
-"""Intervals of JOINs for which one that gives us up tells that its sender still forms a ring without us."""
+GIVING_UP_JOINS = 3
+"""Intervals of JOINs for which one that gives somebody up tells that its sender still forms that ring."""
 
 LISTEN_JOINS = 10
 """JOINs of one sender that may be lost in a row without taking it for one we do not hear."""
@@ -144,7 +144,7 @@ class Connectivity:
         self._installed_at = float("-inf")
         self._surveyed_at = float("-inf")
         self._announced_at = float("-inf")
-        self._refused_at = float("-inf")
+        self._gave_up_at = float("-inf")
         self._links = BrokenLinks(stats)
 
     # Times, all from corosync.conf's.
@@ -242,18 +242,18 @@ class Connectivity:
 
     # Who is listened to while a ring is up.
 
-    def refused(self, now: float) -> None:
-        """Somebody forms a ring and has given us up."""
-        self._refused_at = now
+    def gives_up(self, now: float) -> None:
+        """Somebody forms a ring, and has given up us or others."""
+        self._gave_up_at = now
 
     def too_early(self, now: float) -> bool:
         """Shall others wait who would have us gather?
 
-        Who forms a ring without us would be left out of ours, too, and both would gather again when they
-        hear of each other. Many rings can keep each other from merging like that (simulation: storm, seed 8).
+        Nobody from outside can agree with who has given somebody up: they would give each other up, too, and
+        pass that on to the next who gather.  Many rings can keep each other from merging like that.
         """
         pace = self.settings.join + self.settings.send_join
-        return now - self._refused_at < REFUSAL_JOINS * pace and now - self._installed_at < self.attempt
+        return now - self._gave_up_at < GIVING_UP_JOINS * pace and now - self._installed_at < self.attempt
 
     def shuts_out(self, nodeid: int, now: float) -> bool:
         """Is this frame of another ring to be ignored?  Counted if so."""

@@ -337,8 +337,8 @@ def _join(core: Core, frame: bytes, sender: str) -> None:
     connectivity = core.connectivity
     if join.system_from != core.me:
         connectivity.heard(join.system_from, core.now)
-        if core.me in join.failed and not join.leave:
-            connectivity.refused(core.now)
+        if join.failed and not join.leave:
+            connectivity.gives_up(core.now)
     if core.state is State.OPERATIONAL:
         if not ignored_in_operational(core, join) and not connectivity.shuts_out_join(join, core.now):
             connectivity.disturbed(join.system_from, core.now)
