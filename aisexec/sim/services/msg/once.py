@@ -1,7 +1,8 @@
 """A message that was taken is read, or waits in its queue; and it is read once.
 
 It comes again only when its reader's node was lost to the others, and not even then if it leaves its queue
-first and only who has quorum reads.  It may be gone with the sender's node, unless it is safe.
+first and only who has quorum reads.  Of a durable queue it may then come again on the same node, too: what
+the others have counts.  A message may be gone with the sender's node, unless it is safe.
 """
 
 from __future__ import annotations
@@ -10,11 +11,15 @@ from itertools import pairwise
 
 from aisexec.sim.checkers.calls import held, programs, serial
 from aisexec.sim.checkers.index import index
-from aisexec.sim.cluster.history import History, Life, Violation
+from aisexec.sim.cluster.history import History, Life, Started, Violation
 from aisexec.sim.services.msg.keys import is_safe, removes_first, waits
+from aisexec.sim.services.msg.power import is_durable
 from aisexec.sim.services.msg.reads import Read, Sent, read, sent
 
 PROPERTY = "messages once"
+
+LAST_MOMENT = 10
+"""Token timeouts from when a ring breaks until its nodes have another one."""
 
 
 def check(history: History) -> None:
@@ -43,11 +48,27 @@ def check(history: History) -> None:
 def _check_again(history: History, reads: list[Read]) -> None:
     never = removes_first(history) and waits(history) and history.one_quorum
     for one, again in pairwise(reads):
-        if never or _were_together(history, one, again):
+        if never or (_were_together(history, one, again) and not _may_be_undone(history, one)):
             what = (
                 f"{again.program} got a message at {again.at:.6f} that {one.program} had got at {one.at:.6f}"
             )
             raise Violation(PROPERTY, what, (one.call.called, again.call.called))
+
+
+def _may_be_undone(history: History, one: Read) -> bool:
+    """It was read from a durable queue in the last moment of a ring that has lost members."""
+    if not is_durable(history) or removes_first(history):
+        return False
+    for passage in index(history).passages[one.program.life]:
+        change = passage.transitional
+        if change is not None and passage.at <= one.at <= passage.left_at:
+            lost = set(passage.members) - set(change.members)
+            return bool(lost) and change.at - one.at < LAST_MOMENT * _token(history)
+    return False
+
+
+def _token(history: History) -> float:
+    return max(record.token for record in history.records if isinstance(record, Started))
 
 
 def _were_together(history: History, one: Read, again: Read) -> bool:
