@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol, cast
 
+from aisexec.sim.cluster._process import Process
 from aisexec.sim.cluster.client import RETRY_AFTER, Client
 from aisexec.sim.cluster.history import Life, PutBehind
-from aisexec.sim.cluster.process import Process
 from aisexec.sim.cluster.programs import SimulatedPrograms
 from aisexec.sim.cluster.watched import WatchedExecutive
 from aisexec.sim.cluster.world import World

@@ -1,25 +1,21 @@
-"""The virtual network, its faults, and the clock of a run.
-
-One heap holds all that is going to happen: frames on their way, timers of nodes, steps of the plan.
-Ties are broken by the order in which things were put in, so a run depends on the seed alone.
-"""
+"""The virtual network, its faults, and the clock of a run."""
 
 from __future__ import annotations
 
-import heapq
 import random
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from greenlet import getcurrent, greenlet
 
 from aisexec.node.executive import ExecutiveOptions
+from aisexec.sim.cluster._agenda import Agenda
+from aisexec.sim.cluster._process import Process
 from aisexec.sim.cluster.arbiter import Arbiter
 from aisexec.sim.cluster.history import History, Life, Mark, Sizes
 from aisexec.sim.cluster.node import Node
 from aisexec.sim.cluster.outlets import Outlets
-from aisexec.sim.cluster.process import Process
 from aisexec.sim.cluster.programs import SimulatedPrograms
 from aisexec.sim.plans.plan import NetworkProfile
 from aisexec.totem.limits import RING_SEQ_BEGIN_MAX
@@ -33,8 +29,6 @@ RECORDING_MAX = 256
 
 MESSAGE_MAX = 1_000_000
 """Bytes of a message of the workload."""
-
-Event = tuple[float, int, Callable[..., None], tuple[object, ...]]
 
 
 @dataclass(eq=False)
@@ -60,7 +54,7 @@ class Fault:
         return self.source in (0, source) and self.target in (0, target)
 
 
-class Network:
+class Network(Agenda):
     """Nodes, the frames between them, and the clock."""
 
     node_type = Node
@@ -82,9 +76,6 @@ class Network:
         self.traced = traced
         self.services: tuple[str, ...] = ()
         """Besides cpg, which programs use."""
-        self.now = 0.0
-        self.events = 0
-        """Frames, timers and steps handled."""
         self.history = History()
         self.faults: list[Fault] = []
         self.arbiter = Arbiter()
@@ -94,17 +85,11 @@ class Network:
         self._numbers: dict[bytes, int] = {}
         self._made = self._short = 0
         """Messages of the workload, and those of a few bytes among them."""
-        self._heap: list[Event] = []
         self._parked: dict[Process, greenlet] = {}
-        self._starter: greenlet | None = None
         """Executives that wait in the middle of a turn."""
-        self._woken: deque[Process] = deque()
+        self._starter: greenlet | None = None
         self._main: greenlet = getcurrent()
         self._runs = False
-        self._until = 0.0
-        self._events_max = 0
-        self._condition: Callable[[], bool] | None = None
-        self._tie = 0
         self._arrived: dict[tuple[int, int], float] = {}
         self._recorded: list[tuple[int, bytes]] = []
         self.recording = False
@@ -158,7 +143,7 @@ class Network:
         """Put a frame on its way; one to the node itself does not see the network."""
         if target == source:
             at = self.now + self.profile.latency
-            self._push(at, self.nodes[target].arrive, (frame, self.names[source]))
+            self.push(at, self.nodes[target].arrive, (frame, self.names[source]))
         elif target in self.nodes:
             self._transmit(source, target, frame)
 
@@ -170,19 +155,7 @@ class Network:
             if target != source:
                 self._transmit(source, target, frame)
 
-    def later(self, delay: float, action: Callable[[], None]) -> None:
-        """Do something on behalf of a node."""
-        self._push(self.now + delay, action, ())
-
-    def at(self, when: float, action: Callable[..., None], *arguments: object) -> None:
-        """Do something at a time."""
-        self._push(when, action, arguments)
-
     # Frames.
-
-    def _push(self, at: float, action: Callable[..., None], arguments: tuple[object, ...]) -> None:
-        self._tie += 1
-        heapq.heappush(self._heap, (at, self._tie, action, arguments))
 
     def _transmit(self, source: int, target: int, frame: bytes) -> None:
         profile, draw = self.profile, self.random.random
@@ -195,7 +168,7 @@ class Network:
             self.carried["lost"] += 1
             return
         if profile.duplicate and draw() < profile.duplicate:
-            self._push(self.now + delay, self.nodes[target].arrive, (frame, self.names[source]))
+            self.push(self.now + delay, self.nodes[target].arrive, (frame, self.names[source]))
         if profile.corrupt and draw() < profile.corrupt:
             frame = self._corrupted(frame)
             if not frame:
@@ -208,7 +181,7 @@ class Network:
                 return
             if fault.duplicate and draw() < fault.duplicate:
                 self.carried["duplicated"] += 1
-                self._push(self.now + 2 * delay, self.nodes[target].arrive, (frame, self.names[source]))
+                self.push(self.now + 2 * delay, self.nodes[target].arrive, (frame, self.names[source]))
             if fault.corrupt and draw() < fault.corrupt:
                 frame = self._corrupted(frame)
                 if not frame:
@@ -217,7 +190,7 @@ class Network:
                 delay += fault.jitter * draw()
                 overtaking = True
             delay += fault.delay
-        if len(self._heap) > FLIGHT_MAX:
+        if self.pending > FLIGHT_MAX:
             self.carried["overflow"] += 1
             return
         arrival = self.now + delay
@@ -227,10 +200,7 @@ class Network:
             if before > arrival:
                 arrival = before
             self._arrived[link] = arrival
-        self._tie += 1
-        heapq.heappush(
-            self._heap, (arrival, self._tie, self.nodes[target].arrive, (frame, self.names[source]))
-        )
+        self.push(arrival, self.nodes[target].arrive, (frame, self.names[source]))
 
     def _corrupted(self, frame: bytes) -> bytes:
         """One bit changed, or the end cut off; empty when the receiver's checksum finds it out."""
@@ -255,7 +225,7 @@ class Network:
         for _ in range(min(count, len(self._recorded))):
             source, frame = self.random.choice(self._recorded)
             if source != target:
-                self._push(self.now + 0.001, self.nodes[target].arrive, (frame, self.names[source]))
+                self.push(self.now + 0.001, self.nodes[target].arrive, (frame, self.names[source]))
 
     # Time.
 
@@ -264,7 +234,7 @@ class Network:
 
         Raises TooManyEventsError.
         """
-        self._until, self._events_max, self._condition = until, events_max, condition
+        self.until, self.events_max, self.condition = until, events_max, condition
         self._main = getcurrent()
         self._runs = True
         try:
@@ -275,34 +245,20 @@ class Network:
 
     def _go_on(self) -> bool:
         """Run in a greenlet: where an executive waits in the middle of its turn, another one takes over."""
-        heap = self._heap
-        while True:
-            if self._woken:
-                getcurrent().parent = self._parked.pop(self._woken.popleft())
-                return False
-            if not heap or heap[0][0] > self._until:
-                break
-            at, _, action, arguments = heapq.heappop(heap)
-            if at > self.now:
-                self.now = at
-            self.events += 1
-            if self.events > self._events_max:
-                raise TooManyEventsError(f"more than {self._events_max} events until {self.now:.3f} s")
-            action(*arguments)
-            if self._condition is not None and self._condition():
-                return True
-        self.now = max(self.now, self._until)
-        return False
+        held = self.happen()
+        if self.woken and not held:
+            getcurrent().parent = self._parked.pop(self.woken.pop(0))
+        return held
 
     def park(self, process: Process) -> None:
-        """Let everything else go on until wake() is called with it."""
+        """Let everything else go on until it is among the woken ones."""
         self._parked[process] = getcurrent()
         if self._runs:
             self._starter = self._starter or greenlet(self._start)
             self._starter.switch()
             return
         # Somebody has done something to the node between two runs: that takes its time.
-        self._until, self._condition = float("inf"), None
+        self.until, self.condition = float("inf"), None
         greenlet(self._go_on).switch()
 
     def _start(self) -> None:
@@ -310,18 +266,14 @@ class Network:
         while True:
             greenlet(self._go_on, self._main).switch()
 
-    def wake(self, process: Process) -> None:
-        """As soon as what goes on now is over."""
-        self._woken.append(process)
-
     def end(self) -> None:
         """Nobody waits for anything any more."""
-        self._heap.clear()
-        self._until, self._condition = self.now, None
+        self.clear()
+        self.until, self.condition = self.now, None
         for node in self.nodes.values():
             if node.up:
                 node.process.end()
-        while self._woken:
+        while self.woken:
             self.run(self.now, self.events + 1)
 
     def sample(self) -> None:
@@ -330,7 +282,3 @@ class Network:
             if node.up:
                 sizes: Sizes = node.sizes()
                 self.record(sizes)
-
-
-class TooManyEventsError(RuntimeError):
-    """The cluster does not come to rest."""

@@ -15,7 +15,8 @@ from aisexec.services.links import Links
 from aisexec.services.options import Findings, Reconfiguration
 from aisexec.services.programs import ProgramEvent
 from aisexec.services.reload import Reload
-from aisexec.sim.cluster._virtual import Virtual
+from aisexec.sim.cluster._process import Process
+from aisexec.sim.cluster._virtual import Virtual, VirtualTransport
 from aisexec.sim.cluster.clients import Clients
 from aisexec.sim.cluster.disk import Disk
 from aisexec.sim.cluster.history import (
@@ -27,11 +28,9 @@ from aisexec.sim.cluster.history import (
     Stored,
 )
 from aisexec.sim.cluster.machine import SimulatedMachine
-from aisexec.sim.cluster.process import Process
 from aisexec.sim.cluster.programs import SimulatedPrograms
 from aisexec.sim.cluster.sizes import sizes
 from aisexec.sim.cluster.token_watch import TokenWatch
-from aisexec.sim.cluster.transport import VirtualTransport
 from aisexec.sim.cluster.watched import GROUP_SIMULATION, Notebook, WatchedExecutive
 from aisexec.sim.cluster.world import World
 from aisexec.sim.programs.device import QuorumDevice
@@ -163,7 +162,7 @@ class Node:
 
     def _make_process(self) -> None:
         process = Process(self.world, self._clock, self._receive)
-        self.environment = environment = Virtual(process, process.sockets)
+        self.environment = environment = Virtual(process)
         self._written_beside: list[str | None] = []
 
         def make_server(handler: Handler) -> Server:
@@ -183,7 +182,7 @@ class Node:
             environment,
             process,
             make_server,
-            Timing(lambda: 0.0, process.now, lambda: 0.0),
+            Timing(float, process.now, float),
             NoGarbage(),
             self,
         )

@@ -13,10 +13,11 @@ from aisexec.icmap import Value, text, u8, u32
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.votequorum.options import DeviceOptions, QuorumOptions
 from aisexec.sim.checkers.registry import ALL
+from aisexec.sim.cluster._agenda import TooManyEventsError
 from aisexec.sim.cluster.arbiter import Arbiter
 from aisexec.sim.cluster.history import History, Violation
 from aisexec.sim.cluster.knet import KnetNetwork, address
-from aisexec.sim.cluster.network import Network, TooManyEventsError
+from aisexec.sim.cluster.network import Network
 from aisexec.sim.cluster.sealed import SealedNetwork
 from aisexec.sim.cluster.sizes import limits
 from aisexec.sim.plans.plan import Plan, Votes, lifetime

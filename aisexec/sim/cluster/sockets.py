@@ -110,15 +110,10 @@ class Sockets:
         self.calling[fd] = None
         self.tell()
 
-    @property
-    def active(self) -> bool:
-        """Something may be found in a set."""
-        return bool(self.calling) or self.roomy
-
     def is_readable(self, poll: int) -> bool:
         """Is there something in this set?"""
         found = self._polls[poll]
-        return any(True for _ in found.events()) or any(True for _ in found.room())
+        return (bool(self.calling) and any(True for _ in found.events())) or any(True for _ in found.room())
 
     def calls(self, poll: int) -> Iterator[tuple[int, bool]]:
         """Who calls; has he made requests, and is nothing else the matter?"""

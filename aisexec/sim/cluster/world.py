@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
+from aisexec.sim.cluster._process import Process
 from aisexec.sim.cluster.arbiter import Arbiter
 from aisexec.sim.cluster.history import History, Life, Record
 from aisexec.sim.cluster.outlets import Outlets
-from aisexec.sim.cluster.process import Process
 from aisexec.sim.cluster.programs import SimulatedPrograms
 
 
@@ -35,4 +35,3 @@ class World(Protocol):
     def broadcast(self, source: int, frame: bytes) -> None: ...
     def later(self, delay: float, action: Callable[[], None]) -> None: ...
     def park(self, process: Process) -> None: ...
-    def wake(self, process: Process) -> None: ...
