@@ -267,7 +267,7 @@ class Network(Agenda):
             greenlet(self._go_on, self._main).switch()
 
     def end(self) -> None:
-        """Nobody waits for anything any more."""
+        """Nobody waits for anything any more: what a greenlet that waits refers to is never collected."""
         self.clear()
         self.until, self.condition = self.now, None
         for node in self.nodes.values():
@@ -275,6 +275,7 @@ class Network(Agenda):
                 node.process.end()
         while self.woken:
             self.run(self.now, self.events + 1)
+        self._starter = None
 
     def sample(self) -> None:
         """Record how full all nodes are."""

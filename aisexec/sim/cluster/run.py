@@ -132,6 +132,7 @@ def run(
     simulation = Simulation(plan, trace=trace, events_max=events_max)
     with _mutated(mutation):
         result = simulation.run()
+        simulation.network.end()
     if not result.failed:
         for check in checkers:
             try:
