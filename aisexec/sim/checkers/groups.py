@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
+from copy import copy
 from dataclasses import dataclass, field
 
 from aisexec.sim.checkers.index import Passage, index
 from aisexec.sim.cluster.history import (
+    CaughtUp,
     History,
     Life,
     Process,
@@ -113,6 +115,18 @@ class _Place:
         )
 
 
+def _arrive(membership: Membership, place: _Place) -> None:
+    """What it sees from now on belongs there."""
+    if place.synchronised:
+        membership.segments[-1].synchronised_at = len(membership.segments[-1].seen)
+        return
+    if not membership.segments[0].seen:  # its join is still under way
+        membership.segments.clear()
+    begins = not membership.segments
+    newcomer = begins or membership.segments[0].passage.ring == place.base[0]
+    membership.segments.append(place.segment(begins=begins, newcomer=newcomer))
+
+
 def memberships(history: History) -> list[Membership]:
     """All of them, in the order of joining; worked out at the first call."""
     indexed = index(history)
@@ -129,6 +143,8 @@ class _Reader:
         self._present: dict[Life, list[Membership]] = defaultdict(list)
         self._places: dict[Life, _Place] = {}
         self._early: dict[Key, list[Seen]] = {}
+        self._ahead: dict[Key, deque[tuple[Membership | None, _Place]]] = defaultdict(deque)
+        """Where the node has been, and a program that lags has not yet."""
 
     def read(self) -> list[Membership]:
         for record in self._index.for_groups:
@@ -136,6 +152,8 @@ class _Reader:
                 self._saw(record)
             elif isinstance(record, Reached):
                 self._reached(record)
+            elif isinstance(record, CaughtUp):
+                self._caught_up(record)
             elif isinstance(record, ProgramSent):
                 self._latest[record.life, record.pid].sent.append(record)
             elif isinstance(record, ProgramJoined):
@@ -161,16 +179,16 @@ class _Reader:
     def _reached(self, record: Reached) -> None:
         place = self._place(record.life)
         place.reached(record)
+        for pid in record.behind:
+            self._ahead[record.life, pid].append((self._latest.get((record.life, pid)), copy(place)))
         for membership in self._present[record.life]:
-            last = membership.segments[-1]
-            if record.synchronised:
-                last.synchronised_at = len(last.seen)
-                continue
-            if not membership.segments[0].seen:  # its join is still under way
-                membership.segments.clear()
-            begins = not membership.segments
-            newcomer = begins or membership.segments[0].passage.ring == place.base[0]
-            membership.segments.append(place.segment(begins=begins, newcomer=newcomer))
+            if membership.key[1] not in record.behind:
+                _arrive(membership, place)
+
+    def _caught_up(self, record: CaughtUp) -> None:
+        membership, place = self._ahead[record.life, record.pid].popleft()
+        if membership is not None and membership.ended is None:
+            _arrive(membership, place)
 
     def _joined(self, record: ProgramJoined) -> None:
         key = record.life, record.pid

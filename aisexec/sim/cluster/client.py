@@ -56,6 +56,9 @@ class Client:
         """Requests that the executive has not taken yet."""
         self.connection: Connection | None = None
         self._reacts = False
+        self._heard = 0
+        self._after: deque[tuple[int, Callable[[], None]]] = deque()
+        """What is done when so many events have been heard."""
         self._next_since = 0
         """How many requests of all programs had been taken when its next one became that."""
 
@@ -140,12 +143,19 @@ class Client:
         """All that its ring has for it.  While it is busy in a callback there is no room for more."""
         while (program := self.program) is not None and (event := self.event.read()) is not None:
             program.event(event)
+            self._heard += 1
+            while self._after and self._after[0][0] <= self._heard:
+                self._after.popleft()[1]()
             if program.troubles is not None:
                 self._suffer(program)
             if program.busy:
                 self.event.unread += len(event)
                 seconds = program.busy_until - self._clients.now
                 self._clients.later(seconds, partial(self._has_read, len(event)))
+
+    def after_events(self, count: int, action: Callable[[], None]) -> None:
+        """When it has heard so many more."""
+        self._after.append((self._heard + count, action))
 
     def _suffer(self, program: Program) -> None:
         """It may die in its callback, or hang there: by then it has heard what it hears."""

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final, Protocol, cast
 
 from aisexec.sim.cluster._process import Process
 from aisexec.sim.cluster.client import RETRY_AFTER, Client
-from aisexec.sim.cluster.history import Life, PutBehind
+from aisexec.sim.cluster.history import CaughtUp, Life, PutBehind
 from aisexec.sim.cluster.programs import SimulatedPrograms
 from aisexec.sim.cluster.watched import WatchedExecutive
 from aisexec.sim.cluster.world import World
@@ -44,6 +45,10 @@ class Node(Protocol):
     def serving(self) -> bool: ...
     def later(self, delay: float, action: Callable[[], None]) -> None: ...
     def carry_out(self) -> None: ...
+
+
+def _note_caught_up(world: World, life: Life, pid: int) -> None:
+    world.record(CaughtUp(world.now, life, pid))
 
 
 class Clients:
@@ -194,6 +199,18 @@ class Clients:
             world.record(
                 PutBehind(world.now, self._node.life, client.program.pid, others, len(self.programs))
             )
+
+    def behind(self) -> tuple[int, ...]:
+        """Programs whose rings do not take all their events; it is written down when each has got them."""
+        world, life = self._node.world, self._node.life
+        found = []
+        for client in self._connected.values():
+            program, connection = client.program, client.connection
+            if program is not None and connection is not None and connection.event_queue:
+                note = partial(_note_caught_up, world, life, program.pid)
+                client.after_events(len(connection.event_queue), note)
+                found.append(program.pid)
+        return tuple(found)
 
     def program(self, pid: int) -> Program | None:
         """By pid."""

@@ -118,6 +118,16 @@ class Reached(NamedTuple):
     life: Life
     ring: RingId
     synchronised: bool
+    behind: tuple[int, ...] = ()
+    """Programs for which earlier events still wait in the executive: each gets here with its CaughtUp."""
+
+
+class CaughtUp(NamedTuple):
+    """A program has got all events in front of the oldest Reached that it was behind."""
+
+    at: float
+    life: Life
+    pid: int
 
 
 class Reconfigured(NamedTuple):
@@ -304,6 +314,7 @@ Record = (
     | Synchronised
     | Verdict
     | Reached
+    | CaughtUp
     | Reconfigured
     | Stored
     | TokenKept

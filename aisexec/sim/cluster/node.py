@@ -187,7 +187,8 @@ class Node:
             self,
         )
         self.runner.server.watch()
-        self.runner.server.connections[Notebook.id] = cast("Connection", Notebook(self.world))
+        notebook = Notebook(self.world, self.clients.behind)
+        self.runner.server.connections[Notebook.id] = cast("Connection", notebook)
 
     def _receive(self) -> None:
         self.runner.network_ready()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from aisexec.node.effects import Event
@@ -81,11 +81,15 @@ class Notebook:
     id = 0
     service = ""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: World, behind: Callable[[], tuple[int, ...]]) -> None:
+        """behind: see Clients."""
         self._world = world
+        self._behind = behind
 
     def event(self, record: Reached | Held) -> None:
         """Write it down."""
+        if isinstance(record, Reached):
+            record = record._replace(behind=self._behind())
         self._world.record(record._replace(at=self._world.now))
 
 
