@@ -120,8 +120,9 @@ class Connection:
         Raises IpcError: EAGAIN no room or told to stop (nothing was sent), EMSGSIZE, ENOTCONN the
         executive is gone, EBADF closed here.
         """
-        with self._using(), self._call_lock:
-            self._take_late()
+        with _Use(self), self._call_lock:
+            if self._unanswered:
+                self._take_late()
             self._late = late
             with self._send_lock:
                 self._post(parts, limit, answered=True, wait=True)
@@ -132,7 +133,7 @@ class Connection:
 
         Errors as `call`.
         """
-        with self._using(), self._call_lock:
+        with _Use(self), self._call_lock:
             self._take_late()
 
     def _take_late(self) -> None:
@@ -152,7 +153,7 @@ class Connection:
         wait: False refuses with EAGAIN rather than waiting for the executive to read its socket.
         Errors as `call`.
         """
-        with self._using(), self._send_lock:
+        with _Use(self), self._send_lock:
             self._post(parts, limit, answered=False, wait=wait)
 
     def _post(self, parts: Sequence[Buffer] | Buffer, limit: int, *, answered: bool, wait: bool) -> None:
@@ -212,12 +213,12 @@ class Connection:
 
         Raises IpcError EBADF when closed, EBADMSG or EIDRM when the shared memory is spoiled.
         """
-        with self._using(), self._event_lock:
+        with _Use(self), self._event_lock:
             return self._read_event()
 
     def acknowledge(self) -> None:
         """Take the bytes of handled events off the socket, so that it is readable for new ones only."""
-        with self._using(), self._event_lock:
+        with _Use(self), self._event_lock:
             self._receive_bytes()
 
     def wait_event(self, timeout: float | None) -> bool:
@@ -227,7 +228,7 @@ class Connection:
         are taken, EBADF when the connection is or gets closed here.
         """
         deadline = None if timeout is None else time.monotonic() + timeout
-        with self._using():
+        with _Use(self):
             while True:
                 with self._event_lock:
                     if self._event_pending():
@@ -292,17 +293,16 @@ class Connection:
     @contextlib.contextmanager
     def pinned(self) -> Iterator[int]:
         """The descriptor, kept from being closed and reused inside the `with` block."""
-        with self._using():
+        with _Use(self):
             yield self._sock.fileno()
-
-    def _using(self) -> _Use:
-        return _Use(self)
 
     def _enter(self) -> None:
         # Before the lock, which another thread may have held when a child was forked.
-        self.check_usable()
-        with self._state_lock:
+        if self._foreign:
             self.check_usable()
+        with self._state_lock:
+            if self._closed:
+                self.check_usable()
             self._users += 1
 
     def _leave(self) -> None:

@@ -73,6 +73,9 @@ class ShortBufferError(ValueError):
 
 T = TypeVar("T")
 
+_make: Any = tuple.__new__
+"""A structure of exactly its fields, without the call of Python code that looks at names and defaults."""
+
 
 def _wire_type(cls: Any, name: str) -> object:
     """Of a field; its annotation is text, which `typing.NamedTuple` wraps."""
@@ -179,7 +182,7 @@ class Layout(Generic[T]):
 
     @cached_property
     def _build(self) -> Callable[[tuple[Any, ...]], T]:
-        return _compile("leaves", *_builder(self, 0, {}))
+        return _compile("leaves", *_builder(self, 0, {"make": _make}))
 
     @cached_property
     def _leaves(self) -> Callable[[Any], tuple[Any, ...]]:
@@ -198,15 +201,14 @@ class Layout(Generic[T]):
                 f"{self.name} needs {self.size} bytes at {offset}, buffer has {len(buffer)}"
             ) from None
         if self._flat:
-            return self.cls(*leaves)
+            return _make(self.cls, leaves)  # type: ignore[no-any-return]
         return self._build(leaves)
 
     def pack(self, value: T) -> bytes:
         """The structure's bytes, padding zero; raises struct.error when a value does not fit."""
-        fields = cast("tuple[Any, ...]", value)
         if self._flat:
-            return self.struct.pack(*fields)
-        return self.struct.pack(*self._leaves(fields))
+            return self.struct.pack(*value)  # type: ignore[misc]
+        return self.struct.pack(*self._leaves(value))
 
     def pack_into(self, buffer: bytearray | memoryview, offset: int, value: T) -> None:
         """Write the structure at `offset` of a writable buffer."""
@@ -246,7 +248,7 @@ def _builder(layout: Layout[Any], first: int, names: dict[str, Any]) -> tuple[st
         first += count
     name = f"cls{len(names)}"
     names[name] = layout.cls
-    return f"{name}({', '.join(parts)})", names
+    return f"make({name}, ({', '.join(parts)},))", names
 
 
 def _flattener(layout: Layout[Any], value: str) -> str:

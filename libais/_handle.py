@@ -14,7 +14,7 @@ from ipc.annotations import TYPE_CHECKING, Generic, Self, TypeVar
 from ipc.client import LIMIT_NORMAL, Connection, connect
 from ipc.errors import CsError
 from ipc.layout import Buffer, Layout, ShortBufferError
-from ipc.layouts.headers import RESPONSE_HEADER
+from ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
 from ipc.waiting import Waiter, default_waiter
 from libais._types import Dispatch
 from libais.errors import (
@@ -32,6 +32,10 @@ if TYPE_CHECKING:
 
 NOT_RUNNING = frozenset({errno.ECONNREFUSED, errno.ENOTCONN, errno.ECONNRESET, errno.EPIPE})
 """What connecting says while the executive is about to start or to end."""
+
+_ERROR = slice(RESPONSE_HEADER.offset_of("error"), RESPONSE_HEADER.size)
+_OK = RESPONSE_HEADER.pack(ResponseHeader(0, 0, CsError.OK))[_ERROR]
+"""Most answers need not be taken apart to see that they are good."""
 
 E = TypeVar("E")
 T = TypeVar("T")
@@ -115,13 +119,13 @@ class ServiceHandle(Generic[E]):
         with which it refuses to look at a request, is believed.
         late: see `Connection.call`.
         """
-        seconds = self.retry_for if retry_for is None else retry_for
-        retry = Retry(seconds) if seconds > 0 else None
+        retry = None
         while True:
             try:
                 return self._request_once(what, parts, limit, vague, late)
             except TryAgainError:
-                pause = retry.next_pause() if retry else None
+                retry = retry or Retry(self.retry_for if retry_for is None else retry_for)
+                pause = retry.next_pause()
                 if pause is None:
                     raise
                 self._waiter.sleep(pause)
@@ -138,6 +142,8 @@ class ServiceHandle(Generic[E]):
             response = self._connection.call(parts, limit=limit, late=late)
         except OSError as error:
             raise from_os_error(error, what) from None
+        if response[_ERROR] == _OK:
+            return response
         code = self._unpack(what, RESPONSE_HEADER, response).error
         if code == CsError.TRY_AGAIN or (code != CsError.OK and not vague):
             raise from_code(code, what)
