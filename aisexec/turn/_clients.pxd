@@ -28,6 +28,8 @@ cdef class Clients:
     # Looks in vain in a row, and how often none is worth it after them.
     cdef int misses
     cdef long passed_over
+    # Clients that have been answered since the turn has taken this.
+    cdef set answered
 
     cdef bint are_polled(self) except -1
     cdef Py_ssize_t queued_bytes(self) except -1

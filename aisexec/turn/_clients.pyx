@@ -11,7 +11,7 @@ from ipc._histogram cimport Histogram
 from ipc.server._state cimport ConnectionState, RequestsState
 
 from aisexec.node.effects import Respond
-from aisexec.turn import pacing
+from aisexec.turn import callers, pacing
 from ipc.limits import REFUSALS_PER_TURN, REQUESTS_PER_TURN
 
 cdef enum:
@@ -20,6 +20,7 @@ cdef enum:
     NOT_ORDINARY = -2
 
 cdef Py_ssize_t _per_turn = REQUESTS_PER_TURN
+cdef Py_ssize_t _callers_max = callers.CALLERS_MAX
 cdef int REFUSALS_MAX = REFUSALS_PER_TURN
 cdef int MISSES_MAX = pacing.MISSES_MAX
 cdef double _at_once = pacing.REPLY_AT_ONCE
@@ -38,6 +39,7 @@ cdef class Clients:
         self.requests_per_turn = server.stats.requests_per_turn
         self.events_per_notification = server.stats.events_per_notification
         self.epoll = -1
+        self.answered = set()
 
     def poll(self, double now):
         self.call()
@@ -306,6 +308,8 @@ cdef class Clients:
         conn = self.server.connections.get(client)
         if conn is not None:
             conn.respond(message)
+            if len(self.answered) < _callers_max:
+                self.answered.add(client)
         return 0
 
     cdef int announce(self) except -1:

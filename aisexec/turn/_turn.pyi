@@ -31,6 +31,9 @@ class Turn:
     flow_level: int
     """What clients have been told last; for the driver to write."""
 
+    timer_at: float
+    """When the loop's timer goes off; infinity when it has."""
+
     def __init__(
         self,
         executive: Executive,
@@ -41,14 +44,31 @@ class Turn:
         polling: ClientPolling,
         garbage: Collector,
         look_beside: Callable[[], object],
+        arm_timer: Callable[[float], object],
     ) -> None:
-        """look_beside: hands in what is done beside the loop, see Environment."""
+        """look_beside: hands in what is done beside the loop, see Environment.
+
+        arm_timer: has run() called after so many seconds, and not when it was to be before.
+        """
 
     @property
     def unfinished(self) -> bool:
         """Frames that have been received wait until the effects left behind have been carried out."""
     def run(self) -> int:
         """Something can be received; says why it has ended."""
+    def was_all(self) -> bool:
+        """The token goes round, or rests, as before, and is_all()."""
+    def is_all(self) -> bool:
+        """Nothing is due, and nothing waits for somebody to ask for the token; the timer is set."""
+    def left_something(self) -> bool:
+        """There may be effects, or frames to be handled; events that follow begin a new batch."""
+    def level_changed(self) -> bool:
+        """Clients are to be stopped, or let go on."""
+    def set_timer(self) -> None:
+        """While the token goes round, which puts deadlines off, the timer may go off too early.
+
+        A node that rests is not woken up for nothing.
+        """
     def serve_clients(self) -> int:
         """Clients call while no token goes round; CLIENTS when there is more to it than ordinary requests.
 

@@ -1,6 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Ordinary turns of the loop (see _turn.pyi)."""
 
+from libc.math cimport INFINITY
+
 from aisexec.diagnostics._timing cimport Timing
 from aisexec.turn._clients cimport Clients
 from aisexec.turn._environment cimport Environment
@@ -13,8 +15,10 @@ from aisexec.totem._visit cimport is_for_us_alone
 from ipc._event_batch cimport EventBatch
 from ipc._histogram cimport Histogram
 
-from aisexec.turn.pacing import MISSES_MAX, PAUSES_MAX, REPLY_MAX, REPLY_MIN, SINGLE_MAX, STREAM_MIN, TALK_MAX
+from aisexec.turn.pacing import (
+    ASKS_AGAIN, MISSES_MAX, PAUSES_MAX, REPLY_MAX, REPLY_MIN, SINGLE_MAX, STREAM_MIN, TALK_MAX)
 from aisexec.turn.slow_readers import BEHIND
+from aisexec.turn.starvation import LOOK_EVERY
 from aisexec.net.limits import TURN_MAX, TURN_PATIENCE
 from aisexec.node.effects import Respond
 from aisexec.totem._visit import send_early
@@ -37,6 +41,8 @@ cdef Py_ssize_t _stream_min = STREAM_MIN
 cdef Py_ssize_t _single_max = SINGLE_MAX
 cdef int _pauses_max = PAUSES_MAX
 cdef int _misses_max = MISSES_MAX
+cdef double _look_every = LOOK_EVERY
+cdef double _asks_again = ASKS_AGAIN
 cdef double _reply_min = REPLY_MIN
 cdef double _reply_max = REPLY_MAX
 cdef double _turn_max = TURN_MAX
@@ -75,9 +81,17 @@ cdef class Turn:
     cdef long passed_over
     # There was enough for the last visit: clients are looked at when the token has gone.
     cdef bint later
+    # When programs that call again and again are looked at next, and whether they waited for processors.
+    cdef double callers_due
+    cdef bint crowded
+    # When a question was answered last for which the token was not needed.
+    cdef double asked_at
+    cdef public double timer_at
+    cdef object arm_timer
 
     def __init__(self, executive, FrameTransport transport not None, Clients clients not None,
-                 Environment environment not None, Timing timing not None, polling, garbage, look_beside):
+                 Environment environment not None, Timing timing not None, polling, garbage, look_beside,
+                 arm_timer):
         totem = executive.totem
         self.executive = executive
         self.transport = transport
@@ -92,6 +106,9 @@ cdef class Turn:
         self.core = totem.core
         self.frames_per_receive = timing.loop.frames_per_receive
         self.frames = []
+        self.arm_timer = arm_timer
+        self.timer_at = INFINITY
+        self.asked_at = -INFINITY
 
     @property
     def unfinished(self):
@@ -109,7 +126,7 @@ cdef class Turn:
         reason = self.go_on()
         # The loop and its watchers are a long way for a token that is back before they are needed.
         while reason == C_QUIET and self.may_wait(until):
-            if self.answered and not self.listen():
+            if (self.answered or self.is_asked()) and not self.listen():
                 return C_CLIENTS
             if not self.receive(True):
                 break
@@ -127,6 +144,34 @@ cdef class Turn:
     cdef bint circulates(self) except -1:
         cdef CoreState core = self.core
         return core.state is OPERATIONAL and not core.token_held and len(core.memb) > 1
+
+    # Between turns.
+
+    def was_all(self):
+        return self.clients.server.waits_for_poll == self.circulates() and self.is_all()
+
+    cpdef bint is_all(self) except -1:
+        cdef double due = self.executive.next_due()
+        if self.waits_for_somebody() or due == INFINITY or due <= self.environment.now():
+            return False
+        self.set_timer()
+        return True
+
+    cdef bint waits_for_somebody(self) except -1:
+        """Something does, to be handed in or to ask for the token."""
+        cdef CoreState core = self.core
+        return bool(core.loopback_queue or core.staging.tentative or core.taken_up or core.own_token is not None
+                    or self.transport.own_frames)
+
+    def left_something(self):
+        self.executive.multicasts.batch = None
+        return bool(self.executive.effects or self.core.effects or self.has_more() or self.waits_for_somebody())
+
+    cpdef set_timer(self):
+        cdef double due = self.executive.next_due()
+        if due < self.timer_at or (self.timer_at < due < INFINITY and not self.circulates()):
+            self.timer_at = due
+            self.arm_timer(max(0.0, due - self.environment.now()))
 
     # Frames.
 
@@ -243,7 +288,7 @@ cdef class Turn:
         self.clients.carry_out(self.executive.take_client_effects())
         return True
 
-    cdef bint level_changed(self) except -1:
+    cpdef bint level_changed(self) except -1:
         """Clients are to be stopped, or let go on."""
         cdef CoreState core = self.core
         if not self.flow_level and 2 * len(core.send_queue) < core.queue_slots and not self.executive.sync.running:
@@ -264,11 +309,28 @@ cdef class Turn:
         self.polled = True
         if self.clients.call():
             self.take_requests(now)
+        if self.core.wide:
+            self.let_callers_run(now)
         if len(self.frames) == 1 and self.core.staging.in_doubt():
             self.hesitate((<tuple>self.frames[0])[0], now)
         if len(self.frames) == 1 and (self.core.send_queue or self.core.staging.staged):
             self.hold((<tuple>self.frames[0])[0], now)
         self.heard = self.clients.requests.taken
+        return 0
+
+    cdef int let_callers_run(self, double now) except -1:
+        """See aisexec.turn.callers."""
+        cdef set answered = self.clients.answered
+        if now >= self.callers_due:
+            self.callers_due = now + _look_every
+            self.clients.answered = set()
+            self.crowded = len(answered) > 1 and self.polling.are_crowded(answered, now)
+        while self.crowded and not self.is_full() and self.tell_clients():
+            self.clients.announce()
+            if not self.polling.waited_for_callers(self.environment.now() - now):
+                break
+            if self.clients.call():
+                self.fill_visit(now)
         return 0
 
     cdef int take_requests(self, double now) except -1:
@@ -279,6 +341,8 @@ cdef class Turn:
             self.later = True  # everybody waits for the token
             return 0
         taken = self.fill_visit(now)
+        if taken:
+            self.note_questions()
         self.visited_at = now
         self.streams = taken >= _stream_min
         if self.streams:
@@ -305,11 +369,21 @@ cdef class Turn:
             taken += self.polling.take_requests()
         return taken
 
+    cdef bint is_asked(self) except -1:
+        """A program asks one thing after the other, as one that reads a queue."""
+        return self.executive.now - self.asked_at < _asks_again
+
+    cdef int note_questions(self) except -1:
+        """Requests have just been taken: have they left nothing for the token?"""
+        if not (self.core.send_queue or self.core.staging.staged):
+            self.asked_at = self.executive.now
+        return 0
+
     cdef bint listen(self) except -1:
         """Who has just been answered may say what is for the token's next visit, while it is away."""
         cdef bint called
         self.answered = False
-        if self.passed_over:
+        if self.passed_over and not self.is_asked():
             self.passed_over -= 1
             return True
         if self.core.send_queue or self.core.staging.firm or self.streams:
@@ -320,6 +394,7 @@ cdef class Turn:
         if called:
             self.silences = 0
             self.clients.take(self.environment.now())
+            self.note_questions()
         else:
             self.silences = min(self.silences + 1, _misses_max)
             self.passed_over = (1 << self.silences) - 1

@@ -59,6 +59,9 @@ TALK_MAX: Final = 0.001
 """Seconds that programs may go on taking back what they have just said, as who locks the same thing again and
 again, before the token or the loop is served."""
 
+ASKS_AGAIN: Final = 0.003
+"""Seconds for which a program whose question needed no token is listened to while that is away."""
+
 HOLD_ROOM: Final = 0.25
 """Share of a visit's frames that has to be left; for less it is not worth to wait."""
 

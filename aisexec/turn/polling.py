@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from aisexec.node.executive import Executive
 from aisexec.turn._environment import Environment
+from aisexec.turn.callers import Callers
 from aisexec.turn.pacing import pause
 from aisexec.turn.slow_readers import FAR_BEHIND, TOKEN_SHARE, Reader, SlowReaders
 from aisexec.turn.starvation import Starvation
@@ -24,6 +27,7 @@ class ClientPolling:
         self._reader = Reader()
         self._starvation = Starvation(environment.run_delay)
         self._starved_pauses = 0
+        self._callers = Callers(environment.run_delay)
         self.active = False
         """Requests are being taken for a visit: what comes of them is carried out with it."""
 
@@ -58,6 +62,18 @@ class ClientPolling:
         if wait := self._starvation.pause(len(self._executive.totem.members)):
             self._starved_pauses += 1
             self._environment.pause(wait)
+
+    def are_crowded(self, answered: Iterable[int], now: float) -> bool:
+        """Do programs that call again and again wait for a processor?  answered: clients, since last time."""
+        there = self._server.connections
+        return self._callers.look({client: there[client] for client in answered if client in there}, now)
+
+    def waited_for_callers(self, so_far: float) -> bool:
+        """They may be about to call again: then wait for them.  so_far: seconds of this visit."""
+        wait = self._callers.pause(so_far, len(self._executive.totem.members))
+        if wait:
+            self._environment.pause(wait)
+        return wait > 0
 
     def waited(self, taken: int, since: float) -> bool:
         """`taken` of the clients' requests are here; more of them may come soon: then wait for them.

@@ -94,7 +94,15 @@ class Runner:
         self.polling = ClientPolling(executive, self.server, environment)
         clients = Clients(executive, self.server, environment)
         self.turn = Turn(
-            executive, transport, clients, environment, timing, self.polling, garbage, self._look_beside
+            executive,
+            transport,
+            clients,
+            environment,
+            timing,
+            self.polling,
+            garbage,
+            self._look_beside,
+            self._arm_timer,
         )
         self.effects = Effects(executive, transport, self.server, timing, surroundings.carry_out)
         self.closing: Connection | None = None
@@ -107,7 +115,6 @@ class Runner:
         self._now = environment.now
         self._reported_ring: RingId | None = None
         self._timer: Timer | None = None
-        self._timer_at = float("inf")
         self._impatience = loop.timer(TOKEN_PATIENCE, TOKEN_PATIENCE)
         self._carrying = self._in_visit = False
         self._turn_is_over = False
@@ -154,30 +161,13 @@ class Runner:
             return
         try:
             reason = self.turn.run()
-            if reason == _turn.QUIET and self._was_all():
+            if reason == _turn.QUIET and self.turn.was_all():
                 return
             if reason == _turn.CLIENTS:
                 self.server.poll()
             self._finish_turn()
         except Exception as error:
             self._around.failed(error)
-
-    def _was_all(self) -> bool:
-        """The token goes round, or rests, as before, and nothing is due."""
-        return self.server.waits_for_poll == self.executive.totem.circulating and self._is_all()
-
-    def _is_all(self) -> bool:
-        """Nothing is due, and nothing waits for somebody to ask for the token; the timer is set."""
-        totem = self.executive.totem
-        if totem.core.loopback_queue or totem.packer.tentative:
-            return False
-        if totem.core.taken_up or self.transport.own_frames:
-            return False
-        due = self.executive.next_timer()
-        if due is None or due <= self._now():
-            return False
-        self._set_timer(due)
-        return True
 
     def clients_call(self) -> bool:
         """While no token goes round; False: the server has to look at them."""
@@ -191,7 +181,7 @@ class Runner:
                 self._finish_turn()
             return True
         # Who has just been told may wait for our processor; that the token goes round is seen when it comes.
-        if reason != _turn.QUIET or not self._is_all():
+        if reason != _turn.QUIET or not self.turn.is_all():
             self._finish_turn()
         return True
 
@@ -308,33 +298,34 @@ class Runner:
             return
         self._carrying = self.server.flush_follows = True
         try:
-            until = self._now() + TURN_MAX
-            while True:
-                if effects := self.executive.take_effects():
-                    self.effects.carry_out(effects)
-                elif self.turn.unfinished and not self.polling.active and not self.stopped:
-                    self.turn.run()
-                elif not self._visits_itself(until):
-                    break
+            if self.turn.left_something():
+                self._carry_out_all()
         finally:
             self._carrying = self.server.flush_follows = False
-        self._set_flow_level()
+        if self.turn.level_changed():
+            self._set_flow_level()
         self.server.flush()
-        due = self.executive.next_timer()
-        if due is not None:
-            self._set_timer(due)
+        self.turn.set_timer()
         if self.effects.more_than_traffic:
             self.effects.more_than_traffic = False
             self._report_membership()
         if self.timing.turn_over():
             self._garbage.token_passed()
 
+    def _carry_out_all(self) -> None:
+        until = self._now() + TURN_MAX
+        while self.turn.left_something():
+            if effects := self.executive.take_effects():
+                self.effects.carry_out(effects)
+            elif self.turn.unfinished and not self.polling.active and not self.stopped:
+                self.turn.run()
+            elif not self._visits_itself(until):
+                break
+
     def _set_flow_level(self) -> None:
-        level = self.executive.flow_level()
-        if level != self.turn.flow_level:
-            self.turn.flow_level = level
-            for service in self.executive.served:
-                self.server.set_flow_level(service, level)
+        self.turn.flow_level = level = self.executive.flow_level()
+        for service in self.executive.served:
+            self.server.set_flow_level(service, level)
 
     def _visits_itself(self, until: float) -> bool:
         """The token of a ring of one need not cross a network when there is something to say."""
@@ -356,23 +347,14 @@ class Runner:
 
     # Time.
 
-    def _set_timer(self, due: float) -> None:
-        """While the token goes round, which puts deadlines off, the timer may go off too early.
-
-        A node that rests is not woken up for nothing.
-        """
-        if due < self._timer_at or (due > self._timer_at and not self.executive.totem.circulating):
-            self._arm_timer(due)
-
-    def _arm_timer(self, due: float) -> None:
+    def _arm_timer(self, seconds: float) -> None:
         if self._timer is not None:
             self._timer.stop()
             self._timer.close()
-        self._timer_at = due
-        self._timer = timer = self._loop.timer(max(0.0, due - self._now()))
+        self._timer = timer = self._loop.timer(seconds)
         timer.start(self.timer_due, update=True)  # by the time of now: else it fires too early
 
     def timer_due(self) -> None:
         """The one of the loop has gone off."""
-        self._timer_at = float("inf")
+        self.turn.timer_at = float("inf")
         self.network_ready()

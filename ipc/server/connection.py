@@ -137,6 +137,16 @@ class Connection(ConnectionState):
             f"uid {self.creds.uid})"
         )
 
+    @property
+    def pid(self) -> int:
+        """Of its program."""
+        return self.creds.pid
+
+    @property
+    def is_answered(self) -> bool:
+        """Each request has had its answer; never true again after one that gets none."""
+        return self.stats.responses == self.stats.requests
+
     def respond(self, message: Buffer) -> None:
         """Answer a synchronous request: exactly one answer a request, no longer than its C struct."""
         if self.doomed is not None:

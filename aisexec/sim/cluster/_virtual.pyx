@@ -23,6 +23,10 @@ cdef class Virtual(Environment):
     cpdef object pause(self, double seconds):
         self.process.pause(seconds)
 
+    cpdef double run_delay(self, int pid) except? -1:
+        """On a node that is busy programs wait for a processor all the time."""
+        return self.process.now() if self.process.pace else 0.0
+
     cdef int calls(self, int clients, Call *found, int most) except -1:
         cdef int count = 0
         if not self.sockets.calling:

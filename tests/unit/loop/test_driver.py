@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import Mock
 
 import gevent
 import pytest
@@ -155,11 +155,10 @@ def test_what_may_be_taken_back_does_not_wait_for_a_timer(
     """As a lock that was given back: who has said it is done, and others want to hear of it."""
     node = stage.driver
     totem = node._executive.totem
-    quiet = SimpleNamespace(
-        serve_clients=lambda: _turn.QUIET, run=lambda: _turn.QUIET, unfinished=False, flow_level=0
-    )
+    turn = node.runner.turn
+    quiet = Mock(wraps=turn, serve_clients=lambda: _turn.QUIET, run=lambda: _turn.QUIET, unfinished=False)
     monkeypatch.setattr(node.runner, "turn", quiet)
-    monkeypatch.setattr(node._executive, "next_timer", lambda: node.clock() + 60)
+    assert node._executive.next_timer() > node.clock(), "nothing else is due"
     stage.network.own_frames.clear()
     assert totem.submit(b"nobody", [b"given back"], tentative=True)
     assert totem.packer.tentative
