@@ -111,6 +111,8 @@ class WatchedExecutive(Executive):
         self.totem.take_back = self._watched_take_back  # type: ignore[method-assign]
         failover = self.services.get(Amf.id)
         self._failover = failover if isinstance(failover, Amf) else None
+        self._knew_orders = False
+        """Then it knows that there are none any more, too: those of a part without quorum may not count."""
 
     def _watched_submit(
         self, group: bytes, parts: Sequence[bytes], *, safe: bool = False, tentative: bool = False
@@ -149,7 +151,8 @@ class WatchedExecutive(Executive):
 
     def tell_maintenance(self) -> None:
         """To the simulated guard: then it writes down what is ended all the same."""
-        if self._failover is not None and self._failover.table.ordered_at:
+        if self._failover is not None and (self._knew_orders or self._failover.table.ordered_at):
+            self._knew_orders = True
             self.node.programs_held.see_maintenance(self._failover.table.maintenance)
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
