@@ -6,13 +6,16 @@ import contextlib
 import functools
 from collections import deque
 from collections.abc import Callable, Iterator
+from itertools import islice, takewhile
 from types import TracebackType
 from typing import Any, Self
 
 from ipc.errors import CsError
 from ipc.layout import Buffer
 from ipc.layouts.msg import (
+    ANY_NUMBER,
     ANY_SIZE,
+    MSG_GET_MANY_REQUEST,
     MSG_GET_REQUEST,
     MSG_QUEUE_REQUEST,
     MSG_RECEIVED_RESPONSE,
@@ -20,6 +23,7 @@ from ipc.layouts.msg import (
     MSG_THRESHOLDS_REQUEST,
     MSG_THRESHOLDS_RESPONSE,
     MSG_WAIT_REQUEST,
+    MsgGetManyRequest,
     MsgGetRequest,
     MsgQueueRequest,
     MsgRequest,
@@ -27,12 +31,20 @@ from ipc.layouts.msg import (
     MsgThresholds,
     MsgThresholdsRequest,
     MsgWaitRequest,
+    answers_in,
     parts_of,
 )
 from libais._msg_types import CancelledError, EmptyError, Message, to_message
 from libais._sa_types import Name, to_time
 from libais._waiting_calls import WaitingHandle
-from libais.errors import BadHandleError, InterruptError, LibraryError, NotExistError, TimedOutError
+from libais.errors import (
+    BadHandleError,
+    InterruptError,
+    InvalidParamError,
+    LibraryError,
+    NotExistError,
+    TimedOutError,
+)
 
 Reply = Callable[[int, Buffer, int, int, Name], bool]
 """To whoever has a sender id."""
@@ -51,6 +63,11 @@ def received(what: str, answer: bytes, reply: Reply) -> Message:
     except ValueError as error:
         raise LibraryError(f"{what}: {error}") from None
     return to_message(head, sender, data, functools.partial(reply, head.sender_id))
+
+
+def _has_message(answer: bytes) -> bool:
+    head = MSG_RECEIVED_RESPONSE.unpack(answer)
+    return head.error == CsError.OK and not head.ticket
 
 
 class Queue:
@@ -89,6 +106,36 @@ class Queue:
                 self._late.append(answer)  # first, for the rest may be interrupted, too
                 answer = self._left_behind() or self._next(what, timeout)
         return received(what, answer, self._reply)
+
+    def get_many(self, most: int = 100, timeout: float | None = None) -> list[Message]:
+        """The next message as with `get`, and those that wait behind it: up to `most` with one call.
+
+        They are all out of the queue then, also if this program dies before it has looked at them.
+        """
+        what = "get_many"
+        self._check_open(what)
+        if most < 1:
+            raise InvalidParamError(f"{what}: {most} messages; ask for 1 or more")
+        if not self._late:
+            self._fetch(what, most)
+        answers = list(takewhile(_has_message, islice(self._late, most)))
+        if not answers:
+            return [self.get(timeout)]
+        messages = [received(what, answer, self._reply) for answer in answers]
+        for _ in answers:
+            self._late.popleft()
+        return messages
+
+    def _fetch(self, what: str, most: int) -> None:
+        """What is there goes behind the late answers, where an interruption does not lose it."""
+
+        def keep(answer: bytes) -> None:
+            self._late.extend(answers_in(answer))
+
+        size = MSG_GET_MANY_REQUEST.size
+        request = MsgGetManyRequest(MsgRequest.GET_MANY, size, self.number, min(most, ANY_NUMBER))
+        with contextlib.suppress(InvalidParamError):  # an executive before 1.3, which gives them one by one
+            keep(self._handle._request(what, MSG_GET_MANY_REQUEST.pack(request), late=keep))
 
     def _next(self, what: str, timeout: float | None) -> bytes:
         size = MSG_GET_REQUEST.size

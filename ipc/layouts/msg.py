@@ -25,7 +25,7 @@ from typing import Annotated, Final
 
 from ipc.layout import I64, U8, U16, U32, U64, Array, Buffer, Layout, Nested
 from ipc.layouts.calls import Call, payload
-from ipc.layouts.headers import WideI32
+from ipc.layouts.headers import RESPONSE_HEADER, WideI32
 from ipc.layouts.sa import SA_NAME, SaName
 from ipc.structure import NamedTuple
 
@@ -75,6 +75,7 @@ class MsgRequest(IntEnum):
     BROWSE = 25
     PURGE = 26
     GIVE_UP = 27
+    GET_MANY = 28
 
 
 class MsgNotice(IntEnum):
@@ -342,6 +343,18 @@ class MsgGetRequest(NamedTuple):
     room: U64
 
 
+class MsgGetManyRequest(NamedTuple):
+    """GET_MANY: so many messages at most, of those that can be had at once; perhaps none.
+
+    The answer is a header, and behind it for each message what GET would have answered.
+    """
+
+    id: WideI32
+    size: WideI32
+    queue: U64
+    most: U64
+
+
 class MsgWaitRequest(NamedTuple):
     """WAIT: answered when there is something, or the time is over.
 
@@ -532,6 +545,7 @@ MSG_NOTIFICATION = Layout(MsgNotification, align=0)
 MSG_SEND_REQUEST = Layout(MsgSendRequest, align=0)
 MSG_REPLY_REQUEST = Layout(MsgReplyRequest, align=0)
 MSG_GET_REQUEST = Layout(MsgGetRequest, align=0)
+MSG_GET_MANY_REQUEST = Layout(MsgGetManyRequest, align=0)
 MSG_WAIT_REQUEST = Layout(MsgWaitRequest, align=0)
 MSG_RECEIVED_RESPONSE = Layout(MsgReceivedResponse, align=0)
 MSG_THRESHOLDS_REQUEST = Layout(MsgThresholdsRequest, align=0)
@@ -567,6 +581,7 @@ CALLS = MappingProxyType(
         MsgRequest.SEND_ASYNC: Call(MSG_SEND_REQUEST),
         MsgRequest.SEND_RECEIVE: Call(MSG_SEND_REQUEST),
         MsgRequest.GET: Call(MSG_GET_REQUEST),
+        MsgRequest.GET_MANY: Call(MSG_GET_MANY_REQUEST),
         MsgRequest.CANCEL: Call(MSG_QUEUE_REQUEST),
         MsgRequest.WAIT: Call(MSG_WAIT_REQUEST),
         MsgRequest.REPLY: Call(MSG_REPLY_REQUEST),
@@ -587,6 +602,15 @@ def parts_of(message: Buffer, offset: int, head: MsgMessage) -> tuple[bytes, byt
     """Sender's name and data at `offset`; BadMessageError when they end before they should."""
     data_at = offset + head.sender_size
     return payload(message, offset, head.sender_size), payload(message, data_at, head.data_size)
+
+
+def answers_in(response: Buffer) -> Iterator[bytes]:
+    """Those in the answer to GET_MANY; BadMessageError when one ends before it should."""
+    offset = RESPONSE_HEADER.size
+    while offset < len(response):
+        size = max(RESPONSE_HEADER.unpack(response, offset).size, RESPONSE_HEADER.size)
+        yield payload(response, offset, size)
+        offset += size
 
 
 def unpack_browsed(response: Buffer) -> Iterator[tuple[MsgBrowsed, bytes, bytes]]:

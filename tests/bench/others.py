@@ -43,6 +43,8 @@ REDIS, NATS = "redis", "nats"
 SENDERS = LOCKERS = (1, 16)
 SIZE = 100
 QUEUE = "bench"
+BATCH = 100
+"""Messages that a reader takes at a time, at most."""
 REDIS_PORT, NATS_PORT, NATS_PEER_PORT = 6379, 4222, 6222
 ANSWER_TIME = 5.0
 """Seconds: NATS does not answer before its nodes have chosen a leader."""
@@ -213,7 +215,7 @@ def _own(role: str, name: str, _: str, stack: contextlib.ExitStack) -> Callable[
 
     def take() -> list[bytes]:
         with contextlib.suppress(msg.EmptyError):
-            return [queue.get(1.0).data]
+            return [message.data for message in queue.get_many(BATCH, 1.0)]
         return []
 
     return take
@@ -236,8 +238,8 @@ def _of_redis(role: str, name: str, address: str, stack: contextlib.ExitStack) -
     client.delete(QUEUE)
 
     def take() -> list[bytes]:
-        found = client.blpop([QUEUE], 1)
-        return [found[1]] if found else []
+        found = client.blmpop(1, 1, QUEUE, direction="LEFT", count=BATCH)
+        return found[1] if found else []
 
     return take
 
@@ -258,7 +260,7 @@ def _of_nats(role: str, _: str, address: str, stack: contextlib.ExitStack) -> Ca
 
     async def take() -> list[bytes]:
         try:
-            found = await messages.fetch(100, timeout=1)
+            found = await messages.fetch(BATCH, timeout=1)
         except NothingThere:
             return []
         for message in found:

@@ -161,6 +161,28 @@ def test_calls_that_are_interrupted_lose_nothing(ring: Cluster, handles: list[ms
     reader.wait()
 
 
+def test_many_at_a_time(handles: list[msg.Handle]) -> None:
+    one, two, _ = handles
+    long = bytes(msg.DATA_MAX)
+    one.open("q", create=True).close()
+    for data in (b"1", b"2", b"3", long, b"4", b"5"):
+        one.send("q", data)
+    one.send("q", b"urgent", priority=0)
+
+    def take(queue: msg.Queue, most: int) -> list[bytes]:
+        return [message.data for message in queue.get_many(most, 0)]
+
+    with two.open("q") as queue:
+        assert take(queue, 3) == [b"urgent", b"1", b"2"]
+        assert take(queue, 100) == [b"3"]
+        assert take(queue, 100) == [long]
+        assert take(queue, 1) == [b"4"]
+    with one.open("q") as queue:
+        assert take(queue, 100) == [b"5"]
+        with pytest.raises(msg.EmptyError):
+            take(queue, 100)
+
+
 def test_asking_and_answering(ring: Cluster, handles: list[msg.Handle]) -> None:
     one, two, three = handles
     answered: list[bool] = []

@@ -50,6 +50,12 @@ MSG_BROWSED_MAX: Final = 1024
 MSG_BROWSED_BYTES_MAX: Final = 256 * 1024
 """... and their size, unless the first one alone is longer."""
 
+MSG_MANY_MAX: Final = 256
+"""Messages in one answer to GET_MANY ..."""
+
+MSG_MANY_BYTES_MAX: Final = 256 * 1024
+"""... and their size; a longer one is for GET."""
+
 MSG_TRACKS_MAX: Final = 1024
 """Groups that one connection may track."""
 

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from aisexec.services.base import Context
 from aisexec.services.deadlines import Deadlines
 from aisexec.services.msg.items import content_of
+from aisexec.services.msg.limits import MSG_MANY_BYTES_MAX, MSG_MANY_MAX
 from aisexec.services.msg.messages import MSG_STORED, Epoch, Taken, data_size, pack_taken
 from aisexec.services.msg.program import Program
 from aisexec.services.msg.queue import Queue
@@ -22,6 +23,7 @@ from aisexec.services.serials import Key
 from aisexec.services.tickets import Awaited, Tickets
 from aisexec.services.timers import Alarm
 from ipc.errors import CsError
+from ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
 from ipc.layouts.msg import (
     MSG_RECEIVED_RESPONSE,
     MsgMessage,
@@ -222,8 +224,7 @@ class Reading:
 
     def take(self, reader: Reader, client: int, request: int, room: int) -> bool:
         """Give the next message to a client; False when there is none."""
-        waits = self.paused or not self.may_take(reader.queue)
-        priority, stored = (0, b"") if waits else reader.first()
+        priority, stored = self._next(reader)
         if not stored:
             return False
         size = data_size(stored)
@@ -231,19 +232,44 @@ class Reading:
             message = MSG_STORED.unpack(stored).message
             self._context.respond(client, received(request, CsError.NO_SPACE, message=message))
             return True
-        place = reader.took(priority)
-        self.read += 1
-        self._taken[reader.queue.key] = reader
+        place = self._took(reader, priority)
         if self.removes_first:
             held = Held(reader, priority, place, client, request, room, stored)
             self._held[self.tell()] = held
             return True
         self._context.respond(client, received(request, CsError.OK, stored=stored))
+        self._tell_soon(reader)
+        return True
+
+    def take_many(self, reader: Reader, client: int, most: int) -> None:
+        """Give a client what there is; nothing with `removal: first`, where each waits for its removal."""
+        answers: list[bytes] = []
+        size = 0
+        while len(answers) < min(most, MSG_MANY_MAX) and not self.removes_first:
+            priority, stored = self._next(reader)
+            if not stored or size + len(stored) > MSG_MANY_BYTES_MAX:
+                break
+            self._took(reader, priority)
+            answers.append(received(MsgRequest.GET, CsError.OK, stored=stored))
+            size += len(answers[-1])
+        head = ResponseHeader(MsgRequest.GET_MANY, RESPONSE_HEADER.size + size, CsError.OK)
+        self._context.respond(client, b"".join((RESPONSE_HEADER.pack(head), *answers)))
+        if answers:
+            self._tell_soon(reader)
+
+    def _next(self, reader: Reader) -> tuple[int, bytes]:
+        return (0, b"") if self.paused or not self.may_take(reader.queue) else reader.first()
+
+    def _took(self, reader: Reader, priority: int) -> int:
+        self.read += 1
+        self._taken[reader.queue.key] = reader
+        return reader.took(priority)
+
+    def _tell_soon(self, reader: Reader) -> None:
         if reader.holds_much:
             self.tell()
         elif self._alarm is None or not self._alarm.pending:
             self._alarm = self._context.call_later(TOLD_AFTER, self._tell_later)
-        return True
 
     def wait(self, reader: Reader, ticket: int, room: int, timeout: int) -> None:
         """For the next message, so many nanoseconds."""

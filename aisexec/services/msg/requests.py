@@ -29,6 +29,7 @@ from ipc.layouts.msg import (
     MSG_ATTRIBUTES,
     MSG_BROWSE_REQUEST,
     MSG_DELIVERED_NOTICE,
+    MSG_GET_MANY_REQUEST,
     MSG_GET_REQUEST,
     MSG_GROUP_CREATE_REQUEST,
     MSG_LIMIT_REQUEST,
@@ -154,6 +155,7 @@ class Requests:
             MsgRequest.GROUP_TRACK: self._group_track,
             MsgRequest.GROUP_TRACK_STOP: self._group_track_stop,
             MsgRequest.GET: self._get,
+            MsgRequest.GET_MANY: self._get_many,
             MsgRequest.CANCEL: self._cancel,
             MsgRequest.THRESHOLDS_GET: self._thresholds_get,
             MsgRequest.LIMIT_GET: self._limit_get,
@@ -586,6 +588,14 @@ class Requests:
             ticket = next(self._numbers)
             self.reading.wait(reader, ticket, room, timeout)
             self._answer_get(program, CsError.OK, ticket)
+
+    def _get_many(self, program: Program, message: bytes) -> None:
+        request = MSG_GET_MANY_REQUEST.unpack(message)
+        reader = self._reader(program, request.queue)
+        if reader is None:
+            self._answer(program, request.id, CsError.BAD_HANDLE)
+        else:
+            self.reading.take_many(reader, program.client.id, request.most)
 
     def _answer_get(self, program: Program, error: CsError, ticket: int = 0) -> None:
         self._context.respond(program.client.id, received(MsgRequest.GET, error, ticket=ticket))

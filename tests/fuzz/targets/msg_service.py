@@ -75,6 +75,7 @@ def _requests() -> list[bytes]:
         _pack(send, MsgRequest.SEND_ASYNC, 5, 0, 0, 1, about, group, tail=b"hi"),
         _pack(send, MsgRequest.SEND_RECEIVE, 5, second, 10, 0, about, name, tail=b"hi"),
         _pack(msg.MSG_GET_REQUEST, MsgRequest.GET, 1, second, 100),
+        _pack(msg.MSG_GET_MANY_REQUEST, MsgRequest.GET_MANY, 1, 2),
         _pack(msg.MSG_WAIT_REQUEST, MsgRequest.WAIT, 1),
         _pack(msg.MSG_REPLY_REQUEST, MsgRequest.REPLY, 0, 2**32 + 1, 0, about, tail=b"hi"),
         _pack(

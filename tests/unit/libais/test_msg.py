@@ -9,6 +9,7 @@ import pytest
 
 from ipc.errors import CsError
 from ipc.layouts import msg as layout
+from ipc.layouts.calls import pack_response
 from ipc.layouts.msg import MsgRequest
 from ipc.waiting import GeventWaiter
 from libais import errors, msg
@@ -29,11 +30,15 @@ def handle(executive: ScriptedExecutive, monkeypatch: pytest.MonkeyPatch) -> Ite
         yield opened
 
 
-def answer(executive: ScriptedExecutive, data: bytes, error: int = CsError.OK, ticket: int = 0) -> None:
+def packed(data: bytes, error: int = CsError.OK, ticket: int = 0) -> bytes:
     message = layout.MsgMessage(0, 0, len(data), 0, 1)
     size = layout.MSG_RECEIVED_RESPONSE.size + len(data)
     head = layout.MsgReceivedResponse(MsgRequest.GET, size, error, ticket, 0, 10**9, 5, 2, message)
-    assert executive.rings[1].write(layout.MSG_RECEIVED_RESPONSE.pack(head) + data)
+    return layout.MSG_RECEIVED_RESPONSE.pack(head) + data
+
+
+def answer(executive: ScriptedExecutive, data: bytes, ticket: int = 0) -> None:
+    assert executive.rings[1].write(packed(data, ticket=ticket))
 
 
 def interrupt(queue: msg.Queue) -> None:
@@ -66,6 +71,29 @@ def test_a_call_may_be_interrupted_while_it_ends_what_another_has_begun(
     executive.respond(CsError.OK)
     executive.respond(CsError.NOT_EXIST)
     assert queue.get().data == b"only one"
+
+
+def test_what_an_interrupted_call_for_many_has_taken_comes_next(
+    executive: ScriptedExecutive, handle: msg.Handle
+) -> None:
+    executive.respond(CsError.OK)
+    queue = handle.open("orders")
+    with pytest.raises(gevent.Timeout), gevent.Timeout(0.02):
+        queue.get_many()
+    many = b"".join(map(packed, (b"1", b"2", b"3")))
+    assert executive.rings[1].write(pack_response(MsgRequest.GET_MANY, CsError.OK) + many)
+    answer(executive, b"4")
+    assert queue.get().data == b"1"
+    assert [message.data for message in queue.get_many(2)] == [b"2", b"3"]
+    assert [message.data for message in queue.get_many(2)] == [b"4"]
+
+
+def test_an_older_executive_gives_one_at_a_time(executive: ScriptedExecutive, handle: msg.Handle) -> None:
+    executive.respond(CsError.OK)
+    queue = handle.open("orders")
+    executive.respond(CsError.INVALID_PARAM)
+    answer(executive, b"1")
+    assert [message.data for message in queue.get_many()] == [b"1"]
 
 
 def test_an_interrupted_open_is_closed_later(executive: ScriptedExecutive, handle: msg.Handle) -> None:

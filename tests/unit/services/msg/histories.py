@@ -35,6 +35,7 @@ OPEN_QUEUE = pack(msg.MSG_OPEN_REQUEST, MsgRequest.QUEUE_OPEN, *_QUEUE)
 LIFE = 100.0
 """Seconds by which the clock of a node that has died is ahead of the others: more than a history lasts."""
 GET = get_request()
+GET_MANY = pack(msg.MSG_GET_MANY_REQUEST, MsgRequest.GET_MANY, 1, 3)
 LONG = 20_000
 """Bytes of messages of which a transfer takes one or two at a time."""
 CLOSE_QUEUE = pack(msg.MSG_QUEUE_REQUEST, MsgRequest.QUEUE_CLOSE, 1)
@@ -260,7 +261,7 @@ class World:
         elif not user.has_open:
             user.call_made = OPEN_QUEUE
         elif what < 0.95:
-            user.call_made = GET
+            user.call_made = GET if what < 0.9 else GET_MANY
         else:
             user.call_made = CLOSE_QUEUE
         user.send(user.call_made)
@@ -279,6 +280,10 @@ class World:
                 user.has_open = error is not CsError.BAD_HANDLE
                 if error is CsError.OK:
                     self.reads[received(answer)[1]].append(Read(user.node, self.step_number))
+            elif call == GET_MANY:
+                user.has_open = error is not CsError.BAD_HANDLE
+                for one in msg.answers_in(answer):
+                    self.reads[received(one)[1]].append(Read(user.node, self.step_number))
             elif error is CsError.OK:
                 holders = self.ring_of(user.node).nodes if self.safe else [user.node]
                 self.taken[call[msg.MSG_SEND_REQUEST.size :]] = list(holders)
