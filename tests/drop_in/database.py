@@ -99,6 +99,11 @@ class Writer:
         self.promised.append(self._number)
         return True
 
+    def lost(self) -> set[int]:
+        """Numbers that were promised and are not there; all of them, if the database does not say."""
+        promised = set(self.promised)
+        return promised - set(map(int, (self.ask("select n from numbers") or "").split()))
+
 
 def lose_power(cluster: Cluster, node: Node) -> None:
     cluster.network.unplug(node.nodeid)

@@ -35,7 +35,10 @@ def seconds_without(kind: type[Pair], row: Row) -> str:
         began = time.monotonic()
         row.happens(pair)
         silence = pair.silence(began)
-    return f"more than {HOPE:.0f}" if silence is None else f"{silence:.1f}"
+        if silence is None:
+            return f"more than {HOPE:.0f}"
+        lost = pair.lost()
+    return f"{silence:.1f}, and {lost} promised writes are lost" if lost else f"{silence:.1f}"
 
 
 def compare(rows: Iterable[Row], *kinds: type[Pair]) -> None:

@@ -89,9 +89,8 @@ def fail_over(directory: Path, count: int, seconds: float) -> int:
             print(f"{turn + 1}: {node.name} {what}: {writer.silence:.1f} s without the database", flush=True)
             pair.switch_on(node)
         pair.wait_ready()
-        found = writer.ask("select n from numbers") or ""
+        lost = writer.lost()
         watch.ends.set()
-    lost = set(writer.promised) - set(map(int, found.split()))
     without = f"{median(silences):.1f} s without the database (median), {max(silences):.1f} s at most"
     print(f"{len(silences)} failovers, {without}; {len(writer.promised)} numbers promised, {len(lost)} lost")
     if watch.twice:

@@ -128,6 +128,10 @@ class Pair(ABC):
             time.sleep(0.1)
         return None
 
+    def lost(self) -> int:
+        """How much is gone of what the service has promised to keep."""
+        return 0
+
     @property
     def active(self) -> ClusterNode:
         """Who answered last."""

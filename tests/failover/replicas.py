@@ -85,6 +85,9 @@ class Replicated(Pair):
     def answers(self) -> list[Answer]:
         return self._answers.copy()
 
+    def lost(self) -> int:
+        return len(self.writer.lost())
+
     def answers_now(self) -> bool:
         return any(one.heard > time.monotonic() - 1.0 for one in self._answers[-1:])
 

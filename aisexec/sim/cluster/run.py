@@ -7,6 +7,7 @@ import traceback
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, fields, replace
+from itertools import takewhile
 from typing import Any
 
 from aisexec.icmap import Value, text, u8, u32
@@ -15,7 +16,7 @@ from aisexec.services.votequorum.options import DeviceOptions, QuorumOptions
 from aisexec.sim.checkers.registry import ALL
 from aisexec.sim.cluster._agenda import TooManyEventsError
 from aisexec.sim.cluster.arbiter import Arbiter
-from aisexec.sim.cluster.history import History, Violation
+from aisexec.sim.cluster.history import Answered, History, Regular, Violation
 from aisexec.sim.cluster.knet import KnetNetwork, address
 from aisexec.sim.cluster.network import Network
 from aisexec.sim.cluster.sealed import SealedNetwork
@@ -24,6 +25,7 @@ from aisexec.sim.plans.plan import Plan, Votes, lifetime
 from aisexec.sim.plans.steps import Conductor
 from aisexec.sim.services.registry import SERVICES
 from aisexec.totem.settings import Settings
+from ipc.errors import CsError
 
 Checker = Callable[[History], None]
 
@@ -34,6 +36,9 @@ Larger rings get more, as all talk to all while they gather."""
 
 SETTLE_ROUNDS = 12
 """Ring formations (token and consensus timeout each) that healing may take."""
+
+WORK_ROUNDS = 36
+"""So many more while the ring stays as it is, and calls of programs are answered."""
 
 STAY = 3.0
 """Token timeouts that a settled cluster has to stay as it is."""
@@ -212,7 +217,7 @@ class Simulation:
         self.conductor.heal()
         round_time = self.settings.token + self.settings.consensus
         history.must_settle_by = self._last_step() + SETTLE_ROUNDS * round_time
-        if self._settle(history.must_settle_by):
+        if self._settle(history.must_settle_by) or self._work_off(round_time):
             history.settled_at = network.now
             # Coming together is judged with the loss of an ordinary day, staying together is not: with
             # enough of it any token is lost for good now and then.
@@ -223,6 +228,19 @@ class Simulation:
             if not self._settle(network.now + round_time):
                 history.settled_at = None
         network.sample()
+
+    def _work_off(self, round_time: float) -> bool:
+        """On a slow network programs may have much to do yet: more time, as long as their calls come back."""
+        network, history = self.network, self.network.history
+        for _ in range(WORK_ROUNDS):
+            last = list(takewhile(lambda one: one.at > network.now - round_time, reversed(history.records)))
+            answers = (one for one in last if isinstance(one, Answered) and one.error != CsError.TRY_AGAIN)
+            if not any(answers) or any(isinstance(one, Regular) for one in last):
+                return False
+            history.must_settle_by += round_time
+            if self._settle(history.must_settle_by):
+                return True
+        return False
 
     def _farewell(self) -> None:
         """The programs of the other services go, and what has a time to end has the time to do so."""
