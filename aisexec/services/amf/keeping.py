@@ -75,8 +75,12 @@ class Keeping:
             self._number += 1
             self._asking[self._number] = client.id
             self._tell(key, value, self._number)
-        else:  # of this node the others are told when they are there again, or forget it
-            self._answer(client.id, CsError.OK if of_here else CsError.TRY_AGAIN)
+        elif of_here:
+            # Who is here has to know when a fence lets them go on; others are told when they are back.
+            self._tell(key, value, self._own[key].time, Flag.IF_NEWER)
+            self._answer(client.id, CsError.OK)
+        else:
+            self._answer(client.id, CsError.TRY_AGAIN)
 
     def _tell(self, key: Key, value: str | None, number: int = 0, flags: int = 0) -> None:
         flags |= Flag.LASTING * key.lasting | Flag.GONE * (value is None)

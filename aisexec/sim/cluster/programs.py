@@ -444,6 +444,7 @@ class SimulatedPrograms:
         if self._owner is not None:
             self._kept[component] = Held(component, key, self._held.get(component, 0))
             if not key:
+                self._begin_to_end(component)  # other replicas may have to be told first
                 del self._kept[component]
 
     def leave_running(self) -> None:
