@@ -34,16 +34,16 @@ def test_a_copy_that_cannot_be_ended_is_the_only_one():
     assert cluster.running("db", "unit") == ["beta"]
 
 
-def test_of_two_that_cannot_be_ended_one_is_ended_later():
+def test_of_two_that_cannot_be_ended_one_is_used_when_the_other_has_ended():
     cluster = Failover(DB)
-    copies = [cluster.node(name).programs_held.by_systemd for name in ("beta", "gamma")]
-    for each in copies:
+    copies = {name: cluster.node(name).programs_held.by_systemd for name in ("beta", "gamma")}
+    for each in copies.values():
         each["db.service"] = False
     cluster.start()
     cluster.pass_time(30)
-    (active,) = cluster.running("db", "unit")
-    other = cluster.node("gamma" if active == "beta" else "beta").programs_held
-    other.by_systemd["db.service"] = True
-    assert cluster.wait(lambda: not other.by_systemd, 10.0)
+    assert cluster.running("db", "unit") == []
+    (other,) = (line.split()[0] for line in cluster.why("db") if "is to be quiesced" in line)
+    copies[other]["db.service"] = True
+    assert cluster.wait(lambda: not copies[other], 10.0)
     cluster.pass_time(5)
-    assert cluster.running("db", "unit") == [active]
+    assert cluster.running("db", "unit") == list(copies.keys() - {other})

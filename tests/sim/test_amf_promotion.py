@@ -5,8 +5,11 @@ from __future__ import annotations
 import pytest
 
 from aisexec.sim.cluster.history import Called, Heard
+from ipc.layouts import amf
 from ipc.layouts.amf import Operation
+from ipc.layouts.sa import pack_name
 from tests.harness.failover import NAMES, Failover
+from tests.sim.test_amf_fencing import FENCE, TWO
 
 DB = """
 service db {
@@ -168,3 +171,44 @@ def test_several_are_promoted_and_an_address_is_where_one_is(number, count):
     cluster.pass_time(5)
     assert len(promoted(cluster)) == count
     assert not set(others) & set(events(cluster, begin))
+
+
+@pytest.mark.parametrize("first", ["ill", "primary"])
+def test_a_primary_that_all_have_forgotten_stays_the_only_one(cluster, first):
+    """Its guard has it yet; on another node the agent can neither say whether it runs nor stop it."""
+    (primary,) = promoted(cluster)
+    ill, third = (name for name in NAMES[:3] if name != primary)
+    assert cluster.order(Operation.MAINTENANCE_ON, primary) == "OK"
+    cluster.pass_time(1)
+    begin = len(cluster.history.records)
+    cluster.node(primary).end("crash")
+    for name in (ill, third):
+        cluster.node(name).power_off()
+    cluster.node(ill).programs_held.trouble("ill", "db", 4.0)
+    for name in (ill, third, primary) if first == "ill" else (primary, third, ill):
+        cluster.node(name).start()
+        cluster.pass_time(1)
+    cluster.pass_time(30)
+    assert cluster.order(Operation.MAINTENANCE_OFF, primary) == "OK"
+    cluster.pass_time(30)
+    assert [one for one in events(cluster, begin) if "moted" in one] == []
+    assert sorted(cluster.running("db", "pgsql")) == list(NAMES[:3])
+
+
+@pytest.mark.parametrize(("score", "expected"), [("1000", True), ("-INFINITY", False)])
+def test_a_score_counts_that_is_given_while_the_primary_is_being_fenced(score, expected):
+    cluster = Failover(DB, 2, FENCE, quorum=TWO).start()
+    assert cluster.wait(lambda: promoted(cluster), 20)
+    (primary,) = promoted(cluster)
+    other = "beta" if primary == "alpha" else "alpha"
+    cluster.outlets.delay = 9.0
+    cluster.pass_time(1)
+    cluster.node(primary).end("lost")
+    cluster.pass_time(4)
+    name, value, layout = b"master-db.pgsql", score.encode(), amf.AMF_ATTRIBUTE_REQUEST
+    size = layout.size + len(name) + len(value)
+    head = amf.AmfRequest.ATTRIBUTE, size, amf.Keep.WRITE, amf.Scope.NODE, len(name), len(value)
+    cluster.ask(layout.pack(layout.cls(*head, pack_name(b""))) + name + value, other)
+    cluster.pass_time(30)
+    assert cluster.outlets.switched == [(primary, "off")]
+    assert promoted(cluster) == [other] * expected

@@ -244,7 +244,7 @@ def test_who_meets_a_node_that_remembers_nothing_keeps_what_it_runs():
 def test_who_meets_a_node_that_has_never_heard_of_such_a_message_ends_at_once(monkeypatch):
     """Nodes of version 0.1.0 start what runs here as soon as they have quorum."""
     knows = Returning.knows
-    monkeypatch.setattr(Returning, "knows", lambda one, nodeid: None if nodeid == 1 else knows(one, nodeid))
+    monkeypatch.setattr(Returning, "knows", lambda one, node, **what: node == 1 or knows(one, node, **what))
     monkeypatch.setattr(Takeover, "_partner_is_unknown", False)
     cluster = make(2, BOTH, quorum=replace(TWO, wait_for_all=False))
     assert cluster.runs("db", "beta")

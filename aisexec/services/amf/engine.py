@@ -37,6 +37,7 @@ from aisexec.services.amf.local import NODE, REPAIRED, LocalUnits, Place
 from aisexec.services.amf.messages import (
     AMF_OP,
     KNOWS_RETURN,
+    RIVALS,
     SERVICE,
     AmfOp,
     Entry,
@@ -298,7 +299,7 @@ class Amf(Service):
             self._judge()
         claims = self.local.copies.are_known and not self.local.must_end
         if claims and (units := self._returning.claim()) is not None:
-            self._say(Function.HOLDS, rest=pack_units(units))
+            self._say(Function.HOLDS, detail=RIVALS * self._returning.all_know_rivals, rest=pack_units(units))
 
     def _say(self, function: Function, **what: int | str | bytes) -> None:
         """What runs here, once in each ring; before it what operators have ordered."""
@@ -506,7 +507,7 @@ class Amf(Service):
         phase = self.table.phase
         if nodeid == self.context.nodeid:
             self._said_clean = -1
-        self.table.holds(nodeid, unpack_units(rest_of(message)), op.time)
+        self.table.holds(nodeid, unpack_units(rest_of(message)), op.time, rivals=op.detail == RIVALS)
         if nodeid == self.context.nodeid:
             self.local.claimed()
             self._keeping.tell_again()  # of agents, which is forgotten with the rest
@@ -523,7 +524,7 @@ class Amf(Service):
 
     def _continue(self, nodeid: int, op: AmfOp, message: bytes) -> None:
         if op.detail == KNOWS_RETURN:
-            self._returning.knows(nodeid)
+            self._returning.knows(nodeid, rivals=op.number == RIVALS)
             if self._returning.pending:
                 self._say_clean()
 
@@ -701,7 +702,7 @@ class Amf(Service):
         self._settled = True
         self._outbox.closed = False
         if self.table.cluster.units:
-            self._order(Function.CONTINUE, detail=KNOWS_RETURN)
+            self._order(Function.CONTINUE, detail=KNOWS_RETURN, number=RIVALS)
         self.quorum_changed()
         self._keeping.tell_again()
         self._outbox.flush()

@@ -60,7 +60,7 @@ class LocalUnits:
         self._removed: list[UnitRunner] = []
         """Units of a former amf.conf that have not ended."""
         self._leftovers: set[Leftover] = set()
-        self.copies = Copies(context, self, lambda: self.changed())
+        self.copies = Copies(context, self, self._copies_changed)
         self._told_gone: set[int] = set()
         """Instances of which all were told that nothing is left here."""
         self.use(table)
@@ -193,13 +193,15 @@ class LocalUnits:
         """Nothing was started by a guard; has somebody else?"""
         self.copies.look(place for runner in self.runners.values() for place in runner.places())
 
+    def _copies_changed(self) -> None:
+        if self.acts:
+            self.look_at_all()
+        self.changed()
+
     def claimed(self) -> None:
-        """All know what runs here: what could not be ended is used, if it is to run here."""
+        """All know what runs here."""
         for runner in self.runners.values():
             runner.claim_heard()
-        for name in self.copies.stuck:
-            if self.table.given_to[self.places[name].unit.number]:
-                self.copies.leave(name)
 
     def clean(self) -> None:
         """The guard has ended everything."""
@@ -219,6 +221,12 @@ class LocalUnits:
     @property
     def now(self) -> float:
         return self._context.now
+
+    def has_copy(self, unit: Unit) -> bool:
+        return self.copies.any and not self.copies.stuck.isdisjoint(one.name for one in unit.components)
+
+    def use_copy(self, component: Component) -> None:
+        self.copies.leave(component.name)
 
     def is_needed(self, unit: Unit) -> bool:
         groups = self.table.cluster.groups

@@ -38,7 +38,8 @@ class Function(IntEnum):
     FAILED = 7
     """A unit has ended and is not started again by its node."""
     CONTINUE = 8
-    """There are decisions left to make.  detail: KNOWS_RETURN of who knows HOLDS and RETURNS."""
+    """There are decisions left to make.  detail: KNOWS_RETURN of who knows HOLDS and RETURNS; number:
+    RIVALS of who knows that."""
     ADMIN = 9
     """An operator's order: detail is the operation, instance the kind of entity, unit its number; number: a
     nodeid."""
@@ -58,12 +59,14 @@ class Function(IntEnum):
     """number: that of NOTIFY; unit: who was told."""
     HOLDS = 17
     """Units run at the sender, and the others have forgotten it or never heard: see pack_units.  Nothing else
-    does, and it may get work."""
+    does, and it may get work.  detail: RIVALS, if all know it."""
     RETURNS = 18
     """The executive of the sender is about to be started anew, and what runs there goes on."""
 
 
 KNOWS_RETURN: Final = 1
+RIVALS: Final = 1
+"""Of units that claim the same, all are noted until they have stopped."""
 
 
 class AmfOp(NamedTuple):

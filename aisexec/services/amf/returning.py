@@ -47,6 +47,7 @@ class Returning:
         """In this ring it cannot be said."""
         self._know: set[int] = set()
         """Nodes that know HOLDS and RETURNS."""
+        self._know_rivals: set[int] = set()
         self._patience: Alarm | None = None
 
     def begin(self) -> None:
@@ -61,12 +62,20 @@ class Returning:
     def new_ring(self) -> None:
         """Its members say what they know."""
         self._know.clear()
+        self._know_rivals.clear()
         self._refused = False
         self._stop_waiting()
 
-    def knows(self, nodeid: int) -> None:
-        """HOLDS and RETURNS."""
+    def knows(self, nodeid: int, *, rivals: bool) -> None:
+        """HOLDS and RETURNS; and what is done with two that claim the same?"""
         self._know.add(nodeid)
+        if rivals:
+            self._know_rivals.add(nodeid)
+
+    @property
+    def all_know_rivals(self) -> bool:
+        """See Table.holds."""
+        return self._engine.table.present <= self._know_rivals | {self._context.nodeid}
 
     def work_is_given_out_by(self, nodeid: int) -> None:
         """One that does not know HOLDS gives out what runs here, too: there is no time left to wait."""

@@ -243,21 +243,50 @@ class Table:
         if self.phase is Phase.GATHERING and all(node.ready for node in self.nodes.values()):
             self.begin(Phase.STARTING)
 
-    def holds(self, nodeid: int, claimed: Iterable[Claimed], time: int) -> None:
-        """Nothing runs there but these, which are active unless others are."""
+    def holds(self, nodeid: int, claimed: Iterable[Claimed], time: int, *, rivals: bool = True) -> None:
+        """Nothing runs there but these, which are active unless others are; then they have to stop.
+
+        rivals: all nodes note that they have not yet; those before version 1.3 forget them.
+        """
+        begins = self.phase is not Phase.WORKING  # so nobody has gone on with what he has claimed
         self.clean(nodeid, time, "its executive was started anew")
         for number, stands_by, works in claimed:
             unit = self.cluster.units[number]
             group = self.cluster.groups[unit.group]
             for instance in group.instances if unit.nodeid == nodeid and is_claimable(group) else ():
-                others = any(one.hot for one in self.given[instance].values())
-                if stands_by or (instance not in self.leftovers and not (others and is_single(group))):
-                    if self.kept is not None:
-                        self.kept |= {instance}
-                    self.plan[instance][number] = STANDBY if stands_by else ACTIVE
-                    self._order(instance, number, self.plan[instance][number])
+                others = self._rivals(instance, number)
+                doubtful = begins and not any(self.given[instance][other].done for other in others)
+                if rivals and doubtful and works and not stands_by:
+                    while others:
+                        self._has_to_stop(instance, others.pop())
+                if stands_by or not (instance in self.leftovers or others):
+                    self._take_claim(instance, number, STANDBY if stands_by else ACTIVE)
                     if works:
                         self.done(number, instance, self.number, nodeid, time)
+                elif rivals:
+                    self._has_to_stop(instance, number)
+
+    def _take_claim(self, instance: int, unit: int, role: HaState) -> None:
+        if self.kept is not None:
+            self.kept |= {instance}
+        self.plan[instance][unit] = role
+        self._order(instance, unit, role)
+
+    def _has_to_stop(self, instance: int, unit: int) -> None:
+        """Nobody else begins before it has."""
+        self.plan[instance].pop(unit, None)
+        self._order(instance, unit, QUIESCED)
+        self.given[instance][unit].hot = True
+
+    def is_contested(self, instance: int, unit: int) -> bool:
+        """It has claimed to be active, and another unit may be, too."""
+        return self.phase is not Phase.WORKING or bool(self._rivals(instance, unit))
+
+    def _rivals(self, instance: int, unit: int) -> list[int]:
+        """Others that may be active for it, where only one is to be."""
+        if not is_single(self.cluster.groups[self.cluster.units[unit].group]):
+            return []
+        return [other for other, one in self.given[instance].items() if one.hot and other != unit]
 
     def drop(self, nodeid: int, time: int, why: str) -> None:
         """A node is gone for good, and what it had is free."""
@@ -326,7 +355,7 @@ class Table:
             return
         given.done, given.since, self.units[unit].step = True, time, None
         if given.role is not ACTIVE:
-            given.hot = False
+            self._cool(instance, given)
         if self.cluster.units[unit].waits:
             replica = self.cluster.units[unit].replica is not None
             self.units[unit].presence = _presence_by(given.role, replica=replica)
@@ -337,6 +366,12 @@ class Table:
         elif given.role is STANDBY:
             self._tell(Event(time, Entity.INSTANCE, instance, unit, "standby", STANDBY))
         self._look(self.cluster.instances[instance].group)
+
+    def _cool(self, instance: int, given: Given) -> None:
+        """It is not active any more; one that has claimed the same may wait for that."""
+        if given.hot:
+            given.hot = False
+            self.touched.update(unit for unit, one in self.given[instance].items() if one.hot)
 
     def _tell_active(self, unit: int, instance: int, time: int) -> None:
         self.former.pop(instance, None)
@@ -444,7 +479,7 @@ class Table:
             self.plan[instance].pop(unit.number, None)
 
     def _forget(self, unit: int, instance: int) -> None:
-        del self.given[instance][unit]
+        self._cool(instance, self.given[instance].pop(unit))
         del self.given_to[unit][instance]
         self.touched.add(unit)
 

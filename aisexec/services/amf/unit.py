@@ -85,6 +85,12 @@ class Surroundings(starting.Node, duties.Node, Protocol):
     def is_needed(self, unit: Unit) -> bool:
         """By something that still runs here."""
 
+    def has_copy(self, unit: Unit) -> bool:
+        """Something of it runs that others have started, and has not ended yet."""
+
+    def use_copy(self, component: Component) -> None:
+        """If there is one, it is not ended any more."""
+
     def lacks(self, unit: Unit) -> bool:
         """Something that it needs is to run here, and does not, or has to end."""
 
@@ -120,6 +126,11 @@ class Surroundings(starting.Node, duties.Node, Protocol):
 
     def repaired(self, unit: int) -> None:
         """Tell all that it may get work again."""
+
+
+def _nothing() -> Steps:
+    """Until something has changed."""
+    yield
 
 
 class UnitRunner:
@@ -453,6 +464,8 @@ class UnitRunner:
                 return self._demote(component)
         if (step := self.duties.cease(self.unit, self.up, serves=may)) is not None:
             return step
+        if may and self._waits_for_rival:
+            return _nothing()
         if may:
             self._tell_done(begun=False)
         for component in self._components:
@@ -461,6 +474,18 @@ class UnitRunner:
             if component.promotes and may and self.is_active and not self._starter.promoted:
                 return self._promote(component)
         return None if self.unit.waits else self.duties.next(self.unit, self.up, serves=may)
+
+    @property
+    def _waits_for_rival(self) -> bool:
+        """What it has claimed another unit may do; or it is to stop, and a copy of it has not."""
+        for instance, given in self._given().items() if self.unit.waits else ():
+            if given.done or not given.hot:
+                continue
+            if given.role is not HaState.ACTIVE:
+                return self._node.has_copy(self.unit)
+            if self._node.table.is_contested(instance, self.unit.number):
+                return True
+        return False
 
     def _confirm(self) -> None:
         """Nothing is left to do."""
@@ -519,6 +544,7 @@ class UnitRunner:
                     pause, self._before_start = self._before_start, 0.0
                     yield from self._pause(pause)
                 self.up.add(component.name)
+                self._node.use_copy(component)
                 why = yield from self._starter.start(component)
                 if not why:
                     self._keep(component)
