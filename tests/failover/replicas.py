@@ -193,7 +193,8 @@ class PacemakerReplicas(Replicated, Pacemakers):
         return super().is_ready() and self.follows("crm_attribute", "pgsql")
 
     def move(self) -> None:
-        self._call("crm_resource", "--move", "--promoted", "--resource", "db")
+        ban = f'<rsc_location id="ban" rsc="db" role="Master" node="{self.active.name}" score="-INFINITY"/>'
+        self._call("cibadmin", "--create", "--scope", "constraints", "--xml-text", ban)
 
 
 def _cable(pair: Pair) -> None:

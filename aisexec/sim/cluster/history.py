@@ -377,6 +377,8 @@ class History:
     """Nodes that are up at the end."""
     disks_lost: set[int] = field(default_factory=set)
     """Nodes whose disks have forgotten something that they had synced."""
+    clocks_set: bool = False
+    """Somebody has set one on the wall."""
     index: object = field(default=None, repr=False, compare=False)
     """What checkers have worked out together, see aisexec.sim.checkers.index."""
     corrupted: bool = False

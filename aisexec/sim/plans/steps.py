@@ -192,6 +192,7 @@ class Conductor:
 
         def act() -> None:
             machine.ahead += seconds
+            self.network.history.clocks_set = True
 
         return act
 
