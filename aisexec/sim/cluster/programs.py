@@ -192,10 +192,10 @@ class SimulatedPrograms:
         setattr(outlets, how, True)
         self._node.world.later(seconds, lambda: setattr(outlets, how, False))
 
-    def see_maintenance(self, nodes: Set[int]) -> None:
-        """What the executive knows of it; one that has just begun does not count."""
+    def see_maintenance(self, nodes: Set[int], *, heard: bool) -> None:
+        """What the executive knows of it.  It begins when it is heard by whoever could take over."""
         held = not nodes.isdisjoint((0, self._node.life[0]))
-        if held is (self._maintained_since is None):
+        if held is (self._maintained_since is None) and (heard or not held):
             self._maintained_since = self._node.world.now if held else None
 
     def _may_end(self, component: str) -> bool:

@@ -153,7 +153,8 @@ class WatchedExecutive(Executive):
         """To the simulated guard: then it writes down what is ended all the same."""
         if self._failover is not None and (self._knew_orders or self._failover.table.ordered_at):
             self._knew_orders = True
-            self.node.programs_held.see_maintenance(self._failover.table.maintenance)
+            heard = not self.sync.running and (self.quorate or not self.options.votequorum)
+            self.node.programs_held.see_maintenance(self._failover.table.maintenance, heard=heard)
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
         node, world = self.node, self.node.world
