@@ -16,7 +16,7 @@ from typing import Final
 from guard.lines import decode_request, encode
 from guard.loop import Loop
 from guard.processes import look_at
-from guard.protocol import LINE_MAX, NOT_UNDERSTOOD, SOCKET_SUFFIX, Ended, Notice, Report, Request
+from guard.protocol import LINE_MAX, NOT_UNDERSTOOD, SOCKET_SUFFIX, Notice, Report, Request
 
 UNSENT_MAX: Final = 4 * 1024 * 1024
 """Bytes that the executive has not read: then it is as good as gone."""
@@ -109,8 +109,6 @@ class Executives:
         self._came = came
         self._gone = gone
         self._channel: Channel | None = None
-        self._missed: list[Ended] = []
-        """Programs that have ended while there was none."""
         self._listener: socket.socket | None = None
         with suppress(OSError):  # then everything ends with the executive
             path.unlink(missing_ok=True)
@@ -136,11 +134,9 @@ class Executives:
         self._channel = Channel(self._loop, sock, self._handle, self._closed)
 
     def send(self, report: Report) -> None:
-        """What the next one has to know waits for it."""
+        """If one is there; the next one is told what it has to know when it comes."""
         if self._channel is not None:
             self._channel.send(report)
-        elif isinstance(report, Ended):
-            self._missed.append(report)
 
     def close(self) -> None:
         """Nobody finds us any more."""
@@ -162,9 +158,6 @@ class Executives:
             return
         self.take(sock)
         self._came()
-        missed, self._missed = self._missed, []
-        for report in missed:
-            self.send(report)
 
 
 def credentials(sock: socket.socket) -> tuple[int, int, int]:

@@ -80,8 +80,8 @@ class Guard:
         self._groups = groups
         self._reaper = Reaper(loop, groups)
         self._addresses = Addresses(loop, self._contested)
-        self._holders: dict[str, int] = {}
-        """Numbers of the requests for addresses."""
+        self._holders: dict[str, AddAddress] = {}
+        """Requests for addresses."""
         self._holdings = Holdings()
         self._outlives = False
         """What is kept may go on without an executive."""
@@ -238,10 +238,14 @@ class Guard:
         def ended() -> None:
             if not job.error:
                 assert job.status is not None
-                self._send(Ended(request.number, job.status, job.output.text()))
+                self._tell_end(request.component, Ended(request.number, job.status, job.output.text()))
 
         job.executed = lambda: self._send(Started(request.number, job.error[:TEXT_MAX]))
         job.ended = ended
+
+    def _tell_end(self, component: str, report: Ended) -> None:
+        self._holdings.ended(component, report)
+        self._send(report)
 
     def _stop(self, request: Stop) -> None:
         component, held = request.component, self._holdings
@@ -318,7 +322,7 @@ class Guard:
                 self._save()
             self._send(Addressed(request.number, problem))
 
-        self._holders[request.address] = request.number
+        self._holders[request.address] = request
         self._addresses.add(request.address, request.device, answer)
 
     def _contested(self, address: str, why: str, lost: bool) -> None:
@@ -327,7 +331,8 @@ class Guard:
             self._send(Notice(f"{why}; it stays here, so end it there"))
             return
         self._give_up(address)
-        self._send(Ended(self._holders[address], UNKNOWN_STATUS, why))
+        holder = self._holders[address]
+        self._tell_end(holder.component, Ended(holder.number, UNKNOWN_STATUS, why))
 
     def _remove_address(self, request: RemoveAddress) -> None:
         problem = self._give_up(request.address)

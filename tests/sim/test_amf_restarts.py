@@ -308,3 +308,27 @@ def test_what_has_ended_since_it_was_said_to_run_is_started_again(monkeypatch):
         node.program_event(Clean("the lease is over"), node.life)
     assert cluster.running("db") == cluster.running("web") == []
     assert cluster.wait(lambda: len(cluster.running("web")) == len(cluster.running("db")) == 1, 10.0)
+
+
+@pytest.mark.parametrize("how", ["kill", "upgrade"])
+def test_what_has_died_in_maintenance_is_started_again_by_the_next_executive(how):
+    cluster = make()
+    assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
+    cluster.pass_time(1)
+    cluster.node("alpha").programs_held.kill("web", "program")
+    cluster.pass_time(1)
+    restart(cluster, how, "alpha")
+    cluster.pass_time(10)
+    assert cluster.running("web") == []
+    assert cluster.order(Operation.MAINTENANCE_OFF, "cluster") == "OK"
+    assert cluster.runs("web", "alpha", within=5.0)
+
+
+def test_who_is_told_to_stop_in_its_first_moment_ends_its_services_before_it_goes():
+    cluster = make()
+    alpha = cluster.node("alpha")
+    alpha.end("crash")
+    alpha.start()
+    alpha.leave(lingering=5.0)
+    assert cluster.runs("web", "beta", within=2.0)
+    assert alpha.up

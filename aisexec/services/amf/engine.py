@@ -132,6 +132,8 @@ class Amf(Service):
         """What others believe to run here does not."""
         self._why_clean = STARTED_ANEW
         self._leaves = False
+        self._stops_early = False
+        """It was told to stop before the guard had said what runs here."""
         self._has_left = False
         """Others know that nothing runs here any more."""
         self._disagreement: Alarm | None = None
@@ -246,6 +248,7 @@ class Amf(Service):
             self._programs_ready = True
             self._returning.begin()
             self.local.resume(event.held)
+            self._stop_if_told()
             self.look()
             self._see_to_lease()
         elif isinstance(event, Clean):
@@ -256,6 +259,7 @@ class Amf(Service):
             if not self._programs_ready:
                 self.local.look_for_copies()
             self._programs_ready = self._must_say_clean = True
+            self._stop_if_told()
             self._keeping.forget_agents()
             self._takeover.fencing.guard_lost()
             self._takeover.see_to_fences()
@@ -719,14 +723,22 @@ class Amf(Service):
             self._order(Function.RETURNS)
             return True
         node = self.table.nodes.get(self.context.nodeid)
-        self._leaves = (node is not None and node.ready) or self.local.busy
+        counted_on = (node is not None and node.ready) or self.local.busy
+        self._leaves, self._stops_early = counted_on or self._programs_ready, not self._programs_ready
         self.look()
-        return self._leaves
+        return counted_on
+
+    def _stop_if_told(self) -> None:
+        """Other services may keep the executive for a while: nothing is to be started meanwhile."""
+        if self._stops_early:
+            self._stops_early = self._leaves = False
+            self.leaving()
 
     @property
     def ends_programs(self) -> bool:
         """Something still runs, or others do not know yet that nothing does."""
-        return self._leaves and not self._has_left and (self.local.busy or self._settled)
+        can_tell = self._settled and self._takes_part
+        return self._leaves and not self._has_left and (self.local.busy or can_tell)
 
     # ------------------------------------------------------------- the send queue
 

@@ -134,7 +134,7 @@ class Clients:
     def _connect(self, pid: int, service: str) -> None:
         node = self._node
         creds, runner = Credentials(pid, 0, 0), node.runner
-        if runner.admit(service, creds):
+        if (pid >= FIRST_LAUNCHED and self.program(pid)) or runner.admit(service, creds):
             return
         socket = node.process.sockets.open()
         client = Client(self, socket)

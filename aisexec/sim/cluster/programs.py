@@ -127,8 +127,8 @@ class SimulatedPrograms:
         """Numbers of the requests, by component."""
         self._units: set[str] = set()
         """Components that are units of systemd."""
-        self._missed: list[Ended] = []
-        """Programs that have ended while there was none."""
+        self._dead: dict[str, tuple[int, int]] = {}
+        """Programs that have ended by themselves: number of the request, and status."""
         self._maintained_since: float | None = None
         """Nothing may be ended; None: it may."""
         self._ending_since: dict[str, float] = {}
@@ -270,11 +270,11 @@ class SimulatedPrograms:
         self._node.world.later(ENDING, begin)
 
     def _resume(self) -> None:
-        """What has ended meanwhile is told behind it."""
+        """What has ended by itself is told behind it, once more if need be."""
         others = (Held(component, "", 0) for component in self._held.keys() - self._kept.keys())
-        missed, self._missed = self._missed, []
+        dead = [Ended(*self._dead[component], "") for component in self._kept if component in self._dead]
         self._tell(Resumed((*self._kept.values(), *sorted(others))))
-        for event in missed:
+        for event in dead:
             self._tell(event)
 
     def executive_ended(self, how: str) -> None:
@@ -305,8 +305,6 @@ class SimulatedPrograms:
     def _tell(self, event: ProgramEvent) -> None:
         if self._owner is not None:
             self._node.program_event(event, self._owner)
-        elif isinstance(event, Ended):
-            self._missed.append(event)
 
     def _soon(self, action: Callable[[], None]) -> None:
         life = self._owner
@@ -442,7 +440,8 @@ class SimulatedPrograms:
 
     def keep(self, component: str, key: str) -> None:
         if self._owner is not None:
-            self._kept[component] = Held(component, key, self._held.get(component, 0))
+            number = self._held.get(component, self._dead.get(component, (0, 0))[0])
+            self._kept[component] = Held(component, key, number)
             if not key:
                 self._begin_to_end(component)  # other replicas may have to be told first
                 del self._kept[component]
@@ -487,6 +486,7 @@ class SimulatedPrograms:
             self._tell(Clean("the lease is over"))
             return
         self._held[component] = number
+        self._dead.pop(component, None)
         service, asked = _service(component), self._node.world.now - REACTION
         if self._ending_since.get(service, asked) < asked - MOMENT:  # else it ends as it begins
             del self._ending_since[service]
@@ -502,6 +502,7 @@ class SimulatedPrograms:
 
     def _died(self, component: str, number: int, status: int) -> None:
         self._record_end(component, "by itself")
+        self._dead[component] = number, status
         self._tell(Ended(number, status, ""))
 
     def _record(self, what: str, component: str, *how: str) -> None:

@@ -173,7 +173,7 @@ class TestAnotherExecutive:
         kept, *others = sorted(after.first.held, key=lambda held: held.number)
         assert kept == Held("kept", "key", 1)
         if others:  # the guard has not seen yet that it is gone
-            assert after.next().number == 2
+            assert after.next().number != 1
         os.kill(self.pid, signal.SIGKILL)
         assert after.next() == Ended(1, -signal.SIGKILL, "")
         after.programs.run(3, "web", shell("true"), PATIENCE)
@@ -184,6 +184,15 @@ class TestAnotherExecutive:
         self.service.die()
         os.kill(self.pid, signal.SIGKILL)
         wait_until(lambda: not processes_with(self.word), PATIENCE, "it has ended")
+        after = Service(self.directory)
+        assert after.first == Resumed((Held("kept", "key", 1),))
+        assert after.next() == Ended(1, -signal.SIGKILL, "")
+        after.die()
+
+    def test_hears_again_of_what_the_one_before_has_done_nothing_about(self):
+        os.kill(self.pid, signal.SIGKILL)
+        assert self.service.next() == Ended(1, -signal.SIGKILL, "")
+        self.service.die()
         after = Service(self.directory)
         assert after.first == Resumed((Held("kept", "key", 1),))
         assert after.next() == Ended(1, -signal.SIGKILL, "")
