@@ -30,11 +30,11 @@ from aisexec.services.quorum import Quorum
 from aisexec.services.votequorum.clients import Audience, Clients
 from aisexec.services.votequorum.config import LiveConfiguration
 from aisexec.services.votequorum.counting import Counting
-from aisexec.services.votequorum.device import OPERATION_REGISTER, Device
+from aisexec.services.votequorum.device import DEVICE_FLAGS, OPERATION_REGISTER, Device
 from aisexec.services.votequorum.extra_info import ExtraInfo
 from aisexec.services.votequorum.lms import LastManStanding
 from aisexec.services.votequorum.options import QuorumOptions
-from aisexec.services.votequorum.state import ALL_FLAGS, QDEVICE, Ballot, Flag, Voter
+from aisexec.services.votequorum.state import ALL_FLAGS, NO_FLAGS, QDEVICE, Ballot, Flag, Voter
 from aisexec.totem.types import LOG_ERR, LOG_INFO, RingId
 from ipc.layouts.votequorum import SERVICE_NAME, NodeState
 
@@ -309,7 +309,9 @@ class VoteQuorum(Service):
         One that has quorum knows better than we how many votes to expect, as long as we have none.
         """
         ballot = self.ballot
-        node.flags = Flag(info.flags & ALL_FLAGS)
+        # What we said just before the ring broke comes behind what our device has said since.
+        known = DEVICE_FLAGS if node is ballot.us else NO_FLAGS
+        node.flags = Flag(info.flags & ALL_FLAGS) & ~known | node.flags & known
         node.votes = info.votes
         leaving = bool(node.flags & Flag.LEAVING)
         node.state = NodeState.LEAVING if leaving else NodeState.MEMBER

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from aisexec.sim.checkers.index import Index, Message, Passage, index, name, show, when
+from aisexec.sim.checkers.index import Index, Message, Passage, index, name, sequences, show, when
 from aisexec.sim.cluster.history import History, Life, Violation
 
 PROPERTY = "agreed order"
@@ -83,36 +83,29 @@ def _compare(
 
 
 def _check_holes(history: History, indexed: Index) -> None:
-    """What one sender has sent is delivered in that order and without gaps, within one configuration.
-
-    What was sent during a synchronisation goes ahead of what waits for its end: two sequences.
-    """
-    place: dict[int, tuple[Life, bool, int]] = {}
-    counts: Counter[tuple[Life, bool]] = Counter()
-    for passages in indexed.passages.values():
-        for passage in passages:
-            for sent in passage.submitted:
-                if sent.message in indexed.unique:
-                    kind = sent.life, sent.synchronising
-                    place[sent.message] = *kind, counts[kind]
-                    counts[kind] += 1
+    """What one sender has sent is delivered in that order and without gaps, within one configuration."""
+    place: dict[int, tuple[Life, int, int]] = {}
+    for life, passages in indexed.passages.items():
+        for number, sequence in enumerate(sequences(passages)):
+            unique = (sent.message for sent in sequence if sent.message in indexed.unique)
+            place |= {message: (life, number, at) for at, message in enumerate(unique)}
     for passages in indexed.passages.values():
         for passage in passages:
             _check_senders(history, indexed, passage, place)
 
 
 def _check_senders(
-    history: History, indexed: Index, passage: Passage, place: dict[int, tuple[Life, bool, int]]
+    history: History, indexed: Index, passage: Passage, place: dict[int, tuple[Life, int, int]]
 ) -> None:
     announced = passage.transitional
     along = () if announced is None else announced.members
-    last: dict[tuple[Life, bool], int] = {}
+    last: dict[tuple[Life, int], int] = {}
     for number, (sender, message) in enumerate(passage.delivered):
         known = place.get(message)
         if known is None:
             continue
-        life, synchronising, at = known
-        before = last.get((life, synchronising))
+        life, sequence, at = known
+        before = last.get((life, sequence))
         if before is not None:
             gap_is_wrong = number < len(passage.regular) or sender in along
             if at <= before or (gap_is_wrong and at != before + 1):
@@ -124,4 +117,4 @@ def _check_senders(
                     f" {name(life)} sent, and the last one delivered was number {before + 1}",
                     (indexed.unique[message], *record),
                 )
-        last[life, synchronising] = at
+        last[life, sequence] = at

@@ -225,6 +225,20 @@ def _make(history: History) -> Index:
     return made
 
 
+def sequences(passages: list[Passage]) -> list[list[Submitted]]:
+    """What a life has sent, each list in its order: ordinary messages, and those of each synchronisation.
+
+    These go ahead of what waits for its end, and of what is left of the one before.
+    """
+    found: list[list[Submitted]] = [[], []]
+    for passage in passages:
+        for sent in passage.submitted:
+            found[-1 if sent.synchronising else 0].append(sent)
+        if passage.synchronised_at is not None:
+            found.append([])
+    return found
+
+
 def name(life: Life) -> str:
     """A node, and which of its lives when it is not the first."""
     return f"node {life[0]}" + (f" (life {life[1] + 1})" if life[1] else "")

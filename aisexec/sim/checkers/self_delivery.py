@@ -10,9 +10,9 @@ configuration that lasts.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 
-from aisexec.sim.checkers.index import Index, Message, Passage, index, name, show
+from aisexec.sim.checkers.index import Index, Message, Passage, index, name, sequences, show
 from aisexec.sim.cluster.history import Delivered, History, Life, Submitted, Violation
 
 PROPERTY = "self-delivery"
@@ -25,21 +25,26 @@ def check(history: History) -> None:
     indexed = index(history)
     for life in indexed.passages:
         whole = life not in indexed.ended and history.settled_at is not None
-        for synchronising in (False, True):
-            _check_life(history, indexed, life, synchronising=synchronising, whole=whole)
+        _check_life(history, indexed, life, whole=whole)
     for passages in indexed.rings.values():
         _check_witnesses(history, indexed, passages)
 
 
-def _check_life(
-    history: History, indexed: Index, life: Life, *, synchronising: bool, whole: bool
-) -> None:
+def _check_life(history: History, indexed: Index, life: Life, *, whole: bool) -> None:
+    """Bytes that are in several sequences cannot be told apart."""
     passages = indexed.passages[life]
-    every = [s for passage in passages for s in passage.submitted]
-    others = {s.message for s in every if s.synchronising is not synchronising}
-    sent = [s for s in every if s.synchronising is synchronising and s.message not in others]
-    ours = {s.message for s in sent}
-    got = [r for p in passages for r in p.records if r.sender == life[0] and r.message in ours]
+    every = sequences(passages)
+    times = Counter(message for sequence in every for message in {sent.message for sent in sequence})
+    own = [record for passage in passages for record in passage.records if record.sender == life[0]]
+    for sequence in every:
+        sent = [one for one in sequence if times[one.message] == 1]
+        ours = {one.message for one in sent}
+        _check_sequence(history, indexed, sent, [one for one in own if one.message in ours], whole=whole)
+
+
+def _check_sequence(
+    history: History, indexed: Index, sent: list[Submitted], got: list[Delivered], *, whole: bool
+) -> None:
     for number, record in enumerate(got):
         if number >= len(sent) or record.message != sent[number].message:
             raise _instead(history, sent[min(number, len(sent) - 1)], record)

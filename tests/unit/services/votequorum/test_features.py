@@ -201,6 +201,20 @@ def test_a_device_votes_as_long_as_it_polls() -> None:
     assert any("lost contact with quorum device dev" in line for line in node.context.lines)
 
 
+def test_an_old_word_of_ours_does_not_bring_back_the_vote_of_the_device() -> None:
+    """It was said just as the ring broke, and waits until the services are in step again."""
+    node = with_device()
+    node.ring(1, 2)
+    node.ring(1)
+    node.register()
+    node.poll()
+    voted = node.ballot.us.flags
+    node.poll(vote=0)
+    assert node.state == (2, False)
+    node.info(1, flags=voted)
+    assert node.state == (2, False)
+
+
 def test_synchronisation_waits_for_the_device() -> None:
     node = with_device()
     node.ring(1)
