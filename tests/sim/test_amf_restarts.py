@@ -332,3 +332,19 @@ def test_who_is_told_to_stop_in_its_first_moment_ends_its_services_before_it_goe
     alpha.leave(lingering=5.0)
     assert cluster.runs("web", "beta", within=2.0)
     assert alpha.up
+
+
+@pytest.mark.parametrize("after", [0.0, 0.5])
+def test_in_maintenance_an_executive_may_be_stopped_before_it_has_met_the_others(after):
+    cluster = make()
+    assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
+    cluster.pass_time(1)
+    alpha = cluster.node("alpha")
+    alpha.end("crash")
+    cluster.partition([1], [2, 3])
+    alpha.start()
+    cluster.pass_time(after)
+    alpha.leave()
+    cluster.pass_time(20)
+    assert not alpha.up
+    assert cluster.running("web") == ["alpha"]

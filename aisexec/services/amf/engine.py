@@ -717,7 +717,8 @@ class Amf(Service):
 
     def leaving(self) -> bool:
         """Others take over as soon as everything has ended here, unless it goes on."""
-        if self.local.busy and self._returning.leaves_running(outlives=self._takeover.outlives):
+        may_run = self.local.busy or (bool(self.table.cluster.units) and not self._programs_ready)
+        if may_run and self._returning.leaves_running(outlives=self._takeover.outlives):
             self.context.log(LOG_NOTICE, "Services go on here, until the executive is back")
             self.context.machine.programs.leave_running()
             self._order(Function.RETURNS)

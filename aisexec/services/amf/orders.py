@@ -47,6 +47,15 @@ def adopt_orders(table: Table, content: bytes) -> None:
     table.look_at_all()
 
 
+def is_held(table: Table, content: bytes, nodeid: int) -> bool:
+    """Does somebody work on this node?  By these orders, if they are newer than those that are known."""
+    orders = _read(content)
+    if int(orders.get("time", 0)) <= table.ordered_at:
+        return table.is_held(nodeid)
+    held = (find(table.cluster, name) for name in orders["maintenance"])
+    return any(named is not None and named.number in (0, nodeid) for named in held)
+
+
 def _read(content: bytes) -> dict[str, Any]:
     """Empty when it is not what `packed` makes."""
     try:

@@ -15,6 +15,7 @@ from typing import Final, Protocol
 from aisexec.services.amf.fencing import Fencing
 from aisexec.services.amf.local import LocalUnits
 from aisexec.services.amf.messages import Claimed
+from aisexec.services.amf.orders import FILE, is_held
 from aisexec.services.amf.table import Table, is_claimable
 from aisexec.services.base import Context
 from aisexec.services.timers import Alarm
@@ -114,8 +115,8 @@ class Returning:
 
     def leaves_running(self, *, outlives: bool) -> bool:
         """The executive ends, and what runs here does not: somebody works on it, or it is back at once."""
-        if self._engine.table.is_held(self._context.nodeid):  # the guard knows whether it needs a lease
-            return True
+        if is_held(self._engine.table, self._context.machine.load(FILE), self._context.nodeid):
+            return True  # the guard knows whether it needs a lease
         # Nodes that do not know RETURNS would switch this one off.
         unharmed = self._all_know or not self._fencing.command
         return self._context.machine.returns and outlives and unharmed
