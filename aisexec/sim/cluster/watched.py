@@ -153,7 +153,7 @@ class WatchedExecutive(Executive):
         """To the simulated guard: then it writes down what is ended all the same."""
         if self._failover is not None and (self._knew_orders or self._failover.table.ordered_at):
             self._knew_orders = True
-            heard = not self.sync.running and (self.quorate or not self.options.votequorum)
+            heard = self._failover.table.decides and not self.sync.running
             self.node.programs_held.see_maintenance(self._failover.table.maintenance, heard=heard)
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:

@@ -1,7 +1,7 @@
 """With a fence nobody does a lost node's work before that is off, however long ago its lease was over.
 
 Whoever has been in a ring with it knows that it is lost.  Nodes that were all started anew since do not: the
-start of a cluster waits for a lease.
+start of a cluster waits for a lease.  That is so, too, if they lose it before they have quorum.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from aisexec.icmap import Value, text
-from aisexec.sim.cluster.history import Ended, Heard, History, Regular, Started, Violation
+from aisexec.sim.cluster.history import Ended, Heard, Held, History, Regular, Started, Violation
 from aisexec.sim.services.amf.cluster import ON_ONE
 
 PROPERTY = "failover fences"
@@ -43,6 +43,9 @@ def check(history: History) -> None:
             met.setdefault(record.life[0], set()).update(record.members)
             members[record.life[0]] = record.members
             left.discard(record.life[0])
+        elif isinstance(record, Held) and (record.service, record.moment) == ("amf", "leaving"):
+            if record.content.gathers and not record.content.decides:
+                met[record.life[0]] = set(members[record.life[0]])
         elif isinstance(record, Ended) and record.how == "leave":
             left.add(record.life[0])
         elif isinstance(record, Heard) and record.event == "off":

@@ -10,7 +10,7 @@ from aisexec.services.amf.engine import Amf
 from aisexec.services.amf.facts import facts
 from aisexec.services.amf.messages import Entry, Fact
 from aisexec.services.amf.model import Unit
-from aisexec.services.amf.table import Table
+from aisexec.services.amf.table import Phase, Table
 from ipc.layouts.amf import HaState
 
 
@@ -30,6 +30,8 @@ class AmfHeld(NamedTuple):
     standby: Mapping[str, int] = MappingProxyType({})
     ordered: bool = False
     """Operators have forbidden something."""
+    gathers: bool = False
+    """The start of the cluster waits for nodes."""
 
 
 def hold(engine: Amf, pids: Mapping[int, int]) -> AmfHeld:
@@ -52,6 +54,7 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfHeld:
             for instance in cluster.instances
         },
         bool(table.admin or table.maintenance),
+        table.phase is Phase.GATHERING,
     )
 
 

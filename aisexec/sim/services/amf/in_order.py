@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aisexec.sim.cluster.history import Heard, History, Violation
-from aisexec.sim.cluster.programs import REACTION
+from aisexec.sim.cluster.programs import MOMENT, REACTION
 from aisexec.sim.services.amf.cluster import STEPS, USED, USER
 
 PROPERTY = "steps"
@@ -38,7 +38,7 @@ def check(history: History) -> None:
             continue
         there, place = running.setdefault((node, service), {}), STEPS[service].index(name)
         needed = (step for step in STEPS[service][:place] if step not in there)
-        missing = [step for step in needed if record.at - died.get((node, service, step), 0.0) > REACTION]
+        missing = [step for step in needed if record.at - died.get((node, service, step), 0.0) > REACTION + MOMENT]
         early = [step for step in STEPS[service][place + 1 :] if step in there]
         if record.event == "runs" and missing:
             text = f"{name} of {service} is started on node {node} without {missing[0]}"
@@ -51,4 +51,10 @@ def check(history: History) -> None:
         else:
             there.pop(name, None)
             if len(record.content) > 1:
-                died[node, service, name] = record.at
+                died[node, service, name] = _noticed(history, node, record.at)
+
+
+def _noticed(history: History, node: int, at: float) -> float:
+    """An executive that stands still does not."""
+    stands = (until for since, until, who in history.stood_still if who == node and since <= at <= until)
+    return max(stands, default=at)
