@@ -29,7 +29,7 @@ class AmfHeld(NamedTuple):
     """How many could be active: on nodes that are there, and not because of failures or operators."""
     standby: Mapping[str, int] = MappingProxyType({})
     ordered: bool = False
-    """Operators have forbidden something."""
+    """Operators have forbidden something, or have to say that a node is off that was lost in maintenance."""
     gathers: bool = False
     """The start of the cluster waits for nodes."""
 
@@ -53,7 +53,7 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfHeld:
             instance.label: sum(one.role is HaState.STANDBY for one in table.given[instance.number].values())
             for instance in cluster.instances
         },
-        bool(table.admin or table.maintenance),
+        bool(table.admin or table.maintenance) or any(node.unleased for node in table.nodes.values()),
         table.phase is Phase.GATHERING,
     )
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from aisexec.sim.cluster.history import Called, Ended, Heard, History, Regular, Violation
+from aisexec.sim.cluster.history import Called, Ended, Heard, History, Life, Regular, Violation
 from aisexec.sim.services.amf.cluster import REPLICATED
 
 PROPERTY = "failover replicas"
@@ -32,6 +32,7 @@ def check(history: History) -> None:
     replicas: dict[int, _Replica] = {}
     promoted: dict[str, Heard] = {}
     ordered = False
+    last: Life | None = None
     for record in history.records:
         if isinstance(record, Regular):
             replicas.setdefault(record.life[0], _Replica()).ring = record.members, record.at
@@ -52,8 +53,11 @@ def check(history: History) -> None:
             else:
                 _check_one(service, record, promoted.get(service))
                 promoted[service] = record
-                if not ordered:
+                # One whose executive was started anew goes on with its order: nobody has newer data.
+                stays = last is not None and last[0] == record.life[0] and last != record.life
+                if not (ordered or stays):
                     _check_best(record, replicas)
+                last = record.life
 
 
 def _check_one(service: str, record: Heard, other: Heard | None) -> None:
