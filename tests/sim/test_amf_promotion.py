@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from aisexec.sim.cluster.history import Called, Heard
@@ -212,3 +214,20 @@ def test_a_score_counts_that_is_given_while_the_primary_is_being_fenced(score, e
     cluster.pass_time(30)
     assert cluster.outlets.switched == [(primary, "off")]
     assert promoted(cluster) == [other] * expected
+
+
+def test_of_two_nodes_a_replica_that_has_forgotten_its_partner_is_not_promoted():
+    cluster = Failover(DB, 2, quorum=replace(TWO, wait_for_all=False)).start()
+    assert cluster.wait(lambda: promoted(cluster), 20)
+    (primary,) = promoted(cluster)
+    other = "beta" if primary == "alpha" else "alpha"
+    cluster.pass_time(1)
+    cluster.partition([1], [2])
+    cluster.node(other).programs_held.restart("kill")
+    cluster.pass_time(15)
+    cluster.node(other).programs_held.kill("db")
+    cluster.pass_time(15)
+    assert promoted(cluster) == [primary]
+    cluster.node(primary).power_off()
+    assert cluster.order(Operation.GONE, primary, at=other) == "OK"
+    assert cluster.wait(lambda: promoted(cluster) == [other], 20)

@@ -260,17 +260,15 @@ class Table:
                     while others:
                         self._has_to_stop(instance, others.pop())
                 if stands_by or not (instance in self.leftovers or others):
-                    self._take_claim(instance, number, STANDBY if stands_by else ACTIVE)
+                    # The partner of a standby is active, for all that anybody here knows.
+                    if self.kept is not None and not (stands_by and rivals):
+                        self.kept |= {instance}
+                    self.plan[instance][number] = STANDBY if stands_by else ACTIVE
+                    self._order(instance, number, self.plan[instance][number])
                     if works:
                         self.done(number, instance, self.number, nodeid, time)
                 elif rivals:
                     self._has_to_stop(instance, number)
-
-    def _take_claim(self, instance: int, unit: int, role: HaState) -> None:
-        if self.kept is not None:
-            self.kept |= {instance}
-        self.plan[instance][unit] = role
-        self._order(instance, unit, role)
 
     def _has_to_stop(self, instance: int, unit: int) -> None:
         """Nobody else begins before it has."""

@@ -38,7 +38,8 @@ def check(history: History) -> None:
             continue
         there, place = running.setdefault((node, service), {}), STEPS[service].index(name)
         needed = (step for step in STEPS[service][:place] if step not in there)
-        missing = [step for step in needed if record.at - died.get((node, service, step), 0.0) > REACTION + MOMENT]
+        asked = record.at - REACTION - MOMENT
+        missing = [step for step in needed if died.get((node, service, step), 0.0) < asked]
         early = [step for step in STEPS[service][place + 1 :] if step in there]
         if record.event == "runs" and missing:
             text = f"{name} of {service} is started on node {node} without {missing[0]}"
