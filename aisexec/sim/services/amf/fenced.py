@@ -26,6 +26,10 @@ def keys(seed: int) -> Mapping[str, Value]:
     return {"amf.fence": text("fence_sim"), **outlets}
 
 
+def _same(one: Heard, other: Heard) -> bool:
+    return one.life[0] == other.life[0] and one.content[0] == other.content[0]
+
+
 def check(history: History) -> None:
     """Whoever ran something before is in the same ring, has left in order, is off, or was met by nobody."""
     if history.corrupted or not history.one_holder or "amf.fence" not in history.keys:
@@ -36,6 +40,8 @@ def check(history: History) -> None:
     last: dict[str, Heard] = {}
     left: set[int] = set()
     """Nodes that have, in good order, and are not back."""
+    over: set[Heard] = set()
+    """What was started, and has ended."""
     for record in history.records:
         if isinstance(record, Started):
             met[record.life[0]] = set()
@@ -48,6 +54,10 @@ def check(history: History) -> None:
                 met[record.life[0]] = set(members[record.life[0]])
         elif isinstance(record, Ended) and record.how == "leave":
             left.add(record.life[0])
+            gone = {one for one in last.values() if one.life == record.life and one in over}
+            last = {service: one for service, one in last.items() if one not in gone}
+        elif isinstance(record, Heard) and record.event == "ended":
+            over.update(one for one in last.values() if _same(one, record))
         elif isinstance(record, Heard) and record.event == "off":
             last = {service: one for service, one in last.items() if one.life[0] != record.life[0]}
         elif isinstance(record, Heard) and record.event == "runs":
