@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import os
 import random
+import re
 import shutil
 import socket
 import tempfile
@@ -163,7 +164,8 @@ class Side:
 
     def closed(self, conn: Connection) -> None:
         self.past[conn.id] = conn.stats
-        self.closed_for.append((conn.id, (conn.doomed or "").replace(self.run_dir, "")[:30]))
+        reason = re.sub(r"/qb-\S*", "", (conn.doomed or "").replace(self.run_dir, ""))
+        self.closed_for.append((conn.id, reason[:30]))
         self.executive.client_closed(conn.id, self.now)
 
     # A turn.
