@@ -192,12 +192,16 @@ def test_the_terminal_is_the_commands():
     def say(text):
         os.write(terminal, text.encode())
 
-    script = 'trap "echo int-errupted; exit 4" INT; while read a; do echo got-$a; done'
+    script = 'trap "echo int-errupted; exit 4" INT; while read a; do echo got-$a-$$-; done'
     say(f"PS1=; {holder} sh -c '{script}'\n")
     say("one\n")
-    see(b"got-one")
+    see(b"got-one-")
+    while b"-" not in seen:
+        seen += os.read(terminal, 4096)
+    state = Path("/proc", seen.partition(b"-")[0].decode(), "status")
     say("\x1a")
     see(b"Stopped")
+    wait_until(lambda: "(stopped)" in state.read_text(), 20, "the command reads no more")
     say("fg\n")
     say("two\n")
     see(b"got-two")
