@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from aisexec.services.votequorum.options import QuorumOptions
+from ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
+TWO = QuorumOptions(expected_votes=2, two_node=True)
 DB = """
 service db {
     unit = db.service
@@ -47,3 +50,14 @@ def test_of_two_that_cannot_be_ended_one_is_used_when_the_other_has_ended():
     assert cluster.wait(lambda: not copies[other], 10.0)
     cluster.pass_time(5)
     assert cluster.running("db", "unit") == list(copies.keys() - {other})
+
+
+def test_a_copy_that_cannot_be_ended_gives_one_of_two_nodes_no_right_to_the_rest():
+    """Its partner may have all of it."""
+    cluster = Failover(DB.replace("unit =", "address = 192.0.2.10/24\n    unit ="), 2, quorum=TWO)
+    cluster.node("beta").programs_held.by_systemd["db.service"] = False
+    cluster.node("beta").start()
+    cluster.pass_time(60)
+    assert cluster.running("db", "address") == []
+    assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
+    assert cluster.wait(lambda: cluster.running("db", "address") == ["beta"], 20.0)

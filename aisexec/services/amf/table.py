@@ -588,6 +588,8 @@ class Table:
 
     def keep_all(self) -> None:
         """No other part may have anything."""
+        if self.kept is not None:
+            self.touched |= set(range(len(self.units)))
         self.kept = None
         self.look_at_all()
 

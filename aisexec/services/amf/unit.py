@@ -178,6 +178,8 @@ class UnitRunner:
         self._asked = ""
         """The component that is to answer, if that is what is waited for."""
         self._to_restart = False
+        self._only_a_copy = False
+        """It has claimed what others have started, and has not gone on with it."""
         self.is_reliable = False
         """All of it runs, or only some steps are started again: those that need it may run."""
         self._slow = 0
@@ -275,6 +277,7 @@ class UnitRunner:
 
     def claim_heard(self) -> None:
         """All nodes know that, and forget with it that this runs: in maintenance nothing else tells them."""
+        self._only_a_copy = not self.up and self._node.has_copy(self.unit)
         if not self.unit.waits and self._runs_ours and self.is_whole:
             self._tell_presence(Presence.INSTANTIATED)
 
@@ -485,6 +488,8 @@ class UnitRunner:
                 return self._node.has_copy(self.unit)
             if self._node.table.is_contested(instance, self.unit.number):
                 return True
+            if self._only_a_copy and self._node.table.kept is not None:
+                return True  # that it does not end here says nothing of the partner
         return False
 
     def _confirm(self) -> None:
@@ -545,6 +550,7 @@ class UnitRunner:
                     yield from self._pause(pause)
                 self.up.add(component.name)
                 self._node.use_copy(component)
+                self._only_a_copy = False
                 why = yield from self._starter.start(component)
                 if not why:
                     self._keep(component)
