@@ -22,6 +22,7 @@ typedef uint64_t SaUint64T;
 typedef float SaFloatT;
 typedef double SaDoubleT;
 typedef char *SaStringT;
+typedef const char *SaConstStringT;
 
 typedef enum { SA_FALSE = 0, SA_TRUE = 1 } SaBoolT;
 
@@ -47,6 +48,12 @@ typedef struct {
     SaUint8T value[SA_MAX_NAME_LENGTH];
 } SaNameT;
 
+/* Names as strings, as programs for OpenSAF use them.  None is longer here: calls refuse one that was lent so. */
+#define SA_MAX_UNEXTENDED_NAME_LENGTH SA_MAX_NAME_LENGTH
+void saAisNameLend(SaConstStringT value, SaNameT *name);
+/* Of a name without a NUL behind it this is a copy, which lasts until the thread's next call. */
+SaConstStringT saAisNameBorrow(const SaNameT *name);
+
 typedef struct {
     char releaseCode;
     unsigned char majorVersion;
@@ -55,6 +62,13 @@ typedef struct {
 
 typedef SaUint64T SaNtfIdentifierT;
 #define SA_NTF_IDENTIFIER_UNUSED ((SaNtfIdentifierT)0)
+
+typedef struct {
+    SaNtfIdentifierT rootCorrelationId;
+    SaNtfIdentifierT parentCorrelationId;
+    SaNtfIdentifierT notificationId;
+} SaNtfCorrelationIdsT;
+
 typedef SaUint64T SaSelectionObjectT;
 typedef SaUint64T SaInvocationT;
 typedef SaUint64T SaSizeT;

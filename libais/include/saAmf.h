@@ -1,5 +1,5 @@
 /*
- * Availability Management Framework of the Application Interface Specification, SA Forum B.02.01.
+ * Availability Management Framework of the Application Interface Specification, SA Forum B.02.01 to B.04.01.
  *
  * A program that is one of several says which component it is, and is told what to do: be active, stand by, stop.
  *
@@ -314,6 +314,97 @@ SaAisErrorT saAmfComponentErrorReport(SaAmfHandleT amfHandle, const SaNameT *com
                                       SaNtfIdentifierT ntfIdentifier);
 SaAisErrorT saAmfComponentErrorClear(SaAmfHandleT amfHandle, const SaNameT *compName,
                                      SaNtfIdentifierT ntfIdentifier);
+
+/* ------------------------------------------------------------------ B.03 and B.04
+ *
+ * The same under other names.  There are no containers and no notifications; each member of a group is ready. */
+
+#ifndef LIBAIS_AMF_OPENAIS
+
+typedef enum {
+    SA_AMF_HARS_READY_FOR_ASSIGNMENT = 1,
+    SA_AMF_HARS_READY_FOR_ACTIVE_DEGRADED = 2,
+    SA_AMF_HARS_NOT_READY_FOR_ACTIVE = 3,
+    SA_AMF_HARS_NOT_READY_FOR_ASSIGNMENT = 4
+} SaAmfHAReadinessStateT;
+
+typedef struct {
+    SaNameT compName;
+    SaAmfHAStateT haState;
+    SaAmfHAReadinessStateT haReadinessState;
+    SaUint32T rank;
+} SaAmfProtectionGroupMemberT_4;
+
+typedef struct {
+    SaAmfProtectionGroupMemberT_4 member;
+    SaAmfProtectionGroupChangesT change;
+} SaAmfProtectionGroupNotificationT_4;
+
+typedef struct {
+    SaUint32T numberOfItems;
+    SaAmfProtectionGroupNotificationT_4 *notification;
+} SaAmfProtectionGroupNotificationBufferT_4;
+
+typedef void (*SaAmfProtectionGroupTrackCallbackT_4)(const SaNameT *csiName,
+                                                     SaAmfProtectionGroupNotificationBufferT_4 *notificationBuffer,
+                                                     SaUint32T numberOfMembers, SaAisErrorT error);
+
+/* These three are never called. */
+typedef SaAmfProxiedComponentInstantiateCallbackT SaAmfContainedComponentInstantiateCallbackT;
+typedef SaAmfProxiedComponentCleanupCallbackT SaAmfContainedComponentCleanupCallbackT;
+typedef void (*OsafCsiAttributeChangeCallbackT)(SaInvocationT invocation, const SaNameT *csiName,
+                                                SaAmfCSIAttributeListT csiAttr);
+
+#define LIBAIS_AMF_CALLBACKS(TrackCallback)                                                                            \
+    SaAmfHealthcheckCallbackT saAmfHealthcheckCallback;                                                                \
+    SaAmfComponentTerminateCallbackT saAmfComponentTerminateCallback;                                                  \
+    SaAmfCSISetCallbackT saAmfCSISetCallback;                                                                          \
+    SaAmfCSIRemoveCallbackT saAmfCSIRemoveCallback;                                                                    \
+    TrackCallback saAmfProtectionGroupTrackCallback;                                                                   \
+    SaAmfProxiedComponentInstantiateCallbackT saAmfProxiedComponentInstantiateCallback;                                \
+    SaAmfProxiedComponentCleanupCallbackT saAmfProxiedComponentCleanupCallback;                                        \
+    SaAmfContainedComponentInstantiateCallbackT saAmfContainedComponentInstantiateCallback;                            \
+    SaAmfContainedComponentCleanupCallbackT saAmfContainedComponentCleanupCallback
+
+typedef struct {
+    LIBAIS_AMF_CALLBACKS(SaAmfProtectionGroupTrackCallbackT);
+} SaAmfCallbacksT_3;
+
+typedef struct {
+    LIBAIS_AMF_CALLBACKS(SaAmfProtectionGroupTrackCallbackT_4);
+} SaAmfCallbacksT_4;
+
+/* OpenSAF's own. */
+typedef struct {
+    LIBAIS_AMF_CALLBACKS(SaAmfProtectionGroupTrackCallbackT_4);
+    OsafCsiAttributeChangeCallbackT osafCsiAttributeChangeCallback;
+} SaAmfCallbacksT_o4;
+
+#undef LIBAIS_AMF_CALLBACKS
+
+SaAisErrorT saAmfInitialize_3(SaAmfHandleT *amfHandle, const SaAmfCallbacksT_3 *amfCallbacks, SaVersionT *version);
+SaAisErrorT saAmfInitialize_4(SaAmfHandleT *amfHandle, const SaAmfCallbacksT_4 *amfCallbacks, SaVersionT *version);
+SaAisErrorT saAmfInitialize_o4(SaAmfHandleT *amfHandle, const SaAmfCallbacksT_o4 *amfCallbacks, SaVersionT *version);
+
+SaAisErrorT saAmfPmStart_3(SaAmfHandleT amfHandle, const SaNameT *compName, SaInt64T processId,
+                           SaInt32T descendentsTreeDepth, SaAmfPmErrorsT pmErrors,
+                           SaAmfRecommendedRecoveryT recommendedRecovery);
+
+SaAisErrorT saAmfProtectionGroupTrack_4(SaAmfHandleT amfHandle, const SaNameT *csiName, SaUint8T trackFlags,
+                                        SaAmfProtectionGroupNotificationBufferT_4 *notificationBuffer);
+SaAisErrorT saAmfProtectionGroupNotificationFree_4(SaAmfHandleT amfHandle,
+                                                   SaAmfProtectionGroupNotificationT_4 *notification);
+
+/* correlationIds may be NULL; its notificationId becomes SA_NTF_IDENTIFIER_UNUSED. */
+SaAisErrorT saAmfResponse_4(SaAmfHandleT amfHandle, SaInvocationT invocation, SaNtfCorrelationIdsT *correlationIds,
+                            SaAisErrorT error);
+SaAisErrorT saAmfComponentErrorReport_4(SaAmfHandleT amfHandle, const SaNameT *compName, SaTimeT errorDetectionTime,
+                                        SaAmfRecommendedRecoveryT recommendedRecovery,
+                                        SaNtfCorrelationIdsT *correlationIds);
+SaAisErrorT saAmfComponentErrorClear_4(SaAmfHandleT amfHandle, const SaNameT *compName,
+                                       SaNtfCorrelationIdsT *correlationIds);
+
+#endif
 
 #ifdef __cplusplus
 }

@@ -6,12 +6,13 @@
 
 #include <saAmf.h>
 
-#include "amf.h"
+#include "amf_b.h"
 
 struct amf_service {
     struct amf_client client;
     SaAmfCallbacksT callbacks;
     int by_pointer; /* the descriptor, as OpenAIS has it */
+    amf_group_teller *teller;
 };
 
 /* ------------------------------------------------------------------ callbacks */
@@ -86,6 +87,7 @@ static void take_notifications(SaAmfProtectionGroupNotificationT *to, const stru
 static int group_changed(struct amf_service *service, const struct amf_track_notice *notice, size_t size)
 {
     struct amf_member *members = amf_members(notice + 1, size - sizeof *notice, notice->listed);
+    SaAmfProtectionGroupTrackCallbackT callback = service->callbacks.saAmfProtectionGroupTrackCallback;
     SaAmfProtectionGroupNotificationBufferT buffer = {.numberOfItems = notice->listed};
     SaAisErrorT error = (SaAisErrorT)notice->error;
 
@@ -96,7 +98,10 @@ static int group_changed(struct amf_service *service, const struct amf_track_not
         buffer.numberOfItems = 0;
         error = SA_AIS_ERR_NO_MEMORY;
     }
-    service->callbacks.saAmfProtectionGroupTrackCallback(&notice->csi, &buffer, notice->members, error);
+    if (service->teller != NULL)
+        service->teller((amf_any_callback *)callback, &notice->csi, &buffer, notice->members, error);
+    else
+        callback(&notice->csi, &buffer, notice->members, error);
     free(buffer.notification);
     free(members);
     return 1;
@@ -188,7 +193,7 @@ static void clean(void *object)
     ais_tracking_destroy(&service->client.tracking);
 }
 
-/* The functions of later versions have other names, so a program that asks for one finds what it uses. */
+/* The functions of later versions have other names: amf_4.c. */
 #define SERVICE_TYPE                                                                                                   \
     .kind = AIS_KIND_AMF, .name = AMF_SERVICE_NAME, .major = 4, .size = sizeof(struct amf_service),                     \
     .callbacks = offsetof(struct amf_service, callbacks), .callbacks_size = sizeof(SaAmfCallbacksT),                   \
@@ -196,6 +201,19 @@ static void clean(void *object)
 
 static const struct ais_service_type TYPE = {SERVICE_TYPE, .prepare = prepare};
 static const struct ais_service_type OPENAIS_TYPE = {SERVICE_TYPE, .prepare = prepare_openais};
+
+SaAisErrorT amf_initialize_with(amf_group_teller *teller, SaAmfHandleT *handle, const SaAmfCallbacksT *callbacks,
+                                SaVersionT *version)
+{
+    SaAisErrorT result = ais_service_initialize(&TYPE, handle, callbacks, version);
+    struct amf_service *service = result == SA_AIS_OK ? ais_handle_get(*handle, AIS_KIND_AMF) : NULL;
+
+    if (service != NULL) {
+        service->teller = teller;
+        ais_handle_put(service);
+    }
+    return result;
+}
 
 /* Programs that are linked to OpenAIS's library look for its version of the symbol; new ones get the other. */
 SaAisErrorT amf_initialize(SaAmfHandleT *amfHandle, const SaAmfCallbacksT *amfCallbacks, SaVersionT *version);

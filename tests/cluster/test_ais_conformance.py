@@ -60,6 +60,6 @@ def test_what_was_asked_during_a_pause_is_answered_after_it(rings: Rings) -> Non
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_no_call_is_left_out(program: str) -> None:
     header = (ROOT / "libais" / "include" / HEADERS[program]).read_text()
-    calls = set(re.findall(r"^(?:SaAisErrorT|evs_error_t|cs_error_t) (\w+)\(", header, re.M))
+    calls = set(re.findall(r"^(?:SaAisErrorT|evs_error_t|cs_error_t) (\w+?)(?:_o?\d)?\(", header, re.M))
     assert len(calls) > 5
     assert calls == calls & {row.split(" | ")[0] for row in documented(HEADERS[program])}

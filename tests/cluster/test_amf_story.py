@@ -211,6 +211,20 @@ class TestPrograms:
         program = stage.program(1, "amf_tracking", "safCsi=server,safSi=orders,safApp=shop")
         program.hears("stopped: 0", "again: 1")
 
+    def test_those_of_opensaf_find_the_names_of_later_versions(self, stage: Stage) -> None:
+        component = "safComp=server,safSu=one,safSg=db,safApp=shop"
+        work = "safCsi=server,safSi=orders,safApp=shop"
+        stage.program(1, "amf_later", component, work).hears(
+            "without a NUL: abc",
+            "longest: 256",
+            "too long: 7",
+            f"1 for {work}, notification 0",
+            *(f"{how}: {component} is 1, readiness 1, change 1" for how in ("allocated", "own", "callback")),
+            "no such process: 12",
+            "nothing to clear: 7",
+            "reported: 1",
+        )
+
 
 @pytest.mark.parametrize("places", [[1, 2]], ids=["two nodes"])
 class TestTheManual:
