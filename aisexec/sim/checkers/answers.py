@@ -13,6 +13,9 @@ UNANSWERED = frozenset(
 )
 """Requests that the library does not wait for."""
 
+LATE = 1.1
+"""Of the time that a call may wait: the clocks of nodes are slow, too."""
+
 
 def check(history: History) -> None:
     """Of programs that are there when all is healed and settled."""
@@ -33,8 +36,8 @@ def check(history: History) -> None:
 
 
 def _had_time(history: History, program: UsingProgram, call: Call) -> bool:
-    """All were in step for a while before it was over."""
+    """All were in step, and its time had run out, before it was over."""
     if history.settled_at is None or call.request in UNANSWERED or program.life[0] not in history.alive:
         return False
     end = history.ended_at if program.ended is None else program.ended.at
-    return end > max(history.settled_at, call.called.at)
+    return end > max(history.settled_at, call.called.at + call.called.patience * LATE)

@@ -264,6 +264,8 @@ class Called(NamedTuple):
     """The plan's word for it: "ckpt.open"."""
     about: tuple[Any, ...]
     """See the program's class in aisexec.sim.services."""
+    patience: float = 0.0
+    """Seconds for which the program has said that it waits."""
 
 
 class Answered(NamedTuple):

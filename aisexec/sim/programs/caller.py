@@ -15,6 +15,7 @@ class Call(NamedTuple):
 
     number: int
     about: tuple[Any, ...]
+    patience: float = 0.0
 
 
 class Caller(Program):
@@ -31,19 +32,19 @@ class Caller(Program):
         self._made: set[int] = set()
         recorder.record(Connected(recorder.now, life, pid, self.service))
 
-    def call(self, what: str, request: bytes, *about: Any, answered: bool = True) -> None:
+    def call(self, what: str, request: bytes, *about: Any, answered: bool = True, patience: float = 0) -> None:
         """Put a request behind those that are to be made before."""
         self._calls += 1
-        self.want(Pending(what, request, Call(self._calls, about), answered))
+        self.want(Pending(what, request, Call(self._calls, about, patience), answered))
 
     def taken_one(self, pending: Pending) -> None:
         """It is written down once, however often it is tried."""
-        number, about = pending.about
+        number, about, patience = pending.about
         if number not in self._made:
             self._made.add(number)
             recorder = self.recorder
             what = f"{self.service}.{pending.what}"
-            recorder.record(Called(recorder.now, self.life, self.pid, number, what, about))
+            recorder.record(Called(recorder.now, self.life, self.pid, number, what, about, patience))
 
     def answer(self, message: bytes) -> None:
         """One that nobody waits for is for the checkers."""

@@ -1,13 +1,13 @@
 """The number of a lock is higher than those of all that were granted before, whatever they lock.
 
-A half of the nodes that takes over from the other half without having heard it has only its clock for that.
+Nodes that have not heard of a number, or have lost their disks since, have only their clocks for that.
 """
 
 from __future__ import annotations
 
 from aisexec.sim.checkers.calls import programs
-from aisexec.sim.checkers.index import index
-from aisexec.sim.cluster.history import History, Violation
+from aisexec.sim.checkers.index import Passage, index
+from aisexec.sim.cluster.history import History, Started, Violation
 from aisexec.sim.services.lck.grants import Grant, grants
 
 PROPERTY = "lock numbers"
@@ -34,7 +34,7 @@ def check(history: History) -> None:
             place += 1
         if highest is None or grant.number > highest.number:
             continue
-        if not (history.clocks_set and _halves_in_turn(history, highest, grant)):
+        if not (history.clocks_set and _unheard_of(history, highest, grant)):
             raise Violation(
                 PROPERTY,
                 f"{grant.program} gets lock {grant.number} of {grant.resource!r}, asked for at"
@@ -44,20 +44,22 @@ def check(history: History) -> None:
             )
 
 
-def _halves_in_turn(history: History, one: Grant, later: Grant) -> bool:
-    """The node of the later one has not met any of the ring in which the first one was granted, since."""
-    passages = index(history).passages
-    first = {
-        nodeid
-        for passage in passages[one.program.life]
-        if passage.at <= one.since <= passage.left_at
-        for nodeid in passage.members
-    }
-    meanwhile = [
-        passage
-        for life, some in passages.items()
-        for passage in some
-        if life[0] == later.program.life[0] and one.since <= passage.at <= later.since
-    ]
-    last = [stay for stay in passages[later.program.life] if stay.at <= later.since <= stay.left_at]
-    return all(first.isdisjoint(passage.members) for passage in (*meanwhile, *last))
+def _unheard_of(history: History, one: Grant, later: Grant) -> bool:
+    """No node of the later one's ring has been with one that knew of the first, and has kept its disk."""
+    stays = [stay for some in index(history).passages.values() for stay in some]
+    lost = [start for start in history.records if isinstance(start, Started) and not start.ring_seq]
+    knowing = _ring_of(history, one)
+    happened: list[Passage | Started] = [*lost, *stays]
+    for each in sorted(happened, key=lambda each: each.at):
+        if not one.since < each.at <= later.since:
+            continue
+        if isinstance(each, Started):
+            knowing.discard(each.life[0])
+        elif each.synchronised_at is not None and knowing.intersection(each.members):
+            knowing.add(each.life[0])
+    return knowing.isdisjoint(_ring_of(history, later))
+
+
+def _ring_of(history: History, grant: Grant) -> set[int]:
+    stays = index(history).passages[grant.program.life]
+    return {nodeid for stay in stays if stay.at <= grant.since <= stay.left_at for nodeid in stay.members}

@@ -90,7 +90,7 @@ class LckProgram(Caller):
         layout, timeout = lck.LCK_LOCK_REQUEST, int(float(time) * 1e9)
         number, kind = self._lock, MODES[mode]
         request = pack(layout, call, layout.size, self._resource, number, 1, 0, timeout, kind, 0)
-        self._with(what, request, number, mode)
+        self._with(what, request, number, mode, patience=float(time) if what == "lock" else 0)
 
     def want_use(self) -> None:
         """If it has one then.  Any request will do."""
@@ -105,9 +105,9 @@ class LckProgram(Caller):
         """Granted or not."""
         self._with("take_back", b"", 0)
 
-    def _with(self, what: str, request: bytes, *about: Any) -> None:
+    def _with(self, what: str, request: bytes, *about: Any, patience: float = 0) -> None:
         if self._name:
-            self.call(what, request, self._resource, self._name, *about)
+            self.call(what, request, self._resource, self._name, *about, patience=patience)
 
     # Between it and the executive.
 
