@@ -6,6 +6,7 @@ is promised, and how long it takes: docs/operating/amf.md.  Who does what:
     model                     what amf.conf describes
     table, assign             what is known, and who gets which work
     local, unit               the units of this node, each with its next step
+    surroundings, checks      what a unit needs of its node, and whether its components are well
     starting, recovery        how components are started, and what is done when they fail
     participants, duties      programs that have registered, and what they are told
     requests, healthchecks    what these programs ask, and whether they are well
@@ -13,6 +14,7 @@ is promised, and how long it takes: docs/operating/amf.md.  Who does what:
     takeover, fencing         when others may do what a lost node did
     returning, leftovers      what goes on while an executive is started anew
     copies                    what somebody else has started here
+    meeting                   whose table and whose amf.conf count when nodes meet
     facts, renewal, orders    the table for who joins, for another amf.conf, for another day
 
 and beside them in aisexec.services:
@@ -24,16 +26,16 @@ and beside them in aisexec.services:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import ClassVar, cast
 
-from aisexec.icmap import text
 from aisexec.services.amf.admin import carry_out
 from aisexec.services.amf.commands import Commands
-from aisexec.services.amf.facts import adopt, facts
+from aisexec.services.amf.facts import adopt
 from aisexec.services.amf.keeping import Keeping
 from aisexec.services.amf.limits import AMF_UNSENT_BYTES_MAX, AMF_UNSENT_MAX
 from aisexec.services.amf.local import NODE, REPAIRED, LocalUnits, Place
+from aisexec.services.amf.meeting import Meeting
 from aisexec.services.amf.messages import (
     AMF_OP,
     KNOWS_RETURN,
@@ -42,12 +44,10 @@ from aisexec.services.amf.messages import (
     AmfOp,
     Entry,
     Function,
-    pack_entry,
     pack_op,
     pack_units,
     rest_of,
     text_of,
-    unpack_entries,
     unpack_units,
 )
 from aisexec.services.amf.model import Kind
@@ -64,22 +64,17 @@ from aisexec.services.amf.telling import Telling
 from aisexec.services.amf.tracking import Tracking
 from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.calls import for_program, request_table
-from aisexec.services.cmap.runtime_keys import FORCE_GATHER
 from aisexec.services.evt.engine import Evt
-from aisexec.services.exchange import STATE_HEAD, Exchange, Origin, State, Version
+from aisexec.services.exchange import STATE_HEAD, Version
 from aisexec.services.lease import Lease, lease
 from aisexec.services.lease_length import STOPPING
 from aisexec.services.lost_nodes import Claim
-from aisexec.services.messages import exec_id
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.outbox import Outbox
 from aisexec.services.programs import Clean, ProgramEvent, Resumed
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Entity, Operation, Presence
-
-DISAGREEMENT_TIME = 1.0
-"""Seconds that nodes have to change to the same amf.conf."""
 
 UNLEASED_TIME = 10 * 365 * 86400.0
 """Seconds that programs may run on without the other nodes where nobody may replace them."""
@@ -136,13 +131,9 @@ class Amf(Service):
         """It was told to stop before the guard had said what runs here."""
         self._has_left = False
         """Others know that nothing runs here any more."""
-        self._disagreement: Alarm | None = None
         self._said_clean = -1
         """In the ring with this number, and it has not come back."""
         self._ring_seq = 0
-        self._quorate_ring = 0
-        """Number of the newest ring with quorum that is known here."""
-        self._origin = Origin(0, context.nodeid)
         self.table = Table(context.options.amf)
         self.local = LocalUnits(context, self.table, self._order, self._say_clean)
         self._takeover = Takeover(context, self, self.quorum_changed)
@@ -152,7 +143,7 @@ class Amf(Service):
         self._keeping = Keeping(context, lambda: self.table, self._order, self._all_hear)
         self._tracking = Tracking(context, lambda: self.table)
         self._requests = Requests(context, self.local, self._tracking, self._order)
-        self._exchange = self._new_exchange(self._origin)
+        self._meeting = Meeting(context, lambda: self.table)
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """All nodes take the new file at the same place in the order of messages.
@@ -165,8 +156,8 @@ class Amf(Service):
             self._said_clean = -1
             self._outages.forget()
             self.local.tell_again()
-            if not self._takes_part and self._disagreement is None:
-                self._disagreement = self.context.call_later(DISAGREEMENT_TIME, self._compare_again)
+            if not self._takes_part:
+                self._meeting.files_differ()
             if self.table.decides:
                 self._lost.begin_leases()
             self._wait_to_begin()
@@ -378,7 +369,7 @@ class Amf(Service):
             Function.RETURNS: lambda nodeid, op, message: self._lost.returns(nodeid),
         }
         table = {int(number): Message(self._op(handler), AMF_OP.size) for number, handler in handlers.items()}
-        table[Function.STATE] = Message(self._state, STATE_HEAD.size)
+        table[Function.STATE] = Message(self._meeting.hear, STATE_HEAD.size)
         return table
 
     def _op(self, handler: Callable[[int, AmfOp, bytes], None]) -> Callable[[int, bytes], None]:
@@ -387,8 +378,8 @@ class Amf(Service):
             if not self._takes_part:
                 return
             if op.digest != self.table.cluster.digest:
-                if nodeid in self.table.present and self._disagreement is None:
-                    self._disagreement = self.context.call_later(DISAGREEMENT_TIME, self._compare_again)
+                if nodeid in self.table.present:
+                    self._meeting.files_differ()
                 return
             try:
                 handler(nodeid, op, message)
@@ -397,12 +388,6 @@ class Amf(Service):
             self._follow()
 
         return handle
-
-    def _compare_again(self) -> None:
-        """Who has which amf.conf is found out when a ring begins."""
-        self._disagreement = None
-        self.context.log(LOG_NOTICE, "Nodes have different amf.conf files now: they compare them again")
-        self.context.map.set(FORCE_GATHER, text("yes"))
 
     def _follow(self) -> None:
         """What a message leads to."""
@@ -554,7 +539,7 @@ class Amf(Service):
             return
         allowed = bool(op.detail)
         if allowed and self._lost.provided:
-            self._quorate_ring = self.context.newest_quorum.of(self._ring_seq)
+            self._meeting.quorate_ring = self.context.newest_quorum.of(self._ring_seq)
         if allowed and op.detail == Claim.OWN:
             self.table.keep()
         elif self.table.kept is not None:
@@ -615,45 +600,21 @@ class Amf(Service):
             self.context.machine.programs.announce()
         self.look()
 
-    def _new_exchange(self, origin: Origin) -> Exchange[Entry]:
-        state = State(self._ring_seq, self._quorate_ring, self.table.cluster.digest, origin)
-        ident = exec_id(SERVICE, Function.STATE)
-        return Exchange(self.context.nodeid, ident, state, self._packed, unpack_entries)
-
-    def _packed(self) -> Iterator[bytes]:
-        return map(pack_entry, facts(self.table))
-
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
         """Nothing changes until the nodes have agreed."""
         self._outbox.closed = True
         self._returning.new_ring()
         self._ring_seq = ring_id.seq
-        here = self.context.nodeid
-        origin = Origin(0, here)
-        if self._origin.ring_seq:  # nodes that have changed to different files know different things
-            origin = Origin(self._origin.ring_seq ^ self.table.cluster.digest, min({*trans, here}))
-        self._exchange = self._new_exchange(origin)
+        self._meeting.begin(ring_id.seq, trans)
 
     def sync_process(self) -> bool:
         """Say what we know."""
-        return self._exchange.speak(self.context.partners(SERVICE), self.context.multicast)
-
-    def _state(self, nodeid: int, message: bytes) -> None:
-        self._exchange.hear(nodeid, message)
+        return self._meeting.speak()
 
     def sync_activate(self) -> None:
         """Everybody has heard the same."""
         table, here = self.table, self.context.nodeid
-        digests = {nodeid: state.latest for nodeid, state in self._exchange.heard.items()}
-        versions = self._exchange.versions()
-        merged = len(versions) > 1
-        winner = min(versions, key=lambda version: _precedence(version, digests)) if versions else None
-        agreed = digests[min(winner.members)] if winner is not None else table.cluster.digest
-        self._takes_part = table.cluster.digest == agreed
-        table.present = frozenset(
-            nodeid for nodeid in self.context.partners(SERVICE) if digests.get(nodeid) == agreed
-        )
-        self._compare_files(digests, agreed)
+        winner, merged, table.present, self._takes_part = self._meeting.agreement()
         if self._takes_part and merged and winner is not None and here not in winner.members:
             self._adopt(winner)
             self._claim_what_runs()
@@ -662,8 +623,7 @@ class Amf(Service):
             self.local.tell_again()
             if winner is not None and winner.quorate_ring:  # else the cluster's start waits
                 self._lost.doubt(len(winner.members))
-        self._quorate_ring = self._exchange.quorate_ring
-        self._origin = Origin(self._ring_seq, 0) if self._takes_part else Origin(0, here)
+        self._meeting.end(self._ring_seq, takes_part=self._takes_part)
         for nodeid in table.present & table.nodes.keys():
             table.nodes[nodeid].unleased = False
         table.decides = False
@@ -681,18 +641,6 @@ class Amf(Service):
         node = self.table.nodes.get(self.context.nodeid)
         if node is not None and not node.ready and not self._must_say_clean and self.local.busy:
             self._returning.begin()
-
-    def _compare_files(self, digests: Mapping[int, int], agreed: int) -> None:
-        """Who has another amf.conf than most runs nothing."""
-        others = frozenset(nodeid for nodeid, digest in digests.items() if digest != agreed)
-        before, self.table.strangers = self.table.strangers, others
-        if not others or others == before:
-            return
-        names = self.context.options.names
-        both = others, digests.keys() - others
-        told = [" ".join(names.get(nodeid, str(nodeid)) for nodeid in sorted(some)) for some in both]
-        text = f"{told[0]}: other amf.conf than {told[1]}; nothing is started there until it is the same"
-        self.context.log(LOG_WARNING, text)
 
     def _adopt(self, version: Version[Entry]) -> None:
         try:
@@ -752,10 +700,3 @@ class Amf(Service):
         """There may be room again."""
         if self._outbox.waits_for_room:
             self._outbox.flush()
-
-
-def _precedence(version: Version[Entry], digests: Mapping[int, int]) -> tuple[int, int, int, int]:
-    """The smallest counts: that of the newest ring with quorum, then what most nodes have."""
-    lowest = min(version.members)
-    alike = sum(digest == digests[lowest] for digest in digests.values())
-    return -version.quorate_ring, -alike, -len(version.members), lowest

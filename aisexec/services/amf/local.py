@@ -14,8 +14,9 @@ from aisexec.services.amf.notifying import Notice, Notifying
 from aisexec.services.amf.participants import Participants
 from aisexec.services.amf.recovery import Budget
 from aisexec.services.amf.steps import packed
+from aisexec.services.amf.surroundings import Answered, Passed
 from aisexec.services.amf.table import Table
-from aisexec.services.amf.unit import Answered, Passed, UnitRunner
+from aisexec.services.amf.unit import UnitRunner
 from aisexec.services.base import Context
 from aisexec.services.deadlines import Deadlines
 from aisexec.services.programs import Addressed, Command, Ended, Held, Mounted, Ran, Started, Stopped, Watched

@@ -12,8 +12,8 @@ from aisexec.services.amf.model import Check, Kind, Recovery
 from aisexec.services.amf.names import said
 from aisexec.services.amf.participants import Participant
 from aisexec.services.amf.recovery import ending, kind_of_end
+from aisexec.services.amf.surroundings import Answered
 from aisexec.services.amf.tracking import Tracking
-from aisexec.services.amf.unit import Answered
 from aisexec.services.base import Client, Context
 from aisexec.services.programs import Ended
 from ipc.errors import CsError

@@ -8,16 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple, Protocol
+from typing import Any
 
-from aisexec.services.amf import duties, starting
+from aisexec.services.amf import duties
+from aisexec.services.amf.checks import Checks
 from aisexec.services.amf.messages import Claimed
 from aisexec.services.amf.model import Component, Kind, Recovery, Unit
 from aisexec.services.amf.notifying import Notice
-from aisexec.services.amf.recovery import HOPE_FIRST, Escalation, Fault, asks_systemd, ending
+from aisexec.services.amf.recovery import HOPE_FIRST, Escalation, Fault, ending
 from aisexec.services.amf.roles import short
 from aisexec.services.amf.starting import Starter, Steps
 from aisexec.services.amf.steps import MOMENT
+from aisexec.services.amf.surroundings import Gone, Surroundings
 from aisexec.services.amf.table import Given
 from aisexec.services.programs import Command, Ended, Held, Watched
 from ipc.layouts.amf import AmfNotice, HaState, Presence
@@ -44,88 +46,12 @@ OF_NODES = (
 """Recoveries after which the whole node gets no work."""
 
 
-class Passed(NamedTuple):
-    """A time that was waited for has passed."""
-
-    number: int
-
-
-class Answered(NamedTuple):
-    """A program has answered an invocation."""
-
-    number: int
-    error: int
-
-
-class Gone(NamedTuple):
-    """Who was to answer is not there any more."""
-
-
 class Unwanted(Exception):
     """What is being started is not wanted any more."""
 
 
 class Postponed(Exception):
     """What was to end stays, since somebody works on the node now."""
-
-
-class Surroundings(starting.Node, duties.Node, Protocol):
-    """What a unit needs of its node."""
-
-    @property
-    def nodeid(self) -> int: ...
-    @property
-    def acts(self) -> bool:
-        """Orders count: all other nodes know of them.  Else all stays as it is, unless `must_end`."""
-
-    @property
-    def must_end(self) -> bool:
-        """The others count on nothing that runs here."""
-
-    def is_needed(self, unit: Unit) -> bool:
-        """By something that still runs here."""
-
-    def has_copy(self, unit: Unit) -> bool:
-        """Something of it runs that others have started, and has not ended yet."""
-
-    def use_copy(self, component: Component) -> None:
-        """If there is one, it is not ended any more."""
-
-    def lacks(self, unit: Unit) -> bool:
-        """Something that it needs is to run here, and does not, or has to end."""
-
-    def look_at_users(self, unit: Unit) -> None:
-        """That has changed for those that need this unit."""
-
-    def ask(self, unit: UnitRunner) -> int:
-        """A number for a request whose events go to the unit."""
-
-    def expect_end(self, number: int, unit: UnitRunner) -> None:
-        """`Ended` with this number may come, of a program that runs already."""
-
-    def later(self, unit: UnitRunner, seconds: float) -> int:
-        """`Passed` with this number comes then."""
-
-    def component_is(self, unit: int, place: int, *, there: bool) -> None:
-        """Tell all that one that others start has registered, or is gone."""
-
-    def done(self, unit: int, instance: int, order: int) -> None:
-        """Tell all that an order is carried out."""
-
-    def waits(self, unit: Unit, place: int, *, ending: bool) -> None:
-        """Tell all for which component it does, which takes long."""
-
-    def present_is(self, unit: int, presence: Presence, note: str) -> None:
-        """Tell all how it is."""
-
-    def failed(self, unit: int, why: str, *, repaired: bool, node: bool = False) -> None:
-        """Tell all that it is ended here, and has to go elsewhere; repaired: it may come back.
-
-        node: and so has everything else.
-        """
-
-    def repaired(self, unit: int) -> None:
-        """Tell all that it may get work again."""
 
 
 def _nothing() -> Steps:
@@ -147,16 +73,14 @@ class UnitRunner:
         """Names of components that run, or may."""
         self._escalation = Escalation(node.table.cluster.groups[unit.group])
         self._pause_of_hope = HOPE_FIRST
-        self._checks: dict[int, Component] = {}
         self._starter = Starter(unit, node, self._expect, self._pause, self._fault_of)
+        self._checks = Checks(node, self, self._starter, self.blame)
         self.duties = duties.Duties(node, self._expect_answer, self.blame)
         self._reset()
 
     def _reset(self) -> None:
         self.up.clear()
         self._checks.clear()
-        self._watched: set[str] = set()
-        """Components of whose end systemd tells us."""
         self._strange: set[str] = set()
         """Components that run, but not as amf.conf has them."""
         self._resumed: list[Component] = []
@@ -214,9 +138,9 @@ class UnitRunner:
         elif isinstance(event, Ended):
             self._has_ended(event)
         elif isinstance(event, Watched):
-            self._is_watched(event)
+            self._checks.is_watched(event, self._components)
         elif event.number in self._checks:
-            self._checked(event)
+            self._checks.event(event, self.up)
         elif event.number == self._slow:
             self._tell_step()
         elif event.number == self._hope:
@@ -554,7 +478,7 @@ class UnitRunner:
                 why = yield from self._starter.start(component)
                 if not why:
                     self._keep(component)
-                    self._look_after(component)
+                    self._checks.begin(component)
                     return
                 self._starting = None
                 yield from self._end(component)
@@ -572,7 +496,7 @@ class UnitRunner:
     def _take_up(self, component: Component) -> Steps:
         if component.name in self.up:
             yield from self._starter.look_again(component)
-            self._look_after(component)
+            self._checks.begin(component)
 
     def _restart_all(self) -> Steps:
         self._tell_presence(Presence.RESTARTING, "started again by an operator")
@@ -587,7 +511,7 @@ class UnitRunner:
             return
         if fault.may_be_over and not (yield from self._starter.still_wrong_with(fault.component)):
             del self._faults[fault.component.name]
-            self._look_after(fault.component)
+            self._checks.begin(fault.component)
             return
         why = f"{short(fault.component.name)} {fault.why}"
         recovery = self._escalation.next(fault, self._node.now)
@@ -655,22 +579,22 @@ class UnitRunner:
             self._node.programs.keep(component.name, component.key + PROMOTED * promoted)
 
     def _promote(self, component: Component) -> Steps:
-        self._forget_checks(component)
+        self._checks.pause(component)
         if why := (yield from self._starter.change_role(component, "promote")):
             self.blame(component, f"was to be promoted: {why}")
         else:
             self._keep(component)
-            self._watch(component)
+            self._checks.go_on(component)
 
     def _demote(self, component: Component) -> Steps:
         """Who does not stand by then is ended, and started anew."""
-        self._forget_checks(component)
+        self._checks.pause(component)
         if (yield from self._starter.change_role(component, "demote")):
             self._starter.promoted = ""
             yield from self._end(component)
         else:
             self._keep(component)
-            self._watch(component)
+            self._checks.go_on(component)
 
     def _demote_before(self, component: Component) -> Steps | None:
         """It is done before this ends: others reach it at its address until then."""
@@ -700,9 +624,8 @@ class UnitRunner:
         self.up.discard(component.name)
         self.duties.forget(component.name)
         self._ending = ""
-        self._watched.discard(component.name)
         self._strange.discard(component.name)
-        self._forget_checks(component)
+        self._checks.end(component)
         self._faults.pop(component.name, None)
 
     def _say_goodbye(self, component: Component) -> Steps:
@@ -722,44 +645,6 @@ class UnitRunner:
     def _pause(self, seconds: float) -> Steps:
         self._awaited = self._node.later(self, seconds)
         yield
-
-    # Is it well?
-
-    def _forget_checks(self, component: Component) -> None:
-        self._checks = {number: other for number, other in self._checks.items() if other is not component}
-
-    def _look_after(self, component: Component) -> None:
-        """From now on: it works."""
-        self._watch(component)
-        if component.systemd_unit:
-            self._starter.listen(component, self._node.ask(self))
-
-    def _is_watched(self, event: Watched) -> None:
-        for component in self._components:
-            if self._starter.started.get(component.name) != event.number:
-                continue
-            self._forget_checks(component)
-            (self._watched.discard if event.problem else self._watched.add)(component.name)
-            self._watch(component)
-
-    def _watch(self, component: Component) -> None:
-        check = self._starter.here(component).check
-        if check is not None and not (component.name in self._watched and asks_systemd(check.argv)):
-            self._checks[self._node.later(self, check.period)] = component
-
-    def _checked(self, event: Any) -> None:
-        component = self._checks.pop(event.number)
-        check = self._starter.here(component).check
-        if component.name not in self.up or check is None:
-            return
-        if isinstance(event, Passed):
-            number = self._node.ask(self)
-            self._checks[number] = component
-            self._node.programs.run(number, component.name, self._starter.check(component), check.duration)
-        elif why := self._starter.complaint(component, event):
-            self.blame(component, why)
-        else:
-            self._watch(component)
 
     def _has_ended(self, event: Ended) -> None:
         for component in self._components:

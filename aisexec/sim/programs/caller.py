@@ -32,7 +32,9 @@ class Caller(Program):
         self._made: set[int] = set()
         recorder.record(Connected(recorder.now, life, pid, self.service))
 
-    def call(self, what: str, request: bytes, *about: Any, answered: bool = True, patience: float = 0) -> None:
+    def call(
+        self, what: str, request: bytes, *about: Any, answered: bool = True, patience: float = 0
+    ) -> None:
         """Put a request behind those that are to be made before."""
         self._calls += 1
         self.want(Pending(what, request, Call(self._calls, about, patience), answered))
