@@ -40,8 +40,8 @@ library_sources = $(wildcard libais/src/* libais/ocf/*.c libais/include/*.h liba
 TESTS ?=
 # make test ALL=1 also runs variants of what other tests show.
 ALL ?=
-# Modules of tests two at a time, in their order.
-side_by_side = -n 2 --dist loadgroup --no-loadscope-reorder
+# Modules of tests in their order: see tests/harness/turns.py.
+side_by_side = -n 3 --dist loadgroup --no-loadscope-reorder
 
 demo: bootstrap-demo $(VENV)/.stamp
 	@$(bin)/python -m tools.demo.command

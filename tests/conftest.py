@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import itertools
 import os
 import signal
@@ -15,7 +16,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.needs import missing
 from tests.harness.rings import Rings
-from tests.harness.turns import Turns, arrange
+from tests.harness.turns import Scheduling, Turns, arrange
 
 REAL_PROGRAMS = tuple(f"tests/{place}/" for place in ("cluster", "peer", "quorum", "unit/guard", "unit/host"))
 """They have deadlines that a machine with other work misses now and then; what is simulated has none."""
@@ -23,6 +24,9 @@ REAL_PROGRAMS = tuple(f"tests/{place}/" for place in ("cluster", "peer", "quorum
 
 SIMULATED_SEEDS = 3
 """Of a test in tests/sim, unless --all is given."""
+
+GARBAGE = 20_000, 10, 10
+"""When it is collected: simulated clusters keep their records until they are judged."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -32,6 +36,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config):
+    gc.set_threshold(*GARBAGE)
     # Drawn inputs are the same each time, and none is too slow; with --all chance may find more.
     if not config.getoption("--all"):
         settings.load_profile("ci")
@@ -44,6 +49,10 @@ def pytest_configure(config):
     os.environ["PATH"] = os.pathsep.join(each for each in folders if not Path(each, "../pyvenv.cfg").exists())
     if hasattr(config, "workerinput"):
         config.pluginmanager.register(Turns(config))
+
+
+def pytest_xdist_make_scheduler(config, log):
+    return Scheduling(config, log) if config.getoption("dist") == "loadgroup" else None
 
 
 def pytest_collection_modifyitems(config, items):
@@ -63,6 +72,11 @@ def pytest_collection_modifyitems(config, items):
         if item.nodeid.startswith(REAL_PROGRAMS):
             item.add_marker(pytest.mark.flaky(reruns=1))
     arrange(items)
+
+
+def pytest_collection_finish(session):
+    """Thousands of tests and their modules stay to the end: no collection need look at them."""
+    gc.freeze()
 
 
 def _is_one_seed_more(item: pytest.Item) -> bool:

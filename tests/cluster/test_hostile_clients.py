@@ -62,7 +62,8 @@ def test_only_the_offender_is_closed(name: str, rings: Rings, tmp_path: Path) ->
     assert output in ("closed\n", "done\n"), output
     talk(bystander, SENT_BEFORE, 100)
     wait_until(
-        lambda: (process.descriptors(node.pid), process.shared_memory_of(node.pid)) == (descriptors, shared),
+        # One that has just started may have had a file open.
+        lambda: process.descriptors(node.pid) <= descriptors and process.shared_memory_of(node.pid) == shared,
         TIMEOUT,
         lambda: f"{descriptors} descriptors, is {process.descriptors(node.pid)}; {node.log.text(mark)}",
     )

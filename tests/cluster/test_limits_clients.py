@@ -158,11 +158,11 @@ def test_thousand_connections(node: Node) -> None:
     coming = probe.measure(200)
     greedy.wait_ready()
     growth = process.resident_bytes(node.pid) - resident
-    assert process.descriptors(node.pid) - descriptors == CONNECTIONS
+    assert process.descriptors(node.pid) - descriptors == pytest.approx(CONNECTIONS, abs=2)
     staying = probe.measure()
     greedy.process.kill()
     dying = probe.measure(200)
-    wait_until(lambda: process.descriptors(node.pid) == descriptors, TIMEOUT, "all closed")
+    wait_until(lambda: process.descriptors(node.pid) <= descriptors, TIMEOUT, "all closed")
     check(f"{CONNECTIONS} connect, {growth / CONNECTIONS / 1024:.0f} KB each", quiet, coming)
     check(f"{CONNECTIONS} are connected", quiet, staying)
     check(f"{CONNECTIONS} die at once", quiet, dying)

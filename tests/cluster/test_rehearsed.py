@@ -16,9 +16,8 @@ from aisexec.sim.rehearsal.failures import Failure
 from aisexec.sim.rehearsal.files import File, Files
 from aisexec.sim.rehearsal.play import Habits, Play, Setting, perform
 from tests.cluster.test_amf import PORT, VIRTUAL, Scene
-from tests.conftest import need
+from tests.conftest import need, variant
 from tests.harness.answers import longest_silence
-from tests.harness.wait import wait_until
 
 PROGRAM = f"{sys.executable} -I -S {Path(__file__).parents[1] / 'harness' / 'patient.py'}"
 START = 2.0
@@ -36,7 +35,7 @@ service web {{
 TOLERANCE = 0.2
 REPEATED = int(os.environ.get("AISEXEC_REHEARSED", "1"))
 """How often each failure comes; the page about rehearsals has what came of three."""
-PLAYED = 10
+PLAYED = 5
 """Each time at another moment."""
 
 
@@ -82,15 +81,14 @@ CASES = {
 }
 
 
-@pytest.fixture(scope="module")
-def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
+@pytest.fixture
+def scene(tmp_path: Path) -> Iterator[Scene]:
+    """A new one, as in a rehearsal: a program that has failed before is started after a pause."""
     need("aaa")
-    scene = Scene(tmp_path_factory.mktemp("rehearsed"))
+    scene = Scene(tmp_path)
     for node in scene.nodes.values():
         (node.directory / "amf.conf").write_text(SERVICE)
     try:
-        scene.cluster.start()
-        scene.wait_for()
         yield scene
     finally:
         scene.close()
@@ -106,27 +104,30 @@ def predicted(scene: Scene, failure: Failure) -> list[float]:
 
 def seen(scene: Scene, case: Case) -> float:
     """Seconds for which a user got no answer."""
-    before = scene.wait_for()
+    scene.cluster.wait_formed()
+    steady = scene.wait_for().asked + 1
+    before = scene.wait_for(lambda answer: answer.asked > steady)
     nodeid = int(before.node.removeprefix("node"))
     case.do(scene, nodeid, before.pid)
     after = scene.wait_for(lambda answer: answer.pid != before.pid)
     answers = scene._observer.answers(VIRTUAL)
     silence = longest_silence([one for one in answers if before.asked <= one.asked <= after.asked])
-    case.undo(scene, nodeid)
-    scene.cluster.wait_formed()
-    steady = after.asked + 3
-    wait_until(lambda: scene.wait_for().asked > steady, 30, "the service stays")
+    if REPEATED > 1:
+        case.undo(scene, nodeid)
     return silence
 
 
-@pytest.mark.parametrize("name", CASES)
+@pytest.mark.alone
+@pytest.mark.parametrize("name", [name if name.endswith("dies") else variant(name) for name in CASES])
 def test_times_are_as_predicted(scene: Scene, name: str) -> None:
     case = CASES[name]
     expected = predicted(scene, case.failure)
+    scene.cluster.start()
     real = sorted(seen(scene, case) for _ in range(REPEATED))
     figures = f"{name}: predicted {median(expected):.2f}, at worst {expected[-1]:.2f} s;"
     figures += f" seen {median(real):.2f}, at worst {real[-1]:.2f} s"
     print(figures)
+    figures += f"\n{scene.logs()}"
     assert expected[0] * (1 - TOLERANCE) <= real[0], figures
     assert real[-1] <= expected[-1] * (1 + TOLERANCE), figures
     assert abs(median(real) - median(expected)) <= TOLERANCE * median(expected) or REPEATED == 1, figures

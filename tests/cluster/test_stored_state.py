@@ -36,7 +36,7 @@ def test_a_backup_is_brought_back_to_nodes_that_have_nothing(new_cluster: NewClu
     nodes, file = list(cluster.nodes.values()), tmp_path / "backup"
     with connect(nodes[0]) as handle, handle.mapping(NAME) as ledger:
         ledger["rent"] = b"700"
-    writer = Writer(nodes[1], "2")
+    writer = Writer(nodes[1], "2", pause=0.02)
     writer.start()
     wait_until(lambda: writer.written > 20, PATIENCE, "it writes")
     before = writer.acknowledged

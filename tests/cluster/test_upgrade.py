@@ -75,7 +75,7 @@ class Worker(threading.Thread):
 
     def _work(self, locks: lck.Handle, messages: msg.Handle) -> None:
         for number in itertools.count():
-            if self._ending.wait(0.01):
+            if self._ending.wait(0.05):
                 return
             with locks.exclusive("turn", PATIENCE):
                 if not self._jobs.turn.acquire(blocking=False):

@@ -63,6 +63,8 @@ class Observer:
 
     def __init__(self, host: Host, addresses: Sequence[str], port: int, path: Path) -> None:
         self._path = path
+        self._read = 0
+        self._answers: list[Answer] = []
         command = [sys.executable, "-m", "tests.harness.answers", str(port), *addresses]
         with path.open("wb") as file:
             self._process = subprocess.Popen(
@@ -75,9 +77,15 @@ class Observer:
 
     def answers(self, address: str = "") -> list[Answer]:
         """So far, in the order in which they were heard."""
-        lines = self._path.read_text().splitlines()
-        found = (Answer(*json.loads(line)) for line in lines if line.endswith("]"))
-        return sorted((one for one in found if address in ("", one.address)), key=lambda one: one.heard)
+        with self._path.open("rb") as file:
+            file.seek(self._read)
+            lines = file.read().splitlines(keepends=True)
+        if lines and not lines[-1].endswith(b"\n"):
+            lines.pop()
+        self._read += sum(map(len, lines))
+        self._answers += (Answer(*json.loads(line)) for line in lines)
+        self._answers.sort(key=lambda one: one.heard)
+        return [one for one in self._answers if address in ("", one.address)]
 
     def wait_for(
         self, good: Callable[[Answer], bool], timeout: float, what: str | Callable[[], str]

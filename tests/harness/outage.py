@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 
 from libais import ckpt
 from libais.errors import CsException
@@ -16,10 +17,11 @@ CONFIGURATION = "ckpt {\n    durable: shop.*\n}\n"
 class Writer(threading.Thread):
     """One number after the other, into a section of its own."""
 
-    def __init__(self, node: Node, section: str, last: int = 0) -> None:
-        """last: the number that is there."""
+    def __init__(self, node: Node, section: str, last: int = 0, pause: float = 0.0) -> None:
+        """last: the number that is there.  pause: seconds between two."""
         super().__init__(daemon=True)
         self.section = section
+        self._pause = pause
         self.acknowledged = self._began = last
         self._handle = connect(node)
         self._mapping = self._handle.mapping(NAME)
@@ -35,6 +37,7 @@ class Writer(threading.Thread):
             while True:
                 self._mapping[self.section] = str(self.acknowledged + 1).encode()
                 self.acknowledged += 1
+                time.sleep(self._pause)
         except CsException:
             self._handle.close()
 

@@ -1,15 +1,34 @@
-"""Which tests run beside each other when several processes share them (pytest-xdist)."""
+"""Which tests run beside each other when several processes share them (pytest-xdist).
+
+Real programs mostly wait.  So the last process of three or more has no such tests: it has the lowest
+priority, and uses the time that they leave for those that only compute.
+"""
 
 import fcntl
 import os
 
 import pytest
+from xdist.scheduler import LoadGroupScheduling
 
 TIMER = pytest.StashKey()
 """What pytest-timeout was told for a test."""
 
-SIMULATED = ("tests/sim/", "tests/fuzz/")
+SIMULATED = (
+    "tests/sim/",
+    "tests/fuzz/",
+    "tests/golden/",
+    "tests/wire/",
+    "tests/unit/services/",
+    "tests/unit/totem/",
+    "tests/unit/test_documents.py",
+    "tests/unit/test_imports.py",
+)
 """No clock but their own: they run beside anything, with the processor time that the others leave."""
+
+SPARE_TIME_TIMEOUT = 1200
+"""Seconds for one of them."""
+
+LOWEST_PRIORITY = 19
 
 
 def arrange(items):
@@ -28,7 +47,21 @@ def is_alone(item):
 
 
 def is_simulated(item):
-    return item.nodeid.startswith(SIMULATED)
+    return item.nodeid.startswith(SIMULATED) and not is_alone(item)
+
+
+class Scheduling(LoadGroupScheduling):
+    """The last process takes its tests from the end, as long as these are simulated."""
+
+    def _assign_work_unit(self, node):
+        if len(self.nodes) > 2 and node is self.nodes[-1]:
+            last, tests = next(reversed(self.workqueue.items()))
+            if last != "alone" and next(iter(tests)).startswith(SIMULATED):
+                self.workqueue.move_to_end(last, last=False)
+            elif self.assigned_work.get(node):
+                node.shutdown()
+                return
+        super()._assign_work_unit(node)
 
 
 class Turns:
@@ -37,10 +70,14 @@ class Turns:
     def __init__(self, config):
         self._lock = os.open(config.rootpath, os.O_RDONLY)
 
+    def pytest_collection_modifyitems(self, items):
+        for item in filter(is_simulated, items):
+            item.add_marker(pytest.mark.timeout(SPARE_TIME_TIMEOUT), append=False)
+
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_protocol(self, item, nextitem):
         if is_simulated(item):
-            os.setpriority(os.PRIO_PROCESS, 0, 10)  # for good: nothing else comes after them
+            os.setpriority(os.PRIO_PROCESS, 0, LOWEST_PRIORITY)  # for good: nothing else comes after them
         else:
             fcntl.flock(self._lock, fcntl.LOCK_EX if is_alone(item) else fcntl.LOCK_SH)
         try:

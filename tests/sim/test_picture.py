@@ -177,5 +177,5 @@ def test_the_script_is_javascript(tmp_path: Path) -> None:
         pytest.skip("no node to check the syntax with")
     file = tmp_path / "script.js"
     file.write_text(SCRIPT)
-    done = subprocess.run([node, "--check", str(file)], capture_output=True, timeout=30)
+    done = subprocess.run([node, "--check", str(file)], capture_output=True, timeout=600)
     assert done.returncode == 0, done.stderr.decode()

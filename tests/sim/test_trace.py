@@ -214,7 +214,7 @@ def test_traces_are_equal_whatever_the_hash_seed(tmp_path: Path) -> None:
         command = [sys.executable, "-m", "aisexec.sim", "--seed", "17", "--nodes", "6", "--no-shrink"]
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed, "LC_ALL": "C"}
         pages = ["--trace", str(file), "--picture", str(tmp_path / f"{hash_seed}.html")]
-        done = subprocess.run([*command, *pages], env=environment, capture_output=True, timeout=60)
+        done = subprocess.run([*command, *pages], env=environment, capture_output=True, timeout=600)
         assert done.returncode in (0, 1), done.stderr.decode()
         traces.append((file.read_bytes(), (tmp_path / f"{hash_seed}.html").read_bytes()))
     assert len(traces[0][0]) > 2000

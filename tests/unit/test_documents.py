@@ -81,7 +81,8 @@ def test_log_lines_that_are_explained_exist() -> None:
     ]
     assert len(lines) > 50
     corpus = texts()
-    assert not [line for line in lines if not re.search(".*".join(map(re.escape, line.split("..."))), corpus)]
+    patterns = {line: ".*".join(map(re.escape, filter(None, line.split("...")))) for line in lines}
+    assert not [line for line, pattern in patterns.items() if not re.search(pattern, corpus)]
 
 
 def test_limits_that_are_listed_exist() -> None:

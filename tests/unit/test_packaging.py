@@ -150,7 +150,7 @@ def test_c_library_exports_what_its_headers_declare() -> None:
     declared = set()
     for header in (ROOT / "libais" / "include").glob("*.h"):
         text = re.sub(r"/\*.*?\*/", "", header.read_text(), flags=re.DOTALL)
-        functions = r"^(?:SaAisErrorT|SaErrorT|cs_error_t|evs_error_t)\s+(\w+)\(([^;]*);"
+        functions = r"^(?:Sa\w+T|cs_error_t|evs_error_t|void)\s+(\w+)\(([^;]*);"
         for name, rest in re.findall(functions, text, re.MULTILINE):
             labels = re.findall(r'__asm__\("(\w+)"\)', rest)
             declared |= {*labels, name} if "#ifdef" in rest else {*(labels or [name])}

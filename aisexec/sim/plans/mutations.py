@@ -261,7 +261,7 @@ def _last_first() -> Patches:
 
 
 @mutation("throttled", "what a member has sent is never taken out of the token's count", "liveness",
-           "self-delivery")  # fmt: skip
+           "self-delivery", "fairness")  # fmt: skip
 def _throttled() -> Patches:
     class Throttled(FlowControl):
         """Only ever adds."""

@@ -1,6 +1,7 @@
 """aisexec-amf import: what people have makes an amf.conf that the executive takes."""
 
 import re
+from dataclasses import replace
 
 import pytest
 
@@ -264,7 +265,7 @@ def run(tmp_path, capsys, monkeypatch):
         target.write_text(out)
         main_file = str(tmp_path / "corosync.conf")
         loaded = load(main_file, {"COROSYNC_AMF_CONFIG_FILE": str(target)})
-        effective(loaded, this_machine(()))
+        effective(loaded, replace(this_machine(()), hostname="alpha"))
         assert not [str(one) for one in loaded.problems.errors if one.where.file == str(target)]
         return out
 

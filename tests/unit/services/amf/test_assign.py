@@ -9,6 +9,7 @@ import pytest
 from aisexec.services.amf.assign import Plan, assign
 from aisexec.services.amf.model import Group, Instance, Redundancy
 from ipc.layouts.amf import HaState
+from tests.conftest import variant
 
 ACTIVE, STANDBY = HaState.ACTIVE, HaState.STANDBY
 
@@ -40,7 +41,9 @@ def moved(before: Plan, after: Plan, there: list[int]) -> int:
     )
 
 
-@pytest.mark.parametrize("preferred", list(product(range(1, 6), range(6))))
+@pytest.mark.parametrize(
+    "preferred", [each if max(each) < 4 else variant(each) for each in product(range(1, 6), range(6))]
+)
 def test_n_plus_m(preferred: tuple[int, int]) -> None:
     """All numbers of units, instances and limits up to 5: then each unit fails, and comes back."""
     for count, limit_active, limit_standby, there in product(range(6), range(1, 6), range(1, 6), range(1, 6)):
