@@ -33,10 +33,13 @@ def check(history: History) -> None:
     promoted: dict[str, Heard] = {}
     ordered = False
     last: Life | None = None
+    """That was promoted last, or was about to be."""
     for record in history.records:
         if isinstance(record, Regular):
             replicas.setdefault(record.life[0], _Replica()).ring = record.members, record.at
         elif isinstance(record, Ended):
+            if not promoted and _is_best(record.life[0], replicas):
+                last = record.life
             replicas[record.life[0]] = _Replica()
         elif isinstance(record, Called) and record.request == "amf.order":
             ordered = True  # somebody may have locked the best one
@@ -58,6 +61,11 @@ def check(history: History) -> None:
                 if not (ordered or stays):
                     _check_best(record, replicas)
                 last = record.life
+
+
+def _is_best(nodeid: int, replicas: dict[int, _Replica]) -> bool:
+    scores = {each: replica.score[0] for each, replica in replicas.items() if replica.score is not None}
+    return nodeid in scores and scores[nodeid] == max(scores.values())
 
 
 def _check_one(service: str, record: Heard, other: Heard | None) -> None:
