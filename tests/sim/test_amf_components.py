@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
+from aisexec.services.amf import admin, commands
 from aisexec.services.programs import Clean, Ended
+from aisexec.sim.cluster.run import run
+from aisexec.sim.plans.plan import parse
 from ipc.errors import CsError
 from ipc.layouts.amf import AmfRequest, Callbacks, HaState, Invoked, Operation, TrackFlag, Transition
 from tests.harness.failover import NEEDED, Failover
@@ -380,3 +385,9 @@ def test_a_proxy_that_amf_has_started_registers_what_it_starts():
     assert speaker.register(proxy=f"safComp=a{rest}") is CsError.OK
     cluster.pass_time(10)
     assert speaker.heard() == ["ACTIVE", "ACTIVE"]
+
+
+def test_who_is_ordered_to_stand_by_while_he_is_away_and_active_stops_first(monkeypatch):
+    monkeypatch.setattr(commands, "check_request", admin.check)  # as older nodes take a move
+    result = run(parse(Path(__file__).with_name("found").joinpath("amf-102407.plan").read_text()))
+    assert not result.failed, result.what

@@ -232,3 +232,20 @@ def test_one_of_two_comes_back_alone_after_a_power_cut():
     cluster.node("alpha").start()
     cluster.pass_time(10)
     assert cluster.running("web") == ["beta"]
+
+
+def test_a_move_from_a_lost_node_is_refused_with_what_to_do():
+    cluster = two({})
+    cluster.partition([1], [2])
+    cluster.pass_time(5)
+    assert cluster.order(Operation.SI_SWAP, "web", at="beta") == (
+        "it may run on alpha, which is lost. If that is off, say so: aisexec-amf gone alpha"
+    )
+
+
+def test_a_node_whose_guard_was_killed_starts_nothing_by_its_old_orders():
+    cluster = three({})
+    since = cluster.now
+    cluster.node("alpha").programs_held.kill_guard()
+    cluster.pass_time(5)
+    assert [one.event for one in told(cluster, since)] == ["ended", "runs"]

@@ -30,6 +30,17 @@ class Verdict(NamedTuple):
 OK = Verdict(CsError.OK)
 
 
+def check_request(table: Table, operation: Operation, named: Named, nodeid: int) -> Verdict:
+    """Where it is asked for: more than all nodes check, since older ones would carry that out."""
+    verdict = check(table, operation, named, nodeid)
+    if verdict.error is not CsError.OK or operation is not Operation.SI_SWAP:
+        return verdict
+    units = (table.cluster.units[unit] for unit in table.actives(named.number))
+    lost = next((unit.node for unit in units if unit.nodeid and unit.nodeid not in table.present), "")
+    why = f"it may run on {lost}, which is lost. If that is off, say so: aisexec-amf gone {lost}"
+    return Verdict(CsError.BAD_OPERATION, why) if lost else OK
+
+
 def check(table: Table, operation: Operation, named: Named, nodeid: int) -> Verdict:
     """nodeid: for SI_SWAP, 0 for none."""
     if operation in _CHANGES:

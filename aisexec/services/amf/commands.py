@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from aisexec.services.amf.admin import check
+from aisexec.services.amf.admin import check_request
 from aisexec.services.amf.messages import Function
 from aisexec.services.amf.model import Unit
 from aisexec.services.amf.names import Named, find, said, units_of
@@ -145,7 +145,7 @@ class Commands:
         elif named is None or target is None or target.entity is not Entity.NODE:
             error, text = CsError.NOT_EXIST, f"there is no {said(request.entity) if named is None else node}"
         else:
-            error, text = check(table, Operation(request.operation), named, target.number)
+            error, text = check_request(table, Operation(request.operation), named, target.number)
         if (
             error == CsError.OK
             and request.operation != Operation.GONE

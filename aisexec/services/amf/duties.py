@@ -97,6 +97,8 @@ class Duties:
         for task, role in reversed(self._has.values()):
             target = wanted.get(_key(task), (task, NONE))[1]
             told_first = role is ACTIVE or (role is STANDBY and self._is_told_readiness(task.component))
+            if role is ACTIVE and target is STANDBY:  # it was ordered while this node was away
+                return self._set(unit, task, QUIESCED)
             if told_first and target not in (ACTIVE, STANDBY):
                 return self._set(unit, task, target if target is not NONE else QUIESCED)
             if target is NONE:

@@ -246,10 +246,12 @@ class Amf(Service):
             if self._programs_ready:
                 self.context.log(LOG_WARNING, f"All programs of this node were ended: {event.reason}")
                 self._why_clean = f"its programs were ended: {event.reason}"
+            self._must_say_clean = True
+            self._judge()  # else units start again at once what their orders say
             self.local.clean()
             if not self._programs_ready:
                 self.local.look_for_copies()
-            self._programs_ready = self._must_say_clean = True
+            self._programs_ready = True
             self._stop_if_told()
             self._keeping.forget_agents()
             self._takeover.fencing.guard_lost()
