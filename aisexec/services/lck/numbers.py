@@ -12,8 +12,8 @@ FILE: Final = "lock_numbers"
 """In the state directory."""
 
 RESERVED: Final = 600_000_000
-"""Numbers at a time.  They follow the clock in microseconds, so this is ten minutes: when all nodes have been
-away, numbers may be ahead of the clock by so many."""
+"""Numbers at a time.  They follow the clock in microseconds, so this is ten minutes: when a node has been
+started anew, numbers may be ahead of the clock by so many."""
 
 _NUMBER = Struct("<Q")
 

@@ -34,7 +34,7 @@ def check(history: History) -> None:
             place += 1
         if highest is None or grant.number > highest.number:
             continue
-        if not (history.clocks_set and _unheard_of(history, highest, grant)):
+        if not (_may_be_ahead(history, highest) and _unheard_of(history, highest, grant)):
             raise Violation(
                 PROPERTY,
                 f"{grant.program} gets lock {grant.number} of {grant.resource!r}, asked for at"
@@ -42,6 +42,12 @@ def check(history: History) -> None:
                 f" at {highest.since:.6f}",
                 (grant.asked, highest.asked),
             )
+
+
+def _may_be_ahead(history: History, one: Grant) -> bool:
+    """Of the clocks: a node that is started anew goes on behind the numbers that it has reserved."""
+    starts = (start for start in history.records if isinstance(start, Started) and start.at <= one.since)
+    return history.clocks_set or any(start.ring_seq for start in starts)
 
 
 def _unheard_of(history: History, one: Grant, later: Grant) -> bool:
