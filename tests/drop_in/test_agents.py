@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
+from aisexec.host.machine import AGENTS_COMMANDS
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
@@ -111,3 +112,26 @@ def test_a_server_by_its_agent(node: Node, tmp_path: Path, agent: Agent) -> None
     wait_until(lambda: pid() not in (0, first), PATIENCE, shown)
     node.run([sys.executable, "-m", "tools.amf.command", "lock", "web"], timeout=PATIENCE)
     assert not pid(), shown()
+
+
+@pytest.mark.parametrize("agent", ["heartbeat/Dummy", "heartbeat/Stateful"])
+def test_ocf_tester_is_content_with_the_commands_that_agents_find(node: Node, agent: str) -> None:
+    if shutil.which("ocf-tester", path="/usr/sbin:/usr/bin") is None or shutil.which("xmllint") is None:
+        pytest.skip("needs packages: resource-agents libxml2-utils")
+    (node.directory / "amf.conf").write_text("service idle {\nrun = /bin/sleep 1000\n}\n")
+    node.start()
+    node.log.wait_for(r"idle on node1: active", PATIENCE)
+    found = f"PATH={AGENTS_COMMANDS}:/usr/sbin:/usr/bin", f"HA_SBIN_DIR={AGENTS_COMMANDS}"
+    tester = "ocf-tester", "-n", "tested", "-o", f"state={node.directory}/tested", AGENTS.parent / agent
+    said = node.run(["env", *found, f"AISEXEC_PYTHON={sys.executable}", *tester], timeout=PATIENCE)
+    assert "passed all tests" in said
+
+
+def test_a_volume_group_that_is_not_there_is_named(node: Node) -> None:
+    """All that can be tried of this agent without the kernel's device mapper."""
+    if shutil.which("lvm", path="/usr/sbin") is None:
+        pytest.skip("needs package: lvm2")
+    line = "agent = ocf:heartbeat:LVM-activate vgname=nowhere vg_access_mode=tagging tag=here"
+    (node.directory / "amf.conf").write_text(f"service disk {{\n{line}\n}}\n")
+    node.start()
+    node.log.wait_for(r"does not start: .*nowhere", PATIENCE)

@@ -232,9 +232,10 @@ class _Reader:
         category = self.choice(items, "saAmfCompCategory", CATEGORIES, "sa_aware")
         ability = self.choice(items, "saAmfCompCapability", CAPABILITIES, "x_active_or_y_standby")
         commands = {what: self.command(scope, what, block.where) for what in COMMANDS}
-        if category == "proxied":  # its proxy starts it, and registers it then
+        if category == "proxied":  # its proxy starts it
             commands = dict.fromkeys(commands, ())
-        aware = category != "local" and ability != "non_preinstantiable"
+        on_demand = ability == "non_preinstantiable"
+        aware = category == "proxied" or not (category == "local" or on_demand)
         if not aware and not commands["Instantiate"]:
             what = f"nothing starts safComp={block.name}"
             self._problems.error(block.where, what, "write saAmfCompInstantiateCmd = ...")
@@ -248,6 +249,7 @@ class _Reader:
             f"safComp={block.name},{unit}",
             Kind.COMMANDS if commands["Instantiate"] else Kind.EXTERNAL,
             aware=aware,
+            on_demand=aware and on_demand,
             instantiate=commands["Instantiate"],
             terminate=commands["Terminate"],
             cleanup=commands["Cleanup"],

@@ -97,6 +97,8 @@ class Duties:
         for task, role in reversed(self._has.values()):
             target = wanted.get(_key(task), (task, NONE))[1]
             told_first = role is ACTIVE or (role is STANDBY and self._is_told_readiness(task.component))
+            if task.component.on_demand and target is NONE:
+                return self._remove(task)
             if role is ACTIVE and target is STANDBY:  # it was ordered while this node was away
                 return self._set(unit, task, QUIESCED)
             if told_first and target not in (ACTIVE, STANDBY):
@@ -124,7 +126,8 @@ class Duties:
         table = self._node.table
         for instance, given in table.given_to[unit.number].items():
             for task in tasks(unit, table.cluster.instances[instance]):
-                if task.component.aware and task.component.name in up:
+                rests = task.component.on_demand and given.role is not ACTIVE
+                if task.component.aware and task.component.name in up and not rests:
                     yield _key(task), (task, given.role)
 
     def _is_told_readiness(self, component: Component) -> bool:

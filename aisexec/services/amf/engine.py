@@ -8,6 +8,7 @@ is promised, and how long it takes: docs/operating/amf.md.  Who does what:
     local, unit               the units of this node, each with its next step
     surroundings, checks      what a unit needs of its node, and whether its components are well
     starting, recovery        how components are started, and what is done when they fail
+    proxied                   components that a program starts and ends for us
     participants, duties      programs that have registered, and what they are told
     requests, healthchecks    what these programs ask, and whether they are well
     commands, admin, why      operators: what there is and why, and orders

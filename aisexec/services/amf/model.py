@@ -172,6 +172,8 @@ class Component(Described):
     """It runs where its unit is standby, too."""
     promotes: bool = added(False)
     """Its agent is promoted where its unit is active."""
+    on_demand: bool = added(False)
+    """Its proxy starts it when it is told that it is active, and is not asked to before."""
 
     @property
     def systemd_unit(self) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from aisexec.services.amf.roles import Change, Task
@@ -47,6 +48,8 @@ class Participants:
         """Clients that owe an answer, by the invocation."""
         self.finishing: dict[int, int] = {}
         """Who was told to finish its work, by that invocation, and the number of what waits for the end."""
+        self.ended: Callable[[str], None] = lambda component: None
+        """Its proxy has ended it; it stays registered."""
 
     def of(self, client: int) -> list[str]:
         """Components that a program has registered."""

@@ -74,6 +74,7 @@ class Requests:
         self._healthchecks: dict[tuple[str, str], Healthcheck] = {}
         self._watched: dict[int, Watched] = {}
         self.healthchecks_late = 0
+        local.participants.ended = self._end_healthchecks
 
     def handlers(self) -> Mapping[AmfRequest, Callable[[Client, bytes], None]]:
         """By the request's id."""
@@ -128,11 +129,11 @@ class Requests:
                 self._begin_checks_of_a(place)
 
     def _check_proxy(self, client: Client, place: Place, proxy: str) -> CsError:
-        """A program speaks for others that it, or somebody else, has started."""
+        """A program speaks for others, by any of its handles."""
         if place.component.kind is not Kind.EXTERNAL:
             return CsError.NOT_SUPPORTED
         speaker = self._local.participants.registered.get(proxy)
-        right = speaker is not None and speaker.client.id == client.id and not speaker.proxy
+        right = speaker is not None and speaker.client.pid == client.pid and not speaker.proxy
         return CsError.OK if right else CsError.BAD_OPERATION
 
     def _begin_checks_of_a(self, place: Place) -> None:
@@ -175,10 +176,13 @@ class Requests:
     def _speaks_for_others(self, place: Place | None) -> bool:
         return place is not None and self._local.participants.speaks_for(place.component.name)
 
-    def _leave(self, name: str, why: str) -> None:
-        self._local.participants.registered.pop(name, None)
+    def _end_healthchecks(self, name: str) -> None:
         for key in [key for key in self._healthchecks if key[0] == name]:
             self._healthchecks.pop(key).end()
+
+    def _leave(self, name: str, why: str) -> None:
+        self._local.participants.registered.pop(name, None)
+        self._end_healthchecks(name)
         place = self._local.places.get(name)
         if place is not None and place.unit.number in self._local.runners:
             self._local.runners[place.unit.number].unregistered(place.component, why)
@@ -342,7 +346,12 @@ class Requests:
         elif request.recovery not in tuple(Recovery):
             error = CsError.INVALID_PARAM
         self._answer(client, AmfRequest.ERROR_REPORT, error)
-        if error is CsError.OK and place is not None:
+        if error is not CsError.OK or place is None:
+            return
+        runner = self._local.runners.get(place.unit.number)
+        if runner is not None and runner.proxied.has(*place):  # only this node knows that it can be restarted
+            self._local.blame(place, ": an error was reported", request.recovery)
+        else:
             self._order_error(place, request.recovery, "an error was reported")
 
     def _error_clear(self, client: Client, message: bytes) -> None:

@@ -15,6 +15,7 @@ from aisexec.services.amf.checks import Checks
 from aisexec.services.amf.messages import Claimed
 from aisexec.services.amf.model import Component, Kind, Recovery, Unit
 from aisexec.services.amf.notifying import Notice
+from aisexec.services.amf.proxied import Proxied
 from aisexec.services.amf.recovery import HOPE_FIRST, Escalation, Fault, ending
 from aisexec.services.amf.roles import short
 from aisexec.services.amf.starting import Starter, Steps
@@ -75,6 +76,7 @@ class UnitRunner:
         self._pause_of_hope = HOPE_FIRST
         self._starter = Starter(unit, node, self._expect, self._pause, self._fault_of)
         self._checks = Checks(node, self, self._starter, self.blame)
+        self.proxied = Proxied(node, self._expect_answer, self._fault_of)
         self.duties = duties.Duties(node, self._expect_answer, self.blame)
         self._reset()
 
@@ -207,7 +209,11 @@ class UnitRunner:
 
     @property
     def _runs_ours(self) -> bool:
-        return any(one.name in self.up for one in self._components if one.kind is not Kind.EXTERNAL)
+        return any(one.name in self.up for one in self._components if self._is_ours(one))
+
+    def _is_ours(self, component: Component) -> bool:
+        """To start and to end."""
+        return component.kind is not Kind.EXTERNAL or self.proxied.has(self.unit, component)
 
     @property
     def is_active(self) -> bool:
@@ -221,7 +227,7 @@ class UnitRunner:
 
     def registered(self, component: Component) -> None:
         """Its program takes part from now on."""
-        if component.kind is Kind.EXTERNAL:
+        if not self._is_ours(component):
             self.up.add(component.name)
             self._node.component_is(self.unit.number, self._components.index(component), there=True)
         self.look()
@@ -278,7 +284,7 @@ class UnitRunner:
         known = self._node.table.units[self.unit.number].at
         for place, component in enumerate(self._components):
             there = component.name in self.up
-            if component.kind is Kind.EXTERNAL and there is not (known.get(place) == self._node.nodeid):
+            if not self._is_ours(component) and there is not (known.get(place) == self._node.nodeid):
                 self._node.component_is(self.unit.number, place, there=there)
         if self.given_up:
             self._node.failed(self.unit.number, self.given_up, repaired=self._repaired)
@@ -294,7 +300,7 @@ class UnitRunner:
 
     def _see_to_hope(self) -> None:
         """What is left out because it has failed is tried again some time."""
-        ours = all(component.kind is not Kind.EXTERNAL for component in self._components)
+        ours = all(map(self._is_ours, self._components))
         if ours and not self._hope and self._node.table.units[self.unit.number].fault:
             self._hope = self._node.later(self, self._pause_of_hope)
 
@@ -328,7 +334,7 @@ class UnitRunner:
 
     def _wants(self, component: Component) -> bool:
         """Is it to run?"""
-        if not self._may() or component.kind is Kind.EXTERNAL:
+        if not self._may() or not self._is_ours(component):
             return False
         if component.aware:
             return self._node.table.runs(self.unit)
@@ -384,8 +390,7 @@ class UnitRunner:
         if self._node.must_end and self._node.is_needed(self.unit):
             return None  # else the table sees to the order
         for component in reversed(self._components):
-            ours = component.name in self.up and component.kind is not Kind.EXTERNAL
-            if ours and not self._wants(component):
+            if component.name in self.up and self._is_ours(component) and not self._wants(component):
                 return self._demote_before(component) or self._end(component)
             if component.name == self._starter.promoted and not self.is_active:
                 return self._demote(component)
@@ -475,7 +480,8 @@ class UnitRunner:
                 self.up.add(component.name)
                 self._node.use_copy(component)
                 self._only_a_copy = False
-                why = yield from self._starter.start(component)
+                starter = self.proxied if component.kind is Kind.EXTERNAL else self._starter
+                why = yield from starter.start(component)
                 if not why:
                     self._keep(component)
                     self._checks.begin(component)
@@ -504,7 +510,7 @@ class UnitRunner:
 
     def _recover(self, fault: Fault) -> Steps:
         """As far as it takes."""
-        if fault.component.kind is Kind.EXTERNAL:
+        if not self._is_ours(fault.component):
             del self._faults[fault.component.name]
             self._node.participants.registered.pop(fault.component.name, None)
             self.unregistered(fault.component, fault.why)
@@ -560,7 +566,7 @@ class UnitRunner:
     def _end_each(self, components: Sequence[Component]) -> Steps:
         """The last one first."""
         for component in reversed(components):
-            if component.name in self.up and component.kind is not Kind.EXTERNAL:
+            if component.name in self.up and self._is_ours(component):
                 self._postpone_in_maintenance()
                 if self._replica in components and (step := self._demote_before(component)) is not None:
                     yield from step
@@ -611,10 +617,12 @@ class UnitRunner:
         self._ending = component.name
         self._expect_slowness()
         self._node.programs.keep(component.name, "")
-        if component.name in self._node.participants.registered and not self._fault_of(component):
+        end = self._starter.end_strange if component.name in self._strange else self._starter.end
+        if component.kind is Kind.EXTERNAL:
+            end = self.proxied.end
+        elif component.name in self._node.participants.registered and not self._fault_of(component):
             yield from self._say_goodbye(component)
         told = False
-        end = self._starter.end_strange if component.name in self._strange else self._starter.end
         while why := (yield from end(component)):
             if not told:
                 text = f"{short(component.name)} cannot be ended: {why}"

@@ -188,8 +188,8 @@ class Clients:
         """The executive has taken this request."""
         client = self._asked.pop(id(request), None)
         if client is not None:
-            # Until services are in step some wait, while others are told again and again to wait.
-            self.requests_taken += self._node.serving
+            # Until services are in step, and in the end, some wait while others are told again and again to.
+            self.requests_taken += self._node.serving and not self._node.leaving
             client.taken()
 
     def put_behind(self, client: Client, others: int) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from aisexec.sim.cluster.history import Heard, History, Life, ProgramEnded, Regular, Violation
+from aisexec.sim.cluster.history import Called, Heard, History, Life, ProgramEnded, Regular, Violation
 from aisexec.sim.services.amf.cluster import HEALTHCHECK, MEMBERS
 from aisexec.totem.types import RingId
 
@@ -67,6 +67,12 @@ class _Roles:
         ring, since = self.rings.get(other.life, (None, 0.0))
         return self.rings.get(new.life, (None, 0.0))[0] == ring and since < other.at
 
+    def finished(self, record: Called) -> None:
+        """Who has finished its work is quiesced without being told."""
+        role, told = self.told.get((record.life, record.pid), ("", None))
+        if role == "quiescing" and told is not None:
+            self.told[record.life, record.pid] = "quiesced", told
+
     def stopped(self, life: Life, component: str) -> None:
         """It is not active any more, or nobody can help it."""
         other = self.working.get(_service(component))
@@ -90,6 +96,8 @@ def check(history: History) -> None:
             roles.rings[record.life] = record.ring, record.at
         elif isinstance(record, ProgramEnded):
             roles.gone(record)
+        elif isinstance(record, Called) and record.request == "amf.complete":
+            roles.finished(record)
         elif isinstance(record, Heard) and record.event == "role":
             roles.role(record)
         elif isinstance(record, Heard) and record.event in ("stopped", "hangs", "ended"):

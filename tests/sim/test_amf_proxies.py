@@ -1,0 +1,140 @@
+"""Components that a proxy starts and ends when it is asked to."""
+
+import pytest
+
+from ipc.errors import CsError
+from ipc.layouts.amf import SERVICE_NAME, Callbacks, Invoked, Operation
+from tests.harness.failover import NEEDED, Component, Failover
+
+UNIT = """
+            safSu = {0} {{
+                saAmfSUHostedByNode = {0}
+                safComp = one {{
+                    safHealthcheckKey = alive {{
+                        saAmfHealthcheckPeriod = 1s
+                        saAmfHealthcheckMaxDuration = 500ms
+                    }}
+                }}
+            }}
+"""
+UNITS = UNIT.format("alpha") + UNIT.format("beta")
+CONF = f"""
+safAmfCluster = c {{
+    safApp = proxy {{
+        safSg = proxy {{
+            saAmfSGRedundancyModel = nwayactive
+            {UNITS}
+        }}
+    }}
+    safApp = db {{
+        safSg = db {{
+            saAmfCompCategory = proxied
+            MORE
+            {UNITS}
+        }}
+    }}
+}}
+"""
+ASKED = NEEDED | Callbacks.HEALTHCHECK | Callbacks.PROXIED_INSTANTIATE | Callbacks.PROXIED_CLEANUP
+
+
+def name(application, node):
+    return f"safComp=one,safSu={node},safSg={application},safApp={application}"
+
+
+def behind_a_proxy(cluster, node, *, hangs=False):
+    """The second handle of a program, by which it has registered the database."""
+    proxy = cluster.component(name("proxy", node), node)
+    handle = cluster.let_in(cluster.node(node), proxy.pid, SERVICE_NAME, Component)
+    handle.name, handle.hangs = name("db", node), hangs
+    assert handle.register(ASKED, proxy=proxy.name) is CsError.OK
+    return handle
+
+
+def started(more=""):
+    cluster = Failover(CONF.replace("MORE", more)).start()
+    cluster.pass_time(2)
+    return cluster
+
+
+@pytest.fixture
+def pair():
+    cluster = started()
+    alpha, beta = behind_a_proxy(cluster, "alpha"), behind_a_proxy(cluster, "beta")
+    cluster.pass_time(12)
+    assert alpha.heard() == ["PROXIED_INSTANTIATE", "ACTIVE"]
+    assert beta.heard() == ["PROXIED_INSTANTIATE", "STANDBY"]
+    return cluster, alpha, beta
+
+
+def test_what_has_failed_is_cleaned_up_and_started_again(pair):
+    cluster, alpha, beta = pair
+    assert alpha.healthcheck("alive", Invoked.BY_AMF) is CsError.OK
+    assert alpha.report_error() is CsError.OK
+    cluster.pass_time(2)
+    assert (alpha.heard(), beta.heard()) == (["PROXIED_CLEANUP", "PROXIED_INSTANTIATE", "ACTIVE"], [])
+    assert alpha.healthcheck("alive", Invoked.BY_AMF) is CsError.OK, "the old one has ended with it"
+
+
+def test_nobody_takes_over_before_it_is_cleaned_up(pair):
+    cluster, alpha, beta = pair
+    alpha.hangs = True
+    assert alpha.report_error(recovery=3) is CsError.OK
+    cluster.pass_time(20)
+    assert (alpha.heard(), beta.heard()) == (["PROXIED_CLEANUP"], [])
+    alpha.hangs = False
+    alpha.finish_answer()
+    cluster.pass_time(1)
+    assert beta.heard() == ["ACTIVE"]
+
+
+def test_an_operator_has_it_ended_and_started(pair):
+    cluster, alpha, beta = pair
+    for operation in (Operation.LOCK, Operation.LOCK_INSTANTIATION):
+        assert cluster.order(operation, "db/alpha") == "OK"
+        cluster.pass_time(1)
+    assert (alpha.heard(), beta.heard()) == (["QUIESCED", "CSI_REMOVE", "TERMINATE"], ["ACTIVE"])
+    assert cluster.order(Operation.UNLOCK_INSTANTIATION, "db/alpha") == "OK"
+    cluster.pass_time(1)
+    assert alpha.heard() == ["PROXIED_INSTANTIATE"]
+
+
+def test_it_ends_before_its_node_leaves(pair):
+    cluster, alpha, beta = pair
+    cluster.node("alpha").leave()
+    cluster.pass_time(1)
+    assert (alpha.heard(), beta.heard()) == (["TERMINATE"], ["ACTIVE"])
+
+
+def test_the_standby_takes_over_when_the_proxy_is_gone(pair):
+    cluster, alpha, beta = pair
+    alpha.exit()
+    cluster.pass_time(1)
+    assert beta.heard() == ["ACTIVE"]
+
+
+def test_one_that_does_not_start_gets_no_work():
+    cluster = started("saAmfCompInstantiateTimeout = 1s")
+    alpha, beta = behind_a_proxy(cluster, "alpha", hangs=True), behind_a_proxy(cluster, "beta")
+    cluster.pass_time(15)
+    assert alpha.heard() == ["PROXIED_INSTANTIATE", "PROXIED_CLEANUP"]
+    assert beta.heard() == ["PROXIED_INSTANTIATE", "ACTIVE"]
+
+
+def test_one_that_runs_only_with_work_is_not_started_before():
+    cluster = started("saAmfCompCapability = non_preinstantiable")
+    alpha = behind_a_proxy(cluster, "alpha")
+    cluster.pass_time(12)
+    assert alpha.heard() == ["ACTIVE"]
+    beta = behind_a_proxy(cluster, "beta")
+    cluster.pass_time(1)
+    assert cluster.order(Operation.LOCK, "db/alpha") == "OK"
+    cluster.pass_time(1)
+    assert (alpha.heard(), beta.heard()) == (["CSI_REMOVE"], ["ACTIVE"])
+
+
+def test_another_program_cannot_speak_in_the_name_of_a_proxy():
+    cluster = started()
+    proxy, other = cluster.component(name("proxy", "alpha"), "alpha"), cluster.component("none", "alpha")
+    other.name = name("db", "alpha")
+    assert other.register(ASKED, proxy=proxy.name) is CsError.BAD_OPERATION
