@@ -36,6 +36,7 @@ class Node(Protocol):
     process: Process
     runner: Runner
     programs_held: SimulatedPrograms
+    leaving: bool
 
     @property
     def world(self) -> World: ...
