@@ -46,7 +46,7 @@ def behind_a_proxy(cluster, node, *, hangs=False):
     """The second handle of a program, by which it has registered the database."""
     proxy = cluster.component(name("proxy", node), node)
     handle = cluster.let_in(cluster.node(node), proxy.pid, SERVICE_NAME, Component)
-    handle.name, handle.hangs = name("db", node), hangs
+    handle.name, handle.hangs, handle.proxy = name("db", node), hangs, proxy
     assert handle.register(ASKED, proxy=proxy.name) is CsError.OK
     return handle
 
@@ -138,3 +138,77 @@ def test_another_program_cannot_speak_in_the_name_of_a_proxy():
     proxy, other = cluster.component(name("proxy", "alpha"), "alpha"), cluster.component("none", "alpha")
     other.name = name("db", "alpha")
     assert other.register(ASKED, proxy=proxy.name) is CsError.BAD_OPERATION
+
+
+ON_DEMAND = "saAmfCompCapability = non_preinstantiable\n"
+CHANGED = "saAmfCompInstantiateTimeout = 7s\n"
+
+
+def test_one_that_runs_only_with_work_is_ended_before_another_takes_over():
+    cluster = started(ON_DEMAND + "saAmfCompRecoveryOnError = component_failover")
+    alpha, beta = behind_a_proxy(cluster, "alpha"), behind_a_proxy(cluster, "beta")
+    cluster.pass_time(12)
+    alpha.hangs = True
+    assert alpha.report_error() is CsError.OK
+    cluster.pass_time(15)
+    assert (alpha.heard(), beta.heard()) == (["ACTIVE", "CSI_REMOVE", "PROXIED_CLEANUP"], [])
+    alpha.finish_answer()
+    cluster.pass_time(1)
+    assert beta.heard() == ["ACTIVE"]
+
+
+def test_a_component_that_others_start_goes_on_when_amf_conf_says_something_else_of_it():
+    cluster = started()
+    alpha = cluster.component(name("db", "alpha"), "alpha")
+    cluster.pass_time(12)
+    cluster.reload(CONF.replace("MORE", CHANGED))
+    cluster.pass_time(2)
+    assert alpha.heard() == ["ACTIVE"]
+    assert cluster.engine().table.actives(1)
+
+
+def test_the_proxy_dies_while_its_component_ends_for_another_amf_conf(pair):
+    cluster, alpha, beta = pair
+    alpha.hangs = True
+    cluster.reload(CONF.replace("MORE", CHANGED))
+    cluster.pass_time(1)
+    alpha.exit()
+    cluster.pass_time(3)
+    assert beta.heard()[-1] == "ACTIVE"
+
+
+def test_an_error_is_over_with_the_registration(pair):
+    cluster, alpha, _ = pair
+    assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
+    cluster.pass_time(1)
+    assert alpha.report_error() is alpha.unregister() is CsError.OK
+    assert alpha.register(ASKED, proxy=name("proxy", "alpha")) is CsError.OK
+    assert cluster.order(Operation.MAINTENANCE_OFF, "alpha") == "OK"
+    cluster.pass_time(3)
+    assert alpha.heard()[0] == "PROXIED_INSTANTIATE"
+
+
+def test_more_errors_do_not_disturb_the_cleanup(pair):
+    cluster, alpha, beta = pair
+    alpha.hangs = True
+    for _ in range(3):
+        assert alpha.report_error(recovery=3) is CsError.OK
+        cluster.pass_time(0.2)
+    alpha.finish_answer()
+    cluster.pass_time(0.5)
+    assert beta.heard() == ["ACTIVE"]
+
+
+def test_a_node_that_stops_ends_a_proxy_behind_its_components():
+    conf = CONF.replace("MORE", "").replace("nwayactive", "nwayactive\nsaAmfCompInstantiateCmd = /bin/proxy")
+    cluster = Failover(conf).start()
+    assert cluster.wait(lambda: "alpha" in cluster.running("proxy", "one"), 20)
+    alpha = behind_a_proxy(cluster, "alpha")
+    cluster.pass_time(12)
+    alpha.hangs = True
+    cluster.node("alpha").leave()
+    cluster.pass_time(2)
+    assert (alpha.heard()[-1], "TERMINATE" in alpha.proxy.heard()) == ("TERMINATE", False)
+    alpha.finish_answer()
+    cluster.pass_time(1)
+    assert alpha.proxy.heard() == ["TERMINATE"]

@@ -107,6 +107,12 @@ class Duties:
                 return self._remove(task)
         return None
 
+    def take_from(self, component: str) -> Steps:
+        """All that it has; has it said that it is active for nothing?"""
+        while task := next((task for key, (task, _) in self._has.items() if key[0] == component), None):
+            yield from self._remove(task)
+        return all(key[0] != component for key in self._ceasing)
+
     def next(self, unit: Unit, up: Collection[str], *, serves: bool) -> Steps | None:
         """What is to be told next when nobody has to stop anything; None: all know what they have to."""
         told = [one for one in unit.components if one.name in up and self._is_told_readiness(one)]
@@ -143,8 +149,9 @@ class Duties:
         self._has[key] = task, role
         sent = self._node.participants.set_role(task, role, what, number)
         what_for = f"to be {role.name.lower()}"
-        if (yield from self._answer(task.component, number, times.set_role, what_for, sent=sent)):
-            self._ceasing.pop(key, None)
+        if not (yield from self._answer(task.component, number, times.set_role, what_for, sent=sent)):
+            return
+        self._ceasing.pop(key, None)
         if role is HaState.QUIESCING and self._has.get(key) == (task, role):
             self._node.participants.finishing[number] = end = self._expect(task.component)
             yield from self._answer(task.component, end, times.quiesce, "to finish its work", sent=sent)

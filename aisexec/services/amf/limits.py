@@ -25,3 +25,6 @@ ATTRIBUTE_BYTES_MAX: Final = 4096
 
 ATTRIBUTES_MAX: Final = 10_000
 """Of all agents on all nodes together."""
+
+STEPS_AT_ONCE_MAX: Final = 100
+"""That a unit does without waiting for anything; then the executive does other things for a moment."""

@@ -235,6 +235,11 @@ class LocalUnits:
             unit.group in groups[other.unit.group].needs and other.busy for other in self.runners.values()
         )
 
+    def has_to_end(self, component: str) -> bool:
+        place = self.places.get(component)
+        runner = None if place is None else self.runners.get(place.unit.number)
+        return bool(place and runner and component in runner.up and runner.proxied.has(*place))
+
     def lacks(self, unit: Unit) -> bool:
         needs = self.table.cluster.groups[unit.group].needs
         others = (other for other in self.runners.values() if other.unit.group in needs)

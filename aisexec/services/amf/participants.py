@@ -55,9 +55,9 @@ class Participants:
         """Components that a program has registered."""
         return [name for name, participant in self.registered.items() if participant.client.id == client]
 
-    def speaks_for(self, proxy: str) -> bool:
-        """Is another component registered with it?"""
-        return any(participant.proxy == proxy for participant in self.registered.values())
+    def behind(self, proxy: str) -> list[str]:
+        """Components that are registered with it."""
+        return [name for name, participant in self.registered.items() if participant.proxy == proxy]
 
     def ask(
         self, what: AmfNotice, component: str, invocation: int, *, key: str = "", state: int = 0

@@ -1,13 +1,13 @@
 """Components that their proxy starts and ends when it is asked to (SA Forum AMF, proxied components).
 
-Others that a proxy has registered count while they are registered: their proxy has no such callbacks, or they
-run only while they have work.
+Those whose proxy has no callbacks for that count while they are registered, as all that others start.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
+from aisexec.services.amf.duties import Duties
 from aisexec.services.amf.model import Component, Unit
 from aisexec.services.amf.starting import Steps
 from aisexec.services.amf.surroundings import Answered, Surroundings
@@ -21,10 +21,15 @@ class Proxied:
     """Those of one unit; see aisexec.services.amf.starting for what its steps return."""
 
     def __init__(
-        self, node: Surroundings, expect: Callable[[Component], int], fault_of: Callable[[Component], str]
+        self,
+        node: Surroundings,
+        duties: Duties,
+        expect: Callable[[Component], int],
+        fault_of: Callable[[Component], str],
     ) -> None:
         """expect: a number for what the component's proxy is asked next."""
         self._node = node
+        self._duties = duties
         self._expect = expect
         self._fault_of = fault_of
         self._started: set[str] = set()
@@ -33,10 +38,13 @@ class Proxied:
         """It is one."""
         participant = self._node.participants.registered.get(component.name)
         asked = participant is not None and bool(participant.proxy) and ASKED in participant.callbacks
-        return asked and bool(unit.nodeid) and not component.on_demand
+        return asked and bool(unit.nodeid)
 
     def start(self, component: Component) -> Steps:
-        """Until it works."""
+        """Until it works, or may be given work."""
+        if component.on_demand:
+            return ""
+        self._started.discard(component.name)
         why = yield from self._ask(AmfNotice.PROXIED_INSTANTIATE, component, component.times.instantiate)
         if not why:
             self._started.add(component.name)
@@ -44,13 +52,18 @@ class Proxied:
 
     def end(self, component: Component) -> Steps:
         """What has failed, or does not end when it is told to, is cleaned up."""
-        is_well = component.name in self._started and not self._fault_of(component)
-        self._started.discard(component.name)
         why = ""
-        if not is_well or (yield from self._ask(AmfNotice.TERMINATE, component, component.times.end)):
+        if not (yield from self._ends_as_told(component)):
             why = yield from self._ask(AmfNotice.PROXIED_CLEANUP, component, component.times.cleanup)
         self._node.participants.ended(component.name)
         return why if component.name in self._node.participants.registered else ""
+
+    def _ends_as_told(self, component: Component) -> Steps:
+        if component.on_demand:
+            return (yield from self._duties.take_from(component.name))
+        is_well = component.name in self._started and not self._fault_of(component)
+        self._started.discard(component.name)
+        return is_well and not (yield from self._ask(AmfNotice.TERMINATE, component, component.times.end))
 
     def _ask(self, what: AmfNotice, component: Component, seconds: float) -> Steps:
         number = self._expect(component)

@@ -174,7 +174,7 @@ class Requests:
             self._leave(place.component.name, "has unregistered")
 
     def _speaks_for_others(self, place: Place | None) -> bool:
-        return place is not None and self._local.participants.speaks_for(place.component.name)
+        return place is not None and bool(self._local.participants.behind(place.component.name))
 
     def _end_healthchecks(self, name: str) -> None:
         for key in [key for key in self._healthchecks if key[0] == name]:

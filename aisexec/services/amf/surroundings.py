@@ -49,6 +49,9 @@ class Surroundings(starting.Node, duties.Node, Protocol):
     def is_needed(self, unit: Unit) -> bool:
         """By something that still runs here."""
 
+    def has_to_end(self, component: str) -> bool:
+        """It runs, in any unit, and this node can end it."""
+
     def has_copy(self, unit: Unit) -> bool:
         """Something of it runs that others have started, and has not ended yet."""
 

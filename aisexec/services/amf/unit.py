@@ -12,6 +12,7 @@ from typing import Any
 
 from aisexec.services.amf import duties
 from aisexec.services.amf.checks import Checks
+from aisexec.services.amf.limits import STEPS_AT_ONCE_MAX
 from aisexec.services.amf.messages import Claimed
 from aisexec.services.amf.model import Component, Kind, Recovery, Unit
 from aisexec.services.amf.notifying import Notice
@@ -76,8 +77,8 @@ class UnitRunner:
         self._pause_of_hope = HOPE_FIRST
         self._starter = Starter(unit, node, self._expect, self._pause, self._fault_of)
         self._checks = Checks(node, self, self._starter, self.blame)
-        self.proxied = Proxied(node, self._expect_answer, self._fault_of)
         self.duties = duties.Duties(node, self._expect_answer, self.blame)
+        self.proxied = Proxied(node, self.duties, self._expect_answer, self._fault_of)
         self._reset()
 
     def _reset(self) -> None:
@@ -114,6 +115,7 @@ class UnitRunner:
         self._presence: Presence | None = None
         """As all were told, and have not heard yet."""
         self._resuming = False
+        self._steps_at_once = 0
         self._starter.promoted = ""
         self._steps = self._live()
         next(self._steps)
@@ -229,7 +231,7 @@ class UnitRunner:
         """Its program takes part from now on."""
         if not self._is_ours(component):
             self.up.add(component.name)
-            self._node.component_is(self.unit.number, self._components.index(component), there=True)
+            self._tell_there(component, there=True)
         self.look()
 
     def unregistered(self, component: Component, why: str) -> None:
@@ -237,11 +239,18 @@ class UnitRunner:
         self.duties.forget(component.name)
         if component.kind is Kind.EXTERNAL:
             self.up.discard(component.name)
-            self._node.component_is(self.unit.number, self._components.index(component), there=False)
+            self._faults.pop(component.name, None)
+            self._tell_there(component, there=False)
         elif component.name in self.up and component.name != self._ending:
             self.blame(component, why)
         self._will_not_answer(component)
         self.look()
+
+    def _tell_there(self, component: Component, *, there: bool) -> None:
+        """By its place in the newest amf.conf."""
+        for place, one in enumerate(self.unit.components):
+            if one.name == component.name:
+                self._node.component_is(self.unit.number, place, there=there)
 
     def _will_not_answer(self, component: Component) -> None:
         if self._awaited and self._asked == component.name:
@@ -256,7 +265,8 @@ class UnitRunner:
         if component.name in self.up:
             held = self._node.table.is_held(self.unit.nodeid) and component.kind in COMES_BACK
             self._faults.setdefault(component.name, Fault(component, why, Recovery(recovery), held))
-            self._will_not_answer(component)
+            if not (component.name == self._ending and component.kind is Kind.EXTERNAL):  # its proxy answers
+                self._will_not_answer(component)
 
     def change(self, unit: Unit) -> None:
         """amf.conf says something else of it."""
@@ -310,7 +320,7 @@ class UnitRunner:
             self._presence = None
 
     def _resume(self, event: Any, error: Exception | None = None) -> None:
-        self._resuming = True
+        self._resuming, self._steps_at_once = True, 0
         try:
             if error is None:
                 self._steps.send(event)
@@ -359,8 +369,11 @@ class UnitRunner:
 
     def _live(self) -> Steps:
         while True:
+            self._steps_at_once += 1
             with suppress(Postponed):
                 yield from self._next() or self._rest()
+            if self._steps_at_once > STEPS_AT_ONCE_MAX:
+                yield from self._pause(NEEDED_YET)
 
     def _rest(self) -> Steps:
         self._confirm()
@@ -376,7 +389,7 @@ class UnitRunner:
             return None
         if self._components != self.unit.components or (self._to_restart and may):
             by_operator, self._to_restart = self._to_restart, False
-            if self.busy:
+            if self._runs_ours:
                 return self._restart_all() if by_operator else self._end_all()
             self._components = self.unit.components
             self._faults.clear()
@@ -614,6 +627,8 @@ class UnitRunner:
 
     def _end(self, component: Component) -> Steps:
         """It takes as long as it takes: nobody else may be active before."""
+        if self._node.must_end and not self._fault_of(component):
+            yield from self._end_those_behind(component)
         self._ending = component.name
         self._expect_slowness()
         self._node.programs.keep(component.name, "")
@@ -635,6 +650,14 @@ class UnitRunner:
         self._strange.discard(component.name)
         self._checks.end(component)
         self._faults.pop(component.name, None)
+
+    def _end_those_behind(self, proxy: Component) -> Steps:
+        """Nobody else could end them; those of other units are being ended, and have some time."""
+        behind = self._node.participants.behind(proxy.name)
+        yield from self._end_each([one for one in self._components if one.name in behind])
+        until = self._node.now + proxy.times.end
+        while any(map(self._node.has_to_end, behind)) and self._node.now < until:
+            yield from self._pause(NEEDED_YET)
 
     def _say_goodbye(self, component: Component) -> Steps:
         number = self._expect_answer(component)

@@ -251,8 +251,8 @@ class Node:
 
     def pause(self) -> None:
         """Stop running; the sockets go on filling."""
-        self.paused = True
-        self._paused_at = self.world.now
+        if not self.paused:
+            self.paused, self._paused_at = True, self.world.now
         if self.up:
             self.process.stand_still()
 
