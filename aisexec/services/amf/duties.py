@@ -122,7 +122,8 @@ class Duties:
                 return self._set_readiness(component, serving)
         for key, (task, role) in self._wanted(unit, up) if serves else ():
             has = self._has.get(key, (task, NONE))[1]
-            never_began = has is NONE and role not in BEGIN  # it was started anew since
+            # It was started anew since it was ordered to be active, or has not heard that in time.
+            never_began = has in (NONE, STANDBY) and role not in BEGIN
             finished = has is QUIESCED and role is HaState.QUIESCING
             if has is not role and not never_began and not finished:
                 return self._set(unit, task, role)

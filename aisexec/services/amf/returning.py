@@ -22,7 +22,8 @@ from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_NOTICE
 
 ANSWER_TIME: Final = 1.0
-"""Seconds for the others to say that they know HOLDS; nodes of older versions never do."""
+"""Seconds for the others to say that they know HOLDS, or as long as the token may be lost if that is more;
+nodes of older versions never do."""
 
 
 class Engine(Protocol):
@@ -99,7 +100,8 @@ class Returning:
             self._stop_waiting()
             return claimed
         elif self._patience is None:
-            self._patience = self._context.call_later(ANSWER_TIME, self._give_up)
+            token = self._context.map.number("runtime.config.totem.token", 3000) / 1000
+            self._patience = self._context.call_later(max(ANSWER_TIME, token), self._give_up)
         return None
 
     @property

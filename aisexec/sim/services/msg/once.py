@@ -56,14 +56,15 @@ def _check_again(history: History, reads: list[Read]) -> None:
 
 
 def _may_be_undone(history: History, one: Read) -> bool:
-    """It was read from a durable queue in the last moment of a ring that has lost members."""
+    """It was read from a durable queue just as its node was cut off from half of the nodes or more."""
     if not is_durable(history) or removes_first(history):
         return False
     for passage in index(history).passages[one.program.life]:
         change = passage.transitional
         if change is not None and passage.at <= one.at <= passage.left_at:
-            lost = set(passage.members) - set(change.members)
-            return bool(lost) and change.at - one.at < LAST_MOMENT * _token(history)
+            nodes = {life[0] for life in index(history).passages}
+            cut_off = len(change.members) < len(passage.members) and 2 * len(change.members) <= len(nodes)
+            return cut_off and change.at - one.at < LAST_MOMENT * _token(history)
     return False
 
 
