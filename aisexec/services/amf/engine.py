@@ -67,7 +67,7 @@ from aisexec.services.base import AnomalyError, Client, Context, Message, Reques
 from aisexec.services.calls import for_program, request_table
 from aisexec.services.evt.engine import Evt
 from aisexec.services.exchange import STATE_HEAD, Version
-from aisexec.services.lease import Lease, lease
+from aisexec.services.lease import RENEWAL, Lease, lease
 from aisexec.services.lease_length import STOPPING
 from aisexec.services.lost_nodes import Claim
 from aisexec.services.options import ExecutiveOptions
@@ -114,6 +114,9 @@ class Amf(Service):
             self._let_run,
         )
         self._let_run_until = 0.0
+        self._lease_ended_at = float("-inf")
+        self._rest: Alarm | None = None
+        """Until then this node does not say that it is ready for work."""
         self.held = False
         """Somebody works on this node, and whoever could take over knows it: no lease is needed."""
         self._clients: dict[int, Client] = {}
@@ -286,7 +289,8 @@ class Amf(Service):
         node = self.table.nodes.get(self.context.nodeid)
         owes = self._must_say_clean or self._leaves or (node is not None and not node.ready)
         can_say = self._programs_ready and self._settled and self._takes_part and not self._has_left
-        if not (owes and can_say) or self._said_clean == self._ring_seq:
+        rests = self._rest is not None and self._rest.pending
+        if not (owes and can_say) or rests or self._said_clean == self._ring_seq:
             return
         if not self.local.busy:
             self._say(Function.CLEAN, detail=LEAVES if self._leaves else 0, text=self._why_clean)
@@ -345,6 +349,10 @@ class Amf(Service):
             f"No quorum for {lease(self.context):.1f} s: this node ends its programs, others may start them",
         )
         self._must_say_clean, self._why_clean = True, "its node had no quorum"
+        if self.context.now < self._lease_ended_at + RENEWAL:
+            # A ring of one hears itself without the token, which alone brings a new lease.
+            self._rest = self.context.call_later(RENEWAL, self.look)
+        self._lease_ended_at = self.context.now
         self.look()
 
     # ------------------------------------------------------------- executive messages
