@@ -29,9 +29,11 @@ class AmfHeld(NamedTuple):
     """How many could be active: on nodes that are there, and not because of failures or operators."""
     standby: Mapping[str, int] = MappingProxyType({})
     ordered: bool = False
-    """Operators have forbidden something, or have to say that a node is off that was lost in maintenance."""
+    """Operators have forbidden something."""
     gathers: bool = False
     """The start of the cluster waits for nodes."""
+    stranded: frozenset[str] = frozenset()
+    """Services that may run on a node that was lost in maintenance, until an operator says that it is off."""
 
 
 def hold(engine: Amf, pids: Mapping[int, int]) -> AmfHeld:
@@ -53,9 +55,18 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfHeld:
             instance.label: sum(one.role is HaState.STANDBY for one in table.given[instance.number].values())
             for instance in cluster.instances
         },
-        bool(table.admin or table.maintenance) or any(node.unleased for node in table.nodes.values()),
+        bool(table.admin or table.maintenance),
         table.phase is Phase.GATHERING,
+        frozenset(instance.label for instance in cluster.instances if _is_stranded(table, instance.number)),
     )
+
+
+def _is_stranded(table: Table, instance: int) -> bool:
+    unleased = {nodeid for nodeid, node in table.nodes.items() if node.unleased}
+    if table.phase is Phase.GATHERING:  # nobody knows what they have
+        return bool(unleased)
+    units = (table.cluster.units[unit] for unit, given in table.given[instance].items() if given.hot)
+    return any(unit.nodeid in unleased for unit in units)
 
 
 def _is_usable(table: Table, unit: Unit) -> bool:

@@ -18,10 +18,10 @@ def check(history: History) -> None:
         content = record.content
         if not content.decides or content.ordered:
             continue
-        for service in ON_ONE:
+        for service in sorted({*ON_ONE} - content.stranded):
             if not content.active[service] and content.failed[service] < len(history.alive):
                 raise _violation(record, f"nobody is active for {service!r}")
-        for service in (*TAKING_PART, *REPLICATED):
+        for service in sorted({*TAKING_PART, *REPLICATED} - content.stranded):
             usable = content.usable.get(service, 0)
             if usable and not content.active[service]:
                 raise _violation(record, f"nobody is active for {service!r}")
