@@ -19,8 +19,9 @@ from tests.harness.answers import Answer, Observer, actives, longest_silence
 from tests.harness.cluster import Cluster, prefix
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
+from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
-from tools.lab import Network, command
+from tools.lab import Network
 
 PORT = 8000
 WEB = f"{sys.executable} -I -S {Path(__file__).parents[1] / 'harness' / 'web.py'}"
@@ -87,9 +88,14 @@ class Scene:
 
     def answered(self, *nodes: str) -> None:
         """These, one after the other, and never two."""
+        # Each address is asked by itself: a node's own may be behind.
+        wait_until(lambda: nodes[-1] in actives(self._direct_answers()), PATIENCE, self.logs)
         answers = self._observer.answers()
         assert actives([one for one in answers if one.address == VIRTUAL]) == [*nodes], self.logs()
-        assert actives([one for one in answers if one.address != VIRTUAL]) == [*nodes], self.logs()
+        assert actives(self._direct_answers()) == [*nodes], self.logs()
+
+    def _direct_answers(self) -> list[Answer]:
+        return [one for one in self._observer.answers() if one.address != VIRTUAL]
 
     def silence(self) -> float:
         """Seconds that users had to wait."""
@@ -97,11 +103,8 @@ class Scene:
 
     def lose_power(self, nodeid: int) -> None:
         """Everything on the machine ends at once, and nobody tidies up."""
-        for link in (0, 1):
-            self.cluster.network.unplug(nodeid, link)
-        for pid in command("ip", "netns", "pids", self.nodes[nodeid].host.name).split():
-            os.kill(int(pid), signal.SIGKILL)
-        self.nodes[nodeid].wait()
+        self.cluster.network.unplug(nodeid, 1)
+        lose_power(self.cluster, self.nodes[nodeid])
 
 
 @pytest.fixture

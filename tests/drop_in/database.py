@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import os
 import shutil
-import signal
 import subprocess
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from tests.cluster.test_amf import VIRTUAL
@@ -103,15 +102,6 @@ class Writer:
         """Numbers that were promised and are not there; all of them, if the database does not say."""
         promised = set(self.promised)
         return promised - set(map(int, (self.ask("select n from numbers") or "").split()))
-
-
-def lose_power(cluster: Cluster, node: Node) -> None:
-    cluster.network.unplug(node.nodeid)
-    while pids := command("ip", "netns", "pids", node.host.name).split():
-        for pid in pids:
-            with suppress(ProcessLookupError):
-                os.kill(int(pid), signal.SIGKILL)
-    node.wait()
 
 
 def switch_on(cluster: Cluster, node: Node) -> None:

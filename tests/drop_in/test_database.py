@@ -14,10 +14,11 @@ import pytest
 
 from tests.cluster.test_amf import PATIENCE, VIRTUAL
 from tests.conftest import need
-from tests.drop_in.database import PROGRAMS, SERVICE, Writer, lose_power, shared_disk, switch_on
+from tests.drop_in.database import PROGRAMS, SERVICE, Writer, shared_disk, switch_on
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
+from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
 from tests.unit.guard.test_mounts import can_mount
 

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import need
-from tests.drop_in.database import lose_power
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.node import Node
+from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
 from tools.lab import command
 

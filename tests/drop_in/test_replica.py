@@ -16,11 +16,12 @@ import pytest
 
 from tests.cluster.test_amf import PATIENCE, VIRTUAL
 from tests.conftest import need
-from tests.drop_in.database import AS_POSTGRES, PROGRAMS, Writer, lose_power, switch_on
+from tests.drop_in.database import AS_POSTGRES, PROGRAMS, Writer, switch_on
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.fence import Fence
 from tests.harness.node import ROOT, Node
+from tests.harness.power import lose_power
 from tests.harness.wait import wait_until
 from tools.lab import command
 

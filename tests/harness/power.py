@@ -1,0 +1,21 @@
+"""A node that loses power."""
+
+from __future__ import annotations
+
+import os
+import signal
+from contextlib import suppress
+
+from tests.harness.cluster import Cluster
+from tests.harness.node import Node
+from tools.lab import command
+
+
+def lose_power(cluster: Cluster, node: Node) -> None:
+    """Its processes may end, and start others, while they are killed."""
+    cluster.network.unplug(node.nodeid)
+    while pids := command("ip", "netns", "pids", node.host.name).split():
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                os.kill(int(pid), signal.SIGKILL)
+    node.wait()
