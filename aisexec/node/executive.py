@@ -57,6 +57,7 @@ from aisexec.services.programs import ProgramEvent
 from aisexec.services.registry import make_services
 from aisexec.services.reload import forget_error
 from aisexec.services.timers import Alarm, Alarms
+from aisexec.totem.limits import OWN_ANSWERS_MAX
 from aisexec.totem.settings import Settings
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX, Totem
 from aisexec.totem.types import (
@@ -238,8 +239,8 @@ class Executive(NodeState):
 
     def take_effects(self) -> list[ExecutiveEffect]:
         """Everything to be carried out, in order."""
-        while self.core.loopback_queue:
-            self.dispatch.take_loopback()
+        if self.core.loopback_queue:
+            self._hear_itself()
         self.multicasts.batch = None
         if self.totem.packer.tentative:
             self.totem.packer.tentative = False
@@ -250,6 +251,19 @@ class Executive(NodeState):
         effects, self.effects = self.effects, []
         effects += made
         return effects
+
+    def _hear_itself(self) -> None:
+        """In a ring of one.  A service that answers itself without end must not hold up all else."""
+        core = self.core
+        for _ in range(OWN_ANSWERS_MAX):
+            self.dispatch.take_loopback()
+            if not core.loopback_queue:
+                return
+        short_cut, core.take_loopback = core.take_loopback, None
+        try:
+            self.dispatch.take_loopback()
+        finally:
+            core.take_loopback = short_cut
 
     def emit(self, effect: ExecutiveEffect) -> None:
         """Append an effect behind those that the ring has made so far."""

@@ -57,6 +57,9 @@ GROUP_ROOM: Final = 16
 OWN_MESSAGES_MAX: Final = 64
 """Messages of a ring of one that are delivered without its token, in a turn; others wait for it."""
 
+OWN_ANSWERS_MAX: Final = 64
+"""How often in a row such messages bring about new ones; then these wait for the token, and time goes on."""
+
 RING_SEQ_STEP: Final = 4
 """A new ring's sequence number is the highest one seen plus this."""
 

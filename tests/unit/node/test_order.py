@@ -8,7 +8,9 @@ import pytest
 
 from aisexec.node.effects import Events
 from aisexec.node.executive import Executive, ExecutiveOptions
-from aisexec.services.messages import GROUP_SERVICES
+from aisexec.services.base import Message
+from aisexec.services.messages import EXEC_HEADER, GROUP_SERVICES, ExecHeader, exec_id
+from aisexec.services.pload import Pload
 from aisexec.totem.types import Unicast
 from ipc._event_batch import EventBatch
 from ipc.layouts import cpg
@@ -71,6 +73,33 @@ class Alone:
     def settle(self) -> None:
         while self.carry_out() or self.tokens:
             self.token()
+
+
+def test_a_service_that_answers_itself_without_end_does_not_hold_up_the_node(monkeypatch) -> None:
+    question = EXEC_HEADER.pack(ExecHeader(exec_id(Pload.id, 0), EXEC_HEADER.size))
+    heard = []
+
+    def say(number: int) -> None:
+        assert side.executive.multicast([question, b"%d" % number], safe=False)
+
+    def hear(nodeid: int, message: bytes) -> None:
+        heard.append(int(message[len(question) :]))
+        assert len(heard) < 100_000, "the node hangs"
+        say(heard[-1] + 2)
+
+    monkeypatch.setattr(Pload, "messages", lambda self: {0: Message(hear, len(question))})
+    side = Alone()
+    say(0)
+    say(1)
+    side.carry_out()
+    in_a_turn = len(heard)
+    side.executive.client_requests(1, [mcast_request(b"1 0 ")], 0, side.now)
+    for _ in range(5):
+        side.token()
+        side.carry_out()
+    assert _numbers(side.events[2]) == [(1, 0)]
+    assert len(heard) > in_a_turn
+    assert heard == list(range(len(heard)))
 
 
 @pytest.mark.parametrize("seed", range(5))
