@@ -8,7 +8,8 @@
     journal.synced                                # changes up to this number outlive a power cut
 
 What comes while a commit is under way goes with the next one, in its order: after a power cut all changes
-up to some number are there, that is `synced` or later, and none behind it.
+up to some number are there, that is `synced` or later, and none behind it.  That number is one at which
+take() or end_batch() was called, so changes that belong together are never parted.
 
 The journal knows keys and sizes, but keeps no values.  Whoever owns them changes his copy and tells the
 journal at once, before the next take(): what `value_of` gives has to be the state after all changes that
@@ -18,8 +19,9 @@ were told.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from aisexec.durable.backlog import Backlog
 from aisexec.durable.limits import (
     BACKLOG_BYTES_MAX,
     COMMIT_BYTES_MAX,
@@ -49,6 +51,10 @@ from aisexec.durable.records import (
 from aisexec.durable.steps import Commit, DropSegments, NewSegment, Step
 from ipc.layout import Buffer
 
+_PUT: Final = Kind.PUT
+_new: Final = tuple.__new__
+"""Of a NamedTuple, without its slow constructor."""
+
 
 class Start(NamedTuple):
     """Where a journal goes on."""
@@ -63,14 +69,6 @@ class Start(NamedTuple):
     serial: int = 0
     mark: int = 0
     living: Living | None = None
-
-
-class Written(NamedTuple):
-    """What holds when a step is done."""
-
-    segment: int
-    mark: int
-    oldest: int
 
 
 class Copying(NamedTuple):
@@ -93,14 +91,15 @@ class Journal:
         """Numbers of the last change, and of the last one that is on the disk with all before it."""
         self.failure = ""
         """Why nothing can be written; take() gives nothing until retry() is called."""
+        self.batch_is_full = False
+        """What waits is enough for a commit: end_batch() is wanted as soon as possible."""
         self._value_of = value_of
         self._salt = start.salt
         self._living = start.living or Living()
-        self._pending: list[Record] = []
-        self._pending_bytes = 0
+        self._backlog = Backlog()
         self._under_way: Step | None = None
-        self._promised = Written(NOWHERE, start.mark, NOWHERE)
-        """By the step that is under way, or was the last one."""
+        self._promised = NOWHERE, start.mark, NOWHERE
+        """What holds when the last step is done: its segment, the last change, the oldest segment needed."""
         self._serial = start.serial
         """Of the last commit that was made."""
         self._segments = list(start.segments)
@@ -114,32 +113,39 @@ class Journal:
         """Of the chain of segments that is being written; NOWHERE: the next one stands alone."""
         self._end = self._size = 0
         """Of the current segment: where the next commit goes, and its bytes; both 0 if it cannot go on."""
+        self._segment_salt = 0
         self._copying: Copying | None = None
 
     # Changes.
 
     def put(self, key: bytes, value: Buffer) -> None:
         """The key has this value now."""
-        self._add(Record(Kind.PUT, key, 0, bytes(value)))
+        self._add(_PUT, key, 0, bytes(value))
 
     def patch(self, key: bytes, offset: int, data: Buffer) -> None:
         """A part of the value has changed; it gets longer if need be, and zeros fill gaps."""
-        self._add(Record(Kind.PATCH, key, offset, bytes(data)))
+        self._add(Kind.PATCH, key, offset, bytes(data))
 
     def delete(self, key: bytes) -> None:
         """The key is gone; nothing happens if there is none."""
         if key in self._living:
-            self._add(Record(Kind.DELETE, key, 0, b""))
+            self._add(Kind.DELETE, key, 0, b"")
 
-    def _add(self, record: Record) -> None:
-        if len(record.key) > KEY_BYTES_MAX or record.offset + len(record.data) > VALUE_BYTES_MAX:
-            raise ValueError(f"a key of {len(record.key)} bytes, or a value that is too long")
+    def _add(self, kind: Kind, key: bytes, offset: int, data: bytes) -> None:
+        if len(key) > KEY_BYTES_MAX or offset + len(data) > VALUE_BYTES_MAX:
+            raise ValueError(f"a key of {len(key)} bytes, or a value that is too long")
+        record, backlog = _new(Record, (kind, key, offset, data)), self._backlog
         self.mark += 1
         self._living.told(record)
-        self._pending.append(record)
-        self._pending_bytes += record.size
-        if self._pending_bytes > BACKLOG_BYTES_MAX:
+        backlog.add(record, RECORD_OVERHEAD + len(key) + len(data))
+        self.batch_is_full = backlog.filled >= COMMIT_BYTES_MAX
+        if backlog.bytes > BACKLOG_BYTES_MAX:
             self._write_anew()
+
+    def end_batch(self) -> None:
+        """The changes so far make sense without those that follow, which go with another commit."""
+        self._backlog.close()
+        self.batch_is_full = False
 
     # The disk.
 
@@ -156,7 +162,7 @@ class Journal:
     @property
     def bytes_waiting(self) -> int:
         """Of changes that are not on their way to the disk yet."""
-        return self._pending_bytes
+        return self._backlog.bytes
 
     def take(self) -> Step | None:
         """The next thing to be done, if one can be done now; done() has to follow."""
@@ -203,24 +209,24 @@ class Journal:
 
         Until that is done the old one counts, up to what was synced.
         """
-        for record in self._pending:
-            self._living.written(record, NOWHERE)
-        self._pending, self._pending_bytes = [], 0
+        self._backlog, self.batch_is_full = Backlog(), False
         self._living.forget_places()
         self._first = self._current = NOWHERE
         self._end = self._size = 0
         self._copying = None
 
     def _next(self) -> Step | None:
-        if unneeded := self._unneeded():
+        if self._segments != [self._current] and (unneeded := self._unneeded()):
             return DropSegments(unneeded)
-        if self.mark == self.synced and self._living.to_copy(self._current) is None:
+        copies = self._living.to_copy(self._current) is not None
+        if self.mark == self.synced and not copies:
             return None
-        count, size = self._next_changes()
-        room = padded(COMMIT_OVERHEAD + size + _copy_bytes(size) + RECORD_OVERHEAD + KEY_BYTES_MAX)
+        size = self._backlog.next_bytes
+        copy_bytes = _copy_bytes(size)
+        room = padded(COMMIT_OVERHEAD + size + copy_bytes + RECORD_OVERHEAD + KEY_BYTES_MAX)
         if self._end + room > self._size:
             return self._new_segment(room)
-        return self._commit(count, size)
+        return self._commit(copy_bytes if copies else 0)
 
     def _unneeded(self) -> tuple[int, ...]:
         first, last = self._counts
@@ -230,50 +236,38 @@ class Journal:
 
         return tuple(n for n in self._segments if not needed(n) and n not in self._undropped)
 
-    def _next_changes(self) -> tuple[int, int]:
-        """How many of those that wait go into one commit, and their bytes."""
-        if self._pending_bytes <= COMMIT_BYTES_MAX:
-            return len(self._pending), self._pending_bytes
-        size = 0
-        for count, record in enumerate(self._pending):
-            if count and size + record.size > COMMIT_BYTES_MAX:
-                return count, size
-            size += record.size
-        return len(self._pending), size
-
     def _new_segment(self, room: int) -> NewSegment:
         self._number += 1
         number, previous = self._number, self._current
         if previous == NOWHERE:
             self._first = number
         self._current, self._end, self._size = number, 0, 0
-        mark, oldest = self.mark - len(self._pending), self._living.oldest(number)
-        self._promised = Written(number, mark, oldest)
-        salt = segment_salt(self._salt, number)
+        mark, oldest = self.mark - self._backlog.count, self._living.oldest(number)
+        self._promised = number, mark, oldest
+        salt = self._segment_salt = segment_salt(self._salt, number)
         versions = FORMAT, FORMAT ^ VERSION_BITS
         places = number, previous, self._counts[1]
         header = SegmentHeader(MAGIC, *versions, salt, *places, self._serial, mark, oldest)
         size = max(SEGMENT_BYTES_MIN, SEGMENT_ROOM * self._living.bytes, SECTOR + 2 * room)
         return NewSegment(number, pack_segment_header(header), padded(size))
 
-    def _commit(self, count: int, size: int) -> Commit:
-        records, self._pending = self._pending[:count], self._pending[count:]
-        self._pending_bytes -= size
-        for record in records:
-            self._living.written(record, self._current)
-            if self._copying is not None and record.key == self._copying.key and record.kind != Kind.PATCH:
-                self._copying = None
-        if not self._pending:  # else what lives would be ahead of what is written
-            records += self._copies(_copy_bytes(size))
+    def _commit(self, copy_bytes: int) -> Commit:
+        backlog, current, salt = self._backlog, self._current, self._segment_salt
+        records = backlog.take()
+        self.batch_is_full = backlog.filled >= COMMIT_BYTES_MAX
+        self._living.written(records, current)
+        if (copying := self._copying) and any(r.key == copying.key and r.kind != Kind.PATCH for r in records):
+            self._copying = None
+        if copy_bytes and not backlog.count:  # else what lives would be ahead of what is written
+            records += self._copies(copy_bytes)
         self._serial += 1
-        mark, oldest = self.mark - len(self._pending), self._living.oldest(self._current)
-        self._promised = Written(self._current, mark, oldest)
-        salt = segment_salt(self._salt, self._current)
+        mark, oldest = self.mark - backlog.count, self._living.oldest(current)
+        self._promised = current, mark, oldest
         data = pack_commit(salt, False, self._serial, mark, oldest, records)
         confirmation = b""
         if self._end + len(data) + SECTOR <= self._size:
-            confirmation = pack_commit(salt, True, self._serial + 1, mark, oldest, [])
-        return Commit(self._current, self._end, data, confirmation)
+            confirmation = pack_commit(salt, True, self._serial + 1, mark, oldest, ())
+        return _new(Commit, (current, self._end, data, confirmation))
 
     def _copies(self, room: int) -> Iterator[Record]:
         """Of what lives in the oldest segment, so that this can be dropped."""

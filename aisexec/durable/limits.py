@@ -11,7 +11,7 @@ SEGMENT_ROOM: Final = 3
 """... and so many times what lives, if that is more: a third of it are copies from the segment before."""
 
 COMMIT_BYTES_MAX: Final = 1024 * 1024
-"""Of one commit, unless a single change is larger: the loop joins it and counts its checksum."""
+"""A commit ends with the change that fills it so far: the loop joins it and counts its checksum."""
 
 COPY_BYTES_MAX: Final = 64 * 1024
 """Living data that a commit takes over from older segments."""

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from aisexec.durable.records import NOWHERE, RECORD_OVERHEAD, Kind, Record
+
+_PUT, _DELETE = Kind.PUT, Kind.DELETE  # quicker than in their class
 
 
 class Living:
@@ -32,24 +34,29 @@ class Living:
         kind, key, offset, data = record
         before = self._sizes.get(key)
         if before is not None:
+            if kind is _PUT and before == len(data):
+                return
             self.bytes -= RECORD_OVERHEAD + len(key) + before
-        if kind is Kind.DELETE:
+        if kind is _DELETE:
             self._sizes.pop(key, None)
             return
         size = offset + len(data)
-        if kind is not Kind.PUT and before is not None:
+        if kind is not _PUT and before is not None:
             size = max(before, size)
         self._sizes[key] = size
         self.bytes += RECORD_OVERHEAD + len(key) + size
 
-    def written(self, record: Record, segment: int) -> None:
+    def written(self, records: Iterable[Record], segment: int) -> None:
         """Or about to be."""
-        if record.kind is Kind.DELETE:
-            place = self._place.pop(record.key, None)
-            if place is not None:
-                self._leave(place, record.key)
-        elif record.kind is Kind.PUT or record.key not in self._place:
-            self.move(record.key, segment)
+        places = self._place
+        for kind, key, _, _ in records:
+            place = places.get(key)
+            if kind is _DELETE:
+                if place is not None:
+                    del places[key]
+                    self._leave(place, key)
+            elif place != segment and (kind is _PUT or place is None):
+                self.move(key, segment)
 
     def move(self, key: bytes, segment: int) -> None:
         """The whole value is there."""

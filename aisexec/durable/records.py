@@ -127,14 +127,13 @@ def pack_commit(
     salt: int, confirms: bool, serial: int, mark: int, oldest: int, records: Iterable[Record]
 ) -> bytes:
     """Whole sectors; see CommitHeader."""
-    parts = [b""]
+    parts: list[bytes] = []
     for kind, key, offset, data in records:
         parts += _RECORD.pack(kind, len(key), len(data), offset), key, data
-    size = sum(map(len, parts))
-    parts[0] = _COMMIT.pack(size, confirms, serial, mark, oldest)
-    size += COMMIT_OVERHEAD
-    checksum = zlib.crc32(b"".join(parts))
-    return b"".join((_CHECKED.pack(salt, checksum), *parts, bytes(padded(size) - size)))
+    body = b"".join(parts)
+    head = _COMMIT.pack(len(body), confirms, serial, mark, oldest)
+    checked = _CHECKED.pack(salt, zlib.crc32(body, zlib.crc32(head)))
+    return b"".join((checked, head, body, bytes(-(COMMIT_OVERHEAD + len(body)) % SECTOR)))
 
 
 def commit_header(content: bytes, offset: int, salt: int) -> CommitHeader | None:

@@ -118,10 +118,11 @@ class Contents:
     def add(self, segment: Segment) -> None:
         """The next one."""
         for offset, header in segment.commits:
-            for record in records(segment.content, offset, header):
+            found = list(records(segment.content, offset, header))
+            for record in found:
                 self._apply(record)
                 self.living.told(record)
-                self.living.written(record, segment.header.number)
+            self.living.written(found, segment.header.number)
 
     def _apply(self, record: Record) -> None:
         kind, key, offset, data = record

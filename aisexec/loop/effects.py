@@ -70,14 +70,14 @@ class HostEffects:
         """One of them."""
         around = self._around
         match effect:
+            case WriteJournal():  # the only one that comes often
+                around.write_journal(effect.step)
             case Log(subsystem, priority, text):
                 around.log(subsystem, priority, text)
             case StoreRingId(seq):
                 self._complain("TOTEM", LOG_ERR, around.store_ring_id(seq))
             case StoreExpectedVotes(votes):
                 self._complain("VOTEQ", LOG_WARNING, around.store_expected_votes(votes))
-            case WriteJournal(step):
-                around.write_journal(step)
             case InterfaceCheck():
                 self._check_interface()
             case PathCheck(nodeid, suspected):

@@ -16,10 +16,12 @@ cdef class NodeState(Batches):
     cdef public SyncState sync
     cdef public CoreState core
     cdef public Multicasts multicasts
+    cdef public object next_journal_step
 
     cdef double next_due(self) noexcept
     cpdef object next_timer(self)
     cpdef void respond(self, client, message) except *
     cpdef void tell(self, client, tuple parts) except *
     cpdef list take_client_effects(self)
+    cpdef object take_journal_step(self)
     cpdef void collect(self) except *

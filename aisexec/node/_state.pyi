@@ -1,4 +1,7 @@
-from aisexec.node.effects import ExecutiveEffect
+from collections.abc import Callable
+
+from aisexec.durable.steps import Step
+from aisexec.node.effects import ExecutiveEffect, WriteJournal
 from aisexec.node.sync import Sync
 from aisexec.services._multicasts import Multicasts
 from aisexec.services.base import Client, Service
@@ -26,6 +29,8 @@ class NodeState(Batches):
     sync: Sync
     core: Core
     multicasts: Multicasts
+    next_journal_step: Callable[[], Step | None] | None
+    """To be asked, once, when what has come has been delivered."""
 
     def next_timer(self) -> float | None:
         """When handle_timer() is wanted."""
@@ -35,5 +40,7 @@ class NodeState(Batches):
         """Effect Event; a short one in a batch, which the compiled turn carries out by itself."""
     def take_client_effects(self) -> list[ExecutiveEffect]:
         """What services have left behind, for who has seen that it is all for clients."""
+    def take_journal_step(self) -> WriteJournal | None:
+        """What `next_journal_step` wants."""
     def collect(self) -> None:
         """Behind the effects so far, take over those that the ring has made."""

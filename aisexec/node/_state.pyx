@@ -5,7 +5,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_GET_SI
 from libc.math cimport INFINITY
 from libc.string cimport memcpy
 
-from aisexec.node.effects import Event, Respond
+from aisexec.node.effects import Event, Respond, WriteJournal
 
 cdef enum:
     # Bytes of an event that are rather copied once more than left to the plain loop.
@@ -61,6 +61,14 @@ cdef class NodeState(Batches):
         self.multicasts.batch = None
         self.effects = []
         return effects
+
+    cpdef object take_journal_step(self):
+        cdef object ask = self.next_journal_step
+        if ask is None:
+            return None
+        self.next_journal_step = None
+        step = ask()
+        return None if step is None else new_tuple(WriteJournal, (step,))
 
     cpdef void collect(self) except *:
         cdef list made = self.core.effects

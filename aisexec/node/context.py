@@ -73,7 +73,9 @@ class Node(Protocol):
     def call_when_token_passed(self) -> None: ...
     def decide_quorum(self, quorate: bool) -> None: ...
     def read_configuration(self, done: Callable[[Findings], None]) -> None: ...
-    def write_journal(self, step: Step, done: Callable[[str | None], None]) -> None: ...
+    def write_journal(
+        self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]
+    ) -> None: ...
     def reconfigure(self, reconfiguration: Reconfiguration) -> None: ...
 
 
@@ -221,8 +223,8 @@ class ServiceContext:
     def store_expected_votes(self, votes: int) -> None:
         self._executive.emit(StoreExpectedVotes(votes))
 
-    def write_journal(self, step: Step, done: Callable[[str | None], None]) -> None:
-        self._executive.write_journal(step, done)
+    def write_journal(self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]) -> None:
+        self._executive.write_journal(next_step, done)
 
     def expect_end(self, nodeid: int, by: str) -> None:
         self._executive.totem.expect_end(nodeid, by)

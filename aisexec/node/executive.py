@@ -34,7 +34,6 @@ from aisexec.node.effects import (
     Reconfigured,
     Respond,
     TotemKeysChanged,
-    WriteJournal,
 )
 from aisexec.node.rights import Restricted, Rights, fewer, may_connect, rights_of
 from aisexec.node.sync import Sync
@@ -241,6 +240,8 @@ class Executive(NodeState):
         """Everything to be carried out, in order."""
         if self.core.loopback_queue:
             self._hear_itself()
+        if (writing := self.take_journal_step()) is not None:
+            self.emit(writing)
         self.multicasts.batch = None
         if self.totem.packer.tentative:
             self.totem.packer.tentative = False
@@ -305,12 +306,9 @@ class Executive(NodeState):
         self._readings.pop(serial)(findings)
         self._ask_for_token()
 
-    def write_journal(self, step: Step, done: Callable[[str | None], None]) -> None:
+    def write_journal(self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]) -> None:
         """For services: see services.base.Context."""
-        if self._journal_written is not None:
-            raise RuntimeError("a step of the journal is under way")
-        self._journal_written = done
-        self.emit(WriteJournal(step))
+        self.next_journal_step, self._journal_written = next_step, done
 
     def journal_written(self, error: str | None, now: float) -> None:
         """What came of effect WriteJournal."""
@@ -318,7 +316,6 @@ class Executive(NodeState):
         done, self._journal_written = self._journal_written, None
         if done is not None:
             done(error)
-        self._ask_for_token()
 
     def reconfigure(self, new: Reconfiguration) -> None:
         """For services: see services.base.Context."""

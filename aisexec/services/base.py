@@ -179,10 +179,12 @@ class Context(Protocol):
     def store_expected_votes(self, votes: int) -> None:
         """Keep the number over restarts."""
 
-    def write_journal(self, step: Step, done: Callable[[str | None], None]) -> None:
+    def write_journal(self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]) -> None:
         """Carry out what aisexec.durable.journal wants next; `done` is called later, with what went wrong.
 
-        One at a time.  What the files held at the start is in `machine.journal()`.
+        `next_step` is asked when all that has come has been delivered, so that it shares a commit; if there
+        is none, `done` is not called.  One at a time.  What the files held at the start is in
+        `machine.journal()`.
         """
 
     def expect_end(self, nodeid: int, by: str) -> None:

@@ -2,6 +2,7 @@ from collections.abc import Callable, Sequence
 
 from aisexec.diagnostics._timing import Timing
 from aisexec.net._transport import FrameTransport
+from aisexec.node.effects import WriteJournal
 from aisexec.node.executive import Executive
 from aisexec.turn._clients import Clients
 from aisexec.turn._environment import Environment
@@ -44,10 +45,12 @@ class Turn:
         polling: ClientPolling,
         garbage: Collector,
         look_beside: Callable[[], object],
+        begin_beside: Callable[[WriteJournal], object],
         arm_timer: Callable[[float], object],
     ) -> None:
         """look_beside: hands in what is done beside the loop, see Environment.
 
+        begin_beside: has something done there.
         arm_timer: has run() called after so many seconds, and not when it was to be before.
         """
 

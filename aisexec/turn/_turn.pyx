@@ -58,6 +58,7 @@ cdef class Turn:
     cdef Timing timing
     cdef object polling
     cdef object look_beside
+    cdef object begin_beside
     # When the last visit began, and whether clients had so much for it that there is no use in listening to one.
     cdef double visited_at
     cdef bint streams
@@ -91,7 +92,7 @@ cdef class Turn:
 
     def __init__(self, executive, FrameTransport transport not None, Clients clients not None,
                  Environment environment not None, Timing timing not None, polling, garbage, look_beside,
-                 arm_timer):
+                 begin_beside, arm_timer):
         totem = executive.totem
         self.executive = executive
         self.transport = transport
@@ -100,6 +101,7 @@ cdef class Turn:
         self.timing = timing
         self.polling = polling
         self.look_beside = look_beside
+        self.begin_beside = begin_beside
         self.token_hold = TokenHold()
         self.garbage = garbage
         self.ring = totem.ring
@@ -161,7 +163,7 @@ cdef class Turn:
         """Something does, to be handed in or to ask for the token."""
         cdef CoreState core = self.core
         return bool(core.loopback_queue or core.staging.tentative or core.taken_up or core.own_token is not None
-                    or self.transport.own_frames)
+                    or self.transport.own_frames or self.executive.next_journal_step is not None)
 
     def left_something(self):
         self.executive.multicasts.batch = None
@@ -262,6 +264,8 @@ cdef class Turn:
         if not self.send() or not self.tell_clients():
             return C_EFFECTS
         self.clients.announce()
+        if (writing := self.executive.take_journal_step()) is not None:
+            self.begin_beside(writing)
         if self.timing.over():
             self.visits += 1
             if self.visits % VISITS_BETWEEN_LOOKS == 0:

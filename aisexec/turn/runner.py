@@ -102,6 +102,7 @@ class Runner:
             self.polling,
             garbage,
             self._look_beside,
+            surroundings.carry_out,
             self._arm_timer,
         )
         self.effects = Effects(executive, transport, self.server, timing, surroundings.carry_out)

@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import cProfile
 import pstats
+from collections.abc import Callable
 
 import pytest
 
+from aisexec.durable.limits import COMMIT_BYTES_MAX
 from aisexec.durable.recovery import recover
+from aisexec.durable.steps import Commit, Step
+from aisexec.services.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.engine import Durable
 from aisexec.sim.checkers.calls import programs
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.plans.plan import Plan, parse
 from tests.conftest import variant
+from tests.unit.durable.disk import Disk as Files
 
 PARTS = """
 seed 1
@@ -58,6 +63,20 @@ heal 20
 14 ckpt.read 5 12 a
 """
 
+BEHIND = """
+seed 1
+nodes 1 2 3
+keys ckpt.durable=*
+heal 20
+0 start 1
+0 start 2
+0 start 3
+2 use 1 11 ckpt
+2 ckpt.open 1 11 one end
+2 ckpt.create 1 11 a 3000 end
+3 stall 3 10
+3 ckpt.overwrite 1 11 a 800 2987
+"""
 
 NOTHING_DURABLE = """
 seed 1
@@ -94,6 +113,25 @@ def test_disks_have_what_their_nodes_have(plan: Plan) -> None:
             }
             compared += len(found.entries)
     assert compared
+
+
+def test_a_disk_that_is_far_behind_never_has_half_of_a_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A section that is newer than its head differs from those of other nodes, and nobody sees it."""
+    simulation = Simulation(parse(BEHIND), trace=False)
+    disk = simulation.network.nodes[3].disk
+    files, carry_out, sizes = Files(), disk.carry_out, []
+
+    def look(step: Step, done: Callable[[str | None], None]) -> None:
+        files.carry_out(step)
+        sizes.append(len(step.data) if isinstance(step, Commit) else 0)
+        entries = recover(files.stored()).entries
+        for one in load_checkpoints({key: entries[key] for key in entries if key.startswith(PREFIX)}, 0.0):
+            assert all(section.last_update == one.last_update for section in one.sections.values())
+        carry_out(step, done)
+
+    monkeypatch.setattr(disk, "carry_out", look)
+    assert not simulation.run().what
+    assert sum(size > COMMIT_BYTES_MAX // 2 for size in sizes) > 1
 
 
 def test_nobody_reads_what_a_part_without_quorum_has_got_from_another_node() -> None:

@@ -11,6 +11,7 @@ from aisexec.services.messages import exec_id
 from aisexec.services.ckpt import ops as ckpt_ops
 from aisexec.services.ckpt import state as ckpt_state
 from aisexec.services.ckpt.messages import SERVICE
+from aisexec.services.ckpt.outbox import Undecided
 from ipc.layouts.calls import pack_response
 from ipc.layouts.ckpt import CkptOpenFlag, CkptRequest
 from ipc.errors import CsError
@@ -43,6 +44,9 @@ cdef long WRITE = int(CkptOpenFlag.WRITE)
 cdef uint64_t SECTION_MAX = CKPT_SECTION_BYTES_MAX
 cdef Py_ssize_t COPIED_MAX = ckpt_ops.COPIED_MAX
 cdef uint64_t MIX = ckpt_state._MIX
+cdef object new_tuple = tuple.__new__
+
+assert Undecided._fields == ("pending", "serial", "changed", "detail", "durable", "creates")
 
 
 cdef class OverwriteRequests:
@@ -81,7 +85,9 @@ cdef class OverwriteRequests:
         if handle is None or not <long>handle.flags & WRITE:
             return False
         checkpoint = handle.checkpoint
-        if checkpoint is None or checkpoint.incoming is not None or checkpoint.durable:
+        if checkpoint is None or checkpoint.incoming is not None:
+            return False
+        if checkpoint.durable and ((keeping := self.requests.keeping) is None or not keeping.may_change()):
             return False
         size = max(request.total_size, <uint64_t>request.data_size)
         if size > SECTION_MAX or self.registry.bytes + size > self.requests.limits.bytes:
@@ -146,6 +152,7 @@ cdef class OverwriteMessages:
         cdef uint64_t start, new, old, used
         cdef CheckpointState checkpoint
         cdef SectionState section
+        cdef object keeping = None
         if not PyBytes_CheckExact(message):
             return False
         if PyBytes_GET_SIZE(message) < <Py_ssize_t>(sizeof(Op) + sizeof(Overwrite)):
@@ -157,11 +164,13 @@ cdef class OverwriteMessages:
             return False
         checkpoint = self.registry.table.get((op.creator, op.created))
         if (checkpoint is None or op.epoch != <int64_t>self.outbox.epoch or checkpoint.lacking
-                or checkpoint.incoming is not None or checkpoint.inactive or checkpoint.durable or checkpoint.told
+                or checkpoint.incoming is not None or checkpoint.inactive or checkpoint.told
                 or self.outbox.transitional):
             return False
-        section = checkpoint.sections.get(
-            PyBytes_AS_STRING(message)[start - request.section_id_size : start] if request.section_id_size else b"")
+        if checkpoint.durable and ((keeping := self.requests.keeping) is None or not keeping.goes_on):
+            return False
+        key = PyBytes_AS_STRING(message)[start - request.section_id_size : start] if request.section_id_size else b""
+        section = checkpoint.sections.get(key)
         if section is None:
             return False
         new = max(request.total_size, <uint64_t>request.data_size)
@@ -184,7 +193,11 @@ cdef class OverwriteMessages:
         checkpoint.version[nodeid] = op.serial
         checkpoint.last_update = op.time
         self.registry.bytes += <int64_t>request.data_size - <int64_t>old
-        if nodeid == self.here:
+        if keeping is not None:
+            keeping.overwritten(checkpoint, key)
+            if nodeid == self.here and (pending := self.outbox.sent.pop(op.serial, None)) is not None:
+                keeping.wait(new_tuple(Undecided, (pending, op.serial, checkpoint.id, 0, True, False)))
+        elif nodeid == self.here:
             self.answer(op.serial)
         return True
 

@@ -67,6 +67,8 @@ class Keeping:
         self._written: dict[CheckpointId, dict[bytes, tuple[int, int]]] = {}
         """What the journal has: revisions and expirations of sections."""
         self._heads: dict[CheckpointId, bytes] = {}
+        self._changed: dict[CheckpointId, Checkpoint] = {}
+        """Those whose heads it gets at the end of the batch."""
         self._packed: tuple[tuple[bytes, int, int], bytes] = (b"", 0, 0), b""
         """The last value that a journal has asked for: of a long one it asks for part after part."""
         self._waiting: deque[Waiting] = deque()
@@ -117,7 +119,7 @@ class Keeping:
 
     def may_change(self) -> bool:
         """Programs of this node, now?"""
-        return self._service.goes_on and self._service.takes_changes
+        return self._service.takes_changes
 
     def may_read(self) -> bool:
         """What is here was the state of all once."""
@@ -146,8 +148,15 @@ class Keeping:
         if self._service.journal is not None and error is CsError.OK:
             for key, offset, size in touched(function, message, detail):
                 self._write_part(checkpoint, key, offset, size)
-            self._write_head(checkpoint)
+            self._changed[checkpoint.id] = checkpoint
         self._count(checkpoint)
+
+    def overwritten(self, checkpoint: Checkpoint, key: bytes) -> None:
+        """As `carried_out`, of a section that has other data now, in a ring that does not break."""
+        if self._service.journal is not None:
+            self._write_section(checkpoint, key)
+            self._changed[checkpoint.id] = checkpoint
+        checkpoint.changed_at = self._service.changed()
 
     def changed(self, checkpoint: Checkpoint) -> None:
         """Something of its head, or it is on its way here and others have changed it."""
@@ -155,12 +164,11 @@ class Keeping:
             checkpoint.changed_at = UNDECIDED
             return
         if self._service.journal is not None:
-            self._write_head(checkpoint)
+            self._changed[checkpoint.id] = checkpoint
         self._count(checkpoint)
 
     def _count(self, checkpoint: Checkpoint) -> None:
-        self._service.changed()
-        checkpoint.changed_at = self._service.position
+        checkpoint.changed_at = self._service.changed()
 
     def add(self, checkpoint: Checkpoint) -> None:
         """It is durable from now on."""
@@ -249,6 +257,12 @@ class Keeping:
         self._written[ident][section] = NOTHING
         return b""
 
+    def finish_batch(self) -> None:
+        """See Owner."""
+        for checkpoint in self._changed.values():
+            self._write_head(checkpoint)
+        self._changed.clear()
+
     def went_on(self) -> None:
         """See Owner."""
         self._went_on = True
@@ -320,6 +334,7 @@ class Keeping:
     def _forget(self, ident: CheckpointId) -> None:
         journal = self._service.journal
         assert journal is not None
+        self._changed.pop(ident, None)
         if self._heads.pop(ident, None) is not None:
             journal.delete(head_key(ident))
         for key in self._written.pop(ident, {}):

@@ -60,6 +60,8 @@ class Agreement:
     saved: dict[int, Saved] | None = None
     stored: int = 0
     """Up to this one, nobody can go on without the changes."""
+    has_room: bool = False
+    """There are enough disks that take something."""
 
     @property
     def wanted(self) -> bool:
@@ -99,6 +101,7 @@ class Agreement:
         if known is not None:
             standing = known.standing._replace(unbroken=told.standing.unbroken, off=told.standing.off)
             self.told[nodeid] = told._replace(standing=standing)
+            self._look_at_disks()
             self.consider()
 
     def consider(self) -> None:
@@ -131,10 +134,12 @@ class Agreement:
                 standing = Standing(view, nodeid in view.members, self.position, off=one.standing.off)
                 self.told[nodeid] = one._replace(standing=standing)
         self.sources, self.view, self.known = view.members, None, False
+        self._look_at_disks()
 
     def _begin(self, view: View) -> None:
         resumes, self.view, self.known = self.view is None, view, False
         self.saved = self.saved or {}
+        self._look_at_disks()
         self.renew(view, resumes)
 
     def hear_saved(self, nodeid: int, saved: Saved) -> None:
@@ -144,7 +149,8 @@ class Agreement:
             return
         before, self.saved[nodeid] = self.saved.get(nodeid), saved
         if self.known and before is not None and before[::2] == saved[::2]:
-            self._count()  # as mostly: only its position is new
+            if saved.position > self.stored:  # as mostly, only that is new
+                self._count()
             return
         if not self.known:
             self.known = is_known(view, self.knowing, frozenset(self.told))
@@ -172,20 +178,18 @@ class Agreement:
         """How far has it been stored?"""
         assert self.view is not None
         assert self.saved is not None
-        whole = {nodeid: one.position for nodeid, one in self.saved.items() if one.whole}
-        for position in sorted(set(whole.values()), reverse=True):
-            if position <= self.stored:
-                return
-            if is_stored(self.view, frozenset(nodeid for nodeid, one in whole.items() if one >= position)):
+        stored, having = self.stored, NOBODY
+        ahead = [(at, nodeid) for nodeid, (_, at, whole) in self.saved.items() if whole and at > stored]
+        for position, nodeid in sorted(ahead, reverse=True):
+            having |= {nodeid}
+            if is_stored(self.view, having):
                 self.stored = position
                 return
 
-    @property
-    def has_room(self) -> bool:
-        """Are there enough disks that take something?"""
+    def _look_at_disks(self) -> None:
         view = self.view
         failing = {nodeid for nodeid, one in self.told.items() if one.failing}
-        return view is not None and (
+        self.has_room = view is not None and (
             view.is_first or is_stored(view, view.members & self.told.keys() - failing)
         )
 

@@ -36,6 +36,10 @@ from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from ipc.state_keys import AWAITED_KEY, DISK_KEY, GO_ON_KEY, OTHERS, in_words
 
+# For each commit of each disk.
+_unpack_saved = DURABLE_SAVED.struct.unpack_from
+_new = tuple.__new__
+
 
 class Durable(Service):
     """The engine of one node."""
@@ -116,10 +120,11 @@ class Durable(Service):
         """Up to this one, they are there for good."""
         return self._agreement.stored
 
-    def changed(self) -> None:
-        """A durable change has been carried out on all nodes, and its keys are in the journal."""
-        self._agreement.position += 1
-        self._saving.changed(self._agreement.position)
+    def changed(self) -> int:
+        """A durable change has been carried out on all nodes, and its keys are in the journal; its number."""
+        position = self._agreement.position = self._agreement.position + 1
+        self._saving.changed(position)
+        return position
 
     @property
     def journal(self) -> Saving | None:
@@ -256,7 +261,7 @@ class Durable(Service):
         known = (agreement.saved or {}).get(self.context.nodeid)
         if known is not None and saved[::2] == known[::2] and saved.position <= agreement.stored:
             self._unsent = None  # nobody waits for it
-        elif self.context.multicast([pack_saved(self._ring_seq, *saved[:2], whole=saved.whole)]):
+        elif self.context.multicast([pack_saved(self._ring_seq, *saved)]):
             self._unsent = None
         else:
             self.context.want_token()
@@ -287,16 +292,16 @@ class Durable(Service):
             self._heard[nodeid] = told
 
     def _hear_saved(self, nodeid: int, message: bytes) -> None:
-        saved = DURABLE_SAVED.unpack(message)
-        if saved.ring_seq != self._ring_seq or not self._in_step:
+        _, _, ring_seq, number_seq, number_time, position, whole = _unpack_saved(message)
+        if ring_seq != self._ring_seq or not self._in_step:
             return
         agreement = self._agreement
         before, known = agreement.stored, agreement.known
-        number = Number(saved.number_seq, saved.number_time)
-        agreement.hear_saved(nodeid, Saved(number, saved.position, bool(saved.whole)))
+        agreement.hear_saved(nodeid, _new(Saved, (_new(Number, (number_seq, number_time)), position, whole != 0)))
         if agreement.known and not known:
             self._known()
-        self._saving.members_have_saved(agreement.members_know)
+        if not self._saving.members_know and agreement.members_know:
+            self._saving.members_have_saved()
         if agreement.stored > before:
             for owner in self._owners:
                 owner.stored()

@@ -64,11 +64,12 @@ class DurableSaved(NamedTuple):
 DURABLE_TOLD = Layout(DurableTold, align=0)
 DURABLE_SAVED = Layout(DurableSaved, align=0)
 
+_SAVED_ID = exec_id(SERVICE, Function.SAVED)
 
-def pack_saved(ring_seq: int, number: Number, position: int, *, whole: bool) -> bytes:
+
+def pack_saved(ring_seq: int, number: Number, position: int, whole: bool) -> bytes:
     """The message."""
-    header = ExecHeader(exec_id(SERVICE, Function.SAVED), DURABLE_SAVED.size)
-    return DURABLE_SAVED.pack(DurableSaved(header, ring_seq, *number, position, whole))
+    return DURABLE_SAVED.struct.pack(_SAVED_ID, DURABLE_SAVED.size, ring_seq, *number, position, whole)
 
 
 def pack_told(ring_seq: int, told: Told) -> bytes:

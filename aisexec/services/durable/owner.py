@@ -30,6 +30,9 @@ class Owner(Protocol):
     def compare(self) -> Iterator[None]:
         """Tell the journal all that differs from what it was told last, in steps."""
 
+    def finish_batch(self) -> None:
+        """Tell the journal what was put off since this was last called: a commit is about to end."""
+
     def went_on(self) -> None:
         """Durable state changes from here on, after a time in which it did not."""
 

@@ -8,6 +8,7 @@ from typing import Final
 
 from aisexec.durable.journal import Journal
 from aisexec.durable.recovery import recover
+from aisexec.durable.steps import Step
 from aisexec.services.base import Context
 from aisexec.services.durable.agreement import Saved
 from aisexec.services.durable.messages import pack_record, unpack_record
@@ -55,10 +56,15 @@ class Saving:
         self._target: View | None = None
         """The view that is to be on the disk."""
         self._comparing: Iterator[None] | None = None
+        self._unfinished = False
+        """There are changes of which the journal has not been told all."""
+        self._busy = False
+        """A step is under way, or about to be asked for."""
         self._marks: deque[tuple[int, Saved]] = deque()
         """What is true when changes up to that number are synced."""
         self._recorded: tuple[View, bool] | None = None
-        self._members_know = False
+        self.members_know = False
+        """All who have the state have saved the view."""
         self._latest = 0
         """Position of the ring, whatever this node has."""
 
@@ -124,10 +130,22 @@ class Saving:
         if self.whole:
             self.position = position
         if self.writes:
-            self._put_own(POSITION, position.to_bytes(8, "little"))
-            if self._recorded is not None and self._target is not None and self._recorded[0] is self._target:
+            self._unfinished = True
+            if self._journal is not None and self._journal.batch_is_full:
+                self._finish_batch()
+                self._journal.end_batch()
+            if not self._busy:
+                self._pump()
+
+    def _finish_batch(self) -> None:
+        """What each change would write anew is written once, behind all that go into one commit."""
+        if self._unfinished:
+            self._unfinished = False
+            for owner in self._owners:
+                owner.finish_batch()
+            self._put_own(POSITION, self._latest.to_bytes(8, "little"))
+            if self._recorded is not None and self._recorded[0] is self._target:
                 self._mark()
-            self._pump()
 
     def _put_own(self, key: bytes, value: bytes) -> None:
         self._own[key] = value
@@ -137,14 +155,16 @@ class Saving:
 
     def stop(self) -> None:
         """The ring breaks: what comes now may not stay."""
+        self._finish_batch()
         self.writes = False
         self._target, self._comparing = None, None
         self._marks.clear()
 
     def begin(self, view: View, position: int) -> None:
         """There is a new view, after so many changes."""
+        self._finish_batch()
         self._target, self._recorded = view, None
-        self._members_know = False
+        self.members_know = False
         if self._context.nodeid in view.members:
             self.view, self.whole = view, True
         else:
@@ -156,11 +176,10 @@ class Saving:
         """What this node has makes room for a state with so many changes."""
         self.whole, self.position = False, position
 
-    def members_have_saved(self, know: bool) -> None:
-        """Do all who have the state know the view?  Only then may others forget what was before it."""
-        if know and not self._members_know:
-            self._members_know = True
-            self.go_on()
+    def members_have_saved(self) -> None:
+        """All who have the state know the view.  Only now may others forget what was before it."""
+        self.members_know = True
+        self.go_on()
 
     def go_on(self) -> None:
         """As far as possible now."""
@@ -168,7 +187,7 @@ class Saving:
         if view is None or (self._recorded is not None and self._recorded == (view, True)):
             return
         if self._context.nodeid not in view.members:
-            if not self._members_know:
+            if not self.members_know:
                 return
             if self._recorded is None:
                 self.view = view
@@ -201,30 +220,29 @@ class Saving:
         assert self._journal is not None
         assert self._recorded is not None
         view, whole = self._recorded
-        self._marks.append((self._journal.mark, Saved(view.number, self.position, whole)))
+        self._marks.append((self._journal.mark, tuple.__new__(Saved, (view.number, self.position, whole))))
 
     # The disk.
 
     def _pump(self) -> None:
+        if not self._busy:
+            self._busy = True
+            self._context.write_journal(self._next_step, self._done)
+
+    def _next_step(self) -> Step | None:
         """While a ring breaks, what services have may be more than they have told."""
-        if self._target is None or self._journal is None:
-            return
-        if (step := self._journal.take()) is not None:
-            self._context.write_journal(step, self._done)
+        self._finish_batch()
+        step = None if self._target is None or self._journal is None else self._journal.take()
+        self._busy = step is not None
+        return step
 
     def _done(self, error: str | None) -> None:
         journal = self._journal
         assert journal is not None
         journal.done(error)
-        if journal.failure and not self.failure:
-            self._context.log(
-                LOG_ERR, f"Durable changes wait, as the disk of this node takes nothing: {journal.failure}"
-            )
-        elif self.failure and not journal.failure:
-            self._context.log(LOG_NOTICE, "The disk of this node takes durable changes again")
+        self._busy = False
         if self.failure != journal.failure:
-            self.failure = journal.failure
-            self._disk_changed()
+            self._disk_is(journal.failure)
         if self.failure:
             self._context.call_later(RETRY_AFTER, self._retry)
             return
@@ -236,6 +254,15 @@ class Saving:
         self._pump()
         if saved is not None:
             self._tell(saved)
+
+    def _disk_is(self, failure: str) -> None:
+        if not failure:
+            self._context.log(LOG_NOTICE, "The disk of this node takes durable changes again")
+        elif not self.failure:
+            text = f"Durable changes wait, as the disk of this node takes nothing: {failure}"
+            self._context.log(LOG_ERR, text)
+        self.failure = failure
+        self._disk_changed()
 
     def _retry(self) -> None:
         assert self._journal is not None

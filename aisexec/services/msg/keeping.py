@@ -188,6 +188,9 @@ class Keeping:
         index = parsed.number - area.first
         return area.items[index] if 0 <= index < len(area.items) else None
 
+    def finish_batch(self) -> None:
+        """See Owner: nothing is put off."""
+
     def went_on(self) -> None:
         """See Owner."""
         position = self._service.position
