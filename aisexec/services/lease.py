@@ -28,11 +28,15 @@ makes go round renews the leases of all."""
 _MICROSECOND = 1e-6
 
 
+def token_timeout(context: Context) -> float:
+    """Seconds."""
+    return context.map.number("runtime.config.totem.token", 3000) / 1000
+
+
 def lease(context: Context) -> float:
     """Its seconds."""
-    token = context.map.number("runtime.config.totem.token", 3000)
     consensus = context.map.number("runtime.config.totem.consensus", 3600)
-    return lease_length(token / 1000, consensus / 1000)
+    return lease_length(token_timeout(context), consensus / 1000)
 
 
 class Lease:

@@ -95,7 +95,7 @@ class LostNodes:
             # The device may have voted for the others until now, who have given out what nobody here knows.
             self._was_without_quorum = False
             self._doubt_for_a_lease()
-        if context.now < self._doubted_until:
+        if self.doubts:
             return False
         if not self.provided:
             return True
@@ -110,8 +110,7 @@ class LostNodes:
         Of two nodes that both have quorum alone, neither takes the other's place by itself.
         """
         quorum = self._context.options.quorum
-        certain = self._context.now >= self._doubted_until
-        return self.provided and certain and quorum.two_node and self._context.quorate
+        return self.provided and not self.doubts and quorum.two_node and self._context.quorate
 
     @property
     def _has_device(self) -> bool:
@@ -176,17 +175,24 @@ class LostNodes:
         self.since = {nodeid: at for nodeid, at in self.since.items() if nodeid not in present}
         return []
 
-    def doubt(self, remembering: int) -> None:
+    def doubt(self, remembering: int, *, learnt: bool) -> None:
         """Missing nodes may go on for a lease by what nobody here knows.
 
         remembering: how many members know the newest ring with quorum that any of them knows.  If they are
         too few for quorum, there may have been a later one, with nodes that have forgotten it since.
+        learnt: this node was not among them.  Else a doubt stays: some may only have heard of that ring.
         """
         quorum = self._context.options.quorum
         enough = remembering >= votes_needed(quorum.expected_votes, 0, two_node=quorum.two_node)
-        self._doubted_until = 0.0
+        if learnt or not self._somebody_is_away:
+            self._doubted_until = 0.0
         if self.provided and not enough and self._somebody_is_away:
             self._doubt_for_a_lease()
+
+    @property
+    def doubts(self) -> bool:
+        """See `doubt`."""
+        return self._context.now < self._doubted_until
 
     @property
     def _somebody_is_away(self) -> bool:

@@ -33,6 +33,7 @@ from typing import ClassVar, cast
 from aisexec.services.amf.admin import carry_out
 from aisexec.services.amf.commands import Commands
 from aisexec.services.amf.facts import adopt
+from aisexec.services.amf.greetings import RING_BITS, Greeting, Greetings
 from aisexec.services.amf.keeping import Keeping
 from aisexec.services.amf.limits import AMF_UNSENT_BYTES_MAX, AMF_UNSENT_MAX
 from aisexec.services.amf.local import NODE, REPAIRED, LocalUnits, Place
@@ -143,6 +144,7 @@ class Amf(Service):
         self._takeover = Takeover(context, self, self.quorum_changed)
         self._lost = self._takeover.lost
         self._returning = Returning(context, self, self._takeover.fencing)
+        self._greetings = Greetings(context, self.quorum_changed)
         self._commands = Commands(context, lambda: self.table, self._order, self._takeover)
         self._keeping = Keeping(context, lambda: self.table, self._order, self._all_hear)
         self._tracking = Tracking(context, lambda: self.table)
@@ -283,11 +285,31 @@ class Amf(Service):
         self._judge()
         self.local.look_at_all()
         self._say_clean()
+        self._greet_again()
+
+    def _greet(self) -> None:
+        """See aisexec.services.amf.greetings."""
+        greeting = Greeting.OF_RING
+        if self._is_unsure:
+            greeting |= Greeting.UNSURE
+        elif self.local.busy:
+            greeting |= Greeting.NEEDS_LEASE
+        self._greetings.said, ring = greeting, self._ring_seq & RING_BITS
+        self._order(Function.CONTINUE, detail=KNOWS_RETURN, number=RIVALS, unit=greeting, instance=ring)
+
+    @property
+    def _is_unsure(self) -> bool:
+        return not self._programs_ready or self._returning.has_untold or self._lost.doubts
+
+    def _greet_again(self) -> None:
+        if Greeting.UNSURE in self._greetings.said and self._settled and not self._is_unsure:
+            self._greet()
 
     def _say_clean(self) -> None:
         """When nothing runs here any more that others wait for."""
         node = self.table.nodes.get(self.context.nodeid)
         owes = self._must_say_clean or self._leaves or (node is not None and not node.ready)
+        owes = owes or self._returning.has_untold
         can_say = self._programs_ready and self._settled and self._takes_part and not self._has_left
         rests = self._rest is not None and self._rest.pending
         if not (owes and can_say) or rests or self._said_clean == self._ring_seq:
@@ -500,6 +522,7 @@ class Amf(Service):
         self._has_told(phase)
         if nodeid == self.context.nodeid:
             self.local.tell_again()  # of components that others have started
+            self._greet_again()
 
     def _holds(self, nodeid: int, op: AmfOp, message: bytes) -> None:
         if op.number != self._ring_seq:
@@ -507,11 +530,13 @@ class Amf(Service):
         phase = self.table.phase
         if nodeid == self.context.nodeid:
             self._said_clean = -1
+            self._returning.told()
         self.table.holds(nodeid, unpack_units(rest_of(message)), op.time, rivals=op.detail == RIVALS)
         if nodeid == self.context.nodeid:
             self.local.claimed()
             self._keeping.tell_again()  # of agents, which is forgotten with the rest
             self._say_clean()  # if all of that has ended since it was said
+            self._greet_again()
             self._maintenance_changed()
         self._has_told(phase)
 
@@ -527,6 +552,7 @@ class Amf(Service):
             self._returning.knows(nodeid, rivals=op.number == RIVALS)
             if self._returning.pending:
                 self._say_clean()
+            self._greetings.heard(nodeid, op.unit, op.instance)
 
     def _begun(self, nodeid: int, op: AmfOp, message: bytes) -> None:
         if op.detail in tuple(Phase):
@@ -542,7 +568,10 @@ class Amf(Service):
     def quorum_changed(self) -> None:
         """It counts for all nodes from the same place in the total order on."""
         if self._settled and self.speaks:
-            self._order(Function.GO, number=self._ring_seq, detail=self._takeover.claim())
+            claim = self._takeover.claim()
+            if not (claim and self._greetings.waits):
+                self._order(Function.GO, number=self._ring_seq, detail=claim)
+        self._greet_again()
         self._takeover.see_to_fences()
 
     def _go(self, nodeid: int, op: AmfOp, message: bytes) -> None:
@@ -633,10 +662,12 @@ class Amf(Service):
             table.wait_again()
             self.local.tell_again()
             if winner is not None and winner.quorate_ring:  # else the cluster's start waits
-                self._lost.doubt(len(winner.members))
+                self._lost.doubt(len(winner.members), learnt=here not in winner.members)
         self._meeting.end(self._ring_seq, takes_part=self._takes_part)
         for nodeid in table.present & table.nodes.keys():
             table.nodes[nodeid].unleased = False
+        may_be_stale = self._meeting.quorate_ring and table.cluster.units and (merged or not table.decides)
+        self._greetings.begin(self._ring_seq, table.present if may_be_stale else frozenset())
         table.decides = False
         self.local.notifying.present_are(table.present)
         table.look_at_all()
@@ -665,7 +696,7 @@ class Amf(Service):
         self._settled = True
         self._outbox.closed = False
         if self.table.cluster.units:
-            self._order(Function.CONTINUE, detail=KNOWS_RETURN, number=RIVALS)
+            self._greet()
         self.quorum_changed()
         self._keeping.tell_again()
         self._outbox.flush()

@@ -39,7 +39,7 @@ class Function(IntEnum):
     """A unit has ended and is not started again by its node."""
     CONTINUE = 8
     """There are decisions left to make.  detail: KNOWS_RETURN of who knows HOLDS and RETURNS; number:
-    RIVALS of who knows that."""
+    RIVALS of who knows that; unit: a Greeting, instance: its ring."""
     ADMIN = 9
     """An operator's order: detail is the operation, instance the kind of entity, unit its number; number: a
     nodeid."""

@@ -1,8 +1,8 @@
 """An executive that is started anew takes up what the one before it has left with the guard.
 
 Others count on what runs here until its lease is over, as if this node had been cut off for a moment: if
-they remember it, there is nothing to say.  If nobody does, as this node was alone or all were started anew,
-it says what it has (HOLDS), and that counts where nobody else is active.
+they remember it, there is nothing to say.  If nobody does, as this node was alone or all who knew were
+started anew, it says what it has (HOLDS), and that counts where nobody else is active.
 
 So does a node that meets others whose knowledge counts, and has nothing of it in it: they were started anew
 while they were apart.
@@ -18,6 +18,7 @@ from aisexec.services.amf.messages import Claimed
 from aisexec.services.amf.orders import FILE, is_held
 from aisexec.services.amf.table import Table, is_claimable
 from aisexec.services.base import Context
+from aisexec.services.lease import token_timeout
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_NOTICE
 
@@ -47,6 +48,8 @@ class Returning:
         """Something runs of which perhaps no other node knows."""
         self._refused = False
         """In this ring it cannot be said."""
+        self._told = False
+        """Or it has been."""
         self._know: set[int] = set()
         """Nodes that know HOLDS and RETURNS."""
         self._know_rivals: set[int] = set()
@@ -61,11 +64,24 @@ class Returning:
         self.pending = False
         self._stop_waiting()
 
+    def told(self) -> None:
+        """Its HOLDS has come back."""
+        self._told = True
+
+    @property
+    def has_untold(self) -> bool:
+        """Something is active here, and the table does not say so."""
+        if self._told or not (self.pending or self._refused):
+            return False
+        given = self._engine.table.given_to
+        active = (one.unit for one in self._engine.local.units_up if not one.stands_by)
+        return not all(any(one.hot for one in given[unit].values()) for unit in active)
+
     def new_ring(self) -> None:
         """Its members say what they know."""
         self._know.clear()
         self._know_rivals.clear()
-        self._refused = False
+        self._refused = self._told = False
         self._stop_waiting()
 
     def knows(self, nodeid: int, *, rivals: bool) -> None:
@@ -100,8 +116,8 @@ class Returning:
             self._stop_waiting()
             return claimed
         elif self._patience is None:
-            token = self._context.map.number("runtime.config.totem.token", 3000) / 1000
-            self._patience = self._context.call_later(max(ANSWER_TIME, token), self._give_up)
+            patience = max(ANSWER_TIME, token_timeout(self._context))
+            self._patience = self._context.call_later(patience, self._give_up)
         return None
 
     @property

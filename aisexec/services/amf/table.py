@@ -254,7 +254,7 @@ class Table:
             unit = self.cluster.units[number]
             group = self.cluster.groups[unit.group]
             for instance in group.instances if unit.nodeid == nodeid and is_claimable(group) else ():
-                others = self._rivals(instance, number)
+                others = self.rivals(instance, number)
                 doubtful = begins and not any(self.given[instance][other].done for other in others)
                 if rivals and doubtful and works and not stands_by:
                     while others:
@@ -278,9 +278,9 @@ class Table:
 
     def is_contested(self, instance: int, unit: int) -> bool:
         """It has claimed to be active, and another unit may be, too."""
-        return self.phase is not Phase.WORKING or bool(self._rivals(instance, unit))
+        return self.phase is not Phase.WORKING or bool(self.rivals(instance, unit))
 
-    def _rivals(self, instance: int, unit: int) -> list[int]:
+    def rivals(self, instance: int, unit: int) -> list[int]:
         """Others that may be active for it, where only one is to be."""
         if not is_single(self.cluster.groups[self.cluster.units[unit].group]):
             return []

@@ -423,8 +423,10 @@ class UnitRunner:
     @property
     def _waits_for_rival(self) -> bool:
         """What it has claimed another unit may do; or it is to stop, and a copy of it has not."""
-        for instance, given in self._given().items() if self.unit.waits else ():
-            if given.done or not given.hot:
+        for instance, given in self._given().items():
+            if given.done and given.hot and self._node.table.rivals(instance, self.unit.number):
+                return True  # by a table that was out of date
+            if given.done or not (given.hot and self.unit.waits):
                 continue
             if given.role is not HaState.ACTIVE:
                 return self._node.has_copy(self.unit)

@@ -391,7 +391,8 @@ class Lck(Service):
         if len(versions) > 1:
             newest = with_newest(versions, lambda version: (version.quorate_ring,))
             knowing = sum(len(version.members) for version in newest if version.quorate_ring)
-            self._lost.doubt(knowing)
+            knew = any(self.context.nodeid in version.members for version in newest)
+            self._lost.doubt(knowing, learnt=not knew)
             pair = self.context.options.quorum.two_node
             table.replace(merge(versions, keeps_absent=self._lost.provided, keeps_own=pair))
             known |= {key.nodeid for resource in table.resources.values() for key in resource.opens}

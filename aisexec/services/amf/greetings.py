@@ -1,0 +1,85 @@
+"""When nodes meet, nothing is given out before each has compared what runs there with the table.
+
+The table that counts may be out of date: those who knew a newer one have been started anew since, and only
+their guards still have what it said.  So each member greets the ring (CONTINUE), and says whether it is sure;
+one that was not greets again when it is, having said what it holds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Set
+from enum import IntFlag
+from typing import Final
+
+from aisexec.services.base import Context
+from aisexec.services.durable.messages import SERVICE as DURABLE
+from aisexec.services.lease import lease
+from aisexec.services.lease_length import SPARE, STOPPING
+from aisexec.services.timers import Alarm
+
+RING_BITS: Final = 0xFFFFFFFF
+"""Of a ring's number, those that a greeting has."""
+
+WHILE_LEASES_RUN: Final = SPARE / 2
+"""Seconds that are waited at most when somebody's services would end of it.  A guard that has something
+answers much sooner: it is there already."""
+
+
+class Greeting(IntFlag):
+    """What a node says of itself; versions before 1.3.1 say none of it."""
+
+    OF_RING = 1
+    """The ring's number is given."""
+    UNSURE = 2
+    """More may run than the table says: here, or on nodes that are away."""
+    NEEDS_LEASE = 4
+
+
+class Greetings:
+    """As one node hears them."""
+
+    def __init__(self, context: Context, over: Callable[[], None]) -> None:
+        """over: nobody is waited for any more."""
+        self._context = context
+        self._over = over
+        self._ring = 0
+        self._awaited: set[int] = set()
+        self._began = 0.0
+        self._patience: Alarm | None = None
+        self.said = Greeting(0)
+        """By this node, last."""
+
+    @property
+    def waits(self) -> bool:
+        """For somebody."""
+        return bool(self._awaited)
+
+    def begin(self, ring_seq: int, members: Set[int]) -> None:
+        """In a new ring.  members: who is to be waited for."""
+        # Those that do not have that service are too old to greet, or there is no quorum to rely on.
+        self._awaited = set(members & self._context.partners(DURABLE))
+        self._ring, self._began, self.said = ring_seq & RING_BITS, self._context.now, Greeting(0)
+        self._wait(lease(self._context) + STOPPING)
+
+    def heard(self, nodeid: int, greeting: int, ring: int) -> None:
+        """What was said in a ring before may come in this one."""
+        if not self._awaited or (greeting and ring != self._ring):
+            return
+        if not greeting & Greeting.UNSURE:
+            self._awaited.discard(nodeid)
+        if not self._awaited:
+            self._end()
+        elif not greeting or greeting & Greeting.NEEDS_LEASE:
+            self._wait(WHILE_LEASES_RUN)
+
+    def _wait(self, seconds: float) -> None:
+        """From the beginning on."""
+        if self._patience is not None:
+            self._patience.cancel()
+        left = max(0.0, self._began + seconds - self._context.now)
+        self._patience = self._context.call_later(left, self._end) if self._awaited else None
+
+    def _end(self) -> None:
+        self._awaited.clear()
+        self._wait(0.0)
+        self._over()
