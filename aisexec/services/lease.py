@@ -78,6 +78,10 @@ class Lease:
         if self._valid:
             self._since = max(self._since, self._context.rotation_began_at)
 
+    def needed_again(self) -> None:
+        """All members have just heard that: until now nobody could take anything, lease or no lease."""
+        self._since = max(self._since, self._context.rotation_began_at)
+
     @property
     def seconds(self) -> float:
         """For how long this node may rely on what it has, or gets now; 0: others may have it already."""

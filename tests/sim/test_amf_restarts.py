@@ -7,6 +7,8 @@ from dataclasses import replace
 import pytest
 
 from aisexec.icmap import text
+from aisexec.services.amf.engine import Amf
+from aisexec.services.amf.greetings import Greetings
 from aisexec.services.amf.names import find
 from aisexec.services.amf.returning import Returning
 from aisexec.services.amf.takeover import Takeover
@@ -223,8 +225,11 @@ safAmfCluster = demo {
 """
 
 
-def test_who_meets_a_node_that_remembers_nothing_keeps_what_it_runs():
+@pytest.mark.parametrize("greeted", [True, False], ids=["in time", "too late"])
+def test_who_meets_a_node_that_remembers_nothing_keeps_what_it_runs(greeted, monkeypatch):
     """Of two whose knowledge is as new that of the lower one counts: alpha's, who was started anew."""
+    if not greeted:
+        monkeypatch.setattr(Greetings, "waits", False)
     cluster = make(2, BOTH, quorum=replace(TWO, wait_for_all=False))
     assert cluster.runs("db", "beta")
     since = len(cluster.history.records)
@@ -234,11 +239,20 @@ def test_who_meets_a_node_that_remembers_nothing_keeps_what_it_runs():
     cluster.pass_time(10)
     cluster.heal()
     table = cluster.engine("alpha").table
-    assert cluster.wait(lambda: table.silent and table.decides, 10.0)
+    assert cluster.wait(lambda: len(table.present) == 2 and table.decides, 10.0)
     reasons = list(why(table, find(table.cluster, "db"), 0))
-    assert "It may run on beta, which has not said yet what does." in reasons
+    assert ("It may run on beta, which has not said yet what does." in reasons) is not greeted
     undisturbed(cluster, since)
     assert cluster.running("db") == ["beta"]
+
+
+@pytest.mark.parametrize("name", ["beta", "gamma"])
+def test_nothing_ends_while_a_node_that_is_back_does_not_say_what_runs_there(name, monkeypatch):
+    cluster = make()
+    since, slow = len(cluster.history.records), NAMES.index(name) + 1
+    monkeypatch.setattr(Amf, "_is_unsure", property(lambda engine: engine.context.nodeid == slow))
+    restart(cluster, "kill", name)
+    undisturbed(cluster, since)
 
 
 def test_who_meets_a_node_that_has_never_heard_of_such_a_message_ends_at_once(monkeypatch):

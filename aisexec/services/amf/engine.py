@@ -351,6 +351,8 @@ class Amf(Service):
             return  # the guard has the lease of before, until all know what runs here
         all_know = self._settled and (self.context.quorate or not self._lost.provided)
         self.held = self.table.is_held(self.context.nodeid) and (before or all_know)
+        if before and not self.held and all_know:
+            self._lease.needed_again()  # GO, which would renew it, may be yet to come
         if self._returning.pending:
             if self.held is not before:
                 self._let_run(self.context.rotation_began_at + lease(self.context))
