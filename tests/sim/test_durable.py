@@ -11,9 +11,11 @@ import pytest
 from aisexec.durable.limits import COMMIT_BYTES_MAX
 from aisexec.durable.recovery import recover
 from aisexec.durable.steps import Commit, Step
+from aisexec.services.ckpt import engine as ckpt
 from aisexec.services.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.engine import Durable
 from aisexec.sim.checkers.calls import programs
+from aisexec.sim.cluster.history import Answered
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.plans.plan import Plan, parse
@@ -132,6 +134,21 @@ def test_a_disk_that_is_far_behind_never_has_half_of_a_change(monkeypatch: pytes
     monkeypatch.setattr(disk, "carry_out", look)
     assert not simulation.run().what
     assert sum(size > COMMIT_BYTES_MAX // 2 for size in sizes) > 1
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_compiled_overwrites_leave_the_same_disks_as_plain_ones(seed: int, monkeypatch: pytest.MonkeyPatch):
+    def life() -> tuple[object, ...]:
+        simulation = Simulation(make_plan(seed, nodes=3, profile="power"), trace=False)
+        records = simulation.run().history.records
+        disks = [recover(node.disk.read()).entries for node in simulation.network.nodes.values()]
+        assert any(key.startswith(PREFIX) for disk in disks for key in disk)
+        return disks, [one for one in records if isinstance(one, Answered)]
+
+    compiled = life()
+    monkeypatch.setattr(ckpt, "OverwriteRequests", lambda *parts: parts[-1])
+    monkeypatch.setattr(ckpt, "OverwriteMessages", lambda *parts: parts[-1])
+    assert life() == compiled
 
 
 def test_nobody_reads_what_a_part_without_quorum_has_got_from_another_node() -> None:

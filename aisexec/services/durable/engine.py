@@ -297,7 +297,8 @@ class Durable(Service):
             return
         agreement = self._agreement
         before, known = agreement.stored, agreement.known
-        agreement.hear_saved(nodeid, _new(Saved, (_new(Number, (number_seq, number_time)), position, whole != 0)))
+        number = _new(Number, (number_seq, number_time))
+        agreement.hear_saved(nodeid, _new(Saved, (number, position, whole != 0)))
         if agreement.known and not known:
             self._known()
         if not self._saving.members_know and agreement.members_know:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from aisexec.sim.plans.plan import NetworkProfile, Plan, Votes
 from aisexec.sim.plans.reunions import draw_reunion
-from aisexec.sim.plans.service_work import early_programs, service_work
+from aisexec.sim.plans.service_work import early_programs, service_work, writers_at_outages
 from aisexec.sim.plans.step import Step, Times
 from aisexec.sim.plans.troubles import draw_trouble
 from aisexec.sim.services.registry import SERVICES
@@ -139,6 +139,8 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
     steps.extend(service_work(seed, ids, times, profile))
     steps.extend(Step(heal, "start", (str(n),)) for n in ids if draw.random() < 0.9)
     steps.extend(early_programs(seed, steps))
+    if profile == "power":
+        steps.extend(writers_at_outages(seed, ids, times, steps))
     return Plan(
         seed=seed,
         nodes=ids,

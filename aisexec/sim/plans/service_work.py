@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from aisexec.sim.plans.step import NAMES, Step, Times, Worker
 from aisexec.sim.plans.troubles import draw_trouble
-from aisexec.sim.services.ckpt.work import draw_durable_checkpoints, draw_same_checkpoints
+from aisexec.sim.services.ckpt.work import draw_durable_checkpoints, draw_last_writes, draw_same_checkpoints
 from aisexec.sim.services.msg.work import draw_durable_queues, draw_same_queues
 from aisexec.sim.services.registry import SERVICES
 
@@ -23,6 +23,9 @@ MIXED = ("evs", "clm", "ckpt", "evt", "quorum")
 LATER_CHANCE = 0.1
 LATER = ("msg", "lck")
 """... and those that came later: of plans without any, so that all others stay as they were."""
+
+WRITERS_MAX = 3
+"""Of a plan, that write just when the power goes."""
 
 
 def service_work(seed: int, nodes: Sequence[int], times: Times, profile: str) -> list[Step]:
@@ -62,6 +65,14 @@ def service_work(seed: int, nodes: Sequence[int], times: Times, profile: str) ->
     if profile in SERVICES:
         steps += SERVICES[profile].draw_scenes(draw, nodes, times)
     return steps
+
+
+def writers_at_outages(seed: int, nodes: Sequence[int], times: Times, steps: Sequence[Step]) -> list[Step]:
+    """At times that are drawn, a change is hardly ever under way when the power goes."""
+    draw = random.Random(f"outages {seed}")
+    cuts = sorted({step.at for step in steps if step.verb == "unplug"})
+    chosen = enumerate(draw.sample(cuts, min(len(cuts), WRITERS_MAX)), 6901)
+    return [step for pid, cut in chosen for step in draw_last_writes(draw, nodes, times, cut, pid)]
 
 
 def early_programs(seed: int, steps: Sequence[Step]) -> list[Step]:

@@ -85,6 +85,7 @@ ACTIONS = st.one_of(
     st.tuples(st.just("put"), KEYS, st.integers(0, 900)),
     st.tuples(st.just("patch"), KEYS, st.integers(0, 300)),
     st.tuples(st.just("delete"), KEYS, st.just(0)),
+    st.tuples(st.just("batch"), st.just(b""), st.just(0)),
     st.tuples(st.just("step"), st.just(b""), st.integers(1, 6)),
     st.tuples(st.just("fail"), st.just(b""), st.integers(0, 1)),
     st.tuples(st.just("cut"), st.just(b""), st.integers(0, 2**32)),
@@ -99,6 +100,8 @@ class Trial:
         self.owner = Owner()
         self.history = {0: {}}
         self.step = None
+        self.ends = {0}
+        """Changes behind which a commit may end."""
 
     def act(self, what, key, amount):
         owner = self.owner
@@ -110,6 +113,9 @@ class Trial:
                 "delete": lambda: owner.delete(key),
             }[what]()
             self.history[owner.journal.mark] = state(owner.values)
+        elif what == "batch":
+            owner.journal.end_batch()
+            self.ends.add(owner.journal.mark)
         elif what == "step":
             for _ in range(amount):
                 self.advance()
@@ -127,6 +133,7 @@ class Trial:
         """One step begins, or ends."""
         if self.step is None:
             self.step = self.owner.journal.take()
+            self.ends.add(self.owner.journal.mark)
         else:
             self.owner.disk.carry_out(self.step)
             self.owner.journal.done()
@@ -144,6 +151,8 @@ class Trial:
         self.owner = found = Owner(disk, salt=amount)
         assert found.damage == ""
         assert found.journal.mark >= synced
+        assert found.journal.mark in self.ends
+        self.ends = {mark for mark in self.ends if mark <= found.journal.mark}
         assert state(found.values) == self.history[found.journal.mark]
         self.history = {mark: values for mark, values in self.history.items() if mark <= found.journal.mark}
 

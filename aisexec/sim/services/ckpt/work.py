@@ -85,3 +85,18 @@ def draw_durable_checkpoints(draw: random.Random, nodes: Sequence[int], times: T
                 case _:
                     steps.append(worker.step("ckpt.read", section))
     return steps
+
+
+def draw_last_writes(
+    draw: random.Random, nodes: Sequence[int], times: Times, cut: float, pid: int
+) -> list[Step]:
+    """A program writes one thing after the other when the power goes: disks are in the middle of commits."""
+    begin = round(max(0.0, cut - draw.uniform(0.1, 0.3)), 4)
+    worker = Worker(draw, str(draw.choice(nodes)), str(pid), times, begin, True)
+    section, last = draw.choice(SECTIONS), round(max(begin, cut - draw.uniform(0.0, 0.03)), 4)
+    return [
+        worker.step("use", "ckpt", at=begin),
+        worker.step("ckpt.open", "one", "end", at=begin),
+        worker.step("ckpt.create", section, 20, "end", at=begin),
+        worker.step("ckpt.overwrite", section, 6, draw.choice((20, 3000)), at=last),
+    ]
