@@ -255,6 +255,19 @@ def test_nothing_ends_while_a_node_that_is_back_does_not_say_what_runs_there(nam
     undisturbed(cluster, since)
 
 
+def test_nothing_ends_when_a_reload_overtakes_the_greetings(monkeypatch):
+    cluster = make()
+    since, greet, late = len(cluster.history.records), Amf._greet, []
+    monkeypatch.setattr(Amf, "_greet", lambda engine: late.append(engine))
+    restart(cluster, "kill", "gamma")
+    assert cluster.wait(lambda: cluster.engine("alpha") in late and cluster.in_step(cluster.nodes), 5.0)
+    monkeypatch.setattr(Amf, "_greet", greet)
+    cluster.reload(WEB + "service other {\n    run = /bin/other\n}\n")
+    assert cluster.wait(lambda: cluster.running("other"), 10.0)
+    ended = [one for one in cluster.history.records[since:] if getattr(one, "event", "") == "ended"]
+    assert not ended
+
+
 def test_who_meets_a_node_that_has_never_heard_of_such_a_message_ends_at_once(monkeypatch):
     """Nodes of version 0.1.0 start what runs here as soon as they have quorum."""
     knows = Returning.knows

@@ -33,7 +33,7 @@ from typing import ClassVar, cast
 from aisexec.services.amf.admin import carry_out
 from aisexec.services.amf.commands import Commands
 from aisexec.services.amf.facts import adopt
-from aisexec.services.amf.greetings import RING_BITS, Greeting, Greetings
+from aisexec.services.amf.greetings import Greetings
 from aisexec.services.amf.keeping import Keeping
 from aisexec.services.amf.limits import AMF_UNSENT_BYTES_MAX, AMF_UNSENT_MAX
 from aisexec.services.amf.local import NODE, REPAIRED, LocalUnits, Place
@@ -144,7 +144,7 @@ class Amf(Service):
         self._takeover = Takeover(context, self, self.quorum_changed)
         self._lost = self._takeover.lost
         self._returning = Returning(context, self, self._takeover.fencing)
-        self._greetings = Greetings(context, self.quorum_changed)
+        self._greetings = Greetings(context, self._lost, self.quorum_changed)
         self._commands = Commands(context, lambda: self.table, self._order, self._takeover)
         self._keeping = Keeping(context, lambda: self.table, self._order, self._all_hear)
         self._tracking = Tracking(context, lambda: self.table)
@@ -168,6 +168,8 @@ class Amf(Service):
                 self._lost.begin_leases()
             self._wait_to_begin()
             self.look()
+            if self._settled and not self.table.decides:
+                self._greet()  # who speaks may wait for it
             if self._settled and self.speaks:
                 self._order(Function.CONTINUE)
         self.quorum_changed()
@@ -289,20 +291,15 @@ class Amf(Service):
 
     def _greet(self) -> None:
         """See aisexec.services.amf.greetings."""
-        greeting = Greeting.OF_RING
-        if self._is_unsure:
-            greeting |= Greeting.UNSURE
-        elif self.local.busy:
-            greeting |= Greeting.NEEDS_LEASE
-        self._greetings.said, ring = greeting, self._ring_seq & RING_BITS
-        self._order(Function.CONTINUE, detail=KNOWS_RETURN, number=RIVALS, unit=greeting, instance=ring)
+        said = self._greetings.say(sure=not self._is_unsure, busy=self.local.busy)
+        self._order(Function.CONTINUE, detail=KNOWS_RETURN, number=RIVALS, **said)
 
     @property
     def _is_unsure(self) -> bool:
-        return not self._programs_ready or self._returning.has_untold or self._lost.doubts
+        return not self._programs_ready or self._returning.has_untold
 
     def _greet_again(self) -> None:
-        if Greeting.UNSURE in self._greetings.said and self._settled and not self._is_unsure:
+        if self._greetings.said_unsure and self._settled and not self._is_unsure:
             self._greet()
 
     def _say_clean(self) -> None:
@@ -573,7 +570,6 @@ class Amf(Service):
             claim = self._takeover.claim()
             if not (claim and self._greetings.waits):
                 self._order(Function.GO, number=self._ring_seq, detail=claim)
-        self._greet_again()
         self._takeover.see_to_fences()
 
     def _go(self, nodeid: int, op: AmfOp, message: bytes) -> None:

@@ -15,6 +15,7 @@ from aisexec.services.base import Context
 from aisexec.services.durable.messages import SERVICE as DURABLE
 from aisexec.services.lease import lease
 from aisexec.services.lease_length import SPARE, STOPPING
+from aisexec.services.lost_nodes import LostNodes
 from aisexec.services.timers import Alarm
 
 RING_BITS: Final = 0xFFFFFFFF
@@ -31,23 +32,26 @@ class Greeting(IntFlag):
     OF_RING = 1
     """The ring's number is given."""
     UNSURE = 2
-    """More may run than the table says: here, or on nodes that are away."""
+    """More may run here than the table says."""
     NEEDS_LEASE = 4
+    DOUBTS = 8
+    """More may run on nodes that are away: see LostNodes.doubt."""
 
 
 class Greetings:
     """As one node hears them."""
 
-    def __init__(self, context: Context, over: Callable[[], None]) -> None:
+    def __init__(self, context: Context, lost: LostNodes, over: Callable[[], None]) -> None:
         """over: nobody is waited for any more."""
         self._context = context
+        self._lost = lost
         self._over = over
         self._ring = 0
         self._awaited: set[int] = set()
         self._began = 0.0
         self._patience: Alarm | None = None
-        self.said = Greeting(0)
-        """By this node, last."""
+        self.said_unsure = False
+        """This node has to greet again."""
 
     @property
     def waits(self) -> bool:
@@ -58,13 +62,22 @@ class Greetings:
         """In a new ring.  members: who is to be waited for."""
         # Those that do not have that service are too old to greet, or there is no quorum to rely on.
         self._awaited = set(members & self._context.partners(DURABLE))
-        self._ring, self._began, self.said = ring_seq & RING_BITS, self._context.now, Greeting(0)
-        self._wait(lease(self._context) + STOPPING)
+        self._ring, self._began, self.said_unsure = ring_seq & RING_BITS, self._context.now, False
+        self._wait(lease(self._context) + STOPPING if self._awaited == members else WHILE_LEASES_RUN)
+
+    def say(self, *, sure: bool, busy: bool) -> dict[str, int]:
+        """Fields of this node's CONTINUE.  busy: something runs here."""
+        self.said_unsure = not sure
+        greeting = Greeting.OF_RING | Greeting.DOUBTS * self._lost.doubts
+        greeting |= Greeting.NEEDS_LEASE * busy if sure else Greeting.UNSURE
+        return {"unit": greeting, "instance": self._ring}
 
     def heard(self, nodeid: int, greeting: int, ring: int) -> None:
         """What was said in a ring before may come in this one."""
         if not self._awaited or (greeting and ring != self._ring):
             return
+        if greeting & Greeting.DOUBTS and not self._lost.doubts:
+            self._lost.doubt(0, learnt=False)
         if not greeting & Greeting.UNSURE:
             self._awaited.discard(nodeid)
         if not self._awaited:
