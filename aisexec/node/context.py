@@ -129,6 +129,10 @@ class ServiceContext:
         return self._executive.totem.rotation_began_at
 
     @property
+    def last_rotation_at(self) -> float:
+        return self._executive.totem.last_rotation_at
+
+    @property
     def newest_quorum(self) -> NewestQuorum:
         return self._executive.newest_quorum
 

@@ -89,6 +89,10 @@ class Context(Protocol):
         if this node has stood still and now reads what had come before."""
 
     @property
+    def last_rotation_at(self) -> float:
+        """What that was when the ring before this one ended."""
+
+    @property
     def is_up_to_date(self) -> bool:
         """No message that all members have got was delivered elsewhere and not here."""
 

@@ -151,7 +151,10 @@ class LostNodes:
 
         But a quorum device may have given its vote to the others while we looked for a new ring.
         """
-        ended = self._context.now if self._has_device else self._context.ring_ended_at
+        now = self._context.now
+        if self._has_device and now > self._context.last_rotation_at + lease(self._context):
+            self._was_without_quorum = True  # for all it knows: who stands still is not told
+        ended = now if self._has_device else self._context.ring_ended_at
         self._left_ring.update(dict.fromkeys(change.left, ended))
         for nodeid in change.members:
             self._left_ring.pop(nodeid, None)

@@ -175,7 +175,7 @@ class Core(CoreState):
         self.old_saved = False
         self.old_aru = 0
         self.old_high = 0
-        self.ring_ended_at = 0.0
+        self.ring_ended_at = self.last_rotation_at = 0.0
         """When the token of the last ring was here for the last time."""
         self.recovery_q = SortQueue()
         self.q_retrans: dict[int, bytes] = {}

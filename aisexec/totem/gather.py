@@ -39,7 +39,7 @@ def enter_gather(core: Core, reason: Gathering) -> None:
     connectivity = core.connectivity
     if core.state is State.OPERATIONAL:
         connectivity.ring_ends(core.now)
-        core.ring_ended_at = core.last_token_at
+        core.ring_ended_at, core.last_rotation_at = core.last_token_at, core.rotation_began_at
         trigger = _TRIGGERS.get(reason, Trigger.JOIN)
         core.story.ring_lost(trigger, core.last_token_at, core.settings.token / 2, core.now)
     if not core.failed_to_recv and connectivity.survey_begins({*core.proc, *core.memb}, core.now):

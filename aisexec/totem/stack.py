@@ -126,6 +126,11 @@ class Totem:
         return self.core.ring_ended_at
 
     @property
+    def last_rotation_at(self) -> float:
+        """What `rotation_began_at` was then."""
+        return self.core.last_rotation_at
+
+    @property
     def rotation_began_at(self) -> float:
         """When we had the token that all other members have had since; 0 before the first rotation."""
         return self.core.rotation_began_at

@@ -50,7 +50,7 @@ class StageContext:
         self.companions = frozenset({nodeid})
         self.reached: set[int] = {nodeid}
         self.quorate = False
-        self.ring_ended_at = 0.0
+        self.ring_ended_at = self.last_rotation_at = 0.0
         self.away_since: float | None = None
         """The others do not hear us since then."""
         self.is_up_to_date = True
