@@ -274,7 +274,8 @@ class Amf(Service):
         local, node = self.local, self.table.nodes.get(self.context.nodeid)
         before = local.must_end, local.acts
         ready = node is not None and node.ready and not self._must_say_clean
-        counts = self._settled and self.table.decides
+        # What it began while its HOLDS is on the way would be forgotten with that.
+        counts = self._settled and self.table.decides and self._said_clean != self._ring_seq
         if ready and counts:
             self._returning.end()
         goes_on = ready or (node is not None and not self._must_say_clean and self._returning.pending)

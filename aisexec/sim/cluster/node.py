@@ -228,6 +228,7 @@ class Node:
         self._end(how)
 
     def _end(self, how: str) -> None:
+        self.executive.tell_maintenance()  # its last message may have ended it
         self.up = False
         self.process.end()
         self.programs_held.executive_ended(how)
