@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from aisexec.services.amf.limits import STEPS_AT_ONCE_MAX
+from aisexec.services.amf.unit import UnitRunner
 from aisexec.sim.cluster.history import Heard
 from ipc.layouts.amf import Entity, Operation, Presence
 from tests.harness.failover import NAMES, Failover
@@ -282,3 +284,21 @@ def test_what_a_file_system_lies_on_ends_behind_it_when_the_guard_ends_all():
     cluster.start()
     assert cluster.wait(lambda: cluster.running("db", "postgresql") == ["alpha"], 20)
     assert asked == {"safComp=drbd-promote@r0": True, "safComp=mount": False, "safComp=postgresql": False}
+
+
+def test_a_unit_whose_steps_come_to_nothing_does_not_hang_the_executive(monkeypatch):
+    cluster = Failover(DB, 2).start()
+    assert cluster.wait(lambda: cluster.running("db", "exporter") == ["alpha"], 10.0)
+    asked = []
+
+    def in_vain(runner):
+        asked.append(runner)
+        assert len(asked) < 100_000, "it hangs"
+        return (step for step in ())
+
+    with monkeypatch.context() as patch:
+        patch.setattr(UnitRunner, "_next", in_vain)
+        cluster.node("alpha").programs_held.kill("db")
+        cluster.pass_time(0.5)
+    assert len(asked) > STEPS_AT_ONCE_MAX
+    assert cluster.wait(lambda: len(cluster.running("db", "exporter")) == 1, 10.0)
