@@ -142,6 +142,18 @@ def test_maintenance_moves_nothing_and_goes_on_with_what_runs(cluster):
     assert cluster.runs("web", "alpha", within=0.5)
 
 
+def test_a_move_that_would_wait_for_quorum_is_refused(cluster):
+    assert cluster.runs("web", "alpha")
+    cluster.pass_time(1)
+    cluster.node("alpha").programs_held.trouble("stuck", "web", 100.0)
+    assert cluster.order(Operation.SI_SWAP, "web") == "OK"
+    cluster.pass_time(1)
+    cluster.partition([3], [1, 2])
+    cluster.settle([3])
+    refusal = "something is under way, and cannot go on without quorum"
+    assert cluster.order(Operation.SI_SWAP, "web", at="gamma") == refusal
+
+
 def test_a_move_that_would_wait_for_the_end_of_maintenance_is_refused(cluster):
     assert cluster.runs("web", "alpha")
     cluster.pass_time(1)

@@ -146,6 +146,8 @@ class Commands:
             error, text = CsError.NOT_EXIST, f"there is no {said(request.entity) if named is None else node}"
         else:
             error, text = check_request(table, Operation(request.operation), named, target.number)
+        if error == CsError.TRY_AGAIN and self._context.options.votequorum and not self._context.quorate:
+            error, text = CsError.BAD_OPERATION, f"{text}, and cannot go on without quorum"
         if (
             error == CsError.OK
             and request.operation != Operation.GONE
