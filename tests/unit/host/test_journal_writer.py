@@ -123,6 +123,8 @@ def scheduling_of_new_thread(start):
     node = start()
     node.put(b"a", b"one")
     node.wait_for_disk()
+    # The one that has made the segment may not have gone yet.
+    wait_until(lambda: len(set(os.listdir("/proc/self/task")) - before) == 1, 30, "one thread is left")
     (thread,) = set(os.listdir("/proc/self/task")) - before
     with open(f"/proc/self/task/{thread}/stat") as file:
         fields = file.read().rpartition(")")[2].split()

@@ -42,7 +42,7 @@ def _lck_forgets_who_waits() -> Patches:
 
 @mutation("lck-never-in-doubt", "nodes that know nothing grant locks at once", "lock exclusion")
 def _lck_never_in_doubt() -> Patches:
-    return [(lost_nodes.LostNodes, "doubt", lambda self, remembering: 0.0)]
+    return [(lost_nodes.LostNodes, "doubt", lambda self, remembering, learnt: None)]
 
 
 @mutation("lck-kept-for-ever", "a lock that was given back is had again at once", "lock exclusion")
