@@ -8,6 +8,7 @@ nodes are lost, part and meet: docs/operating/locks.md.  Who does what:
     leaving             what becomes of locks when their node is stopped
     table               who gets a lock
     merge               what all come to when nodes meet
+    contested           what may be in use although the table says that it is free
 
 and beside them in aisexec.services:
 
@@ -24,8 +25,9 @@ from typing import ClassVar
 from aisexec.services.base import Client, Context, Message, Request, Service
 from aisexec.services.exchange import STATE_HEAD, Exchange, Origin, State
 from aisexec.services.lck._relocks import RelockRequests
+from aisexec.services.lck.contested import Contested
 from aisexec.services.lck.leaving import Leaving
-from aisexec.services.lck.limits import LCK_OPENS_MAX, read_limits
+from aisexec.services.lck.limits import LCK_NUMBERS, LCK_OPENS_MAX, read_limits
 from aisexec.services.lck.merge import merge
 from aisexec.services.lck.messages import (
     LCK_OP,
@@ -40,7 +42,7 @@ from aisexec.services.lck.messages import (
 from aisexec.services.lck.numbers import Numbers
 from aisexec.services.lck.outbox import Outbox
 from aisexec.services.lck.relocks import Relocks
-from aisexec.services.lck.requests import Program, Requests
+from aisexec.services.lck.requests import Program, Requests, Telling
 from aisexec.services.lck.table import Table
 from aisexec.services.lease import Lease
 from aisexec.services.lost_nodes import Claim, LostNodes
@@ -69,7 +71,9 @@ class Lck(Service):
         self.table.number = self._numbers.reserved
         self._outbox = Outbox(context)
         limits = read_limits(context.map)
-        self._requests = Requests(context, self.table, self._outbox, limits, self._may_have)
+        self._contested = Contested(self.table)
+        telling = Telling(self._may_have, lambda lock: self._contested.bars(lock, context.now), self._compare)
+        self._requests = Requests(context, self.table, self._outbox, limits, telling)
         self._lease = Lease(
             context,
             lambda: self._requests.hold_any,
@@ -84,11 +88,14 @@ class Lck(Service):
         self._ring_seq = 0
         self._quorate_ring = 0
         """Number of the newest ring known here in which locks were granted: see NewestQuorum."""
+        self._unsure = 0
+        """Requests that a node of the last ring may have granted, and have given numbers, unknown to us."""
         self._origin = Origin(0, context.nodeid)
         self._exchange = self._new_exchange(self._origin)
 
     def _new_exchange(self, origin: Origin) -> Exchange[Entry]:
-        state = State(self._ring_seq, self._quorate_ring, self.table.number, origin)
+        number = self.table.number + self._unsure * LCK_NUMBERS
+        state = State(self._ring_seq, self._quorate_ring, number, origin)
         ident = exec_id(SERVICE, Function.STATE)
         return Exchange(self.context.nodeid, ident, state, self._packed, unpack_entries)
 
@@ -189,6 +196,7 @@ class Lck(Service):
     def _request(self, nodeid: int, message: bytes) -> None:
         op = LCK_OP.unpack(message)
         self.table.request(name_in(message, op), lock_in(message, op, nodeid))
+        self._unsure += not self._settled
         self._tell()
 
     def _unlock(self, nodeid: int, message: bytes) -> None:
@@ -243,6 +251,11 @@ class Lck(Service):
             self._lease.watch()
         if self.table.locks:
             self._reserve_numbers(self.table.number)
+
+    def _compare(self) -> None:
+        """What programs here were told, with the table."""
+        self._requests.compare()
+        self._tell()
 
     def _reserve_numbers(self, number: int) -> None:
         if problem := self._numbers.see_to(number):
@@ -354,6 +367,8 @@ class Lck(Service):
 
     def configuration(self, change: Configuration) -> None:
         """From the transitional one on members may get different messages: nobody gets a lock by them."""
+        if self._settled:
+            self._unsure += self.table.waiting
         self.table.grants = self._settled = self._lease.valid = False
         self._lost.configuration(change)
 
@@ -396,9 +411,13 @@ class Lck(Service):
             pair = self.context.options.quorum.two_node
             table.replace(merge(versions, keeps_absent=self._lost.provided, keeps_own=pair))
             known |= {key.nodeid for resource in table.resources.values() for key in resource.opens}
+            self._contested.merged(versions, self.context.now)
+        else:
+            self._contested.lost(known - table.present)
         if len(table.present) > 1:
             table.own = None
         table.number, self._quorate_ring = self._exchange.latest, self._exchange.quorate_ring
+        self._unsure = 0
         self.context.newest_quorum.known(self._quorate_ring)
         self._origin = Origin(self._ring_seq, 0)
         for nodeid in self._lost.compare(known, table.present, merged=len(versions) > 1):
@@ -410,8 +429,7 @@ class Lck(Service):
         self._outbox.closed = False
         if self._leaving is not None and self._leaving.heard:
             self._outbox.order(Function.LEAVE)  # who is in the ring again counts as being there
-        self._requests.compare()
-        self._tell()
+        self._compare()
         if self._lost.provided and self.table.locks and not self._claim():
             self.context.log(LOG_WARNING, "No locks are granted here: nodes that do not answer may have some")
         self.quorum_changed()

@@ -128,15 +128,25 @@ class Asked(Awaited):
     """What was said to the other nodes."""
 
 
+class Telling(NamedTuple):
+    """When programs of this node may hear that they have a lock."""
+
+    may_have: Callable[[], bool]
+    """Can they rely on locks that they get now?"""
+    is_contested: Callable[[Lock], bool]
+    """Could somebody still act under a lock that this one excludes?"""
+    look_again: Callable[[], None]
+    """Has `compare` called."""
+
+
 class Requests:
     """Those of all clients."""
 
     def __init__(
-        self, context: Context, table: Table, outbox: Outbox, limits: Limits, may_have: Callable[[], bool]
+        self, context: Context, table: Table, outbox: Outbox, limits: Limits, telling: Telling
     ) -> None:
-        """may_have: can programs of this node rely on locks that they get now?"""
         self._context = context
-        self._may_have = may_have
+        self._telling = telling
         self._leaves = False
         """The node is about to leave: its programs get nothing any more."""
         self._late: Alarm | None = None
@@ -325,25 +335,35 @@ class Requests:
             return  # who waits hears that the executive has gone
         if end is End.GRANTED and asked.taken_back:
             end = End.NOT_QUEUED
-        if end is End.GRANTED and not self._may_have():
+        if end is End.GRANTED and not self._telling.may_have():
             self._grant_later(asked)
             return
+        if end is End.GRANTED and self._telling.is_contested(lock):
+            end = self._withhold(asked, lock)
         if end is End.GRANTED:
             self.has(serial, asked.program, asked.lock, lock.number)
-        elif end in (End.WAITS, End.WAITS_FOR_ITSELF):
+        elif end not in (End.WAITS, End.WAITS_FOR_ITSELF):
+            self.deadlocks += end is End.DEADLOCK
+            asked.program.locks.pop(asked.lock, None)
+        elif not lock.number:
             if end is End.WAITS_FOR_ITSELF:
                 self._circles.set(self.limits.deadlock_ms / 1000, serial)
             self._patience.set(self.limits.fair_ms / 1000, serial)
-        else:
-            self.deadlocks += end is End.DEADLOCK
-            asked.program.locks.pop(asked.lock, None)
-        self._settle(serial, asked, end, lock.number)
+        self._settle(serial, asked, end, lock.number if end is End.GRANTED else 0)
+
+    def _withhold(self, asked: Asked, lock: Lock) -> End:
+        """What its program hears instead."""
+        if lock.flags & LckFlag.NO_QUEUE:
+            self._outbox.order(Function.UNLOCK, serial=lock.key.serial)
+            return End.NO_QUORUM
+        self._grant_later(asked)
+        return End.WAITS
 
     def _grant_later(self, asked: Asked) -> None:
-        """This node was without the others for too long, and has read only now what it was told before."""
+        """Others may have the lock: also if this node has read only now what it was told long ago."""
         asked.late = True
         if self._late is None or not self._late.pending:
-            self._late = self._context.call_later(LATE_GRANT_RETRY, self.compare)
+            self._late = self._context.call_later(LATE_GRANT_RETRY, self._telling.look_again)
 
     def _settle(self, serial: int, asked: Asked, end: End, number: int = 0) -> None:
         error, status = ANSWERS[end]
@@ -492,9 +512,13 @@ class Requests:
         for serial, asked in list(self._asked.items()):
             resource = table.locks.get(Key(here, serial))
             lock = resource.held.get(Key(here, serial)) if resource is not None else None
-            if lock is not None and serial not in self.holders:
+            if resource is not None and lock is not None and serial not in self.holders:
                 self.settled(lock, End.GRANTED)
-            elif resource is None and asked.late and not (asked.taken_back or self._leaves):
+                if serial in self.holders:
+                    table.tell_who_waits(resource, lock)
+            elif resource is None and asked.late and asked.taken_back:
+                self._settle(serial, asked, End.NOT_QUEUED)
+            elif resource is None and asked.late and not self._leaves:
                 asked.late = False  # others have it: it waits once more
                 self._outbox.order(Function.REQUEST, **asked.order)
         for serial in list(self.holders):

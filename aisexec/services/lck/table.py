@@ -253,6 +253,11 @@ class Table:
         for resource in list(self.resources.values()) if allowed else ():
             self._serve(resource, time)
 
+    def tell_who_waits(self, resource: Resource, lock: Lock) -> None:
+        """Its program has just got it, and may want to hear of that."""
+        if lock.flags & LckFlag.TELL and resource.waiting:
+            self._tell_holders(resource, next(iter(resource.waiting.values())))
+
     def held(self, key: Key) -> Lock | None:
         """A lock that a program has, and nobody waits for."""
         resource = self.locks.get(key)
@@ -326,8 +331,7 @@ class Table:
         self.number = lock.number + LCK_NUMBERS - 1
         self._hold(resource, lock)
         self.outcomes.append(Outcome(lock, End.GRANTED))
-        if lock.flags & LckFlag.TELL and resource.waiting:
-            self._tell_holders(resource, next(iter(resource.waiting.values())))
+        self.tell_who_waits(resource, lock)
 
     def _tell_holders(self, resource: Resource, lock: Lock) -> None:
         """Those who want to hear who waits for them."""

@@ -26,6 +26,7 @@ class QuorumDevice(Program):
         self._members: tuple[int, ...] = ()
         self._votes = False
         self._allowed_at = 0.0
+        self._allowed_for = self._ring
         layout = votequorum.QDEVICE_NAME_REQUEST
         self.want(Pending("register", pack(layout, VotequorumRequest.QDEVICE_REGISTER, layout.size, NAME)))
         tracking = votequorum.TRACKSTART_REQUEST
@@ -47,11 +48,13 @@ class QuorumDevice(Program):
             return
         if arbiter.reaches(node, now):
             allowed = arbiter.ask(node, self._ring, votes=self._votes, now=now)
-            self._votes, self._allowed_at = bool(allowed), now
+            self._votes, self._allowed_at, self._allowed_for = bool(allowed), now, self._ring
             if allowed is None:
                 return
         elif now >= self._allowed_at + arbiter.TRUST:
             self._votes = False
+        elif self._votes and self._allowed_for != self._ring:
+            return  # corosync-qdevice takes no vote along into another ring: it waits for the reply
         layout = votequorum.QDEVICE_POLL_REQUEST
         poll = pack(layout, VotequorumRequest.QDEVICE_POLL, layout.size, NAME, self._votes, *self._ring)
         self.todo = type(self.todo)(one for one in self.todo if one.what != "poll")

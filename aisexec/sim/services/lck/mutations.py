@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from aisexec.services import lease, lost_nodes
 from aisexec.services.lck import engine, outbox, relocks
+from aisexec.services.lck.contested import Contested
 from aisexec.services.lck.leaving import Leaving
 from aisexec.services.lck.numbers import Numbers
 from aisexec.services.lck.requests import Requests
@@ -33,6 +34,11 @@ def _lck_quorum_ignored() -> Patches:
 @mutation("lck-never-safe", "locks are granted before all nodes know of it", "lock exclusion")
 def _lck_never_safe() -> Patches:
     return [(outbox, "SAFE", frozenset())]
+
+
+@mutation("lck-uncontested", "what a lost node had asked for it cannot have got", "lock exclusion")
+def _lck_uncontested() -> Patches:
+    return [(Contested, "bars", lambda self, lock, now: False)]
 
 
 @mutation("lck-forgets-who-waits", "who waits is not served", "lock progress")

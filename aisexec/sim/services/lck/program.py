@@ -11,7 +11,7 @@ from aisexec.sim.programs.program import Pending, Recorder, pack
 from ipc.errors import CsError
 from ipc.layouts import lck
 from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.lck import LckMode, LckNotice, LckOpenFlag, LckRequest, LckStatus
+from ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckOpenFlag, LckRequest, LckStatus
 from ipc.layouts.sa import pack_name
 
 MODES = {"shared": LckMode.SHARED, "exclusive": LckMode.EXCLUSIVE}
@@ -36,6 +36,7 @@ class LckProgram(Caller):
         "open": "NODE PID NAME: a resource that can be locked",
         "lock": "NODE PID LOCK TIME: `shared` or `exclusive`; it waits for TIME seconds",
         "ask": "NODE PID LOCK TIME: the same, and it does other things meanwhile",
+        "try": "NODE PID LOCK: if it is free",
         "take_back": "NODE PID: what it has asked for last, or the lock if it has got it",
         "use": "NODE PID: it does what only holders of the lock may do",
         "unlock": "NODE PID",
@@ -85,11 +86,15 @@ class LckProgram(Caller):
         """The same."""
         self._want_lock("ask", LckRequest.LOCK_ASYNC, mode, time)
 
-    def _want_lock(self, what: str, call: LckRequest, mode: str, time: str) -> None:
+    def want_try(self, mode: str) -> None:
+        """Recorded as `lock`."""
+        self._want_lock("lock", LckRequest.LOCK, mode, "0", LckFlag.NO_QUEUE)
+
+    def _want_lock(self, what: str, call: LckRequest, mode: str, time: str, flags: int = 0) -> None:
         self._lock += 1
         layout, timeout = lck.LCK_LOCK_REQUEST, int(float(time) * 1e9)
         number, kind = self._lock, MODES[mode]
-        request = pack(layout, call, layout.size, self._resource, number, 1, 0, timeout, kind, 0)
+        request = pack(layout, call, layout.size, self._resource, number, 1, 0, timeout, kind, flags)
         self._with(what, request, number, mode, patience=float(time) if what == "lock" else 0)
 
     def want_use(self) -> None:

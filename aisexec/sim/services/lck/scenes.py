@@ -12,6 +12,9 @@ from aisexec.sim.plans.step import Step, Times
 MOMENTS = (0.0, 0.0005, 0.001, 0.002, 0.005, 0.05)
 """Seconds between something and what disturbs it: a message is on its way, or has just come."""
 
+HOP = 0.02
+"""Seconds that the token takes to reach a node, so that a fault can hit just then."""
+
 USES = 12
 """Of a lock, while its node is in trouble."""
 
@@ -26,6 +29,7 @@ class _Scene:
         self.at = round(draw.uniform(0.1, 0.5) * times.end, 4)
         self.nodes = draw.sample(nodes, min(3, len(nodes)))
         self.pids = {node: next(pids) for node in self.nodes}
+        self._further = pids
         self.steps: list[Step] = []
         for node in self.nodes:
             for verb, word in (("use", "lck"), ("lck.open", self.name)):
@@ -39,6 +43,13 @@ class _Scene:
     def happens(self, verb: str, *arguments: object, at: float) -> None:
         """To the cluster."""
         self.steps.append(Step(round(at, 4), verb, tuple(map(str, arguments))))
+
+    def meddles(self, node: int, at: float) -> None:
+        """Another program asks for another lock."""
+        pid = next(self._further)
+        self.happens("use", node, pid, "lck", at=self.at)
+        self.happens("lck.open", node, pid, "two", at=self.at)
+        self.happens("lck.try", node, pid, "shared", at=at)
 
     def uses(self, node: int, begin: float, seconds: float) -> None:
         """Again and again, as far as it has the lock."""
@@ -76,6 +87,28 @@ def _stands_still(scene: _Scene) -> None:
         scene.uses(node, given_back + still, 4 * timeout)
 
 
+def _is_cut_off(scene: _Scene) -> None:
+    """A node is cut off just when the lock is about to be its own, for less or more than its lease."""
+    first, lost, *others = scene.nodes
+    timeout, given_back = scene.times.timeout, scene.at + 0.1
+    scene.do(first, "lck.lock", "exclusive", scene.patience, at=scene.at)
+    scene.do(lost, "lck.lock", scene.draw.choice(("exclusive", "shared")), scene.patience, at=scene.at + 0.05)
+    # Nodes learn one after the other that all have this request, and what comes behind it waits for that.
+    scene.meddles(first, at=given_back)
+    scene.do(first, "lck.unlock", at=given_back)
+    sides = f"{','.join(map(str, (first, *others)))}/{lost}"
+    seconds = round(scene.draw.choice((2.5, 5.0)) * timeout, 4)
+    scene.happens("partition", sides, seconds, at=given_back + scene.draw.uniform(HOP, 3 * HOP))
+    scene.happens("slow", lost, HOP, 0.2, at=given_back)
+    for other in (first, *others):
+        if scene.draw.random() < 0.3:
+            scene.do(other, "lck.try", "exclusive", at=given_back + scene.draw.uniform(1, 3) * timeout)
+        else:
+            scene.do(other, "lck.lock", "exclusive", scene.patience, at=given_back + 0.2)
+    for node in scene.nodes:
+        scene.uses(node, given_back + timeout, 3 * timeout)
+
+
 def _is_stopped(scene: _Scene) -> None:
     """The holder's node is stopped in good order."""
     holder, *others = scene.nodes
@@ -103,7 +136,7 @@ def _takes_back(scene: _Scene) -> None:
         at += scene.draw.choice((0.001, 0.1))
 
 
-SCENES: Sequence[Callable[[_Scene], None]] = (_stands_still, _is_stopped, _takes_back)
+SCENES: Sequence[Callable[[_Scene], None]] = (_stands_still, _is_cut_off, _is_stopped, _takes_back)
 
 
 def draw_scenes(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:

@@ -1,0 +1,89 @@
+"""A node is cut off just when a lock becomes its own, so that the others do not know whether it has it."""
+
+from __future__ import annotations
+
+import pytest
+
+from aisexec.services.lease_length import STOPPING
+from aisexec.sim.checkers.calls import programs
+from aisexec.sim.cluster.run import run
+from aisexec.sim.plans.plan import parse
+from aisexec.sim.services.lck.grants import grants
+
+PLAN = """
+seed 1
+nodes 1 2 3
+network latency=0.001 spread=0
+quorum provider=1
+heal 14
+0 start 1
+0 start 2
+0 start 3
+0.5 crash 2
+0.6 start 2
+3 use 3 13 lck
+3 lck.open 3 13 one
+3 use 1 11 lck
+3 lck.open 1 11 one
+3 use 2 12 lck
+3 lck.open 2 12 one
+3 use 2 22 lck
+3 lck.open 2 22 two
+3.5 lck.lock 2 12 exclusive 1
+3.6 lck.lock 3 13 {mode} 20
+4 lck.lock 2 22 exclusive 1
+{unlock} lck.unlock 2 12
+{cut:.4f} partition 1,2/3 {seconds}
+"""
+"""Node 2 is started anew, so that numbers are ahead of the clocks and follow each other closely.  It gives
+the lock back behind a request that is carried out when all have it, as node 3 knows first."""
+
+USES = "".join(f"{4.5 + step / 4} lck.use {node} 1{node}\n" for step in range(24) for node in (1, 3))
+WAITS = "4.2 lck.lock 1 11 exclusive 20\n"
+
+
+def plan(cut, then=WAITS, mode="exclusive", seconds=8.0, unlock=4):
+    return parse(PLAN.format(cut=cut, mode=mode, seconds=seconds, unlock=unlock) + then + USES)
+
+
+def granted(result):
+    assert not result.failed, result.what
+    found = (one for program in programs(result.history, "lck") for one in grants(program))
+    return sorted((one for one in found if one.program.life[0] != 2), key=lambda one: one.since)
+
+
+@pytest.fixture(scope="module")
+def cut():
+    """The moment at which node 3 has the lock, and no other node knows."""
+    moments = (4 + step / 1000 for step in range(4, 20))
+    return next(at for at in moments if run(plan(at), mutation="lck-uncontested").failed)
+
+
+@pytest.mark.parametrize("mode", ["exclusive", "shared"])
+def test_the_next_one_gets_it_after_the_lease_with_a_higher_number(cut, mode):
+    first, second = granted(run(plan(cut, mode=mode)))
+    assert (first.program.life[0], second.program.life[0]) == (3, 1)
+    assert 4.0 <= second.since - cut <= 4.4
+    assert first.number < second.number
+
+
+def test_who_loses_it_when_its_node_is_back_has_time_to_stop(cut):
+    first, second = granted(run(plan(cut, seconds=2.4)))
+    assert first.program.life[0] == 3
+    assert second.since >= cut + 2.4 + STOPPING
+
+
+def test_who_shares_it_does_not_wait(cut):
+    _, second = granted(run(plan(cut, WAITS.replace("exclusive", "shared"), mode="shared")))
+    assert second.since - cut < 2.6
+
+
+def test_who_tries_again_and_again_gets_it_no_earlier(cut):
+    _, second = granted(run(plan(cut, "6.8 lck.try 1 11 exclusive\n")))
+    assert 4.0 <= second.since - cut <= 4.4
+
+
+def test_who_has_waited_behind_a_holder_that_is_still_there_holds_up_nobody():
+    second, *_ = granted(run(plan(4.1, unlock=6.8)))
+    assert second.program.life[0] == 1
+    assert second.since < 6.9
