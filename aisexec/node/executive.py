@@ -24,6 +24,7 @@ from aisexec.limits import (
 from aisexec.node._dispatch import Dispatch
 from aisexec.node._state import NodeState
 from aisexec.node.arrival import Arrival
+from aisexec.node.behind_barrier import BehindBarrier
 from aisexec.node.context import Buffers, ServiceContext
 from aisexec.node.effects import (
     CloseClient,
@@ -141,6 +142,7 @@ class Executive(NodeState):
         )
         self._member_keys = runtime_keys.Members(self.map, lambda: self.options)
         runtime_keys.triggers(self.map, self._force_gather)
+        self._behind_barrier = BehindBarrier(self.totem, GROUP_SERVICES)
         self._between_rings = False
         """The transitional configuration has come, the regular one has not."""
         self.ready = False
@@ -520,6 +522,7 @@ class Executive(NodeState):
     def configuration(self, change: Configuration) -> None:
         """A configuration change in total order."""
         self._between_rings = change.transitional
+        self._behind_barrier.submit()
         if self.held is None:
             self.held = []
             self.multicasts.batch = None
@@ -557,12 +560,14 @@ class Executive(NodeState):
         There is no room between two rings: what is sent then goes to the new one before its services agree,
         and overtakes what this node had sent before and others have yet to get.
         """
-        if self._between_rings or not self.totem.submit(
-            GROUP_SERVICES, parts, safe=safe, tentative=tentative
-        ):
+        if self._between_rings:
             return False
-        self._traffic.sent[_ident(parts[0])[0]] += 1
-        return True
+        if self.sync.has_said_all:
+            taken = self._behind_barrier.add(parts, safe=safe)
+        else:
+            taken = self.totem.submit(GROUP_SERVICES, parts, safe=safe, tentative=tentative)
+        self._traffic.sent[_ident(parts[0])[0]] += taken
+        return taken
 
     def take_back(self, parts: Sequence[bytes]) -> bool:
         """For services: see services.base.Context."""
@@ -592,6 +597,7 @@ class Executive(NodeState):
 
     def synchronisation_done(self) -> None:
         """All services are in step: serve the clients."""
+        self._behind_barrier.submit()
         self.totem.synchronised()
         self.core.widen(self.sync.all_are_companions)
         if not self.ready and self._has_arrived():

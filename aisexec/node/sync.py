@@ -66,6 +66,8 @@ class Sync(SyncState):
         self._own = {service.id: service for service in sorted(services, key=lambda s: s.id) if service.syncs}
         assert all(0 <= number < SERVICES_COUNT_MAX for number in self._own)
         self.running = True
+        self.has_said_all = False
+        """Our last barrier is on its way."""
         self.companions: frozenset[int] = frozenset()
         """Members of the last service lists that are executives of our kind, not corosync."""
         self.serving: frozenset[int] = frozenset()
@@ -128,6 +130,7 @@ class Sync(SyncState):
         self._state = State.IDLE
         self._ring_id = None
         self._unsent = None
+        self.has_said_all = False
 
     @property
     def all_are_companions(self) -> bool:
@@ -190,7 +193,7 @@ class Sync(SyncState):
             self._start(self._index + 1)
             return
         self._state = State.IDLE
-        self.running = False
+        self.running = self.has_said_all = False
         self._out.synchronisation_done()
 
     def _all_received(self, nodeid: int) -> bool:
@@ -241,4 +244,6 @@ class Sync(SyncState):
     def _send_barrier(self) -> bool:
         assert self._ring_id is not None
         header = ExecHeader(SyncMessage.BARRIER, BARRIER.size)
-        return self._out.multicast_sync(BARRIER.pack(Barrier(header, self._ring_id)))
+        sent = self._out.multicast_sync(BARRIER.pack(Barrier(header, self._ring_id)))
+        self.has_said_all = sent and self._index + 1 == len(self._order)
+        return sent

@@ -162,6 +162,18 @@ def test_what_was_lost_during_maintenance_does_not_end_by_itself():
     assert cluster.runs("web", "beta", within=1.0)
 
 
+@pytest.mark.parametrize("after", [0.01, 0.05])
+def test_a_node_that_is_lost_before_it_hears_that_maintenance_is_off_is_waited_for(after):
+    """The token rests with who has spoken last, so the order still goes into the old ring."""
+    cluster = three({})
+    assert cluster.order(Operation.MAINTENANCE_ON, "cluster", at="beta") == "OK"
+    cluster.pass_time(after)
+    cluster.partition([1], [2, 3])
+    assert cluster.order(Operation.MAINTENANCE_OFF, "cluster", at="beta") == "OK"
+    assert not cluster.wait(lambda: cluster.running("web") != ["alpha"], 15.0)
+    assert not cluster.engine("beta").table.maintenance
+
+
 def test_what_a_node_has_it_keeps_when_its_partner_is_lost():
     """Nobody else can take it over: it goes on, and is started again when it fails."""
     cluster = two({})

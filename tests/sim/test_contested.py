@@ -9,6 +9,8 @@ from aisexec.sim.checkers.calls import programs
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
 from aisexec.sim.services.lck.grants import grants
+from ipc.errors import CsError
+from tests.sim.test_handover import answer
 
 PLAN = """
 seed 1
@@ -78,9 +80,10 @@ def test_who_shares_it_does_not_wait(cut):
     assert second.since - cut < 2.6
 
 
-def test_who_tries_again_and_again_gets_it_no_earlier(cut):
-    _, second = granted(run(plan(cut, "6.8 lck.try 1 11 exclusive\n")))
-    assert 4.0 <= second.since - cut <= 4.4
+def test_who_does_not_wait_is_told_to_try_again(cut):
+    result = run(plan(cut, "6.8 lck.try 1 11 exclusive\n"))
+    assert len(granted(result)) == 1
+    assert answer(result.history, 11, "lck.lock").error == CsError.TRY_AGAIN
 
 
 def test_who_has_waited_behind_a_holder_that_is_still_there_holds_up_nobody():

@@ -635,6 +635,7 @@ class Amf(Service):
         """From the transitional one on members may get different messages: nobody acts on them."""
         self._settled = self._lease.valid = False
         self._lost.configuration(change)
+        self.table.parting |= frozenset(change.left)
         if change.joined:  # hosts on their side may look for our addresses elsewhere
             self.context.machine.programs.announce()
         self.look()
@@ -663,6 +664,7 @@ class Amf(Service):
             if winner is not None and winner.quorate_ring:  # else the cluster's start waits
                 self._lost.doubt(len(winner.members), learnt=here not in winner.members)
         self._meeting.end(self._ring_seq, takes_part=self._takes_part)
+        table.parting = frozenset()
         for nodeid in table.present & table.nodes.keys():
             table.nodes[nodeid].unleased = False
         may_be_stale = self._meeting.quorate_ring and table.cluster.units and (merged or not table.decides)

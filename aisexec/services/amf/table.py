@@ -108,6 +108,8 @@ class Table:
     cluster: Cluster
     present: frozenset[int] = frozenset()
     """Nodes of the ring that take part."""
+    parting: frozenset[int] = frozenset()
+    """Those of them that may not get what is carried out now, as the ring has broken."""
     strangers: frozenset[int] = frozenset()
     """Nodes of the ring that have another amf.conf."""
     decides: bool = False
@@ -436,7 +438,7 @@ class Table:
 
     def hold(self, nodeid: int, *, held: bool) -> None:
         """Maintenance of a node, or of all (0), begins or is over."""
-        for lost in self.nodes.keys() - self.present if not held else ():
+        for lost in self.nodes.keys() - (self.present - self.parting) if not held else ():
             may_have_some = self.nodes[lost].ready or self.phase is Phase.GATHERING
             self.nodes[lost].unleased |= self.is_held(lost) and may_have_some
         (self.maintenance.add if held else self.maintenance.discard)(nodeid)

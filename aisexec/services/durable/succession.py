@@ -167,9 +167,11 @@ def is_known(view: View, knowing: Nodes, present: Nodes) -> bool:
 def is_stored(view: View, having: frozenset[int]) -> bool:
     """Can nobody go on without a change of this view, which is known?  having: whose disks have it.
 
+    Of several disks one is never enough, though nobody could go on without its node: it may be replaced.
     Asked for each commit of each disk, with few different answers.
     """
-    return not view.is_first and (view.members <= having or not view.others_may_have_quorum(having))
+    enough = len(having) > 1 and not view.others_may_have_quorum(having)
+    return not view.is_first and (view.members <= having or enough)
 
 
 def succeeding(

@@ -10,12 +10,14 @@ table.  It is his node that does not tell him yet.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Set
 
 from aisexec.services.exchange import Version
 from aisexec.services.lck.messages import Entry
-from aisexec.services.lck.table import Lock, Resource, Table
+from aisexec.services.lck.table import Lock, Table
 from aisexec.services.lease_length import STOPPING
+from aisexec.services.serials import Key
 from ipc.layouts.lck import LckMode
 
 
@@ -24,52 +26,82 @@ class Contested:
 
     def __init__(self, table: Table) -> None:
         self._table = table
-        self._waiting: dict[bytes, list[Lock]] = {}
-        """Requests of lost nodes that may have been granted there, by resource."""
+        self._refused: list[tuple[bytes, Lock]] = []
+        """Since the ring broke."""
+        self._requests: dict[bytes, dict[Key, Lock]] = {}
+        """Those of lost nodes that may have been granted there, by resource."""
         self._stopping: dict[bytes, float] = {}
         """Until when."""
 
+    def asked(self, name: bytes, lock: Lock) -> None:
+        """The table has had this request when the ring was broken."""
+        if lock.key not in self._table.locks:
+            self._refused.append((name, lock))
+
     def lost(self, nodes: Set[int]) -> None:
         """These nodes are not in the new ring."""
-        kept = {name: list(filter(self._is_open, locks)) for name, locks in self._waiting.items()}
-        for name, resource in self._table.resources.items() if nodes else ():
-            theirs = [lock for lock in resource.waiting.values() if lock.key.nodeid in nodes]
-            if theirs:
-                kept.setdefault(name, []).extend(self._not_kept_out(resource, theirs))
-        self._waiting = {name: locks for name, locks in kept.items() if locks}
+        known = self._table if nodes else ()
+        theirs = [(where.name, lock) for where, lock in known if lock.key.nodeid in nodes]
+        theirs += self._take_refused()
+        modes = {name: self._modes_here(name) for name in dict(theirs)}
+        # What a program of this ring still has, it has not given back anywhere.
+        self._add(
+            (name, lock)
+            for name, lock in theirs
+            if not any(LckMode.EXCLUSIVE in (mode, lock.mode) for mode in modes[name])
+        )
 
-    def merged(self, versions: Iterable[Version[Entry]], now: float) -> None:
+    def merged(self, versions: Iterable[Version[Entry]]) -> None:
         """The table is new.  It does not say who had a lock when a node was lost: any request may count."""
-        table = self._table
-        self._waiting = {}
-        for resource, lock in table:
-            if self._is_open(lock):
-                self._waiting.setdefault(resource.name, []).append(lock)
-        self._stopping = {name: until for name, until in self._stopping.items() if until > now}
-        for version in versions:
-            for name, _, held in version.entries:
-                is_used = held and held.number and not held.orphan and held.key.nodeid in version.members
-                if held and is_used and held.key not in table.locks:
-                    self._stopping[name] = now + STOPPING
+        told = [(name, lock, one.members) for one in versions for name, _, lock in one.entries if lock]
+        self._add([*self._take_refused(), *((name, lock) for name, lock, _ in told)])
+        for name, lock, members in told:
+            is_used = lock.number and not lock.orphan and lock.key.nodeid in members
+            if is_used and lock.key not in self._table.locks:
+                self._stopping[name] = math.inf
+
+    def synchronised(self, now: float) -> None:
+        """Programs hear now what they have lost."""
+        stopping = self._stopping.items()
+        self._stopping = {name: min(until, now + STOPPING) for name, until in stopping if until > now}
+
+    def abandoned(self) -> None:
+        """The table has forgotten a node."""
+        self._add(())
 
     def bars(self, lock: Lock, now: float) -> bool:
         """Must its program not hear yet that it has this lock?"""
-        resource = self._table.locks.get(lock.key) if self._waiting or self._stopping else None
+        resource = self._table.locks.get(lock.key) if self._requests or self._stopping else None
         if resource is None:
             return False
-        return now < self._stopping.get(resource.name, now) or any(
-            LckMode.EXCLUSIVE in (lock.mode, other.mode) and self._is_open(other)
-            for other in self._waiting.get(resource.name, ())
+        theirs = self._requests.get(resource.name, {}).values()
+        is_stopping = now < self._stopping.get(resource.name, now)
+        return is_stopping or any(LckMode.EXCLUSIVE in (lock.mode, other.mode) for other in theirs)
+
+    def _take_refused(self) -> list[tuple[bytes, Lock]]:
+        refused, self._refused = self._refused, []
+        return refused
+
+    def _add(self, requests: Iterable[tuple[bytes, Lock]]) -> None:
+        """And forget what is over."""
+        before = [(name, lock) for name, locks in self._requests.items() for lock in locks.values()]
+        found: dict[bytes, dict[Key, Lock]] = {}
+        for name, lock in (*before, *requests):
+            if self._is_open(name, lock):
+                found.setdefault(name, {})[lock.key] = lock
+        self._requests = found
+
+    def _is_open(self, name: bytes, lock: Lock) -> bool:
+        """Its node is neither back nor given up, and the table does not know it as held."""
+        resource = self._table.resources.get(name)
+        return (
+            resource is not None
+            and lock.opened in resource.opens
+            and lock.key not in resource.held
+            and lock.key.nodeid not in self._table.present
         )
 
-    def _is_open(self, lock: Lock) -> bool:
-        """It waits for a node that is neither back nor given up."""
-        table = self._table
-        return not lock.number and lock.key in table.locks and lock.key.nodeid not in table.present
-
-    def _not_kept_out(self, resource: Resource, requests: list[Lock]) -> list[Lock]:
-        """What a program of this ring still has, it has not given back anywhere."""
-        modes = {lock.mode for lock in resource.held.values() if lock.key.nodeid in self._table.present}
-        if LckMode.EXCLUSIVE in modes:
-            return []
-        return [lock for lock in requests if not modes or lock.mode == LckMode.SHARED]
+    def _modes_here(self, name: bytes) -> set[int]:
+        resource = self._table.resources.get(name)
+        held = resource.held.values() if resource is not None else ()
+        return {lock.mode for lock in held if lock.key.nodeid in self._table.present}

@@ -27,7 +27,7 @@ from aisexec.services.exchange import STATE_HEAD, Exchange, Origin, State
 from aisexec.services.lck._relocks import RelockRequests
 from aisexec.services.lck.contested import Contested
 from aisexec.services.lck.leaving import Leaving
-from aisexec.services.lck.limits import LCK_NUMBERS, LCK_OPENS_MAX, read_limits
+from aisexec.services.lck.limits import LCK_OPENS_MAX, read_limits
 from aisexec.services.lck.merge import merge
 from aisexec.services.lck.messages import (
     LCK_OP,
@@ -94,8 +94,7 @@ class Lck(Service):
         self._exchange = self._new_exchange(self._origin)
 
     def _new_exchange(self, origin: Origin) -> Exchange[Entry]:
-        number = self.table.number + self._unsure * LCK_NUMBERS
-        state = State(self._ring_seq, self._quorate_ring, number, origin)
+        state = State(self._ring_seq, self._quorate_ring, self.table.number_behind(self._unsure), origin)
         ident = exec_id(SERVICE, Function.STATE)
         return Exchange(self.context.nodeid, ident, state, self._packed, unpack_entries)
 
@@ -195,8 +194,11 @@ class Lck(Service):
 
     def _request(self, nodeid: int, message: bytes) -> None:
         op = LCK_OP.unpack(message)
-        self.table.request(name_in(message, op), lock_in(message, op, nodeid))
-        self._unsure += not self._settled
+        name, lock = name_in(message, op), lock_in(message, op, nodeid)
+        self.table.request(name, lock)
+        if not self._settled:
+            self._unsure += 1
+            self._contested.asked(name, lock)
         self._tell()
 
     def _unlock(self, nodeid: int, message: bytes) -> None:
@@ -339,6 +341,7 @@ class Lck(Service):
         if op.serial == self._ring_seq and op.nodeid not in self.table.present:
             self._lost.since.pop(op.nodeid, None)
             self.table.leave(op.nodeid, op.time)
+            self._contested.abandoned()
             self._tell()
 
     def node_off(self, nodeid: int) -> None:
@@ -411,7 +414,7 @@ class Lck(Service):
             pair = self.context.options.quorum.two_node
             table.replace(merge(versions, keeps_absent=self._lost.provided, keeps_own=pair))
             known |= {key.nodeid for resource in table.resources.values() for key in resource.opens}
-            self._contested.merged(versions, self.context.now)
+            self._contested.merged(versions)
         else:
             self._contested.lost(known - table.present)
         if len(table.present) > 1:
@@ -422,6 +425,7 @@ class Lck(Service):
         self._origin = Origin(self._ring_seq, 0)
         for nodeid in self._lost.compare(known, table.present, merged=len(versions) > 1):
             table.leave(nodeid, self.context.wall_time)
+            self._contested.abandoned()
 
     def synchronised(self) -> None:
         """Go on; locks are granted from the first message on that says so."""
@@ -429,6 +433,7 @@ class Lck(Service):
         self._outbox.closed = False
         if self._leaving is not None and self._leaving.heard:
             self._outbox.order(Function.LEAVE)  # who is in the ring again counts as being there
+        self._contested.synchronised(self.context.now)
         self._compare()
         if self._lost.provided and self.table.locks and not self._claim():
             self.context.log(LOG_WARNING, "No locks are granted here: nodes that do not answer may have some")

@@ -5,7 +5,7 @@ A request that waits is answered with a ticket; its outcome goes to who asks for
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any, Final, NamedTuple
@@ -205,8 +205,7 @@ class Requests:
     def disconnected(self, client: Client) -> None:
         """It is gone, and closes what it had open; what it waited for nobody wants any more."""
         program = self.programs.pop(client.id)
-        for opened in program.opens.values():
-            self._outbox.order(Function.CLOSE, name=opened.name, serial=opened.serial)
+        self._order_close(program, program.opens.values())
         for serial in program.locks.values():
             self.forget(serial)
             if (asked := self._asked.get(serial)) is not None:
@@ -271,8 +270,19 @@ class Requests:
         if opened is None:
             self._answer(program, LckRequest.RESOURCE_CLOSE, CsError.BAD_HANDLE)
             return
-        self._outbox.order(Function.CLOSE, name=opened.name, serial=opened.serial)
+        self._order_close(program, [opened])
         self._answer(program, LckRequest.RESOURCE_CLOSE, CsError.OK)
+
+    def _order_close(self, program: Program, opens: Collection[Opened]) -> None:
+        """A lock of which its program has never heard is not left behind."""
+        closed = {opened.serial for opened in opens}
+        some_are_late = self._late is not None and self._late.pending
+        for serial in program.locks.values() if some_are_late else ():
+            asked = self._asked.get(serial)
+            if asked is not None and asked.late and LCK_WANTED.unpack(asked.order["wanted"]).opened in closed:
+                self._outbox.order(Function.UNLOCK, serial=serial)
+        for opened in opens:
+            self._outbox.order(Function.CLOSE, name=opened.name, serial=opened.serial)
 
     # Locks.
 

@@ -130,6 +130,13 @@ class Table:
         self.outcomes: list[Outcome] = []
         self.wanted: list[Wanted] = []
         self._waits: dict[Owner, dict[Key, Lock]] = {}
+        self._passed_at = 0
+        """The latest time of an operation by which a node that still granted locks may have done so."""
+
+    def number_behind(self, unseen: int) -> int:
+        """The highest that a node has used which has granted so many locks more than we."""
+        passed = self._passed_at // _MICROSECOND
+        return max(self.number, passed) + unseen * LCK_NUMBERS if unseen else self.number
 
     def take_outcomes(self) -> list[Outcome]:
         """Those since the last time."""
@@ -174,6 +181,8 @@ class Table:
 
     def request(self, name: bytes, lock: Lock) -> None:
         """Grant it, or have it wait."""
+        if not self.grants:
+            self._passed_at = max(self._passed_at, lock.since)
         resource = self.resources.get(name)
         if resource is None or lock.opened not in resource.opens:
             self.outcomes.append(Outcome(lock, End.CLOSED))
@@ -245,7 +254,7 @@ class Table:
 
     def grant(self, time: int, *, allowed: bool, own: bool = False) -> None:
         """From here on locks are granted, or none.  own: on what nodes that are here have, and no other."""
-        self.grants = allowed
+        self.grants, self._passed_at = allowed, 0
         if not own:
             self.own = None
         elif self.own is None:
@@ -255,8 +264,9 @@ class Table:
 
     def tell_who_waits(self, resource: Resource, lock: Lock) -> None:
         """Its program has just got it, and may want to hear of that."""
-        if lock.flags & LckFlag.TELL and resource.waiting:
-            self._tell_holders(resource, next(iter(resource.waiting.values())))
+        first = next(iter(resource.waiting.values()), None) if lock.flags & LckFlag.TELL else None
+        if first is not None and LckMode.EXCLUSIVE in (lock.mode, first.mode):
+            self.wanted.append(Wanted(lock, first))
 
     def held(self, key: Key) -> Lock | None:
         """A lock that a program has, and nobody waits for."""
@@ -319,6 +329,8 @@ class Table:
         return self._first(resource.waiting, LckMode.SHARED)
 
     def _serve(self, resource: Resource, time: int) -> None:
+        if not self.grants and resource.waiting:
+            self._passed_at = max(self._passed_at, time)
         while self._grants(resource) and resource.waiting and (lock := self._next(resource)) is not None:
             self._unqueue(resource, lock)
             self._grant(resource, lock, time)

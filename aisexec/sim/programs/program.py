@@ -109,7 +109,11 @@ class Program:
         """The executive has taken it."""
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
-        """A call has come back, with anything but TRY_AGAIN."""
+        """A call has come back, and is not tried again."""
+
+    def tries_again(self, pending: Pending) -> bool:
+        """When it is told to."""
+        return True
 
     def event(self, event: bytes) -> None:
         """What a dispatch function would call back with."""
@@ -151,7 +155,7 @@ class Program:
         pending, self.awaited = self.awaited, None
         assert pending is not None, "an answer nobody waits for"
         error = RESPONSE_HEADER.unpack(message).error
-        if error == CsError.TRY_AGAIN:
+        if error == CsError.TRY_AGAIN and self.tries_again(pending):
             self.todo.appendleft(pending)
             self.tired = True
         else:

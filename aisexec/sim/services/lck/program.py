@@ -140,6 +140,11 @@ class LckProgram(Caller):
         elif pending.what == "ask":
             self._asked = pending.about.about[2]
 
+    def tries_again(self, pending: Pending) -> bool:
+        """Not who does not want to wait."""
+        is_lock = pending.what == "lock" and len(pending.request) == lck.LCK_LOCK_REQUEST.size
+        return not (is_lock and lck.LCK_LOCK_REQUEST.unpack(pending.request).flags & LckFlag.NO_QUEUE)
+
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
         """A lock that is not free has a ticket: that is what it waits for next."""
         if pending.what == "lock" and error == CsError.OK:

@@ -96,5 +96,6 @@ def test_on_how_many_disks_a_change_has_to_be() -> None:
     assert not enough(THREE, {1, 2, 3}, {2})
     assert not enough(TWO, {1, 2}, {1})
     assert enough(TWO, {1, 2}, {1, 2})
+    assert not enough(electorate(1, 2), {1, 2}, {1}), "node 2 has no quorum alone, but this disk may be lost"
     assert enough(TWO, {1}, {1})
     assert enough(CONFIGURATIONS["one"], {1}, {1})
