@@ -257,6 +257,7 @@ class Simulation:
         for node in network.nodes.values():
             node.hold("soon")
         network.run(begin + longest + REST, self.events_max)
+        self._settle(network.now + self.settings.token)  # a token that rests early holds up safe messages
         for node in network.nodes.values():
             node.hold("rest")
 
