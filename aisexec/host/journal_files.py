@@ -10,10 +10,7 @@ from typing import Final
 from aisexec.durable.records import FormatError, segment_header
 from aisexec.durable.steps import DropSegments, NewSegment, Stored
 from aisexec.exit_codes import ExitCode
-from aisexec.host.state import StateError
-
-FOLDER: Final = "journal"
-"""In the state directory; it may be a link to a folder on another disk."""
+from aisexec.host.state import JOURNAL_FOLDER, StateError
 
 SPARE: Final = "spare"
 """A segment that is not needed any more: to write over it is quicker than to fill a new one with zeros."""
@@ -32,7 +29,7 @@ class JournalFiles:
     """Carries out all steps but commits.  Called in a thread; raises OSError."""
 
     def __init__(self, state_dir: str) -> None:
-        self.path = os.path.join(state_dir, FOLDER)
+        self.path = os.path.join(state_dir, JOURNAL_FOLDER)
         self._open: tuple[int, int] | None = None
 
     def read(self) -> Stored:

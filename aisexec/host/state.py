@@ -14,7 +14,10 @@ import struct
 from typing import Final
 
 from aisexec.exit_codes import ExitCode
-from aisexec.totem.limits import RING_SEQ_BEGIN_MAX
+from aisexec.totem.limits import RING_SEQ_BEGIN_MAX, RING_SEQ_SKIP
+
+JOURNAL_FOLDER: Final = "journal"
+"""In the state directory; it may be a link to a folder on another disk."""
 
 RING_SEQ_MAX: Final = 2**63 - 1
 """A larger number can only be a damaged file; no ring ever gets that far in steps of four."""
@@ -60,10 +63,14 @@ class RingIdFile:
     fsync: it can take seconds on a busy disk, and the ring waits for us meanwhile.  The number thus
     outlives the process but perhaps not a power cut; then the others ignore our JOINs for one token
     timeout at most (they take us for a straggler until their token is lost or we have caught up).
+
+    Views of durable state are ordered by these numbers.  So a node that has a journal passes over those that
+    a power cut may have made it forget.
     """
 
     def __init__(self, state_dir: str, nodeid: int) -> None:
         self.path = os.path.join(state_dir, f"ringid_{nodeid}")
+        self._journal = os.path.join(state_dir, JOURNAL_FOLDER)
 
     def load(self) -> int:
         """The stored number; a new one, and the file is created, when it is missing or short or says 0.
@@ -90,7 +97,7 @@ class RingIdFile:
                 " begins with a new number and may have to wait one token timeout to be let in.",
                 ExitCode.STORE_RINGID,
             )
-        return seq
+        return seq + RING_SEQ_SKIP if os.path.isdir(self._journal) else seq
 
     def store(self, seq: int) -> str | None:
         """Write the number.  Returns None, or what went wrong, ready for the log; the ring can go on."""

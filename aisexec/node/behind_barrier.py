@@ -21,6 +21,11 @@ class BehindBarrier:
         self._room = 0
         """Bytes that they take in the send queue at most: each may begin a frame."""
 
+    @property
+    def waiting(self) -> bool:
+        """There are some."""
+        return bool(self._messages)
+
     def add(self, parts: Sequence[bytes], *, safe: bool) -> bool:
         """False when the send queue would have no room for it."""
         room = self._room + sum(map(len, parts)) + 2 * self._totem.mtu

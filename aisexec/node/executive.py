@@ -231,7 +231,7 @@ class Executive(NodeState):
     @property
     def has_unsent(self) -> bool:
         """Messages wait for the token."""
-        return self.totem.packer.staged or self.totem.frames_waiting() > 0
+        return self.totem.packer.staged or self.totem.frames_waiting() > 0 or self._behind_barrier.waiting
 
     def leave(self, now: float) -> None:
         """Say goodbye to the ring."""

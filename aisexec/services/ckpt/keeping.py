@@ -99,6 +99,7 @@ class Keeping:
                 if one.durable:
                     self._registry.table.remove(one)
             self._registry.count()
+            self._outbox.decide({one.id: one.version for one in self._registry.table})
 
     def complete(self) -> None:
         """One that was on its way is here."""
@@ -179,10 +180,10 @@ class Keeping:
         self.changed(checkpoint)
 
     def removed(self, checkpoint: Checkpoint) -> None:
-        """It has ended."""
+        """It has ended: perhaps in `went_on`, before the checkpoints of a new ring count their changes."""
+        if self._service.journal is not None and self._service.goes_on:
+            self._forget(checkpoint.id)
         if not self._outbox.transitional and self._service.goes_on:
-            if self._service.journal is not None:
-                self._forget(checkpoint.id)
             self._count(checkpoint)
 
     # Answers.

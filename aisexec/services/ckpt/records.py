@@ -81,7 +81,9 @@ def load_checkpoints(entries: Mapping[bytes, Buffer], now: float) -> Iterator[Ch
             found[ident] = _load_head(bytes(value), now)
     for key, value in entries.items():
         ident, section = parse_key(key)
-        if section is not None and ident in found:
+        if section is not None and not len(value):
+            found.pop(ident, None)  # it had ended, which versions before 1.3.2 could fail to write
+        elif section is not None and ident in found:
             found[ident].sections[section] = loaded = _load_section(value)
             found[ident].used += loaded.size
     yield from found.values()

@@ -171,8 +171,13 @@ class Agreement:
 
     @property
     def members_know(self) -> bool:
-        """All who have the state."""
-        return self.view is not None and self.view.members <= self.knowing
+        """All who have the state, but for those whose disks take nothing."""
+        able = NOBODY if self.view is None else self.view.members - self._failing
+        return bool(able) and able <= self.knowing
+
+    @property
+    def _failing(self) -> frozenset[int]:
+        return frozenset(nodeid for nodeid, one in self.told.items() if one.failing)
 
     def _count(self) -> None:
         """How far has it been stored?"""
@@ -188,9 +193,8 @@ class Agreement:
 
     def _look_at_disks(self) -> None:
         view = self.view
-        failing = {nodeid for nodeid, one in self.told.items() if one.failing}
         self.has_room = view is not None and (
-            view.is_first or is_stored(view, view.members & self.told.keys() - failing)
+            view.is_first or is_stored(view, view.members & self.told.keys() - self._failing)
         )
 
 

@@ -67,7 +67,7 @@ class Durable(Service):
         self._unsent: Saved | None = None
         """What they do not know yet of our disk."""
         self._said_last = ""
-        self._in_step = False
+        self._in_step = self._leaves = False
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service | None:
@@ -175,6 +175,7 @@ class Durable(Service):
 
     def leaving(self) -> bool:
         """The others need not wait for us."""
+        self._leaves = True
         if self._saving.view is not None:
             ident = exec_id(SERVICE, Function.LEAVE)
             return self.context.multicast([EXEC_HEADER.pack(ExecHeader(ident, EXEC_HEADER.size))])
@@ -287,6 +288,7 @@ class Durable(Service):
             self._agreement.hear_told(nodeid, told)
             if nodeid == self.context.nodeid:
                 self._reassure(told)
+            self._look_at_members()
             self._report()
         else:
             self._heard[nodeid] = told
@@ -301,11 +303,15 @@ class Durable(Service):
         agreement.hear_saved(nodeid, _new(Saved, (number, position, whole != 0)))
         if agreement.known and not known:
             self._known()
-        if not self._saving.members_know and agreement.members_know:
-            self._saving.members_have_saved()
+        if not self._saving.members_know:
+            self._look_at_members()
         if agreement.stored > before:
             for owner in self._owners:
                 owner.stored()
+
+    def _look_at_members(self) -> None:
+        if not self._saving.members_know and self._agreement.members_know:
+            self._saving.members_have_saved()
 
     def _known(self) -> None:
         """Nobody can go on without this view."""
@@ -316,6 +322,7 @@ class Durable(Service):
     def _renewed(self, view: View, resumes: bool) -> None:
         """There is another view.  resumes: for some time there was none."""
         self._forced = False
+        self._unbroken &= self.context.nodeid in view.members  # its members would not wait for this node
         self._saving.begin(view, self._agreement.position)
         if resumes:
             for owner in self._owners:
@@ -389,6 +396,8 @@ class Durable(Service):
         self._agreement.consider()
         self._report()
         self._tell()
+        if self._leaves:
+            self.leaving()  # who is in the ring again counts as being there
 
 
 def _news(told: Told) -> Told:

@@ -64,7 +64,7 @@ class Saving:
         """What is true when changes up to that number are synced."""
         self._recorded: tuple[View, bool] | None = None
         self.members_know = False
-        """All who have the state have saved the view."""
+        """Those who have the state have saved the view."""
         self._latest = 0
         """Position of the ring, whatever this node has."""
 
@@ -127,7 +127,7 @@ class Saving:
     def changed(self, position: int) -> None:
         """They have written a change."""
         self._latest = position
-        if self.whole:
+        if self.whole and self.view is self._target:
             self.position = position
         if self.writes:
             self._unfinished = True
@@ -165,11 +165,9 @@ class Saving:
         self._finish_batch()
         self._target, self._recorded = view, None
         self.members_know = False
-        if self._context.nodeid in view.members:
-            self.view, self.whole = view, True
-        else:
-            self.whole = False
-        self.position = self._latest = position
+        self._latest = position
+        if self._context.nodeid not in view.members:
+            self.whole, self.position = False, position
         self.go_on()
 
     def replaced(self, position: int) -> None:
@@ -177,7 +175,7 @@ class Saving:
         self.whole, self.position = False, position
 
     def members_have_saved(self) -> None:
-        """All who have the state know the view.  Only now may others forget what was before it."""
+        """Those who have the state know the view.  Only now may others forget what was before it."""
         self.members_know = True
         self.go_on()
 
@@ -194,6 +192,8 @@ class Saving:
                 self._record(view, whole=False)
         if all(owner.whole for owner in self._owners):
             self._catch_up(view)
+        elif self._context.nodeid in view.members:
+            return  # until it has got what others had from the end of the last ring, it stands as it stood
         self._pump()
 
     def _catch_up(self, view: View) -> None:
@@ -204,7 +204,7 @@ class Saving:
             if not is_member and self._journal is not None and self._journal.bytes_waiting > STEP_BYTES:
                 return
         self._comparing = None
-        self.position = self._latest
+        self.view, self.whole, self.position = view, self.whole or is_member, self._latest
         self._record(view, whole=True)
 
     def _compare(self) -> Iterator[None]:

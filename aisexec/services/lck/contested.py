@@ -11,7 +11,7 @@ table.  It is his node that does not tell him yet.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Set
+from collections.abc import Iterable, Iterator, Set
 
 from aisexec.services.exchange import Version
 from aisexec.services.lck.messages import Entry
@@ -37,6 +37,17 @@ class Contested:
         """The table has had this request when the ring was broken."""
         if lock.key not in self._table.locks:
             self._refused.append((name, lock))
+
+    def unlisted(self, staying: Set[int]) -> Iterator[Entry]:
+        """Requests that are not in the table, for nodes that join: a merge takes them for such as wait.
+
+        staying: nodes that have come along from the last ring.
+        """
+        known = ((name, lock) for name, locks in self._requests.items() for lock in locks.values())
+        for name, lock in (*known, *self._refused):
+            is_theirs = lock.key.nodeid not in staying and self._is_opened(name, lock)
+            if is_theirs and not lock.number and lock.key not in self._table.locks:
+                yield Entry(name, lock.opened, lock)
 
     def lost(self, nodes: Set[int]) -> None:
         """These nodes are not in the new ring."""
@@ -93,13 +104,13 @@ class Contested:
 
     def _is_open(self, name: bytes, lock: Lock) -> bool:
         """Its node is neither back nor given up, and the table does not know it as held."""
+        table = self._table
+        is_away = lock.key.nodeid not in table.present and self._is_opened(name, lock)
+        return is_away and lock.key not in table.resources[name].held
+
+    def _is_opened(self, name: bytes, lock: Lock) -> bool:
         resource = self._table.resources.get(name)
-        return (
-            resource is not None
-            and lock.opened in resource.opens
-            and lock.key not in resource.held
-            and lock.key.nodeid not in self._table.present
-        )
+        return resource is not None and lock.opened in resource.opens
 
     def _modes_here(self, name: bytes) -> set[int]:
         resource = self._table.resources.get(name)

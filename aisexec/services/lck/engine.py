@@ -88,6 +88,8 @@ class Lck(Service):
         self._ring_seq = 0
         self._quorate_ring = 0
         """Number of the newest ring known here in which locks were granted: see NewestQuorum."""
+        self._staying: frozenset[int] = frozenset()
+        """Nodes that have come along since locks were last in step."""
         self._unsure = 0
         """Requests that a node of the last ring may have granted, and have given numbers, unknown to us."""
         self._origin = Origin(0, context.nodeid)
@@ -380,7 +382,8 @@ class Lck(Service):
         self._outbox.closed = True
         self._ring_seq = ring_id.seq
         here = self.context.nodeid
-        lowest = min({*trans, here}) if self._origin.ring_seq else here
+        self._staying = frozenset({*trans, here})
+        lowest = min(self._staying) if self._origin.ring_seq else here
         self._exchange = self._new_exchange(Origin(self._origin.ring_seq, lowest))
 
     def sync_process(self) -> bool:
@@ -397,6 +400,7 @@ class Lck(Service):
                     yield Entry(resource.name, opened)
             for lock in (*resource.held.values(), *resource.waiting.values()):
                 yield Entry(resource.name, lock.opened, lock)
+        yield from self._contested.unlisted(self._staying)
 
     def _state(self, nodeid: int, message: bytes) -> None:
         self._exchange.hear(nodeid, message)

@@ -280,6 +280,7 @@ class Requests:
         for serial in program.locks.values() if some_are_late else ():
             asked = self._asked.get(serial)
             if asked is not None and asked.late and LCK_WANTED.unpack(asked.order["wanted"]).opened in closed:
+                asked.taken_back = True
                 self._outbox.order(Function.UNLOCK, serial=serial)
         for opened in opens:
             self._outbox.order(Function.CLOSE, name=opened.name, serial=opened.serial)

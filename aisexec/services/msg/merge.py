@@ -64,8 +64,9 @@ class Merger:
         return self._gathering.is_dropped(queue, stored, removal)
 
     def counting_saw(self, nodeid: int, serial: int) -> bool:
-        """Has a side whose durable state counts carried out this operation?"""
-        return any(side.saw(nodeid, serial) for side in self._counting)
+        """Has a side whose durable state counts carried out this operation, and not refused it?"""
+        key = Key(nodeid, serial)
+        return any(side.saw(nodeid, serial) and key not in side.refused for side in self._counting)
 
     def take_over(self) -> None:
         """From now on the table is that of all."""
@@ -84,7 +85,8 @@ class Merger:
         self._table.remember_unlinked(chain.from_iterable(side.unlinked for side in sides))
 
     def _refused(self) -> Iterator[Key]:
-        """Messages for which no part had room."""
+        """Messages for which no part had room, and those that were dropped with a part's durable state."""
+        yield from (key for side in self._sides for key in side.last_dropped if not self.counting_saw(*key))
         for key in dict.fromkeys(chain.from_iterable(side.refused for side in self._sides)):
             if all(key in side.refused or not side.saw(*key) for side in self._sides):
                 yield key

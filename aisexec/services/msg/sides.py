@@ -17,7 +17,8 @@ from aisexec.services.msg.entries import (
     room_in,
     seen_in,
 )
-from aisexec.services.msg.items import ABSENT, COPY, HEAD, IDENT_SIZE, cut
+from aisexec.services.msg.items import ABSENT, COPY, HEAD, HEAD_SIZE, IDENT_SIZE, cut
+from aisexec.services.msg.limits import MSG_REFUSED_MAX
 from aisexec.services.msg.seen import Seen
 from aisexec.services.msg.table import Asked
 from aisexec.services.serials import Key
@@ -69,6 +70,8 @@ class Side:
         """What it has of durable state does."""
         self.silent_of: set[Key] = set()
         """Durable queues of which it does not."""
+        self.last_dropped: list[Key] = []
+        """The youngest messages in those: their senders may still wait for an answer."""
         self.listed: dict[bytes, bool] = {}
         """Messages that it has, and whether whole; see `look`."""
         for entry in version.entries:
@@ -112,7 +115,8 @@ class Side:
         """Others know better what is in them; who has them open here is true all the same."""
         self.silent_of.update(queues)
         for place in [place for place in self.messages if place[0] in self.silent_of]:
-            del self.messages[place]
+            heads = map(HEAD.unpack, cut(self.messages.pop(place)[-1][-MSG_REFUSED_MAX * HEAD_SIZE :]))
+            self.last_dropped += (Key(nodeid, serial) for serial, nodeid, _ in heads)
 
     def saw(self, nodeid: int, serial: int) -> bool:
         """It has carried out this operation."""

@@ -9,9 +9,8 @@ import pytest
 from aisexec.durable.journal import Journal
 from aisexec.durable.records import FORMAT, MAGIC, SegmentHeader, pack_segment_header
 from aisexec.durable.recovery import recover
-from aisexec.host.journal_files import FOLDER
 from aisexec.host.journal_writer import JournalWriter
-from aisexec.host.state import StateError
+from aisexec.host.state import JOURNAL_FOLDER, StateError
 from aisexec.turn._environment import Environment
 from tests.harness.wait import wait_until
 
@@ -73,7 +72,7 @@ def test_what_was_written_is_there_after_a_start(start, tmp_path):
         if number % 3 == 0:
             node.wait_for_disk()
     node.wait_for_disk()
-    names = sorted(path.name for path in (tmp_path / FOLDER).iterdir())
+    names = sorted(path.name for path in (tmp_path / JOURNAL_FOLDER).iterdir())
     assert "new" not in names
     assert len(names) <= 3
     again = start()
@@ -84,19 +83,19 @@ def test_nobody_else_can_read_it(start, tmp_path):
     node = start()
     node.put(b"a", b"secret")
     node.wait_for_disk()
-    assert stat.S_IMODE((tmp_path / FOLDER).stat().st_mode) == 0o700
-    assert {stat.S_IMODE(path.stat().st_mode) for path in (tmp_path / FOLDER).iterdir()} == {0o600}
+    assert stat.S_IMODE((tmp_path / JOURNAL_FOLDER).stat().st_mode) == 0o700
+    assert {stat.S_IMODE(path.stat().st_mode) for path in (tmp_path / JOURNAL_FOLDER).iterdir()} == {0o600}
 
 
 def test_a_disk_that_refuses_is_told_and_tried_again(start, tmp_path):
     node = start()
-    (tmp_path / FOLDER).write_text("in the way")
+    (tmp_path / JOURNAL_FOLDER).write_text("in the way")
     node.put(b"a", b"one")
     node.wait(lambda: node.journal.failure)
-    assert str(tmp_path / FOLDER) in node.journal.failure
+    assert str(tmp_path / JOURNAL_FOLDER) in node.journal.failure
     node.put(b"b", b"two")
     assert node.journal.synced == 0
-    (tmp_path / FOLDER).unlink()
+    (tmp_path / JOURNAL_FOLDER).unlink()
     node.journal.retry()
     node.go_on()
     node.wait_for_disk()
@@ -104,16 +103,16 @@ def test_a_disk_that_refuses_is_told_and_tried_again(start, tmp_path):
 
 
 def test_a_newer_format_is_not_touched(start, tmp_path):
-    (tmp_path / FOLDER).mkdir()
+    (tmp_path / JOURNAL_FOLDER).mkdir()
     header = SegmentHeader(MAGIC, FORMAT + 1, FORMAT + 1 ^ 0xFFFF, 1, 1, 0, 0, 0, 0, 1)
-    (tmp_path / FOLDER / "1").write_bytes(pack_segment_header(header))
+    (tmp_path / JOURNAL_FOLDER / "1").write_bytes(pack_segment_header(header))
     with pytest.raises(StateError, match="newer version"):
         start()
 
 
 def test_a_folder_that_cannot_be_read(start, tmp_path):
-    (tmp_path / FOLDER / "1").mkdir(parents=True)
-    with pytest.raises(StateError, match=f"{FOLDER}/1"):
+    (tmp_path / JOURNAL_FOLDER / "1").mkdir(parents=True)
+    with pytest.raises(StateError, match=f"{JOURNAL_FOLDER}/1"):
         start()
 
 

@@ -14,8 +14,23 @@ from pathlib import Path
 import pytest
 
 from aisexec.exit_codes import ExitCode
-from aisexec.host.state import ExpectedVotesFile, RingIdFile, StateError, enter_state_directory
+from aisexec.host.state import (
+    JOURNAL_FOLDER,
+    ExpectedVotesFile,
+    RingIdFile,
+    StateError,
+    enter_state_directory,
+)
 from aisexec.totem.limits import RING_SEQ_BEGIN_MAX
+
+
+def test_a_node_with_a_journal_passes_rings_that_it_may_have_forgotten(tmp_path: Path) -> None:
+    """Else a view of durable state that one node has begun just before a power cut outranks later ones."""
+    file = RingIdFile(str(tmp_path), 1)
+    file.store(100)
+    assert file.load() == 100
+    (tmp_path / JOURNAL_FOLDER).mkdir()
+    assert file.load() > 100 + 4 * 1000
 
 
 def test_a_missing_file_is_created_private(tmp_path: Path) -> None:

@@ -96,3 +96,9 @@ def test_who_gets_it_late_hears_who_waits():
     node.waits(10.0)
     notices = [RESPONSE_HEADER.unpack(event).id for _, event in node.context.events]
     assert notices == [LckNotice.GRANTED, LckNotice.WAITED_FOR]
+
+
+def test_a_node_that_joins_meanwhile_hears_of_a_request_that_was_refused():
+    node = Survivor(LckFlag.NO_QUEUE)
+    assert not node.lck.table.locks
+    assert [entry.lock.key for entry in node.lck._entries() if entry.lock] == [(2, 2)]

@@ -4,6 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from aisexec.services.exchange import Version
+from aisexec.services.msg.items import HEAD
+from aisexec.services.msg.merge import Merger
+from aisexec.services.msg.seen import Seen
+from aisexec.services.msg.sides import Side
+from aisexec.services.msg.table import Table
+from aisexec.services.serials import Key
 from aisexec.totem.types import Configuration, RingId
 from ipc.errors import CsError
 from ipc.layouts import msg
@@ -312,3 +319,27 @@ def test_a_message_without_room_when_the_ring_breaks_is_where_its_sender_was_tol
     (ring,) = parted(nodes, (1, 2, 3))
     assert ring.agree()
     assert nodes[2].waiting() == []
+
+
+def side(nodeid, *, saw, counts=True):
+    found = Side(Version(0, frozenset({nodeid}), []))
+    found.counts, found.lives = counts, {1: (Seen(1, saw),)}
+    return found
+
+
+def test_a_durable_message_that_those_who_count_have_refused_is_not_taken_for_stored() -> None:
+    """Its sender's node had it in the transitional configuration, where there is room for all."""
+    others = side(2, saw=7)
+    others.refused[Key(1, 7)] = None
+    merger = Merger([side(1, saw=7, counts=False), others], Table(), 1, 0.0, lives=True)
+    assert merger.counting_saw(1, 6)
+    assert not merger.counting_saw(1, 7)
+
+
+def test_a_durable_message_that_was_dropped_with_a_part_is_remembered_as_refused() -> None:
+    """Its sender may come later, and all have seen what one of them has."""
+    dropped, table = side(3, saw=7, counts=False), Table()
+    dropped.messages[Key(1, 1), 0].append(HEAD.pack(6, 1, 20) + HEAD.pack(7, 1, 20))
+    dropped.be_silent_of([Key(1, 1)])
+    Merger([side(2, saw=6), dropped], table, 2, 0.0, lives=True).take_over()
+    assert list(table.refused) == [Key(1, 7)]
