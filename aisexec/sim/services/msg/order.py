@@ -10,19 +10,21 @@ PROPERTY = "message order"
 
 
 def check(history: History) -> None:
-    """By each reader, as long as it has a queue open."""
+    """By each reader, as long as it has a queue open.  Whether a message may come again is `once`'s affair."""
     if history.corrupted:
         return
     messages = sent(history)
     for program in programs(history, "msg"):
         latest: dict[tuple[int, int, str, int], Call] = {}
+        got: set[tuple[int, int]] = set()
         for call in program.calls.values():
             if call.request != "msg.get" or not call.done or call.answer is None:
                 continue
             number, _, priority = call.answer.result
             one = messages.get(number)
-            if one is None:
+            if one is None or (call.about[0], number) in got:
                 continue
+            got.add((call.about[0], number))
             way = (call.about[0], id(one.program), one.destination, priority)
             before = latest.get(way)
             if before is not None and before.called.call > one.call.called.call:
