@@ -10,7 +10,7 @@ PROPERTY = "message order"
 
 
 def check(history: History) -> None:
-    """By each reader, as long as it has a queue open.  Whether a message may come again is `once`'s affair."""
+    """By each reader, as long as it has a queue open.  What may come again `once` decides."""
     if history.corrupted:
         return
     messages = sent(history)
