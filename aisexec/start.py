@@ -142,7 +142,7 @@ def _serve(
     raise_open_files(log_main)
     sweep(log_main)
     ring_id_file = RingIdFile(state_dir, config.network.nodeid)
-    ring_seq = ring_id_file.load()
+    ring_seq = ring_id_file.load(has_device=config.quorum.device is not None)
     expected_votes_file = ExpectedVotesFile(state_dir)
     tracked_votes = expected_votes_file.load() if config.quorum.expected_votes_tracking else 0
     keys = configuration_keys(in_force.loaded, config)

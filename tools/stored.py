@@ -24,6 +24,7 @@ from aisexec.services.amf.orders import FILE as AMF_ORDERS
 from aisexec.services.ckpt.records import PREFIX as CHECKPOINTS
 from aisexec.services.ckpt.records import load_checkpoints
 from aisexec.services.durable.messages import unpack_record
+from aisexec.services.durable.owner import IncompleteError
 from aisexec.services.durable.saving import VIEW
 from aisexec.services.lck.numbers import FILE as LOCK_NUMBERS
 from aisexec.services.msg.messages import MSG_STORED
@@ -161,7 +162,11 @@ def items(entries: Mapping[bytes, bytes | bytearray]) -> list[Item]:
     """By kind and name."""
     checkpoints = {key: value for key, value in entries.items() if key.startswith(CHECKPOINTS)}
     found = []
-    for one in load_checkpoints(checkpoints, 0.0):
+    try:
+        loaded = list(load_checkpoints(checkpoints, 0.0))
+    except IncompleteError as error:
+        raise Failure(f"What is stored lacks {error}. Use another node, or another backup.") from None
+    for one in loaded:
         parts = [Part(key, bytes(each.data or b""), each.last_update) for key, each in one.sections.items()]
         found.append(Item(CHECKPOINT, one.name, parts))
     for queue, _ in load_queues({key: value for key, value in entries.items() if key.startswith(QUEUES)}):

@@ -65,14 +65,15 @@ class RingIdFile:
     timeout at most (they take us for a straggler until their token is lost or we have caught up).
 
     Views of durable state are ordered by these numbers.  So a node that has a journal passes over those that
-    a power cut may have made it forget.
+    a power cut may have made it forget.  Not with a quorum device: there the numbers also stand for time
+    (aisexec.services.newest_quorum).
     """
 
     def __init__(self, state_dir: str, nodeid: int) -> None:
         self.path = os.path.join(state_dir, f"ringid_{nodeid}")
         self._journal = os.path.join(state_dir, JOURNAL_FOLDER)
 
-    def load(self) -> int:
+    def load(self, *, has_device: bool = False) -> int:
         """The stored number; a new one, and the file is created, when it is missing or short or says 0.
 
         Others may remember rings that this node represented before it lost the file.  A new ring with the
@@ -97,7 +98,7 @@ class RingIdFile:
                 " begins with a new number and may have to wait one token timeout to be let in.",
                 ExitCode.STORE_RINGID,
             )
-        return seq + RING_SEQ_SKIP if os.path.isdir(self._journal) else seq
+        return seq + RING_SEQ_SKIP if not has_device and os.path.isdir(self._journal) else seq
 
     def store(self, seq: int) -> str | None:
         """Write the number.  Returns None, or what went wrong, ready for the log; the ring can go on."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from aisexec.durable.recovery import recover
+from aisexec.services.ckpt import keeping
 from aisexec.services.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.engine import Durable
 from aisexec.sim.cluster.run import Simulation
@@ -45,11 +46,23 @@ def test_what_ends_with_the_node_that_had_it_open_leaves_the_disks():
     assert not at(simulation, 10.0, lambda: checkpoints_on(simulation.network.nodes[2]))
 
 
-def test_a_journal_opens_in_which_an_earlier_version_has_left_such_a_one():
-    simulation = Simulation(parse(THREE), trace=False)
+def without_its_section(plan):
+    simulation = Simulation(parse(plan), trace=False)
     entries = at(simulation, 3.0, lambda: checkpoints_on(simulation.network.nodes[2]))
     assert len(list(load_checkpoints(entries, 0.0))) == 1
-    assert not list(load_checkpoints({**entries, max(entries, key=len): b""}, 0.0))
+    return {**entries, max(entries, key=len): b""}
+
+
+def test_a_journal_opens_in_which_an_earlier_version_has_left_such_a_one():
+    assert not list(load_checkpoints(without_its_section(THREE + "2.5 ckpt.unlink 1 11 one\n"), 0.0))
+
+
+def test_a_node_whose_journal_lacks_a_section_takes_the_state_from_others(monkeypatch):
+    lacking = without_its_section(THREE)
+    monkeypatch.setattr(keeping, "load_checkpoints", lambda entries, now: load_checkpoints(lacking, now))
+    simulation = Simulation(parse(THREE + "3 crash 2\n8 start 2\n"), trace=False)
+    assert not at(simulation, 8.002, lambda: engine(simulation, 2)._saving.whole)
+    assert engine(simulation, 2)._saving.whole
 
 
 def test_a_full_disk_does_not_keep_a_node_that_was_away_from_helping():

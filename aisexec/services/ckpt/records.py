@@ -17,6 +17,7 @@ from aisexec.services.ckpt.heads import (
 from aisexec.services.ckpt.messages import CheckpointId, Function
 from aisexec.services.ckpt.ops import AT, expired
 from aisexec.services.ckpt.state import Checkpoint, Section
+from aisexec.services.durable.owner import IncompleteError
 from ipc.layout import Buffer
 from ipc.layouts.calls import BadMessageError, payload
 from ipc.layouts.ckpt import (
@@ -73,7 +74,7 @@ def pack_section(section: SectionState) -> bytes:
 
 
 def load_checkpoints(entries: Mapping[bytes, Buffer], now: float) -> Iterator[Checkpoint]:
-    """Those that a journal holds; nobody has them open, from now on.  BadMessageError."""
+    """Those that a journal holds; nobody has them open, from now on.  BadMessageError, IncompleteError."""
     found: dict[CheckpointId, Checkpoint] = {}
     for key, value in entries.items():
         ident, section = parse_key(key)
@@ -81,11 +82,15 @@ def load_checkpoints(entries: Mapping[bytes, Buffer], now: float) -> Iterator[Ch
             found[ident] = _load_head(bytes(value), now)
     for key, value in entries.items():
         ident, section = parse_key(key)
-        if section is not None and not len(value):
-            found.pop(ident, None)  # it had ended, which versions before 1.3.2 could fail to write
-        elif section is not None and ident in found:
+        if section is None or ident not in found:
+            continue
+        if len(value):
             found[ident].sections[section] = loaded = _load_section(value)
             found[ident].used += loaded.size
+        elif found[ident].ends_unused:
+            del found[ident]  # it had ended, which versions before 1.3.2 could fail to write
+        else:
+            raise IncompleteError(f"a section of {found[ident].name.decode('utf-8', 'backslashreplace')!r}")
     yield from found.values()
 
 

@@ -8,6 +8,10 @@ from typing import ClassVar, Protocol
 from ipc.layout import Buffer
 
 
+class IncompleteError(Exception):
+    """A journal was copied while something was on its way to this node; says what."""
+
+
 class Owner(Protocol):
     """Of all keys with its prefix."""
 

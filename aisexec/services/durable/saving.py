@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from aisexec.durable.journal import Journal
@@ -12,7 +12,7 @@ from aisexec.durable.steps import Step
 from aisexec.services.base import Context
 from aisexec.services.durable.agreement import Saved
 from aisexec.services.durable.messages import pack_record, unpack_record
-from aisexec.services.durable.owner import Owner
+from aisexec.services.durable.owner import IncompleteError, Owner
 from aisexec.services.durable.succession import View
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE
 from ipc.layout import Buffer
@@ -83,13 +83,20 @@ class Saving:
             self.view, self.position, self.whole = unpack_record(record)
             self.position = max(self.position, int.from_bytes(found.entries.get(POSITION, b""), "little"))
             self._own = {key: bytes(value) for key, value in found.entries.items() if key in (VIEW, POSITION)}
-        kept = found.entries if self.whole else {}
-        for owner in self._owners:
-            owner.load({key: value for key, value in kept.items() if key.startswith(owner.prefix)})
+        self._load_owners(found.entries if self.whole else {})
         if not found.damage:
             for key in found.entries:
                 if self._value_of(key) is None:
                     self._journal.delete(key)
+
+    def _load_owners(self, entries: Mapping[bytes, Buffer]) -> None:
+        for owner in self._owners:
+            try:
+                owner.load({key: value for key, value in entries.items() if key.startswith(owner.prefix)})
+            except IncompleteError as error:
+                self.whole = False
+                text = f"The journal of durable state lacks {error}. This node takes it from others"
+                self._context.log(LOG_ERR, text)
 
     def _value_of(self, key: bytes) -> Buffer | None:
         if key in self._own:
@@ -167,7 +174,7 @@ class Saving:
         self.members_know = False
         self._latest = position
         if self._context.nodeid not in view.members:
-            self.whole, self.position = False, position
+            self.whole = False
         self.go_on()
 
     def replaced(self, position: int) -> None:
@@ -188,7 +195,7 @@ class Saving:
             if not self.members_know:
                 return
             if self._recorded is None:
-                self.view = view
+                self.view, self.position = view, self._latest
                 self._record(view, whole=False)
         if all(owner.whole for owner in self._owners):
             self._catch_up(view)
@@ -230,9 +237,10 @@ class Saving:
             self._context.write_journal(self._next_step, self._done)
 
     def _next_step(self) -> Step | None:
-        """While a ring breaks, what services have may be more than they have told."""
+        """Until the next view is recorded, what services have may be more than they have told, or less."""
         self._finish_batch()
-        step = None if self._target is None or self._journal is None else self._journal.take()
+        is_told = self._target is not None and self._recorded is not None
+        step = self._journal.take() if is_told and self._journal is not None else None
         self._busy = step is not None
         return step
 

@@ -528,6 +528,8 @@ class Requests:
                 if serial in self.holders:
                     table.tell_who_waits(resource, lock)
             elif resource is None and asked.late and asked.taken_back:
+                if asked.program.locks.get(asked.lock) == serial:  # it has closed the resource
+                    del asked.program.locks[asked.lock]
                 self._settle(serial, asked, End.NOT_QUEUED)
             elif resource is None and asked.late and not self._leaves:
                 asked.late = False  # others have it: it waits once more

@@ -71,7 +71,7 @@ class Side:
         self.silent_of: set[Key] = set()
         """Durable queues of which it does not."""
         self.last_dropped: list[Key] = []
-        """The youngest messages in those: their senders may still wait for an answer."""
+        """The youngest messages in those that no other queue has: their senders may wait for an answer."""
         self.listed: dict[bytes, bool] = {}
         """Messages that it has, and whether whole; see `look`."""
         for entry in version.entries:
@@ -116,7 +116,7 @@ class Side:
         self.silent_of.update(queues)
         for place in [place for place in self.messages if place[0] in self.silent_of]:
             heads = map(HEAD.unpack, cut(self.messages.pop(place)[-1][-MSG_REFUSED_MAX * HEAD_SIZE :]))
-            self.last_dropped += (Key(nodeid, serial) for serial, nodeid, _ in heads)
+            self.last_dropped += (Key(nodeid, serial) for serial, nodeid, size in heads if not size & COPY)
 
     def saw(self, nodeid: int, serial: int) -> bool:
         """It has carried out this operation."""

@@ -31,6 +31,7 @@ def test_a_node_with_a_journal_passes_rings_that_it_may_have_forgotten(tmp_path:
     assert file.load() == 100
     (tmp_path / JOURNAL_FOLDER).mkdir()
     assert file.load() > 100 + 4 * 1000
+    assert file.load(has_device=True) == 100
 
 
 def test_a_missing_file_is_created_private(tmp_path: Path) -> None:
