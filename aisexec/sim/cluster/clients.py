@@ -15,6 +15,7 @@ from aisexec.sim.cluster.world import World
 from aisexec.sim.programs.program import Program
 from aisexec.sim.programs.troubles import Troubles
 from aisexec.sim.services.registry import PROGRAMS
+from aisexec.totem.core import State
 from aisexec.turn.runner import Runner
 from ipc.ringset import Credentials, RingSet
 
@@ -189,8 +190,10 @@ class Clients:
         """The executive has taken this request."""
         client = self._asked.pop(id(request), None)
         if client is not None:
-            # Until services are in step, and in the end, some wait while others are told again and again to.
-            self.requests_taken += self._node.serving and not self._node.leaving
+            # Without a ring in step, and in the end, some wait while others are told again and again to.
+            node = self._node
+            has_ring = node.executive.core.state is State.OPERATIONAL
+            self.requests_taken += has_ring and node.serving and not node.leaving
             client.taken()
 
     def put_behind(self, client: Client, others: int) -> None:
