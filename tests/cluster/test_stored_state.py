@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.host.journal_files import FOLDER
+from aisexec.host.state import JOURNAL_FOLDER
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.node import PATIENCE, Node
@@ -50,7 +50,7 @@ def test_a_backup_is_brought_back_to_nodes_that_have_nothing(new_cluster: NewClu
     writer.join(PATIENCE)
     assert "move this folder away" in run(nodes[0], "restore", file, status=1)
     for node in nodes:
-        shutil.rmtree(node.state_dir / FOLDER)
+        shutil.rmtree(node.state_dir / JOURNAL_FOLDER)
         run(node, "restore", file)
         node.start()
     for node in nodes:
