@@ -175,6 +175,6 @@ $(VENV)/.stamp: $(sources) Makefile | bootstrap-lint
 	@touch $@
 
 clean:
-	rm -rf libais/lib $(VENV) .fuzz .sanitize build dist *.egg-info $(modules:.pyx=.c) .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	rm -rf aisexec_guard aisexec_ipc libais/lib $(VENV) .fuzz .sanitize build dist *.egg-info $(modules:.pyx=.c) .mypy_cache .ruff_cache .pytest_cache .hypothesis
 	find ipc aisexec -name '_*.so' -delete
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +

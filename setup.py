@@ -5,12 +5,10 @@ libais/lib.  CFLAGS of the environment win over ours.
 
     python setup.py build_libais      # only that library, in place: quick
 
-In a checkout the folders are imported as they are called.  What is installed has names that nobody else
-gives a module: `ipc` is then `aisexec_ipc`, and `tools` `aisexec_tools`.
+Packages have names that nobody else gives a module: that in the folder `ipc` is `aisexec_ipc`.
 """
 
 import os
-import re
 import shutil
 import struct
 import sys
@@ -18,30 +16,22 @@ import sysconfig
 from pathlib import Path
 
 from setuptools import Extension, setup
-from setuptools.command.build import build
 from setuptools.command.build_ext import build_ext
 
 FOLDERS = ("ipc", "aisexec")
 TOPS = ("aisexec", "guard", "ipc", "libais", "tools")
 
-INSTALLED_NAMES = {"guard": "aisexec_guard", "ipc": "aisexec_ipc", "tools": "aisexec_tools"}
-IMPORT = re.compile(rf"^(\s*(?:from|import|cimport)\s+)({'|'.join(INSTALLED_NAMES)})\b", re.MULTILINE)
-# Programs have it from when the package was called ipc.  Its folder has no __init__.py: whoever has an
-# ipc.py or a package ipc of his own gets that, wherever it stands on the path.
-ALIAS = """\
-\"\"\"`libais.waiting`, by the name it had at first.\"\"\"
-
-from aisexec_ipc.waiting import GeventWaiter, ThreadWaiter, Waiter, default_waiter
-
-__all__ = ["GeventWaiter", "ThreadWaiter", "Waiter", "default_waiter"]
-"""
+NAMES = {"guard": "aisexec_guard", "ipc": "aisexec_ipc", "tools": "aisexec_tools"}
+"""Of the packages in these folders."""
+EARLIER = {"ipc": "ipc/earlier"}
+"""Packages that programs know from an earlier release, and their folders."""
 
 # By Debian's names.
 COMPILER_PACKAGES = "gcc libc6-dev"
 PYTHON_PACKAGES = "python3-dev"
 
 RING = ["ipc/guard.c", "ipc/semaphore.c", "ipc/ring.c", "ipc/ring_files.c"]
-C_SOURCES = {"ipc._ring": RING}
+C_SOURCES = {"aisexec_ipc._ring": RING}
 
 FLAGS = ["-Wall", "-Wextra", "-Wno-unused-parameter"]  # Cython's functions have them by the dozen
 
@@ -55,8 +45,13 @@ LINK_NAMES = ("ais", "evs", *AIS_HEADERS, *(name.replace("s", "S", 1) for name i
 optimisation = [] if "-O" in os.environ.get("CFLAGS", "") else ["-O2", "-g0"]
 
 
+def module_name(path: Path) -> str:
+    top, *rest = path.with_suffix("").parts
+    return ".".join((NAMES.get(top, top), *rest))
+
+
 def extension(path: Path) -> Extension:
-    name = ".".join(path.with_suffix("").parts)
+    name = module_name(path)
     return Extension(
         name,
         [path.as_posix(), *C_SOURCES.get(name, [])],
@@ -94,46 +89,17 @@ AGENTS_SOURCES = [
 ]
 
 
-class Build(build):
-    """For an installation; one that is editable only runs the commands that belong to this one."""
-
-    def run(self) -> None:
-        refuse_machine()
-        tree = Path(self.build_temp, "installed-names")
-        copy_renamed(tree)
-        self.distribution.package_dir = {"": tree.as_posix()}
-        self.distribution.packages = [*packages(INSTALLED_NAMES), "ipc"]
-        for each in self.distribution.ext_modules:
-            if each.name != CLIENT_LIBRARY.name:
-                each.name = installed_name(each.name)
-                module = tree.joinpath(*each.name.split(".")).with_suffix(".pyx")
-                each.sources = [module.as_posix(), *each.sources[1:]]
-        super().run()
-
-
-def installed_name(module: str) -> str:
-    top, dot, rest = module.partition(".")
-    return INSTALLED_NAMES.get(top, top) + dot + rest
-
-
-def copy_renamed(tree: Path) -> None:
-    """The packages as they are installed: only imports differ, in the same lines."""
-    shutil.rmtree(tree, ignore_errors=True)
-    unwanted = shutil.ignore_patterns("*.so", "_*.c", "__pycache__", "lib")
-    for top in TOPS:
-        shutil.copytree(top, tree / installed_name(top), ignore=unwanted)
-    for path in tree.rglob("*.p*"):
-        if path.suffix in (".py", ".pyi", ".pyx", ".pxd"):
-            text = path.read_text("utf-8")
-            path.write_text(IMPORT.sub(lambda found: found[1] + INSTALLED_NAMES[found[2]], text), "utf-8")
-    (tree / "ipc").mkdir()
-    (tree / "ipc" / "waiting.py").write_text(ALIAS)
+def link_packages() -> None:
+    """So that Cython, mypy and a Python that is started here find those that others import."""
+    for folder in ("guard", "ipc"):
+        if not os.path.lexists(NAMES[folder]):
+            os.symlink(folder, NAMES[folder])
 
 
 class BuildExtensions(build_ext):
     def run(self) -> None:
-        refuse_machine()
         self.check_needs()
+        link_packages()
         CLIENT_LIBRARY.depends += protocol_headers()
         self.translate()
         place = Path("." if self.inplace else self.build_lib, "libais/lib")
@@ -165,15 +131,14 @@ class BuildExtensions(build_ext):
         from Cython.Build import cythonize
 
         modules = [each for each in self.extensions if each.name != CLIENT_LIBRARY.name]
-        top = (self.distribution.package_dir or {}).get("", ".")
-        made = {each.name: each for each in cythonize(modules, include_path=[top], nthreads=self.parallel)}
+        made = {each.name: each for each in cythonize(modules, include_path=["."], nthreads=self.parallel)}
         for each in modules:
             each.sources = made[each.name].sources
             each.depends = made[each.name].depends
 
     def build_extensions(self) -> None:
         every = self.extensions
-        # It shares sources with ipc._ring, and both put their objects in the same places.
+        # It shares sources with aisexec_ipc._ring, and both put their objects in the same places.
         self.extensions = [each for each in every if each.name == CLIENT_LIBRARY.name]
         super().build_extensions()
         self.extensions = [each for each in every if each.name != CLIENT_LIBRARY.name]
@@ -236,16 +201,18 @@ def refuse_machine() -> None:
         )
 
 
-def packages(names: dict[str, str]) -> list[str]:
-    """Every folder of modules; names: those of folders that are called otherwise."""
-    found = (path.parent.parts for top in TOPS for path in Path(top).rglob("__init__.py"))
-    return sorted(".".join((names.get(top, top), *rest)) for top, *rest in found)
+def main() -> None:
+    refuse_machine()
+    packages = sorted(module_name(path.parent) for top in TOPS for path in Path(top).rglob("__init__.py"))
+    modules = sorted(path for folder in FOLDERS for path in Path(folder).rglob("_*.pyx"))
+    setup(
+        packages=[*packages, *EARLIER],
+        package_dir={NAMES.get(top, top): top for top in TOPS} | EARLIER,
+        cmdclass={"build_ext": BuildExtensions, "build_libais": BuildLibrary},
+        ext_modules=[*(extension(path) for path in modules), CLIENT_LIBRARY],
+    )
 
 
-modules = sorted(path for folder in FOLDERS for path in Path(folder).rglob("_*.pyx"))
-setup(
-    # See setup.cfg for where that one is.
-    packages=packages({"tools": "aisexec_tools"}),
-    cmdclass={"build": Build, "build_ext": BuildExtensions, "build_libais": BuildLibrary},
-    ext_modules=[*(extension(path) for path in modules), CLIENT_LIBRARY],
-)
+# From Python 3.14 on Cython's processes import this file.
+if __name__ == "__main__":
+    main()

@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 from aisexec.limits import MAP_BYTES_MAX, MAP_CLIENT_CONFIGURED_MAX
 from aisexec.sorted_keys import SortedKeys
-from ipc.errors import CsError
-from ipc.layouts.cmap import KEY_MAX, KEY_MIN, NUMBER_FORMATS, VALUE_MAX
-from ipc.layouts.cmap import TrackEvent as TrackEvent
-from ipc.layouts.cmap import ValueType as ValueType
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.cmap import KEY_MAX, KEY_MIN, NUMBER_FORMATS, VALUE_MAX
+from aisexec_ipc.layouts.cmap import TrackEvent as TrackEvent
+from aisexec_ipc.layouts.cmap import ValueType as ValueType
 
 KEY_CHARACTERS = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/:")
 

@@ -42,7 +42,7 @@ from aisexec.options import Options
 from aisexec.services.programs import Programs
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 from aisexec.version import STOCK_VERSION, VERSION
-from ipc.server.sweep import sweep
+from aisexec_ipc.server.sweep import sweep
 
 
 def start(options: Options, loaded: Loaded, config: Effective) -> int:

@@ -12,10 +12,10 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from guard.loop import now
-from guard.mount_table import entry_at
-from guard.mounts import SHUT_DOWN, SHUT_DOWN_DELAY, TRY_AGAIN, UNMOUNT, is_own
-from guard.record import Record
+from aisexec_guard.loop import now
+from aisexec_guard.mount_table import entry_at
+from aisexec_guard.mounts import SHUT_DOWN, SHUT_DOWN_DELAY, TRY_AGAIN, UNMOUNT, is_own
+from aisexec_guard.record import Record
 
 POLL: Final = 0.02
 """Seconds."""

@@ -15,9 +15,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple
 
-from guard.loop import Loop, now
-from guard.neighbours import Device, Neighbours, find_device
-from guard.netlink import Assigned, Netlink
+from aisexec_guard.loop import Loop, now
+from aisexec_guard.neighbours import Device, Neighbours, find_device
+from aisexec_guard.netlink import Assigned, Netlink
 
 PROBES: Final = 3
 PROBE_INTERVAL: Final = 0.04

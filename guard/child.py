@@ -11,8 +11,8 @@ from contextlib import suppress
 from functools import cache
 from typing import Final, NoReturn
 
-from guard.groups import Group
-from guard.identity import AS_GUARD, Identity, NotPreparedError, take_on
+from aisexec_guard.groups import Group
+from aisexec_guard.identity import AS_GUARD, Identity, NotPreparedError, take_on
 
 PASSED_ON: Final = ("PATH", "HOME", "LANG")
 """Of the guard's own environment, where the component names none."""

@@ -8,8 +8,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from guard.loop import Loop
-from guard.trees import Tree
+from aisexec_guard.loop import Loop
+from aisexec_guard.trees import Tree
 
 STUCK_TIME: Final = 10.0
 """Seconds behind SIGKILL after which processes are reported that are still there."""

@@ -13,10 +13,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from guard.lines import decode_request, encode
-from guard.loop import Loop
-from guard.processes import look_at
-from guard.protocol import LINE_MAX, NOT_UNDERSTOOD, SOCKET_SUFFIX, Notice, Report, Request
+from aisexec_guard.lines import decode_request, encode
+from aisexec_guard.loop import Loop
+from aisexec_guard.processes import look_at
+from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, SOCKET_SUFFIX, Notice, Report, Request
 
 UNSENT_MAX: Final = 4 * 1024 * 1024
 """Bytes that the executive has not read: then it is as good as gone."""

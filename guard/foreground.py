@@ -25,10 +25,10 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Final, NoReturn
 
-from guard.child import adopt_orphans, end_with_parent
-from guard.loop import Loop
-from guard.processes import KILL_AGAIN, descendants, may_signal, send_signal
-from guard.signals import catch_signals
+from aisexec_guard.child import adopt_orphans, end_with_parent
+from aisexec_guard.loop import Loop
+from aisexec_guard.processes import KILL_AGAIN, descendants, may_signal, send_signal
+from aisexec_guard.signals import catch_signals
 
 PROCESS_NAME: Final = "aisexec-guard"
 

@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from guard.processes import all_processes, descendants, look_at, read, send_signal
+from aisexec_guard.processes import all_processes, descendants, look_at, read, send_signal
 
 MARK: Final = "AISEXEC_GUARD"
 """Variable that names the guard and the group."""

@@ -8,15 +8,15 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-from guard.addresses import Addresses
-from guard.ending import Ending
-from guard.groups import Groups
-from guard.holdings import Holdings
-from guard.identity import AS_GUARD, Identity
-from guard.jobs import Job
-from guard.loop import Loop, Timer, now
-from guard.mounts import Mounts
-from guard.protocol import (
+from aisexec_guard.addresses import Addresses
+from aisexec_guard.ending import Ending
+from aisexec_guard.groups import Groups
+from aisexec_guard.holdings import Holdings
+from aisexec_guard.identity import AS_GUARD, Identity
+from aisexec_guard.jobs import Job
+from aisexec_guard.loop import Loop, Timer, now
+from aisexec_guard.mounts import Mounts
+from aisexec_guard.protocol import (
     TEXT_MAX,
     UNKNOWN_STATUS,
     AddAddress,
@@ -45,13 +45,13 @@ from guard.protocol import (
     Watch,
     WatchUnit,
 )
-from guard.reaper import Reaper
-from guard.record import Record
-from guard.system_log import SystemLog
-from guard.systemd import Systemd
-from guard.unit_jobs import Owned, UnitJobs
-from guard.unit_watches import UnitWatches
-from guard.watches import Watches
+from aisexec_guard.reaper import Reaper
+from aisexec_guard.record import Record
+from aisexec_guard.system_log import SystemLog
+from aisexec_guard.systemd import Systemd
+from aisexec_guard.unit_jobs import Owned, UnitJobs
+from aisexec_guard.unit_watches import UnitWatches
+from aisexec_guard.watches import Watches
 
 NOT_EXECUTED: Final = 127
 """The exit status that shells give."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from guard.protocol import (
+from aisexec_guard.protocol import (
     VERSION,
     AddAddress,
     AllHeld,

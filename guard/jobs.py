@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Mapping, Sequence
 
-from guard.child import start_child
-from guard.groups import Group
-from guard.identity import AS_GUARD, Identity
-from guard.loop import Loop, Timer
-from guard.output import Output
-from guard.system_log import SystemLog
-from guard.trees import Tree
+from aisexec_guard.child import start_child
+from aisexec_guard.groups import Group
+from aisexec_guard.identity import AS_GUARD, Identity
+from aisexec_guard.loop import Loop, Timer
+from aisexec_guard.output import Output
+from aisexec_guard.system_log import SystemLog
+from aisexec_guard.trees import Tree
 
 
 class Job(Tree):

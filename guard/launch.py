@@ -7,8 +7,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-START: Final = "import sys; sys.path[:0] = {path!r}; from {package}.{module} import main; main()"
-"""Installed, the package has another name."""
+START: Final = "import sys; sys.path[:0] = {path!r}; from aisexec_guard.{module} import main; main()"
 
 LIBRARY: Final = "jeepney"
 """What the guard imports when it needs it, and can do without."""
@@ -20,5 +19,5 @@ def launch(module: str, *arguments: object) -> list[str]:
     library = find_spec(LIBRARY)
     if library is not None and library.origin is not None:
         path.append(str(Path(library.origin).parents[1]))
-    start = START.format(path=path, package=__package__, module=module)
+    start = START.format(path=path, module=module)
     return [sys.executable, "-I", "-S", "-c", start, *map(str, arguments)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from guard.protocol import LINE_MAX, REPORTS, REQUESTS, Report, Request
+from aisexec_guard.protocol import LINE_MAX, REPORTS, REQUESTS, Report, Request
 
 
 def encode(message: Request | Report) -> bytes:

@@ -23,16 +23,16 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from guard.abandoned import end_abandoned
-from guard.child import adopt_orphans, end_with_parent, reset_scheduling
-from guard.executives import Executives
-from guard.groups import Groups
-from guard.guard import Guard
-from guard.loop import Loop
-from guard.processes import end_children, send_signal
-from guard.protocol import Notice
-from guard.record import Record
-from guard.signals import catch_signals
+from aisexec_guard.abandoned import end_abandoned
+from aisexec_guard.child import adopt_orphans, end_with_parent, reset_scheduling
+from aisexec_guard.executives import Executives
+from aisexec_guard.groups import Groups
+from aisexec_guard.guard import Guard
+from aisexec_guard.loop import Loop
+from aisexec_guard.processes import end_children, send_signal
+from aisexec_guard.protocol import Notice
+from aisexec_guard.record import Record
+from aisexec_guard.signals import catch_signals
 
 PROCESS_NAME: Final = "aisexec-guard"
 STANDARD_ERROR: Final = 2

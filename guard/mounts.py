@@ -16,11 +16,11 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from guard.loop import Loop, Timer, now
-from guard.mount_table import Entry, entries, entry_at, holders, users
-from guard.processes import send_signal
-from guard.protocol import Mount, Unmount
-from guard.record import MountPoint, Record
+from aisexec_guard.loop import Loop, Timer, now
+from aisexec_guard.mount_table import Entry, entries, entry_at, holders, users
+from aisexec_guard.processes import send_signal
+from aisexec_guard.protocol import Mount, Unmount
+from aisexec_guard.record import MountPoint, Record
 
 SHUT_DOWN_DELAY: Final = 0.5
 """Seconds behind the end of the lease."""

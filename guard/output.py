@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from guard.loop import Loop
-from guard.protocol import OUTPUT_MAX
-from guard.system_log import SystemLog
+from aisexec_guard.loop import Loop
+from aisexec_guard.protocol import OUTPUT_MAX
+from aisexec_guard.system_log import SystemLog
 
 CHUNK: Final = 64 * 1024
 """Bytes: what a pipe holds."""

@@ -10,11 +10,11 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
-from guard.groups import Groups
-from guard.jobs import Job
-from guard.loop import Loop
-from guard.processes import children, descendants, look_at, read
-from guard.trees import Tree
+from aisexec_guard.groups import Groups
+from aisexec_guard.jobs import Job
+from aisexec_guard.loop import Loop
+from aisexec_guard.processes import children, descendants, look_at, read
+from aisexec_guard.trees import Tree
 
 
 class Reaper:

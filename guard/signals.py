@@ -6,7 +6,7 @@ import os
 import signal
 from collections.abc import Callable, Iterable
 
-from guard.loop import Loop
+from aisexec_guard.loop import Loop
 
 
 def catch_signals(loop: Loop, numbers: Iterable[int], arrived: Callable[[bytes], object]) -> None:

@@ -6,7 +6,7 @@ import socket
 from contextlib import suppress
 from typing import Final
 
-from guard.loop import now
+from aisexec_guard.loop import now
 
 PATH: Final = "/dev/log"
 

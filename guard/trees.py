@@ -6,9 +6,9 @@ import signal
 from collections.abc import Callable
 from typing import Final
 
-from guard.groups import Group
-from guard.loop import Loop, Timer
-from guard.processes import descendants, send_signal
+from aisexec_guard.groups import Group
+from aisexec_guard.loop import Loop, Timer
+from aisexec_guard.processes import descendants, send_signal
 
 KILL_AGAIN: Final = 0.05
 """Seconds between looking whether all have ended that were killed."""

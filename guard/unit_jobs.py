@@ -10,12 +10,12 @@ import signal as signals
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, Protocol
 
-from guard.bus import Reply, Signal
-from guard.loop import Loop, Timer
-from guard.protocol import Run
-from guard.systemd import PATH, UNIT, Systemd
-from guard.unit_names import full_name
-from guard.unit_watches import WELL
+from aisexec_guard.bus import Reply, Signal
+from aisexec_guard.loop import Loop, Timer
+from aisexec_guard.protocol import Run
+from aisexec_guard.systemd import PATH, UNIT, Systemd
+from aisexec_guard.unit_names import full_name
+from aisexec_guard.unit_watches import WELL
 
 CALLS: Final = {"start": "StartUnit", "stop": "StopUnit"}
 DONE: Final = ("done", "skipped")

@@ -9,10 +9,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from guard.bus import Reply, Signal
-from guard.protocol import UNKNOWN_STATUS, Ended, Report, Unwatch, Watched, WatchUnit
-from guard.systemd import UNIT, Systemd
-from guard.unit_names import full_name
+from aisexec_guard.bus import Reply, Signal
+from aisexec_guard.protocol import UNKNOWN_STATUS, Ended, Report, Unwatch, Watched, WatchUnit
+from aisexec_guard.systemd import UNIT, Systemd
+from aisexec_guard.unit_names import full_name
 
 WELL: Final = ("active", "reloading", "refreshing")
 """States in which it runs, as `systemctl is-active` has them."""

@@ -8,8 +8,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from guard.loop import Loop
-from guard.protocol import UNKNOWN_STATUS, Ended, Report, Unwatch, Watch
+from aisexec_guard.loop import Loop
+from aisexec_guard.protocol import UNKNOWN_STATUS, Ended, Report, Unwatch, Watch
 
 LOOK_AGAIN: Final = 1.0
 """Seconds between looks for new descendants."""

@@ -1,4 +1,4 @@
-from ipc._event_batch cimport EventBatch
+from aisexec_ipc._event_batch cimport EventBatch
 
 
 cdef extern from "ring.h" nogil:

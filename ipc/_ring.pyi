@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Final
 
-from ipc._event_batch import EventBatch
-from ipc.layout import Buffer
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc.layout import Buffer
 
 class RingError(OSError):
     """A ring operation failed; `errno` tells why."""

@@ -9,7 +9,7 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, strerror
 from posix.types cimport gid_t, uid_t
 
-from ipc._event_batch cimport EventBatch, Span
+from aisexec_ipc._event_batch cimport EventBatch, Span
 
 import os
 from time import monotonic

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from ipc.annotations import Final
+from aisexec_ipc.annotations import Final
 
 ADDRESS_SIZE: Final = 108
 """Bytes of sun_path.  libqb passes all of them, so the NULs behind an abstract name are part of it."""

@@ -21,8 +21,8 @@ from dataclasses import dataclass, field
 from typing import Annotated, Final, NamedTuple
 from urllib.parse import quote
 
-from ipc.blackbox_text import TextError, expand
-from ipc.layout import I64, U8, U32, Buffer, Chars, Layout, ShortBufferError
+from aisexec_ipc.blackbox_text import TextError, expand
+from aisexec_ipc.layout import I64, U8, U32, Buffer, Chars, Layout, ShortBufferError
 
 
 class FileHeader(NamedTuple):

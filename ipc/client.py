@@ -9,11 +9,11 @@ import select
 import socket
 import time
 
-from ipc._ring import Ring
-from ipc.addresses import abstract_address, paths
-from ipc.annotations import Final
-from ipc.connection import LIMIT_BULK, LIMIT_NORMAL, Connection, IpcError, Rings
-from ipc.layouts.headers import (
+from aisexec_ipc._ring import Ring
+from aisexec_ipc.addresses import abstract_address, paths
+from aisexec_ipc.annotations import Final
+from aisexec_ipc.connection import LIMIT_BULK, LIMIT_NORMAL, Connection, IpcError, Rings
+from aisexec_ipc.layouts.headers import (
     CONNECT_ID,
     CONNECT_REQUEST,
     CONNECT_RESPONSE,
@@ -21,8 +21,8 @@ from ipc.layouts.headers import (
     ConnectRequest,
     ConnectResponse,
 )
-from ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MAX
-from ipc.waiting import Waiter, default_waiter, original
+from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MAX
+from aisexec_ipc.waiting import Waiter, default_waiter, original
 
 __all__ = ["LIMIT_BULK", "LIMIT_NORMAL", "Connection", "IpcError", "connect"]
 

@@ -19,11 +19,11 @@ import weakref
 from collections.abc import Callable, Iterator, Sequence
 from types import TracebackType
 
-from ipc._ring import Ring, RingError
-from ipc.annotations import Final
-from ipc.layout import Buffer
-from ipc.structure import NamedTuple
-from ipc.waiting import Waiter, poll_now
+from aisexec_ipc._ring import Ring, RingError
+from aisexec_ipc.annotations import Final
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.structure import NamedTuple
+from aisexec_ipc.waiting import Waiter, poll_now
 
 # While a response is awaited, the socket is looked at this often for the executive's death.
 ALIVE_CHECK_INTERVAL: Final = 0.25

@@ -6,7 +6,7 @@ import socket
 import struct
 from typing import Final
 
-from ipc.layouts.headers import (
+from aisexec_ipc.layouts.headers import (
     CONNECT_ID,
     CONNECT_REQUEST,
     CONNECT_RESPONSE,
@@ -14,8 +14,8 @@ from ipc.layouts.headers import (
     ConnectRequest,
     ConnectResponse,
 )
-from ipc.limits import MESSAGE_SIZE_MIN
-from ipc.ringset import Credentials, RingSet
+from aisexec_ipc.limits import MESSAGE_SIZE_MIN
+from aisexec_ipc.ringset import Credentials, RingSet
 
 CREDENTIALS: Final = struct.Struct("iII")
 # No room for anything but credentials: descriptors a client sends along are dropped by the kernel.

@@ -21,8 +21,8 @@ from collections.abc import Callable, Iterator
 from functools import cached_property
 from importlib import import_module
 
-from ipc.annotations import Annotated, Any, Generic, TypeVar, cast
-from ipc.structure import NamedTuple
+from aisexec_ipc.annotations import Annotated, Any, Generic, TypeVar, cast
+from aisexec_ipc.structure import NamedTuple
 
 U8 = Annotated[int, "B"]
 I8 = Annotated[int, "b"]

@@ -1,6 +1,6 @@
 """Every bound of the IPC rooms, by name.  Sizes are bytes, times are seconds unless said otherwise."""
 
-from ipc.annotations import Final
+from aisexec_ipc.annotations import Final
 
 # What the stock libraries ask for; ring files have exactly the size that follows from it.
 MESSAGE_SIZE: Final = 0x100000

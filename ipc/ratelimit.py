@@ -6,7 +6,7 @@ import syslog
 from collections.abc import Callable
 from time import monotonic
 
-from ipc.limits import CAUSES_MAX, LOG_INTERVAL
+from aisexec_ipc.limits import CAUSES_MAX, LOG_INTERVAL
 
 Log = Callable[[int, str], None]
 

@@ -6,7 +6,7 @@ import os
 from contextlib import suppress
 from typing import NamedTuple
 
-from ipc._ring import Ring
+from aisexec_ipc._ring import Ring
 
 HEADER_SUFFIX = "-header"
 DATA_SUFFIX = "-data"

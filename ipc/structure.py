@@ -5,7 +5,7 @@ A command that scripts call in loops declares a hundred of them, and that was a 
 
 from __future__ import annotations
 
-from ipc.annotations import TYPE_CHECKING
+from aisexec_ipc.annotations import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from typing import NamedTuple as NamedTuple

@@ -12,10 +12,10 @@ import time
 from contextlib import AbstractContextManager
 from types import ModuleType
 
-from ipc.annotations import TYPE_CHECKING, Any, Final, Protocol
+from aisexec_ipc.annotations import TYPE_CHECKING, Any, Final, Protocol
 
 if TYPE_CHECKING:
-    from ipc._ring import Ring
+    from aisexec_ipc._ring import Ring
 
 # A round trip takes 40 us; so many turns of the hub are tried before sleeping.
 EAGER_TURNS: Final = 16

@@ -13,8 +13,8 @@ import stat
 import struct
 from contextlib import suppress
 
-from ipc._ring import SharedMap
-from ipc.limits import (
+from aisexec_ipc._ring import SharedMap
+from aisexec_ipc.limits import (
     BUFFER_BYTES_PER_CLIENT_MAX,
     BUFFERS_MAX,
     BUFFERS_PER_CLIENT_MAX,

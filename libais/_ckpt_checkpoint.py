@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from types import TracebackType
 from typing import Any, Self
 
-from ipc.layout import Buffer
-from ipc.layouts.ckpt import (
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.ckpt import (
     CKPT_CHECKPOINT_REQUEST,
     CKPT_OVERWRITE_REQUEST,
     CKPT_RETENTION_REQUEST,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Any
 
-from ipc.layouts.ckpt import (
+from aisexec_ipc.layouts.ckpt import (
     CKPT_ITERATION_INITIALIZE_REQUEST,
     CKPT_ITERATION_INITIALIZE_RESPONSE,
     CKPT_ITERATION_REQUEST,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from ipc.layout import Buffer
-from ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag, CkptSection, CkptSectionState
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag, CkptSection, CkptSectionState
 from libais._sa_types import NANOSECONDS, Name, from_time, to_time
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from ipc.layouts.ckpt import (
+from aisexec_ipc.layouts.ckpt import (
     CKPT_READ_RESPONSE,
     CKPT_READ_RESULT,
     CKPT_VECTOR,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ipc.layouts.clm import ClmChange, ClmNode, ClmNotification
-from ipc.layouts.sa import name_of
+from aisexec_ipc.layouts.clm import ClmChange, ClmNode, ClmNotification
+from aisexec_ipc.layouts.sa import name_of
 
 Change = ClmChange
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ipc.layouts.cmap import (
+from aisexec_ipc.layouts.cmap import (
     HANDLE_REQUEST,
     HANDLE_RESPONSE,
     ITER_NEXT_RESPONSE,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ipc.layouts.cmap import KEY_MAX
+from aisexec_ipc.layouts.cmap import KEY_MAX
 from libais._cmap_types import encode_text
 from libais.errors import InvalidParamError, NameTooLongError
 

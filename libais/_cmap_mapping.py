@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, MutableMapping
 
-from ipc.annotations import TYPE_CHECKING
-from ipc.layouts.cmap import ValueType
+from aisexec_ipc.annotations import TYPE_CHECKING
+from aisexec_ipc.layouts.cmap import ValueType
 from libais._cmap_types import FLOATS, INTEGERS, Plain
 from libais.errors import InvalidParamError, NotExistError
 

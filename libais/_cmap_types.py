@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import struct
 
-from ipc.annotations import TYPE_CHECKING
-from ipc.layouts.cmap import NUMBER_FORMATS, TrackEvent, ValueType
-from ipc.structure import NamedTuple
+from aisexec_ipc.annotations import TYPE_CHECKING
+from aisexec_ipc.layouts.cmap import NUMBER_FORMATS, TrackEvent, ValueType
+from aisexec_ipc.structure import NamedTuple
 from libais._records import record
 
 if TYPE_CHECKING:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ipc.layouts.calls import payload
-from ipc.layouts.cpg import (
+from aisexec_ipc.layouts.calls import payload
+from aisexec_ipc.layouts.cpg import (
     DELIVER_EVENT,
     GROUP_NAME_MAX,
     PARTIAL_DELIVER_EVENT,
@@ -17,7 +17,7 @@ from ipc.layouts.cpg import (
     unpack_confchg,
     unpack_totem_confchg,
 )
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from libais._cpg_types import ConfigChange, Deliver, Event, Process, TotemChange
 from libais._types import RingId
 from libais.errors import LibraryError, NameTooLongError, NoMemoryError

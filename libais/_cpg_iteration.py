@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ipc.layouts.cpg import (
+from aisexec_ipc.layouts.cpg import (
     ITERATION_INITIALIZE_REQUEST,
     ITERATION_INITIALIZE_RESPONSE,
     ITERATION_NEXT_RESPONSE,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from ipc.layout import Buffer
-from ipc.limits import WRITE_PARTS_MAX
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.limits import WRITE_PARTS_MAX
 
 # One place is taken by the request's head.
 PARTS_MAX = WRITE_PARTS_MAX - 1

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
 
-from ipc.layouts.cpg import Reason
+from aisexec_ipc.layouts.cpg import Reason
 from libais._types import RingId
 
 

@@ -9,7 +9,7 @@ import secrets
 from collections.abc import Callable
 from types import TracebackType
 
-from ipc.layouts.cpg import (
+from aisexec_ipc.layouts.cpg import (
     MCAST_REQUEST,
     ZC_HEADER,
     ZC_MCAST_OFFSET,

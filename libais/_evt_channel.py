@@ -7,8 +7,8 @@ from collections.abc import Iterable, Sequence
 from types import TracebackType
 from typing import Any, Self
 
-from ipc.layout import Buffer
-from ipc.layouts.evt import (
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.evt import (
     EVENT_DATA_MAX,
     EVT_CHANNEL_REQUEST,
     EVT_CLEAR_REQUEST,

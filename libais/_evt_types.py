@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from ipc.layout import Buffer
-from ipc.layouts.evt import (
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.evt import (
     EVENT_ID_LOST,
     EVT_EVENT,
     EvtFilterType,

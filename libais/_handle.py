@@ -8,14 +8,14 @@ import sys
 import time
 import warnings
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from types import TracebackType
+from types import GenericAlias, TracebackType
 
-from ipc.annotations import TYPE_CHECKING, Generic, Self, TypeVar
-from ipc.client import LIMIT_NORMAL, Connection, connect
-from ipc.errors import CsError
-from ipc.layout import Buffer, Layout, ShortBufferError
-from ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
-from ipc.waiting import Waiter, default_waiter
+from aisexec_ipc.annotations import TYPE_CHECKING, Self, TypeVar
+from aisexec_ipc.client import LIMIT_NORMAL, Connection, connect
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer, Layout, ShortBufferError
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
+from aisexec_ipc.waiting import Waiter, default_waiter
 from libais._types import Dispatch
 from libais.errors import (
     BadHandleError,
@@ -28,7 +28,16 @@ from libais.errors import (
 from libais.limits import EVENTS_PER_TURN, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN
 
 if TYPE_CHECKING:
-    import asyncio  # takes longer to import than a short command runs
+    # They take longer to import than a short command runs.
+    import asyncio
+    from typing import Generic
+else:
+
+    class Generic:
+        """So that a handle can be subscripted."""
+
+        __class_getitem__ = classmethod(GenericAlias)
+
 
 NOT_RUNNING = frozenset({errno.ECONNREFUSED, errno.ENOTCONN, errno.ECONNRESET, errno.EPIPE})
 """What connecting says while the executive is about to start or to end."""

@@ -6,7 +6,7 @@ from abc import abstractmethod
 from collections.abc import Iterator
 from types import TracebackType
 
-from ipc.annotations import Any, Self, TypeVar
+from aisexec_ipc.annotations import Any, Self, TypeVar
 from libais._handle import ServiceHandle
 from libais.errors import LibraryError, NoSectionsError
 

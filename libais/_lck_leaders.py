@@ -10,7 +10,7 @@ import contextlib
 import struct
 from typing import Final, NamedTuple
 
-from ipc.waiting import Waiter
+from aisexec_ipc.waiting import Waiter
 from libais import ckpt
 from libais.errors import CsException, ExistError, InvalidParamError, NotExistError
 

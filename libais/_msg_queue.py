@@ -10,9 +10,9 @@ from itertools import islice, takewhile
 from types import TracebackType
 from typing import Any, Self
 
-from ipc.errors import CsError
-from ipc.layout import Buffer
-from ipc.layouts.msg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.msg import (
     ANY_NUMBER,
     ANY_SIZE,
     MSG_GET_MANY_REQUEST,

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from ipc.layout import Buffer, ShortBufferError
-from ipc.layouts.msg import (
+from aisexec_ipc.layout import Buffer, ShortBufferError
+from aisexec_ipc.layouts.msg import (
     DATA_MAX,
     MSG_NOTIFICATION,
     PRIORITIES,
@@ -20,7 +20,7 @@ from ipc.layouts.msg import (
     MsgReceivedResponse,
     MsgStatusResponse,
 )
-from ipc.layouts.sa import NAME_MAX, name_of
+from aisexec_ipc.layouts.sa import NAME_MAX, name_of
 from libais._sa_types import NANOSECONDS, Name, from_time
 from libais.errors import BusyError, InterruptError, InvalidParamError, TimedOutError, TooBigError
 

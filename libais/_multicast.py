@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from ipc.client import LIMIT_BULK
-from ipc.layout import Buffer
+from aisexec_ipc.client import LIMIT_BULK
+from aisexec_ipc.layout import Buffer
 from libais._handle import ContextHandle, E, Retry
 from libais.errors import TryAgainError, from_os_error
 

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Generic, Protocol, TypeVar
 
-from ipc.errors import CsError
-from ipc.waiting import Waiter
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.waiting import Waiter
 from libais._call_thread import CallThread
 from libais._handle import ServiceHandle
 from libais._sa_types import Name, encode

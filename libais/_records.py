@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ipc.annotations import Any, TypeVar
+from aisexec_ipc.annotations import Any, TypeVar
 
 T = TypeVar("T")
 

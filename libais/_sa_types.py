@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ipc.layouts.sa import TIME_END, SaName, pack_name
+from aisexec_ipc.layouts.sa import TIME_END, SaName, pack_name
 from libais.errors import InvalidParamError
 
 NANOSECONDS = 1_000_000_000

@@ -7,7 +7,7 @@ import struct
 from enum import IntEnum
 from typing import Final
 
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 from libais.errors import LibraryError, from_code
 from libais.limits import SAM_DATA_MAX
 

@@ -9,8 +9,8 @@ import signal
 from enum import Enum, auto
 from typing import Final
 
-from ipc.errors import CsError
-from ipc.waiting import original
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.waiting import original
 from libais._sam_executive import Keys, Quorum, State
 from libais._sam_pipe import Command, Pipes
 from libais.errors import CsException

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import IntEnum
 
-from ipc.structure import NamedTuple
+from aisexec_ipc.structure import NamedTuple
 
 
 class Dispatch(IntEnum):

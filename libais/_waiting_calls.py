@@ -6,12 +6,12 @@ import contextlib
 from collections.abc import Callable, Sequence
 from typing import Protocol, TypeVar
 
-from ipc.client import connect
-from ipc.connection import Connection
-from ipc.errors import CsError
-from ipc.layout import Buffer, Layout
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.waiting import Waiter
+from aisexec_ipc.client import connect
+from aisexec_ipc.connection import Connection
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer, Layout
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.waiting import Waiter
 from libais._handle import ServiceHandle
 from libais.errors import BadHandleError, CsException, from_code, from_os_error
 

@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType, TracebackType
 from typing import NamedTuple, Self
 
-from ipc.layouts.amf import (
+from aisexec_ipc.layouts.amf import (
     AMF_COMPONENT_NOTICE,
     AMF_COMPONENT_REQUEST,
     AMF_CSI_NOTICE,
@@ -43,9 +43,9 @@ from ipc.layouts.amf import (
     Invoked,
     unpack_attributes,
 )
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.sa import name_of
-from ipc.waiting import Waiter
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.sa import name_of
+from aisexec_ipc.waiting import Waiter
 from libais._handle import ServiceHandle
 from libais._sa_types import NANOSECONDS, decode, packed_name
 from libais.errors import BadHandleError, CsError, CsException, InvalidParamError

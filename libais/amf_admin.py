@@ -14,7 +14,7 @@ import struct
 from collections.abc import Callable, Sequence
 from typing import Never
 
-from ipc.layouts.amf import (
+from aisexec_ipc.layouts.amf import (
     AMF_ENTITY_REQUEST,
     AMF_LIST_REQUEST,
     AMF_LIST_RESPONSE,
@@ -35,8 +35,8 @@ from ipc.layouts.amf import (
     Row,
     unpack_rows,
 )
-from ipc.layouts.calls import BadMessageError
-from ipc.waiting import Waiter
+from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.waiting import Waiter
 from libais._handle import ServiceHandle
 from libais._sa_types import packed_name
 from libais.errors import BadOperationError, CsError, NotExistError, from_code

@@ -20,10 +20,10 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable
 
-from ipc.annotations import TYPE_CHECKING, Any, Final
-from ipc.errors import CsError
-from ipc.layouts.calls import pack_request
-from ipc.layouts.cfg import (
+from aisexec_ipc.annotations import TYPE_CHECKING, Any, Final
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_request
+from aisexec_ipc.layouts.cfg import (
     AF_INET,
     AF_INET6,
     KILL_NODE_REQUEST,
@@ -53,8 +53,8 @@ from ipc.layouts.cfg import (
     unpack_node_status,
     unpack_ring_status,
 )
-from ipc.structure import NamedTuple
-from ipc.waiting import Waiter
+from aisexec_ipc.structure import NamedTuple
+from aisexec_ipc.waiting import Waiter
 from libais._handle import ServiceHandle
 from libais._records import record
 from libais._types import Dispatch

@@ -16,8 +16,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from ipc.errors import CsError
-from ipc.layouts.ckpt import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.ckpt import (
     CKPT_CHECKPOINT_REQUEST,
     CKPT_OPEN_EVENT,
     CKPT_OPEN_REQUEST,
@@ -34,8 +34,8 @@ from ipc.layouts.ckpt import (
     CkptSectionState,
     CkptUnlinkRequest,
 )
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.waiting import Waiter
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.waiting import Waiter
 from libais._call_thread import awaitable
 from libais._ckpt_checkpoint import Checkpoint
 from libais._ckpt_mapping import DEFAULT, Mapping

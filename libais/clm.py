@@ -17,8 +17,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from ipc.errors import CsError
-from ipc.layouts.clm import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.clm import (
     ANY_NUMBER,
     CLM_NODE_GET_ASYNC_REQUEST,
     CLM_NODE_GET_EVENT,
@@ -37,9 +37,9 @@ from ipc.layouts.clm import (
     ClmTrackRequest,
     unpack_notifications,
 )
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
-from ipc.layouts.quorum import Track
-from ipc.waiting import Waiter
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.layouts.quorum import Track
+from aisexec_ipc.waiting import Waiter
 from libais._clm_types import Change, Node, NodeFound, Notification, View, to_node, to_view
 from libais._handle import ServiceHandle
 from libais._types import Dispatch

@@ -21,9 +21,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from types import TracebackType
 
-from ipc.annotations import Final
-from ipc.layouts.calls import payload
-from ipc.layouts.cmap import (
+from aisexec_ipc.annotations import Final
+from aisexec_ipc.layouts.calls import payload
+from aisexec_ipc.layouts.cmap import (
     ADJUST_INT_REQUEST,
     GET_REQUEST,
     GET_RESPONSE,
@@ -52,8 +52,8 @@ from ipc.layouts.cmap import (
     ValueType,
     unpack_notification,
 )
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.waiting import Waiter
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.waiting import Waiter
 from libais._cmap_iteration import Iteration
 from libais._cmap_keys import checked_key
 from libais._cmap_mapping import MapView

@@ -20,10 +20,10 @@ import contextlib
 import os
 from collections.abc import Callable, Sequence
 
-from ipc.client import LIMIT_BULK
-from ipc.layout import Buffer
-from ipc.layouts.calls import pack_request
-from ipc.layouts.cpg import (
+from aisexec_ipc.client import LIMIT_BULK
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.calls import pack_request
+from aisexec_ipc.layouts.cpg import (
     ATOMIC_MESSAGE_MAX,
     JOIN_REQUEST,
     LEAVE_REQUEST,
@@ -53,8 +53,8 @@ from ipc.layouts.cpg import (
     ZcFreeRequest,
     unpack_membership,
 )
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.waiting import Waiter
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.waiting import Waiter
 from libais._cpg_events import Decoder, checked_group, decode_group, processes
 from libais._cpg_iteration import Iteration
 from libais._cpg_message import flatten, fragments, total_size

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 
-from ipc.errors import CsError, from_errno, strerror
+from aisexec_ipc.errors import CsError, from_errno, strerror
 
 __all__ = ["CsError", "CsException", "error_class", "from_os_error", "strerror"]
 

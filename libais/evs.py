@@ -18,8 +18,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from ipc.layout import Buffer
-from ipc.layouts.evs import (
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.evs import (
     EVS_DELIVER_EVENT,
     EVS_GROUPS_REQUEST,
     EVS_GROUPS_RESPONSE,
@@ -38,8 +38,8 @@ from ipc.layouts.evs import (
     unpack_confchg,
     unpack_membership,
 )
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
-from ipc.waiting import Waiter
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.waiting import Waiter
 from libais._cpg_message import flatten, total_size
 from libais._multicast import MulticastHandle
 from libais._types import Dispatch, RingId

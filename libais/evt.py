@@ -20,9 +20,9 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from typing import Any
 
-from ipc.errors import CsError
-from ipc.layout import Buffer
-from ipc.layouts.evt import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.evt import (
     EVT_CHANNEL_REQUEST,
     EVT_OPEN_REQUEST,
     EVT_OPENED_NOTICE,
@@ -39,8 +39,8 @@ from ipc.layouts.evt import (
     EvtUnlinkRequest,
     unpack_taken,
 )
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.waiting import Waiter
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.waiting import Waiter
 from libais._call_thread import awaitable, finished
 from libais._evt_channel import Channel
 from libais._evt_fetched import BYTES_AT_ONCE, Fetched

@@ -30,8 +30,8 @@ from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple, Self, TypeVar
 
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.lck import (
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.lck import (
     LCK_FREE_REQUEST,
     LCK_LIST_REQUEST,
     LCK_LIST_RESPONSE,
@@ -59,8 +59,8 @@ from ipc.layouts.lck import (
     LckUnlockRequest,
     LckWaitRequest,
 )
-from ipc.layouts.sa import name_of
-from ipc.waiting import Waiter
+from aisexec_ipc.layouts.sa import name_of
+from aisexec_ipc.waiting import Waiter
 from libais._sa_types import Name, encode, packed_name, to_time
 from libais._types import Dispatch
 from libais._waiting_calls import WaitingHandle

@@ -1,6 +1,6 @@
 """Every bound of the client library, by name.  Sizes are bytes, times are seconds."""
 
-from ipc.annotations import Final
+from aisexec_ipc.annotations import Final
 
 # A message longer than this is refused when sent and not put together when received.
 MESSAGE_MAX: Final = 512 * 1024 * 1024

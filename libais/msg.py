@@ -22,9 +22,9 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
 from typing import Final, NamedTuple, TypeVar
 
-from ipc.layout import Buffer, Layout
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.msg import (
+from aisexec_ipc.layout import Buffer, Layout
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.msg import (
     ANY_NUMBER,
     ANY_SIZE,
     DATA_MAX,
@@ -72,9 +72,9 @@ from ipc.layouts.msg import (
     MsgTrackRequest,
     unpack_browsed,
 )
-from ipc.layouts.quorum import Track
-from ipc.layouts.sa import name_of
-from ipc.waiting import Waiter
+from aisexec_ipc.layouts.quorum import Track
+from aisexec_ipc.layouts.sa import name_of
+from aisexec_ipc.waiting import Waiter
 from libais._msg_queue import Queue, received, wait_for
 from libais._msg_types import (
     AREA_BYTES,

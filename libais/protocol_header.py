@@ -17,7 +17,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 
-from ipc.layout import Array, Chars, Layout, Nested
+from aisexec_ipc.layout import Array, Chars, Layout, Nested
 from libais.linking import LIBRARIES
 
 FOLDER: Final = Path(__file__).parent / "src"
@@ -43,9 +43,9 @@ KNOWN: Final = {"SaName": "SaNameT"}
 
 def modules() -> dict[str, str]:
     """Name of each generated header and the module it comes from."""
-    found = {"ipc_protocol.h": "ipc.layouts.headers"}
+    found = {"ipc_protocol.h": "aisexec_ipc.layouts.headers"}
     for service in sorted(LIBRARIES.keys() - LOCAL):
-        found[f"{service}_protocol.h"] = f"ipc.layouts.{service}"
+        found[f"{service}_protocol.h"] = f"aisexec_ipc.layouts.{service}"
     return found
 
 

@@ -16,8 +16,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
-from ipc.layouts.quorum import (
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.layouts.quorum import (
     GETQUORATE_RESPONSE,
     GETTYPE_RESPONSE,
     MODEL_GETTYPE_REQUEST,
@@ -34,8 +34,8 @@ from ipc.layouts.quorum import (
     unpack_v1_nodelist,
     unpack_v1_quorum,
 )
-from ipc.structure import NamedTuple
-from ipc.waiting import Waiter
+from aisexec_ipc.structure import NamedTuple
+from aisexec_ipc.waiting import Waiter
 from libais._handle import ContextHandle
 from libais._records import record
 from libais._types import Dispatch, RingId

@@ -26,7 +26,7 @@ from collections.abc import Callable
 from enum import Enum, IntFlag, auto
 from typing import ClassVar, Final
 
-from ipc.waiting import original
+from aisexec_ipc.waiting import original
 from libais._sam_executive import Keys, Quorum, State
 from libais._sam_pipe import Command, Pipes, pack_number, pair
 from libais._sam_supervisor import End, Watch

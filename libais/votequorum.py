@@ -15,10 +15,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from ipc.layout import ShortBufferError
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
-from ipc.layouts.quorum import Track
-from ipc.layouts.votequorum import (
+from aisexec_ipc.layout import ShortBufferError
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.layouts.quorum import Track
+from aisexec_ipc.layouts.votequorum import (
     EXPECTEDVOTES_EVENT,
     EXTRA_INFO_MAX,
     GET_EXTRA_INFO_REQUEST,
@@ -54,8 +54,8 @@ from ipc.layouts.votequorum import (
     unpack_nodelist,
     unpack_quorum,
 )
-from ipc.structure import NamedTuple
-from ipc.waiting import Waiter
+from aisexec_ipc.structure import NamedTuple
+from aisexec_ipc.waiting import Waiter
 from libais._handle import ContextHandle
 from libais._records import record
 from libais._types import Dispatch, RingId

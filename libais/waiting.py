@@ -1,5 +1,5 @@
 """How a program waits for the executive: its thread blocked, or other greenlets running meanwhile."""
 
-from ipc.waiting import GeventWaiter, ThreadWaiter
+from aisexec_ipc.waiting import GeventWaiter, ThreadWaiter
 
 __all__ = ["GeventWaiter", "ThreadWaiter"]

@@ -16,10 +16,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from types import FrameType
 from typing import Final
 
-from guard.child import adopt_orphans
-from guard.foreground import END, MESSAGE_MAX, STOP_TIME, News
-from guard.launch import launch
-from guard.processes import end_children
+from aisexec_guard.child import adopt_orphans
+from aisexec_guard.foreground import END, MESSAGE_MAX, STOP_TIME, News
+from aisexec_guard.launch import launch
+from aisexec_guard.processes import end_children
 from libais import lck
 from libais.errors import BadHandleError, LibraryError
 

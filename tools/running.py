@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ipc.annotations import Final
+from aisexec_ipc.annotations import Final
 from libais import cmap
 from libais.errors import CsException, NotExistError
 

@@ -15,7 +15,7 @@ import sys
 import time
 from collections.abc import Sequence
 
-from ipc.state_keys import AWAITED_KEY, DISK_KEY, GO_ON_KEY, in_words
+from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, GO_ON_KEY, in_words
 from libais import cmap
 from libais.errors import CsException, NotExistError
 

@@ -30,7 +30,7 @@ from aisexec.services.lck.numbers import FILE as LOCK_NUMBERS
 from aisexec.services.msg.messages import MSG_STORED
 from aisexec.services.msg.records import PREFIX as QUEUES
 from aisexec.services.msg.records import load_queues
-from ipc.layouts.msg import parts_of
+from aisexec_ipc.layouts.msg import parts_of
 from libais._sa_types import decode
 from libais.errors import CsException
 

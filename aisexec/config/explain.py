@@ -8,7 +8,7 @@ from aisexec.config.load import Loaded
 from aisexec.config.model import Derived, Effective, Quorum
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.services.lease_length import SPARE, STOPPING, lease_length
-from ipc.votes import votes_needed
+from aisexec_ipc.votes import votes_needed
 
 _UNITS = {"times": "", "rotations": "rotations", "token visits": "token visits"}
 

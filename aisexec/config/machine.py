@@ -322,7 +322,7 @@ def command_problem(program: str) -> str:
 
 def account_problem(user: str) -> str:
     """As the guard finds it."""
-    from guard.identity import NotPreparedError, find_account  # most nodes have no amf.conf
+    from aisexec_guard.identity import NotPreparedError, find_account  # most nodes have no amf.conf
 
     try:
         find_account(user)

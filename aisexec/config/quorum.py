@@ -10,7 +10,7 @@ from aisexec.config.problems import Problems
 from aisexec.config.schema import Values
 from aisexec.exit_codes import ExitCode
 from aisexec.services.votequorum.options import DeviceOptions
-from ipc.votes import TieBreaker
+from aisexec_ipc.votes import TieBreaker
 
 _NODEIDS = re.compile(r"[0-9]{1,10}(?: +[0-9]{1,10})*", re.ASCII)
 

@@ -1,4 +1,4 @@
-from ipc._histogram cimport Histogram
+from aisexec_ipc._histogram cimport Histogram
 
 cdef enum:
     KEPT = 100

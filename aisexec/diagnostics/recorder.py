@@ -15,7 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from ipc.blackbox import (
+from aisexec_ipc.blackbox import (
     PAGE,
     RING_OFFSET,
     TRAILER,

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
-from ipc._histogram import Histogram
+from aisexec_ipc._histogram import Histogram
 
 SAMPLE_AGE_MAX: Final = 0.001
 """Seconds: processor time is asked for no more often than this, it costs a system call."""

@@ -49,7 +49,7 @@ from aisexec.durable.records import (
     segment_salt,
 )
 from aisexec.durable.steps import Commit, DropSegments, NewSegment, Step
-from ipc.layout import Buffer
+from aisexec_ipc.layout import Buffer
 
 _PUT: Final = Kind.PUT
 _new: Final = tuple.__new__

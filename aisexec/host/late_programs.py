@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from aisexec.host.guard_files import record_of
 from aisexec.services.programs import NoPrograms, ProgramEvent, Programs
 from aisexec.totem.types import LOG_ERR
-from guard.protocol import SOCKET_SUFFIX
+from aisexec_guard.protocol import SOCKET_SUFFIX
 
 if TYPE_CHECKING:
     from aisexec.host.programs import GuardedPrograms, Log, Loop

@@ -19,11 +19,11 @@ from typing import Final, Protocol
 from aisexec.host.guard_files import name_of, record_of
 from aisexec.services.programs import Command, Mount, ProgramEvent, Resumed
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
-from guard import protocol
-from guard.executives import find_guard
-from guard.launch import launch
-from guard.lines import decode_report, encode
-from guard.protocol import LINE_MAX, NOT_UNDERSTOOD, Request
+from aisexec_guard import protocol
+from aisexec_guard.executives import find_guard
+from aisexec_guard.launch import launch
+from aisexec_guard.lines import decode_report, encode
+from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, Request
 
 ANSWER_TIME: Final = 5.0
 """Seconds without an answer: then the guard hangs, and is replaced, while the lease still holds."""

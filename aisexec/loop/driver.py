@@ -27,7 +27,7 @@ from aisexec.node.executive import Executive
 from aisexec.services.programs import ProgramEvent
 from aisexec.totem.types import LOG_NOTICE
 from aisexec.turn.runner import Loop, Runner
-from ipc.server.server import Server
+from aisexec_ipc.server.server import Server
 
 DRAIN_TIME = 0.25
 """Seconds that clients get at shutdown to read the events they have been sent."""

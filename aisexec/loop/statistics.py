@@ -9,7 +9,7 @@ from aisexec.services.cmap.stats_map import CONNECTION_KEYS, Connection
 from aisexec.totem.ring import CONTINUOUS_GATHER_WARNING
 from aisexec.totem.stack import Totem
 from aisexec.turn.runner import Runner
-from ipc.server.connection import Connection as ServerConnection
+from aisexec_ipc.server.connection import Connection as ServerConnection
 
 
 class Statistics:

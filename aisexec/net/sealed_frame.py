@@ -12,7 +12,7 @@ from enum import IntEnum
 from typing import Annotated, Final, NamedTuple
 
 from aisexec.totem.foreign import SEALED_MAGIC
-from ipc.layout import U8, U16, U32, U64, Chars, Layout
+from aisexec_ipc.layout import U8, U16, U32, U64, Chars, Layout
 
 MAGIC: Final = int.from_bytes(SEALED_MAGIC, "little")
 VERSION: Final = 1

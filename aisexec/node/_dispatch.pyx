@@ -16,9 +16,9 @@ import struct
 from aisexec.services.messages import EXEC_HEADER, GROUP_SERVICES
 from aisexec.services.base import AnomalyError
 from aisexec.totem.limits import EXECUTIVE_MESSAGE_MAX
-from ipc.layouts.cpg import BadMessageError
-from ipc.layout import ShortBufferError
-from ipc.layouts.headers import REQUEST_HEADER
+from aisexec_ipc.layouts.cpg import BadMessageError
+from aisexec_ipc.layout import ShortBufferError
+from aisexec_ipc.layouts.headers import REQUEST_HEADER
 
 cdef enum:
     HEADER = 16

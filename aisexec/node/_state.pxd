@@ -1,6 +1,6 @@
 from aisexec.services._multicasts cimport Multicasts
 from aisexec.totem._state cimport CoreState
-from ipc._event_batch cimport Batches, EventBatch
+from aisexec_ipc._event_batch cimport Batches, EventBatch
 
 
 cdef class SyncState:

@@ -6,8 +6,8 @@ from aisexec.node.sync import Sync
 from aisexec.services._multicasts import Multicasts
 from aisexec.services.base import Client, Service
 from aisexec.totem.core import Core
-from ipc._event_batch import Batches
-from ipc.layout import Buffer
+from aisexec_ipc._event_batch import Batches
+from aisexec_ipc.layout import Buffer
 
 class SyncState:
     """The part of `sync.Sync` that others ask for."""

@@ -26,10 +26,10 @@ from aisexec.services.options import ExecutiveOptions, Findings, Reconfiguration
 from aisexec.services.timers import Alarm
 from aisexec.totem.stack import Totem
 from aisexec.totem.types import Log
-from ipc._event_batch import Batches
-from ipc.errors import CsError
-from ipc.layout import Buffer
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc._event_batch import Batches
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 
 _ERROR_AT = RESPONSE_HEADER.offset_of("error")
 _NO_RESOURCES = int(CsError.NO_RESOURCES)

@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 from aisexec.durable.steps import Step
 from aisexec.totem.types import Effect
-from ipc._event_batch import EventBatch
-from ipc.layout import Buffer
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc.layout import Buffer
 
 
 class Respond(NamedTuple):

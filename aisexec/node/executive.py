@@ -67,9 +67,9 @@ from aisexec.totem.types import (
     Configuration,
     Log,
 )
-from ipc._event_batch import Batches
-from ipc.errors import CsError
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, ResponseHeader
+from aisexec_ipc._event_batch import Batches
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, ResponseHeader
 
 
 class Executive(NodeState):

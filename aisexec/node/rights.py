@@ -7,13 +7,13 @@ from typing import Any, Final
 
 from aisexec.services.base import Client, Request, Service
 from aisexec.services.options import Named, Right
-from ipc.layouts.amf import AmfRequest
-from ipc.layouts.cfg import CfgRequest
-from ipc.layouts.cmap import CmapRequest
-from ipc.layouts.cpg import CpgRequest
-from ipc.layouts.lck import LckRequest
-from ipc.layouts.msg import MsgRequest
-from ipc.layouts.votequorum import VotequorumRequest
+from aisexec_ipc.layouts.amf import AmfRequest
+from aisexec_ipc.layouts.cfg import CfgRequest
+from aisexec_ipc.layouts.cmap import CmapRequest
+from aisexec_ipc.layouts.cpg import CpgRequest
+from aisexec_ipc.layouts.lck import LckRequest
+from aisexec_ipc.layouts.msg import MsgRequest
+from aisexec_ipc.layouts.votequorum import VotequorumRequest
 
 EVERYTHING: Final = None
 

@@ -16,11 +16,11 @@ from aisexec.limits import ADMISSION_VISITS
 from aisexec.services.messages import exec_id
 from aisexec.services.cpg import joinlist as cpg_joinlist
 from aisexec.totem import stack
-from ipc.layouts import cpg as cpg_layouts
-from ipc.layouts import evs as evs_layouts
+from aisexec_ipc.layouts import cpg as cpg_layouts
+from aisexec_ipc.layouts import evs as evs_layouts
 
 
-cdef packed struct McastRequest:  # ipc.layouts.cpg.MCAST_REQUEST
+cdef packed struct McastRequest:  # aisexec_ipc.layouts.cpg.MCAST_REQUEST
     int32_t id
     int32_t pad1
     int32_t size

@@ -1,7 +1,7 @@
 from libc.stdint cimport uint32_t
 
 from aisexec.totem._assembly cimport Sink
-from ipc._event_batch cimport Batches, EventBatch
+from aisexec_ipc._event_batch cimport Batches, EventBatch
 
 
 cdef class Target:

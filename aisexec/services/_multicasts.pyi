@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from aisexec.totem.assembly import Sink
-from ipc._event_batch import Batches, EventBatch
+from aisexec_ipc._event_batch import Batches, EventBatch
 
 class Multicasts(Sink):
     """Takes ordinary cpg and evs multicasts; what is wrong with one is found out and said by the engine."""

@@ -5,7 +5,7 @@ from libc.stdint cimport int32_t, uint16_t, uint32_t
 from libc.string cimport memcmp, memcpy
 
 from aisexec.totem._assembly cimport Sink
-from ipc._event_batch cimport Batches, EventBatch
+from aisexec_ipc._event_batch cimport Batches, EventBatch
 
 import copy
 
@@ -13,8 +13,8 @@ from aisexec.services.messages import CPG_MCAST, EXEC_HEADER, GROUP_NAME, GROUP_
 from aisexec.services.base import AnomalyError
 from aisexec.services.cpg.joinlist import MCAST, SERVICE, exec_name
 from aisexec.services.evs import messages as evs_messages
-from ipc.layouts import evs as evs_layouts
-from ipc.layouts.cpg import DELIVER_EVENT, DELIVER_MAX, pack_deliver
+from aisexec_ipc.layouts import evs as evs_layouts
+from aisexec_ipc.layouts.cpg import DELIVER_EVENT, DELIVER_MAX, pack_deliver
 
 cdef enum:
     TARGETS_MAX = 4096  # groups times nodes that are remembered

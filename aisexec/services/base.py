@@ -18,8 +18,8 @@ from aisexec.services.options import ExecutiveOptions, Findings, Reconfiguration
 from aisexec.services.programs import ProgramEvent
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import Configuration, RingId
-from ipc._event_batch import Batches
-from ipc.layout import Buffer
+from aisexec_ipc._event_batch import Batches
+from aisexec_ipc.layout import Buffer
 
 
 class Client(NamedTuple):

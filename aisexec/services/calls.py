@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
 from aisexec.services.base import Client, Context, Request
-from ipc.layout import ShortBufferError
-from ipc.layouts.calls import BadMessageError, Call
+from aisexec_ipc.layout import ShortBufferError
+from aisexec_ipc.layouts.calls import BadMessageError, Call
 
 P = TypeVar("P")
 

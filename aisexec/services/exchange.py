@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Final, Generic, NamedTuple, TypeVar
 
 from aisexec.services.messages import EXEC_HEADER, ExecHeader
-from ipc.layout import U32, U64, Layout, Nested
+from aisexec_ipc.layout import U32, U64, Layout, Nested
 
 E = TypeVar("E")
 

@@ -29,7 +29,7 @@ from aisexec.services.deadlines import Deadlines
 from aisexec.services.lease import lease
 from aisexec.services.lease_length import STOPPING
 from aisexec.totem.types import Configuration
-from ipc.votes import votes_needed
+from aisexec_ipc.votes import votes_needed
 
 
 class Claim(IntEnum):

@@ -11,7 +11,7 @@ from aisexec.limits import SYNC_SERVICES_MAX
 from aisexec.totem.limits import PROCESSOR_COUNT_MAX
 from aisexec.totem.types import RingId
 from aisexec.totem.wire import RING_ID
-from ipc.layout import I32, U8, U16, U32, U64, Array, Chars, Layout, Nested
+from aisexec_ipc.layout import I32, U8, U16, U32, U64, Array, Chars, Layout, Nested
 
 GROUP_SERVICES: Final = b"a"
 GROUP_SYNC: Final = b"sync"

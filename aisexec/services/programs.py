@@ -12,16 +12,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
-from guard.protocol import UNKNOWN_STATUS as UNKNOWN_STATUS
-from guard.protocol import Addressed as Addressed
-from guard.protocol import Clean as Clean
-from guard.protocol import Ended as Ended
-from guard.protocol import Held as Held
-from guard.protocol import Mounted as Mounted
-from guard.protocol import Ran as Ran
-from guard.protocol import Started as Started
-from guard.protocol import Stopped as Stopped
-from guard.protocol import Watched as Watched
+from aisexec_guard.protocol import UNKNOWN_STATUS as UNKNOWN_STATUS
+from aisexec_guard.protocol import Addressed as Addressed
+from aisexec_guard.protocol import Clean as Clean
+from aisexec_guard.protocol import Ended as Ended
+from aisexec_guard.protocol import Held as Held
+from aisexec_guard.protocol import Mounted as Mounted
+from aisexec_guard.protocol import Ran as Ran
+from aisexec_guard.protocol import Started as Started
+from aisexec_guard.protocol import Stopped as Stopped
+from aisexec_guard.protocol import Watched as Watched
 
 
 class Command(NamedTuple):

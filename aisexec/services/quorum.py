@@ -8,9 +8,9 @@ from typing import ClassVar
 from aisexec.services.base import Client, Context, Request, Service
 from aisexec.services.calls import request_table
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, RingId
-from ipc.errors import CsError
-from ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
-from ipc.layouts.quorum import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
+from aisexec_ipc.layouts.quorum import (
     CALLS,
     GETQUORATE_RESPONSE,
     GETTYPE_RESPONSE,

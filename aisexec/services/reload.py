@@ -39,7 +39,7 @@ from aisexec.services.messages import (
 from aisexec.services.options import Findings, Reconfiguration
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 
 CHECK, VERDICT = range(2)
 CFG_ID = 1

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from ipc.layout import Buffer
+from aisexec_ipc.layout import Buffer
 
 class PacketError(ValueError):
     """A packet whose counts and lengths do not fit its size."""

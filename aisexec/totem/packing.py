@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from aisexec.totem._packing import Packer
-from ipc.layout import U8, U16, Layout
+from aisexec_ipc.layout import U8, U16, Layout
 
 __all__ = ["LENGTH_SIZE", "PACKET_HEAD", "Packer", "PacketHead"]
 

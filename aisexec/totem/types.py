@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, Protocol
 
-from ipc.layout import U32, U64
+from aisexec_ipc.layout import U32, U64
 
 
 class RingId(NamedTuple):

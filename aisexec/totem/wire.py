@@ -15,7 +15,7 @@ from typing import Annotated, Final, NamedTuple
 from aisexec.totem.foreign import PLAIN_MAGIC, name_format
 from aisexec.totem.limits import PROCESSOR_COUNT_MAX, RETRANSMIT_ENTRIES_MAX, RING_SEQ_MAX
 from aisexec.totem.types import RingId
-from ipc.layout import I32, U8, U16, U32, U64, Layout, Nested
+from aisexec_ipc.layout import I32, U8, U16, U32, U64, Layout, Nested
 
 MAGIC: Final = 0xC070
 VERSION: Final = 3

@@ -2,9 +2,9 @@ from aisexec.node._dispatch cimport Dispatch
 from aisexec.node._state cimport NodeState
 from aisexec.services._admission cimport MulticastAdmission
 from aisexec.turn._environment cimport Call, Environment
-from ipc._event_batch cimport EventBatch
-from ipc._histogram cimport Histogram
-from ipc.server._state cimport ConnectionState, RequestsState, ServerState
+from aisexec_ipc._event_batch cimport EventBatch
+from aisexec_ipc._histogram cimport Histogram
+from aisexec_ipc.server._state cimport ConnectionState, RequestsState, ServerState
 
 cdef enum:
     CALLS_MAX = 16

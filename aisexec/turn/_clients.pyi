@@ -1,7 +1,7 @@
 from aisexec.node.executive import Executive
 from aisexec.turn._environment import Environment
-from ipc._event_batch import EventBatch
-from ipc.server.server import Server
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc.server.server import Server
 
 class Clients:
     """What clients mostly want of an executive whose token goes round: multicasts taken, events announced.

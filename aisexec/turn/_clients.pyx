@@ -6,13 +6,13 @@ from cpython.list cimport PyList_GET_SIZE
 from aisexec.node._dispatch cimport Dispatch
 from aisexec.totem._state cimport CoreState
 from aisexec.turn._environment cimport Call, Environment
-from ipc._event_batch cimport EventBatch
-from ipc._histogram cimport Histogram
-from ipc.server._state cimport ConnectionState, RequestsState
+from aisexec_ipc._event_batch cimport EventBatch
+from aisexec_ipc._histogram cimport Histogram
+from aisexec_ipc.server._state cimport ConnectionState, RequestsState
 
 from aisexec.node.effects import Respond
 from aisexec.turn import callers, pacing
-from ipc.limits import REFUSALS_PER_TURN, REQUESTS_PER_TURN
+from aisexec_ipc.limits import REFUSALS_PER_TURN, REQUESTS_PER_TURN
 
 cdef enum:
     # Times that a wait is as long as it was to be, when questions are answered in it.

@@ -12,8 +12,8 @@ from aisexec.node._state cimport NodeState
 from aisexec.totem._reception cimport deliver_due, receive_frames, token_among
 from aisexec.totem._state cimport CoreState
 from aisexec.totem._visit cimport is_for_us_alone
-from ipc._event_batch cimport EventBatch
-from ipc._histogram cimport Histogram
+from aisexec_ipc._event_batch cimport EventBatch
+from aisexec_ipc._histogram cimport Histogram
 
 from aisexec.turn.pacing import (
     ASKS_AGAIN, MISSES_MAX, PAUSES_MAX, REPLY_MAX, REPLY_MIN, SINGLE_MAX, STREAM_MIN, TALK_MAX)

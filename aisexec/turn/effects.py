@@ -9,10 +9,10 @@ from aisexec.net._transport import FrameTransport
 from aisexec.node.effects import FOR_CLIENTS, CloseClient, Event, Events, ExecutiveEffect, Respond
 from aisexec.node.executive import Executive
 from aisexec.turn._turn import send_frames
-from ipc._event_batch import EventBatch
-from ipc.layout import Buffer
-from ipc.server.connection import Connection
-from ipc.server.server import Server
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.server.connection import Connection
+from aisexec_ipc.server.server import Server
 
 
 class Effects:

@@ -10,7 +10,7 @@ from aisexec.turn.callers import Callers
 from aisexec.turn.pacing import pause
 from aisexec.turn.slow_readers import FAR_BEHIND, TOKEN_SHARE, Reader, SlowReaders
 from aisexec.turn.starvation import Starvation
-from ipc.server.server import Server
+from aisexec_ipc.server.server import Server
 
 
 class ClientPolling:

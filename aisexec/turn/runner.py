@@ -24,9 +24,9 @@ from aisexec.turn._environment import Environment
 from aisexec.turn._turn import Turn
 from aisexec.turn.effects import Effects
 from aisexec.turn.polling import ClientPolling
-from ipc.ringset import Credentials
-from ipc.server.connection import Connection
-from ipc.server.server import Handler, Server
+from aisexec_ipc.ringset import Credentials
+from aisexec_ipc.server.connection import Connection
+from aisexec_ipc.server.server import Handler, Server
 
 TOKEN_PATIENCE: Final = 0.005
 """Seconds without a token after which clients are no longer left waiting for it."""

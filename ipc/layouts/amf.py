@@ -14,13 +14,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
 
-from ipc.annotations import Annotated, Final
-from ipc.errors import CsError
-from ipc.layout import I32, I64, U16, U32, U64, Buffer, Chars, Layout, Nested
-from ipc.layouts.calls import BadMessageError, Call, payload
-from ipc.layouts.headers import WideI32
-from ipc.layouts.sa import SA_NAME, SaName
-from ipc.structure import NamedTuple
+from aisexec_ipc.annotations import Annotated, Final
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import I32, I64, U16, U32, U64, Buffer, Chars, Layout, Nested
+from aisexec_ipc.layouts.calls import BadMessageError, Call, payload
+from aisexec_ipc.layouts.headers import WideI32
+from aisexec_ipc.layouts.sa import SA_NAME, SaName
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME: Final = "amf"
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from ipc.annotations import Any
-from ipc.errors import CsError
-from ipc.layout import Buffer, Layout
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader, ResponseHeader
-from ipc.structure import NamedTuple
+from aisexec_ipc.annotations import Any
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer, Layout
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader, ResponseHeader
+from aisexec_ipc.structure import NamedTuple
 
 
 class Call(NamedTuple):

@@ -6,17 +6,17 @@ from collections.abc import Sequence
 from enum import IntEnum
 from types import MappingProxyType
 
-from ipc.annotations import Annotated
-from ipc.errors import CsError
-from ipc.layout import I32, U8, U16, U32, Buffer, Chars, Layout, Nested
-from ipc.layouts.calls import BadMessageError, Call
-from ipc.layouts.headers import (
+from aisexec_ipc.annotations import Annotated
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import I32, U8, U16, U32, Buffer, Chars, Layout, Nested
+from aisexec_ipc.layouts.calls import BadMessageError, Call
+from aisexec_ipc.layouts.headers import (
     REQUEST_HEADER,
     RESPONSE_HEADER,
     ResponseHeader,
     WideI32,
 )
-from ipc.structure import NamedTuple
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME = "cfg"
 

@@ -25,13 +25,13 @@ from enum import IntEnum, IntFlag
 from types import MappingProxyType
 from typing import Annotated, Final
 
-from ipc.errors import CsError
-from ipc.layout import I64, U32, U64, Buffer, Layout, Nested
-from ipc.layouts.calls import BadMessageError, Call, payload
-from ipc.layouts.headers import WideI32
-from ipc.layouts.sa import SA_NAME, SaName
-from ipc.limits import MESSAGE_SIZE
-from ipc.structure import NamedTuple
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import I64, U32, U64, Buffer, Layout, Nested
+from aisexec_ipc.layouts.calls import BadMessageError, Call, payload
+from aisexec_ipc.layouts.headers import WideI32
+from aisexec_ipc.layouts.sa import SA_NAME, SaName
+from aisexec_ipc.limits import MESSAGE_SIZE
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME: Final = "ckpt"
 

@@ -7,12 +7,12 @@ from enum import IntEnum
 from types import MappingProxyType
 from typing import Annotated, Final
 
-from ipc.errors import CsError
-from ipc.layout import U32, U64, Buffer, Chars, Layout, Nested, ShortBufferError
-from ipc.layouts.calls import BadMessageError, Call
-from ipc.layouts.headers import REQUEST_HEADER, WideI32, WideU32
-from ipc.layouts.sa import SA_NAME, SaName, Time
-from ipc.structure import NamedTuple
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import U32, U64, Buffer, Chars, Layout, Nested, ShortBufferError
+from aisexec_ipc.layouts.calls import BadMessageError, Call
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, WideI32, WideU32
+from aisexec_ipc.layouts.sa import SA_NAME, SaName, Time
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME: Final = "clm"
 

@@ -11,11 +11,11 @@ from collections.abc import Mapping
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
 
-from ipc.annotations import Annotated, Protocol
-from ipc.errors import CsError
-from ipc.layout import I32, U8, U16, U64, Buffer, Chars, Layout
-from ipc.layouts.calls import BadMessageError, Call, payload
-from ipc.structure import NamedTuple
+from aisexec_ipc.annotations import Annotated, Protocol
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import I32, U8, U16, U64, Buffer, Chars, Layout
+from aisexec_ipc.layouts.calls import BadMessageError, Call, payload
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME = "cmap"
 

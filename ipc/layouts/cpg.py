@@ -12,16 +12,16 @@ from enum import IntEnum, IntFlag
 from types import MappingProxyType
 from typing import Annotated, Protocol
 
-from ipc.errors import CsError
-from ipc.layout import I32, U32, U64, Buffer, Chars, Layout, ShortBufferError
-from ipc.layouts.calls import BadMessageError, Call
-from ipc.layouts.headers import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import I32, U32, U64, Buffer, Chars, Layout, ShortBufferError
+from aisexec_ipc.layouts.calls import BadMessageError, Call
+from aisexec_ipc.layouts.headers import (
     REQUEST_HEADER,
     WideI32,
     WideU32,
 )
-from ipc.limits import MESSAGE_SIZE
-from ipc.structure import NamedTuple
+from aisexec_ipc.limits import MESSAGE_SIZE
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME = "cpg"
 

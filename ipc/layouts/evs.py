@@ -12,12 +12,12 @@ from enum import IntEnum
 from types import MappingProxyType
 from typing import Final
 
-from ipc.errors import CsError
-from ipc.layout import U32, U64, Buffer, Layout
-from ipc.layouts.calls import BadMessageError, Call, payload
-from ipc.layouts.headers import REQUEST_HEADER, WideI32, WideU32
-from ipc.limits import MESSAGE_SIZE
-from ipc.structure import NamedTuple
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import U32, U64, Buffer, Layout
+from aisexec_ipc.layouts.calls import BadMessageError, Call, payload
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, WideI32, WideU32
+from aisexec_ipc.limits import MESSAGE_SIZE
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME: Final = "evs"
 

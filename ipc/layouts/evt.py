@@ -20,11 +20,11 @@ from enum import IntEnum, IntFlag
 from types import MappingProxyType
 from typing import Annotated, Final
 
-from ipc.layout import I64, U8, U16, U32, U64, Buffer, Layout, Nested, ShortBufferError
-from ipc.layouts.calls import BadMessageError, Call
-from ipc.layouts.headers import REQUEST_HEADER, WideI32
-from ipc.layouts.sa import NAME_MAX, SA_NAME, SaName
-from ipc.structure import NamedTuple
+from aisexec_ipc.layout import I64, U8, U16, U32, U64, Buffer, Layout, Nested, ShortBufferError
+from aisexec_ipc.layouts.calls import BadMessageError, Call
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, WideI32
+from aisexec_ipc.layouts.sa import NAME_MAX, SA_NAME, SaName
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME: Final = "evt"
 

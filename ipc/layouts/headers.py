@@ -6,9 +6,9 @@ uninitialised, so it is never read and written as zeros.
 
 from __future__ import annotations
 
-from ipc.annotations import Annotated
-from ipc.layout import I32, U32, U64, Chars, Layout
-from ipc.structure import NamedTuple
+from aisexec_ipc.annotations import Annotated
+from aisexec_ipc.layout import I32, U32, U64, Chars, Layout
+from aisexec_ipc.structure import NamedTuple
 
 # A 32-bit field that owns the four padding bytes behind it, for structures that mix eight-aligned
 # header fields with naturally aligned ones.

@@ -14,11 +14,11 @@ from enum import IntEnum, IntFlag
 from types import MappingProxyType
 from typing import Annotated, Final
 
-from ipc.layout import I64, U32, U64, Layout, Nested
-from ipc.layouts.calls import Call
-from ipc.layouts.headers import REQUEST_HEADER, WideI32
-from ipc.layouts.sa import SA_NAME, SaName
-from ipc.structure import NamedTuple
+from aisexec_ipc.layout import I64, U32, U64, Layout, Nested
+from aisexec_ipc.layouts.calls import Call
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, WideI32
+from aisexec_ipc.layouts.sa import SA_NAME, SaName
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME: Final = "lck"
 

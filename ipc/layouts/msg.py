@@ -23,11 +23,11 @@ from enum import IntEnum, IntFlag
 from types import MappingProxyType
 from typing import Annotated, Final
 
-from ipc.layout import I64, U8, U16, U32, U64, Array, Buffer, Layout, Nested
-from ipc.layouts.calls import Call, payload
-from ipc.layouts.headers import RESPONSE_HEADER, WideI32
-from ipc.layouts.sa import SA_NAME, SaName
-from ipc.structure import NamedTuple
+from aisexec_ipc.layout import I64, U8, U16, U32, U64, Array, Buffer, Layout, Nested
+from aisexec_ipc.layouts.calls import Call, payload
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER, WideI32
+from aisexec_ipc.layouts.sa import SA_NAME, SaName
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME: Final = "msg"
 

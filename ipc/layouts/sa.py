@@ -5,9 +5,9 @@ Results of calls are SaAisErrorT, whose numbers are those of cs_error_t: see ipc
 
 from __future__ import annotations
 
-from ipc.annotations import Annotated, Final
-from ipc.layout import I64, U16, Chars, Layout
-from ipc.structure import NamedTuple
+from aisexec_ipc.annotations import Annotated, Final
+from aisexec_ipc.layout import I64, U16, Chars, Layout
+from aisexec_ipc.structure import NamedTuple
 
 NAME_MAX: Final = 256
 """SA_MAX_NAME_LENGTH, in bytes."""

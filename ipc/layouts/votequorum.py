@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
 
-from ipc.annotations import Annotated, Any
-from ipc.errors import CsError
-from ipc.layout import I32, U32, U64, Buffer, Chars, Layout, ShortBufferError
-from ipc.layouts.calls import Call
-from ipc.layouts.headers import REQUEST_HEADER, WideI32
-from ipc.structure import NamedTuple
+from aisexec_ipc.annotations import Annotated, Any
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import I32, U32, U64, Buffer, Chars, Layout, ShortBufferError
+from aisexec_ipc.layouts.calls import Call
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, WideI32
+from aisexec_ipc.structure import NamedTuple
 
 SERVICE_NAME = "votequorum"
 

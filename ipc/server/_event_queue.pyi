@@ -4,8 +4,8 @@ A client that lags behind gets most of its events from here: an object for each 
 of their way.
 """
 
-from ipc._event_batch import EventBatch
-from ipc._ring import Ring
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc._ring import Ring
 
 class EventQueue:
     """First in, first out."""

@@ -6,8 +6,8 @@ from libc.stdint cimport uint32_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy
 
-from ipc._event_batch cimport EventBatch, Span
-from ipc._ring cimport Ring
+from aisexec_ipc._event_batch cimport EventBatch, Span
+from aisexec_ipc._ring cimport Ring
 
 cdef enum:
     FIRST = 4096 - 64  # of a queue: thousands of clients may each have a short event that waits

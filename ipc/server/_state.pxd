@@ -1,5 +1,5 @@
-from ipc._event_batch cimport EventBatch
-from ipc._ring cimport Ring
+from aisexec_ipc._event_batch cimport EventBatch
+from aisexec_ipc._ring cimport Ring
 
 
 cdef class ClientCounts:

@@ -1,11 +1,11 @@
 from collections import deque
 
-from ipc._event_batch import EventBatch
-from ipc._ring import Ring
-from ipc.server._event_queue import EventQueue
-from ipc.server.connection import Connection, Owner
-from ipc.server.requests import Requests
-from ipc.server.stats import ConnectionStats
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc._ring import Ring
+from aisexec_ipc.server._event_queue import EventQueue
+from aisexec_ipc.server.connection import Connection, Owner
+from aisexec_ipc.server.requests import Requests
+from aisexec_ipc.server.stats import ConnectionStats
 
 class ClientCounts:
     """The part of `stats.ConnectionStats` that each request and event changes."""

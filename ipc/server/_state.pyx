@@ -3,10 +3,10 @@
 
 from cpython.list cimport PyList_GET_SIZE
 
-from ipc._event_batch cimport EventBatch
+from aisexec_ipc._event_batch cimport EventBatch
 
-from ipc._ring import RingError
-from ipc.limits import READ_BYTES_MAX, READ_BYTES_WITHOUT_ROOM
+from aisexec_ipc._ring import RingError
+from aisexec_ipc.limits import READ_BYTES_MAX, READ_BYTES_WITHOUT_ROOM
 
 cdef Py_ssize_t _bytes_max = READ_BYTES_MAX
 cdef Py_ssize_t _bytes_without_room = READ_BYTES_WITHOUT_ROOM

@@ -12,9 +12,9 @@ from contextlib import suppress
 from time import monotonic
 from typing import Protocol
 
-from ipc.addresses import abstract_address, paths
-from ipc.handshake import Handshake, HandshakeError, agreed_size
-from ipc.limits import (
+from aisexec_ipc.addresses import abstract_address, paths
+from aisexec_ipc.handshake import Handshake, HandshakeError, agreed_size
+from aisexec_ipc.limits import (
     ACCEPT_PAUSE,
     ACCEPTS_PER_TURN,
     CLIENTS_MAX,
@@ -26,10 +26,10 @@ from ipc.limits import (
     LISTEN_BACKLOG,
     MESSAGE_SIZE_MAX,
 )
-from ipc.ratelimit import DEBUG, ERROR, NOTICE, WARNING, LimitedLog
-from ipc.ringset import Credentials
-from ipc.server.connection import process_name
-from ipc.server.stats import Refusal, ServerStats
+from aisexec_ipc.ratelimit import DEBUG, ERROR, NOTICE, WARNING, LimitedLog
+from aisexec_ipc.ringset import Credentials
+from aisexec_ipc.server.connection import process_name
+from aisexec_ipc.server.stats import Refusal, ServerStats
 
 READ = select.EPOLLIN | select.EPOLLRDHUP
 

@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Protocol
 
-from ipc._event_batch import EventBatch
-from ipc._ring import RingError
-from ipc.layout import Buffer
-from ipc.limits import (
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc._ring import RingError
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.limits import (
     EVENT_QUEUE_BYTES_MAX,
     EVENTS_AHEAD,
     PROCESS_NAME_MAX,
@@ -23,11 +23,11 @@ from ipc.limits import (
     UNREAD_SHARE,
     WRITE_PARTS_MAX,
 )
-from ipc.ringset import Credentials, RingSet
-from ipc.server._event_queue import EventQueue
-from ipc.server._state import ConnectionState
-from ipc.server.stats import ConnectionStats, CutOff
-from ipc.zerocopy import BufferCount, BufferTable
+from aisexec_ipc.ringset import Credentials, RingSet
+from aisexec_ipc.server._event_queue import EventQueue
+from aisexec_ipc.server._state import ConnectionState
+from aisexec_ipc.server.stats import ConnectionStats, CutOff
+from aisexec_ipc.zerocopy import BufferCount, BufferTable
 
 # An event is announced by one byte on the socket; its value means nothing.
 ANNOUNCEMENT = memoryview(bytes(4096))

@@ -11,15 +11,15 @@ from collections import deque
 from collections.abc import Callable
 from typing import Protocol
 
-from ipc.layouts.headers import REQUEST_HEADER
-from ipc.limits import (
+from aisexec_ipc.layouts.headers import REQUEST_HEADER
+from aisexec_ipc.limits import (
     REFUSALS_PER_TURN,
     REQUESTS_PER_TURN,
     TURN_TIME,
 )
-from ipc.server._state import RequestsState
-from ipc.server.connection import DISCONNECTED, Connection
-from ipc.server.stats import CutOff, ServerStats
+from aisexec_ipc.server._state import RequestsState
+from aisexec_ipc.server.connection import DISCONNECTED, Connection
+from aisexec_ipc.server.stats import CutOff, ServerStats
 
 
 class Taker(Protocol):

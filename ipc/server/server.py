@@ -19,8 +19,8 @@ from itertools import islice
 from time import monotonic
 from typing import Protocol
 
-from ipc.handshake import Handshake, HandshakeError
-from ipc.limits import (
+from aisexec_ipc.handshake import Handshake, HandshakeError
+from aisexec_ipc.limits import (
     CLIENTS_MAX,
     CLIENTS_PER_PROCESS_MAX,
     CLOSING_TIME,
@@ -29,14 +29,14 @@ from ipc.limits import (
     EVENT_RETRY_MIN,
     QUEUES_TOTAL_BYTES_MAX,
 )
-from ipc.ratelimit import DEBUG, ERROR, WARNING, LimitedLog, Log
-from ipc.ringset import Credentials, RingSet
-from ipc.server._state import ServerState
-from ipc.server.acceptor import READ, Acceptor, Poll
-from ipc.server.connection import DISCONNECTED, Connection, process_name
-from ipc.server.requests import Requests
-from ipc.server.stats import CutOff, Refusal, ServerStats
-from ipc.zerocopy import BufferCount
+from aisexec_ipc.ratelimit import DEBUG, ERROR, WARNING, LimitedLog, Log
+from aisexec_ipc.ringset import Credentials, RingSet
+from aisexec_ipc.server._state import ServerState
+from aisexec_ipc.server.acceptor import READ, Acceptor, Poll
+from aisexec_ipc.server.connection import DISCONNECTED, Connection, process_name
+from aisexec_ipc.server.requests import Requests
+from aisexec_ipc.server.stats import CutOff, Refusal, ServerStats
+from aisexec_ipc.zerocopy import BufferCount
 
 HUNG_UP = select.EPOLLHUP | select.EPOLLERR | select.EPOLLRDHUP
 LOOP_READ = 1  # libev's EV_READ

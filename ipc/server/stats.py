@@ -6,8 +6,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from ipc._histogram import Histogram
-from ipc.server._state import ClientCounts
+from aisexec_ipc._histogram import Histogram
+from aisexec_ipc.server._state import ClientCounts
 
 
 class CutOff(StrEnum):

@@ -13,9 +13,9 @@ import re
 import stat
 from contextlib import suppress
 
-from ipc._ring import remove_stale_semaphore
-from ipc.ratelimit import INFO, WARNING, Log
-from ipc.ringset import HEADER_SUFFIX, remove_directory
+from aisexec_ipc._ring import remove_stale_semaphore
+from aisexec_ipc.ratelimit import INFO, WARNING, Log
+from aisexec_ipc.ringset import HEADER_SUFFIX, remove_directory
 
 RING_DIRECTORY = re.compile(r"qb-(\d{1,10})-(\d{1,10})-(\d{1,10})-[A-Za-z0-9_]{6,8}")
 RING_FILE_PREFIX = "qb-"

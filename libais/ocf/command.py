@@ -6,7 +6,7 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 
-from ipc.layouts.amf import Entity, HaState, Operational, Row, Scope
+from aisexec_ipc.layouts.amf import Entity, HaState, Operational, Row, Scope
 from libais.errors import CsException
 from libais.ocf.executive import Executive
 from libais.ocf.words import Options, Syntax, UsageError

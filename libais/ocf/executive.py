@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ipc.annotations import Any
-from ipc.layouts.amf import (
+from aisexec_ipc.annotations import Any
+from aisexec_ipc.layouts.amf import (
     AMF_ATTRIBUTE_REQUEST,
     AMF_ERROR_REQUEST,
     AMF_LIST_REQUEST,

@@ -14,7 +14,7 @@ from pathlib import Path
 import gevent
 import pytest
 
-from ipc.waiting import GeventWaiter
+from aisexec_ipc.waiting import GeventWaiter
 from libais import ckpt, errors
 from tests.harness.cluster import Cluster
 from tests.harness.conformance import Run

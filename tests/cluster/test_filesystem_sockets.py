@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from ipc.addresses import DIRECTORIES, FORCE_FILE
+from aisexec_ipc.addresses import DIRECTORIES, FORCE_FILE
 from tests.conftest import NewCluster
 from tests.harness.node import ROOT, Node
 

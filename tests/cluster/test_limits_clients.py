@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from ipc.limits import EVENT_QUEUE_BYTES_MAX
+from aisexec_ipc.limits import EVENT_QUEUE_BYTES_MAX
 from tests.conftest import need
 from tests.harness import process
 from tests.harness.cluster import Cluster

@@ -35,7 +35,7 @@ with msg.Handle(retry_for=30) as messages, messages.open("q") as queue:
 INTERRUPTED = """\
 import random
 import gevent
-from ipc.waiting import GeventWaiter
+from aisexec_ipc.waiting import GeventWaiter
 from libais import msg
 with msg.Handle(waiter=GeventWaiter(), retry_for=30) as messages, messages.open("q") as queue:
     while True:

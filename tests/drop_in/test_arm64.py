@@ -165,10 +165,8 @@ def test_unit_tests(root: Path, tmp_path: Path) -> None:
         shutil.copytree(ROOT / folder, own / folder, ignore=skip)
     for file in ("pyproject.toml", "setup.cfg"):
         shutil.copy(ROOT / file, own)
-    for path in (own / "tests").rglob("*.py"):  # installed, these have other names
-        text = re.sub(
-            r"^(\s*(?:from|import) )(guard|ipc|tools)\b", r"\1aisexec_\2", path.read_text(), flags=re.M
-        )
+    for path in (own / "tests").rglob("*.py"):  # installed, it has another name
+        text = re.sub(r"^(\s*(?:from|import) )tools\b", r"\1aisexec_tools", path.read_text(), flags=re.M)
         path.write_text(text)
     pytest_words = ("-q", "-p", "no:cacheprovider", "--timeout=1000", *QUICK)
     done = subprocess.run(

@@ -51,10 +51,10 @@ from aisexec.totem.packing import Packer
 from aisexec.totem.settings import Settings
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX, Totem
 from aisexec.totem.types import Configuration, Effect, Log, RingId, Upper
-from ipc._event_batch import EventBatch
-from ipc.layouts import cpg
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
-from ipc.limits import MESSAGE_SIZE
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.limits import MESSAGE_SIZE
 from tests.harness.requests import Memory, join_request, mcast_request
 from tests.harness.simulated import FAST
 

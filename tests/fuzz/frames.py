@@ -10,7 +10,7 @@ from aisexec.totem import wire
 from aisexec.totem.limits import PROCESSOR_COUNT_MAX, RETRANSMIT_ENTRIES_MAX
 from aisexec.totem.packing import PACKET_HEAD
 from aisexec.totem.wire import FrameType
-from ipc.layout import Layout
+from aisexec_ipc.layout import Layout
 from tests.fuzz.hostile import Leaf, leaves
 
 if TYPE_CHECKING:

@@ -17,8 +17,8 @@ from aisexec import limits as executive_limits
 from aisexec.net import limits as net_limits
 from aisexec.services.registry import SERVICES
 from aisexec.totem import limits as totem_limits
-from ipc import limits as ipc_limits
-from ipc.layout import Array, Chars, Layout, Nested
+from aisexec_ipc import limits as ipc_limits
+from aisexec_ipc.layout import Array, Chars, Layout, Nested
 
 _OF_SERVICES: Final = {f"{kind.__module__.rpartition('.')[0]}.limits" for kind in SERVICES}
 _LIMITS: Final[tuple[ModuleType, ...]] = (

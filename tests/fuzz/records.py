@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from ipc.layout import U8, U16, Layout
+from aisexec_ipc.layout import U8, U16, Layout
 from tests.fuzz.hostile import Leaf, leaves, spoil
 
 STEPS_MAX: Final = 48

@@ -31,7 +31,7 @@ INPUT_MAX: Final = 8192
 """Bytes of an input: a few datagrams."""
 CRASHES_MAX: Final = 5
 """Crashes after which a target is left alone."""
-PACKAGES: Final = ["aisexec", "ipc", "libais", "tests.twins"]
+PACKAGES: Final = ["aisexec", "aisexec_ipc", "libais", "tests.twins"]
 """Compiled modules cannot be looked into; what is new to their plain twins is new to them."""
 OWN_MUTATIONS: Final = 0.6
 """Share of mutations that know the layouts."""

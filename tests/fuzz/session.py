@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from aisexec.services.messages import GROUP_SERVICES
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
-from ipc.layout import Layout
-from ipc.layouts.calls import Call
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts.calls import Call
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
 from tests.fuzz.executive import MEMBERS, LibraryModel, Stage, header_of, rightly_sized
 from tests.fuzz.hostile import Leaf, leaves
 from tests.fuzz.records import Step, steps

@@ -7,7 +7,7 @@ import struct
 from contextlib import suppress
 from typing import Annotated, Final, NamedTuple
 
-from ipc.layout import I32, U32, Chars, Layout
+from aisexec_ipc.layout import I32, U32, Chars, Layout
 from tests.fuzz.hostile import leaves
 
 

@@ -10,8 +10,8 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.strategies import SearchStrategy
 
-from ipc.layout import Layout
-from ipc.layouts.headers import REQUEST_HEADER, RequestHeader
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RequestHeader
 from tests.fuzz.hostile import HOSTILE, Leaf, bounds, leaves
 from tests.fuzz.records import Mutation, Step, join
 

@@ -32,12 +32,18 @@ from aisexec.totem.limits import PROCESSOR_COUNT_MAX, RETRANSMIT_ENTRIES_MAX
 from aisexec.totem.packing import PACKET_HEAD
 from aisexec.totem.types import RingId
 from aisexec.totem.wire import FrameError, FrameType
-from ipc._ring import Ring, RingError
-from ipc.handshake import CREDENTIALS, Handshake, HandshakeError
-from ipc.layouts import cpg
-from ipc.layouts.headers import CONNECT_ID, CONNECT_REQUEST, CONNECT_RESPONSE, REQUEST_HEADER, ConnectRequest
-from ipc.layouts.headers import RequestHeader as Head
-from ipc.limits import MESSAGE_SIZE_MAX
+from aisexec_ipc._ring import Ring, RingError
+from aisexec_ipc.handshake import CREDENTIALS, Handshake, HandshakeError
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.headers import (
+    CONNECT_ID,
+    CONNECT_REQUEST,
+    CONNECT_RESPONSE,
+    REQUEST_HEADER,
+    ConnectRequest,
+)
+from aisexec_ipc.layouts.headers import RequestHeader as Head
+from aisexec_ipc.limits import MESSAGE_SIZE_MAX
 from tests.fuzz import ring
 from tests.fuzz.executive import Stage, fragment_message, member_of_group
 from tests.fuzz.records import Step, join

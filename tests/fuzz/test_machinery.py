@@ -15,9 +15,9 @@ from aisexec.services.cpg.fragments import Fragments
 from aisexec.totem import wire
 from aisexec.totem.core import Core
 from aisexec.totem.packing import PACKET_HEAD
-from ipc._event_batch import EventBatch
-from ipc._ring import Ring
-from ipc.layouts.cpg import CALLS, MCAST_REQUEST, McastRequest
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc._ring import Ring
+from aisexec_ipc.layouts.cpg import CALLS, MCAST_REQUEST, McastRequest
 from libais._cpg_events import Decoder
 from tests.conftest import variant
 from tests.fuzz.frames import FIXED

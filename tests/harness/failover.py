@@ -14,11 +14,11 @@ from aisexec.services.amf.engine import Amf
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Heard
 from aisexec.sim.programs.program import Pending
-from ipc.errors import CsError
-from ipc.layouts import amf
-from ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, GroupChange, HaState, Readiness
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import amf
+from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, GroupChange, HaState, Readiness
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.sa import pack_name
 from tests.harness.simulated import FAST, Client, Cluster
 
 NAMES = ("alpha", "beta", "gamma", "delta", "epsilon", "zeta", "eta", "theta")

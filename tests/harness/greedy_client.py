@@ -25,9 +25,9 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
-from ipc._ring import Ring, RingError
-from ipc.errors import CsError
-from ipc.layouts.cpg import (
+from aisexec_ipc._ring import Ring, RingError
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.cpg import (
     ITERATION_INITIALIZE_REQUEST,
     JOIN_REQUEST,
     MCAST_REQUEST,
@@ -39,7 +39,7 @@ from ipc.layouts.cpg import (
     McastRequest,
     MembershipGetRequest,
 )
-from ipc.layouts.headers import (
+from aisexec_ipc.layouts.headers import (
     CONNECT_ID,
     CONNECT_REQUEST,
     CONNECT_RESPONSE,

@@ -18,9 +18,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from ipc._ring import Ring
-from ipc.errors import CsError
-from ipc.layouts.cpg import (
+from aisexec_ipc._ring import Ring
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.cpg import (
     JOIN_REQUEST,
     MCAST_REQUEST,
     MEMBERSHIP_GET_REQUEST,
@@ -36,7 +36,7 @@ from ipc.layouts.cpg import (
     ZcExecuteRequest,
     unpack_membership,
 )
-from ipc.layouts.headers import (
+from aisexec_ipc.layouts.headers import (
     CONNECT_ID,
     CONNECT_REQUEST,
     CONNECT_RESPONSE,

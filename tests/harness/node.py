@@ -13,9 +13,9 @@ from typing import IO
 
 from aisexec.host.guard_files import name_of
 from aisexec.host.programs import OthersProcess
-from guard.executives import find_guard
-from guard.groups import own_cgroup, remove_cgroup
-from ipc.blackbox import ring_path
+from aisexec_guard.executives import find_guard
+from aisexec_guard.groups import own_cgroup, remove_cgroup
+from aisexec_ipc.blackbox import ring_path
 from tests.harness import next_corosync, process
 from tests.harness.config_file import Settings, corosync_conf
 from tests.harness.log_file import LogFile, Membership

@@ -1,6 +1,6 @@
 """What programs hand to an executive that a test calls itself: requests for cpg, zero-copy buffers."""
 
-from ipc.layouts import cpg
+from aisexec_ipc.layouts import cpg
 
 
 def pack(layout, *values):

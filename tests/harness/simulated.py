@@ -10,9 +10,9 @@ from aisexec.sim.cluster.watched import GROUP_SIMULATION
 from aisexec.sim.plans.plan import NetworkProfile
 from aisexec.sim.programs.program import Pending, Program
 from aisexec.totem.settings import Settings
-from ipc.errors import CsError
-from ipc.layouts import cpg
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from tests.harness.requests import fragment_request, join_request, leave_request, mcast_request
 
 FAST = Settings(**DEFAULTS)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from ipc.blackbox import read_recording, ring_path
+from aisexec_ipc.blackbox import read_recording, ring_path
 from tests.conftest import NewCluster
 from tests.harness.node import Node
 

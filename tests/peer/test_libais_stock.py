@@ -19,7 +19,7 @@ from pathlib import Path
 import gevent
 import pytest
 
-from ipc.waiting import GeventWaiter, ThreadWaiter, Waiter
+from aisexec_ipc.waiting import GeventWaiter, ThreadWaiter, Waiter
 from libais import cpg, errors
 from tests.harness.inside import inside_namespace
 
@@ -577,7 +577,7 @@ def test_gevent_with_patching(node: StockNode) -> None:
         monkey.patch_all()
         import threading, time, gevent
         from libais import cpg
-        from ipc.waiting import GeventWaiter
+        from aisexec_ipc.waiting import GeventWaiter
 
         handle = cpg.Handle(retry_for=20)
         assert isinstance(handle._waiter, GeventWaiter)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from typing import Any
 
-from ipc.layouts.votequorum import InfoFlag
+from aisexec_ipc.layouts.votequorum import InfoFlag
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.programs import compiled

@@ -19,10 +19,10 @@ from aisexec.services.quorum import Quorum
 from aisexec.services.votequorum.engine import VoteQuorum
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.totem.types import RingId
-from ipc.errors import CsError
-from ipc.layout import Layout
-from ipc.layouts import votequorum as layouts
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts import votequorum as layouts
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from tests.quorum.scripts import DEVICE_TIMEOUT
 from tests.unit.services.support import StageContext
 

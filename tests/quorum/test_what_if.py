@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from aisexec.services.votequorum.state import Ballot, NodeState
-from ipc.votes import TieBreaker
+from aisexec_ipc.votes import TieBreaker
 from tests.quorum.judge import SETTLED, options_of
 from tests.quorum.model import Node, World
 from tests.quorum.scripts import FEATURES, LAST_MAN_WINDOW, Script, make_script

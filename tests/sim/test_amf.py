@@ -10,7 +10,7 @@ import pytest
 from aisexec.icmap import text
 from aisexec.services.evt.engine import Evt
 from aisexec.services.votequorum.options import QuorumOptions
-from ipc.layouts.amf import AmfRequest, Entity, HaState, Operation
+from aisexec_ipc.layouts.amf import AmfRequest, Entity, HaState, Operation
 from tests.harness.failover import NAMES, Failover
 from tests.harness.simulated import FAST
 

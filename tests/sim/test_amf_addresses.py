@@ -1,6 +1,6 @@
 """Addresses of services: who has them is told to the neighbours, and what these say counts."""
 
-from guard.protocol import UNKNOWN_STATUS
+from aisexec_guard.protocol import UNKNOWN_STATUS
 from tests.harness.failover import Failover
 
 WEB = """

@@ -10,8 +10,8 @@ from aisexec.services.amf import admin, commands
 from aisexec.services.programs import Clean, Ended
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
-from ipc.errors import CsError
-from ipc.layouts.amf import AmfRequest, Callbacks, HaState, Invoked, Operation, TrackFlag, Transition
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import AmfRequest, Callbacks, HaState, Invoked, Operation, TrackFlag, Transition
 from tests.harness.failover import NEEDED, Failover
 
 STORY = """

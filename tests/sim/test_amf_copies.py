@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec.services.votequorum.options import QuorumOptions
-from ipc.layouts.amf import Operation
+from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
 TWO = QuorumOptions(expected_votes=2, two_node=True)

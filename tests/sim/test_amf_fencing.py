@@ -6,7 +6,7 @@ import pytest
 
 from aisexec.icmap import text, u32
 from aisexec.services.votequorum.options import QuorumOptions
-from ipc.layouts.amf import Operation
+from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"

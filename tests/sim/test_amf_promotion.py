@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from aisexec.sim.cluster.history import Called, Heard
-from ipc.layouts import amf
-from ipc.layouts.amf import Operation
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.layouts import amf
+from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.layouts.sa import pack_name
 from tests.harness.failover import NAMES, Failover
 from tests.sim.test_amf_fencing import FENCE, TWO
 

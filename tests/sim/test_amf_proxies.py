@@ -2,8 +2,8 @@
 
 import pytest
 
-from ipc.errors import CsError
-from ipc.layouts.amf import SERVICE_NAME, Callbacks, Invoked, Operation
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import SERVICE_NAME, Callbacks, Invoked, Operation
 from tests.harness.failover import NEEDED, Component, Failover
 
 UNIT = """

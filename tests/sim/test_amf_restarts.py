@@ -16,7 +16,7 @@ from aisexec.services.amf.why import why
 from aisexec.services.programs import Clean
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Heard
-from ipc.layouts.amf import HaState, Operation
+from aisexec_ipc.layouts.amf import HaState, Operation
 from tests.harness.failover import NAMES, Failover
 
 WEB = """

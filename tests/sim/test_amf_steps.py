@@ -7,7 +7,7 @@ import pytest
 from aisexec.services.amf.limits import STEPS_AT_ONCE_MAX
 from aisexec.services.amf.unit import UnitRunner
 from aisexec.sim.cluster.history import Heard
-from ipc.layouts.amf import Entity, Operation, Presence
+from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from tests.harness.failover import NAMES, Failover
 
 DB = """

@@ -3,7 +3,7 @@
 import pytest
 
 from aisexec.sim.cluster.history import Heard
-from ipc.layouts.amf import Operation
+from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
 WEB = """

@@ -55,7 +55,7 @@ from aisexec.sim.cluster.history import (
     Violation,
 )
 from aisexec.totem.types import RingId
-from ipc.layouts.cpg import Reason
+from aisexec_ipc.layouts.cpg import Reason
 from tests.sim.test_service_checkers import BAD as OF_SERVICES
 
 A, B, C = (1, 0), (2, 0), (3, 0)

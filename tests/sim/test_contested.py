@@ -9,7 +9,7 @@ from aisexec.sim.checkers.calls import programs
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
 from aisexec.sim.services.lck.grants import grants
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 from tests.sim.test_handover import answer
 
 PLAN = """

@@ -7,11 +7,11 @@ from aisexec.services.cpg.engine import Cpg
 from aisexec.services.quorum import Quorum
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.totem.types import Configuration, RingId
-from ipc.errors import CsError
-from ipc.layouts import cpg
-from ipc.layouts.calls import pack_request
-from ipc.layouts.cpg import JoinFlag, PartialType, Reason
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.calls import pack_request
+from aisexec_ipc.layouts.cpg import JoinFlag, PartialType, Reason
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from tests.harness.requests import fragment_request, join_request, leave_request
 from tests.harness.simulated import Cluster, formed
 

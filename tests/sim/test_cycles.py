@@ -22,7 +22,7 @@ def parts(thing: Any) -> Iterator[Any]:
         yield from thing.values()
     elif isinstance(thing, list | tuple | set | frozenset | deque):
         yield from thing
-    elif type(thing).__module__.startswith(("aisexec.", "ipc.")):
+    elif type(thing).__module__.startswith(("aisexec.", "aisexec_ipc.")):
         yield from getattr(thing, "__dict__", {}).values()
         for base in type(thing).__mro__:
             slots = base.__dict__.get("__slots__", ())

@@ -8,7 +8,7 @@ from aisexec.services.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.engine import Durable
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 from tests.sim.test_handover import answer
 
 THREE = """

@@ -8,7 +8,7 @@ from aisexec.services.lck.engine import Lck
 from aisexec.sim.cluster.history import Answered, Called, History
 from aisexec.sim.cluster.run import Simulation, run
 from aisexec.sim.plans.plan import parse
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 
 LOCKED = """
 seed 1

@@ -10,12 +10,12 @@ import pytest
 from aisexec.limits import CMAP_ITERATIONS_PER_CLIENT_MAX
 from aisexec.node.effects import Respond
 from aisexec.services.options import Named, Right
-from ipc.errors import CsError
-from ipc.layouts import amf
-from ipc.layouts.amf import AmfRequest, Operation
-from ipc.layouts.cmap import KEY_REQUEST, CmapRequest, KeyRequest
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import amf
+from aisexec_ipc.layouts.amf import AmfRequest, Operation
+from aisexec_ipc.layouts.cmap import KEY_REQUEST, CmapRequest, KeyRequest
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.layouts.sa import pack_name
 from tests.harness.failover import Failover
 
 ANNA, BEN, CARL, DORA = 1001, 1002, 1003, 1004

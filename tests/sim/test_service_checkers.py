@@ -45,10 +45,10 @@ from aisexec.sim.services.lck.holdings import LocksHeld, ResourceHeld
 from aisexec.sim.services.msg.holdings import QueueHeld, QueuesHeld
 from aisexec.sim.services.msg.keys import PARTITION
 from aisexec.totem.types import RingId
-from ipc.errors import CsError
-from ipc.layouts.ckpt import CkptAttributes
-from ipc.layouts.clm import NO_NODE, ClmChange
-from ipc.layouts.sa import TIME_END, pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.ckpt import CkptAttributes
+from aisexec_ipc.layouts.clm import NO_NODE, ClmChange
+from aisexec_ipc.layouts.sa import TIME_END, pack_name
 
 A, B = (1, 0), (2, 0)
 LONE = {A: RingId(1, 5), B: RingId(2, 5)}

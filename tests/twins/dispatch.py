@@ -5,8 +5,8 @@ from __future__ import annotations
 from aisexec.node.executive import Executive
 from aisexec.services.base import AnomalyError
 from aisexec.services.messages import EXEC_HEADER
-from ipc.layout import ShortBufferError
-from ipc.layouts.calls import BadMessageError
+from aisexec_ipc.layout import ShortBufferError
+from aisexec_ipc.layouts.calls import BadMessageError
 
 
 class Dispatch:

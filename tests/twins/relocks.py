@@ -11,10 +11,10 @@ from aisexec.services.lck.relocks import Relocks, Unlocked
 from aisexec.services.lck.requests import Requests
 from aisexec.services.lck.table import Lock, Table
 from aisexec.services.serials import Key
-from ipc.errors import CsError
-from ipc.layouts import lck
-from ipc.layouts.calls import pack_response
-from ipc.layouts.lck import LckFlag, LckLockRequest, LckLockResponse, LckRequest, LckStatus
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import lck
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.lck import LckFlag, LckLockRequest, LckLockResponse, LckRequest, LckStatus
 
 Handler = Callable[[Client, bytes], None]
 

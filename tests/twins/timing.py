@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from itertools import pairwise
 
 from aisexec.diagnostics.timing import LONG, SAMPLE_AGE_MAX, TOKENS_KEPT, Cause, LoopStats, TokenStats
-from ipc._histogram import Histogram
+from aisexec_ipc._histogram import Histogram
 
 
 class Timing:

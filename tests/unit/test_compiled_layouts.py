@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from ipc.layout import Layout, Nested
+from aisexec_ipc.layout import Layout, Nested
 
 ROOT = Path(__file__).parents[2]
 STRUCT = re.compile(r"^cdef packed struct (\w+):  # (.+)\n((?:    .+\n)+)", re.MULTILINE)

@@ -12,7 +12,7 @@ import pytest
 from aisexec import icmap
 from aisexec.icmap import Change, Icmap, MapError, Track, TrackEvent, Value, ValueType, text, u8, u32, u64
 from aisexec.services.cmap.configuration_keys import take_over
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 
 
 def refused(error: MapError | pytest.ExceptionInfo[MapError]) -> CsError:

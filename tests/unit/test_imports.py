@@ -13,27 +13,29 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("aisexec", "guard", "ipc", "libais", "tools")
+PACKAGES = ("aisexec", "aisexec_guard", "aisexec_ipc", "libais", "tools")
 
-BORDER = {"ipc._event_batch", "ipc.errors", "ipc.layout", "ipc.layouts", "ipc.state_keys", "ipc.votes"}
+BORDER = {
+    f"aisexec_ipc.{name}" for name in ("_event_batch", "errors", "layout", "layouts", "state_keys", "votes")
+}
 """What both sides of the process border have to know of each other."""
 
 SHARED = {"aisexec.exit_codes", "aisexec.icmap", "aisexec.limits", "aisexec.ratelimit", "aisexec.version"}
 
 MAY_IMPORT: dict[str, set[str]] = {
-    "guard": set(),
-    "ipc": set(),
-    "libais": {"ipc"},
+    "aisexec_guard": set(),
+    "aisexec_ipc": set(),
+    "libais": {"aisexec_ipc"},
     "tools": {
         "libais",
         "aisexec.config",
         "aisexec.version",
-        "guard",
-        "ipc.annotations",
-        "ipc.blackbox",
-        "ipc.state_keys",
-        "ipc.structure",
-        "ipc.votes",
+        "aisexec_guard",
+        "aisexec_ipc.annotations",
+        "aisexec_ipc.blackbox",
+        "aisexec_ipc.state_keys",
+        "aisexec_ipc.structure",
+        "aisexec_ipc.votes",
     },
     # It reads and writes what an executive has on its disk, also when none runs.
     "tools.stored": {
@@ -41,7 +43,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.durable",
         "aisexec.host",
         "aisexec.services",
-        "ipc.layouts",
+        "aisexec_ipc.layouts",
         "libais",
         "tools.tables",
     },
@@ -54,8 +56,8 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec.icmap": {"aisexec.limits", "aisexec.sorted_keys", *BORDER},
     "aisexec.sorted_keys": set(),
     # The rooms, from the wire up to the process.
-    "aisexec.totem": {"ipc.layout"},
-    "aisexec.durable": {"ipc.layout"},
+    "aisexec.totem": {"aisexec_ipc.layout"},
+    "aisexec.durable": {"aisexec_ipc.layout"},
     "aisexec.config": {
         "aisexec.totem.settings",
         "aisexec.net._libcrypto",
@@ -67,13 +69,13 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.services.lease_length",
         "aisexec.services.options",
         "aisexec.services.votequorum.options",
-        "guard.identity",
-        "ipc.votes",
+        "aisexec_guard.identity",
+        "aisexec_ipc.votes",
         "aisexec.exit_codes",
         "aisexec.icmap",
     },
-    "aisexec.net": {"aisexec.totem", "aisexec.exit_codes", "aisexec.ratelimit", "ipc.layout"},
-    "aisexec.services": {"aisexec.durable", "aisexec.totem", "guard.protocol", *SHARED, *BORDER},
+    "aisexec.net": {"aisexec.totem", "aisexec.exit_codes", "aisexec.ratelimit", "aisexec_ipc.layout"},
+    "aisexec.services": {"aisexec.durable", "aisexec.totem", "aisexec_guard.protocol", *SHARED, *BORDER},
     "aisexec.node": {"aisexec.durable", "aisexec.services", "aisexec.totem", *SHARED, *BORDER},
     "aisexec.sim": {
         "aisexec.diagnostics._timing",
@@ -89,9 +91,9 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.services",
         "aisexec.totem",
         "aisexec.turn",
-        "ipc.limits",
-        "ipc.ringset",
-        "ipc.server",
+        "aisexec_ipc.limits",
+        "aisexec_ipc.ringset",
+        "aisexec_ipc.server",
         *SHARED,
         *BORDER,
     },
@@ -108,8 +110,8 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec.diagnostics": {
         "aisexec.config.model",
         "aisexec.totem.types",
-        "ipc._histogram",
-        "ipc.blackbox",
+        "aisexec_ipc._histogram",
+        "aisexec_ipc.blackbox",
         *SHARED,
     },
     "aisexec.host": {
@@ -119,10 +121,10 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.services.programs",
         "aisexec.totem.limits",
         "aisexec.totem.types",
-        "guard.executives",
-        "guard.launch",
-        "guard.lines",
-        "guard.protocol",
+        "aisexec_guard.executives",
+        "aisexec_guard.launch",
+        "aisexec_guard.lines",
+        "aisexec_guard.protocol",
         *SHARED,
     },
     "aisexec.turn": {
@@ -132,7 +134,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.node",
         "aisexec.services",
         "aisexec.totem",
-        "ipc",
+        "aisexec_ipc",
         *SHARED,
         *BORDER,
     },
@@ -145,7 +147,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.services",
         "aisexec.totem",
         "aisexec.turn",
-        "ipc",
+        "aisexec_ipc",
         *SHARED,
     },
     "aisexec.keygen": {"aisexec.config"},
@@ -157,7 +159,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.options",
         *SHARED,
     },
-    "aisexec.start": {"aisexec", "ipc"},
+    "aisexec.start": {"aisexec", "aisexec_ipc"},
     "aisexec.main": {"aisexec"},
 }
 
@@ -305,10 +307,10 @@ def test_pure_rooms_do_not_reach_the_world(module: str) -> None:
     [
         ("aisexec.totem", "from aisexec.services.base import Service"),
         ("aisexec.totem", "def f():\n    from ..services import base"),
-        ("aisexec.services", "from ipc.server.server import Server"),
+        ("aisexec.services", "from aisexec_ipc.server.server import Server"),
         ("aisexec.net", "from aisexec import executive"),
-        ("guard", "from ipc.errors import X"),
-        ("ipc", "from aisexec.limits import X"),
+        ("aisexec_guard", "from aisexec_ipc.errors import X"),
+        ("aisexec_ipc", "from aisexec.limits import X"),
         ("libais", "import aisexec.config"),
         ("tools", "from aisexec.loop.driver import Driver"),
     ],
@@ -323,18 +325,19 @@ def test_a_turn_gets_clock_and_sockets_from_outside(module: str) -> None:
     assert {name.split(".")[0] for name in imported(module)} & WORLD == set()
 
 
-@pytest.mark.parametrize("module", sorted(name for name in SOURCES if within(name, ("ipc", "libais"))))
+@pytest.mark.parametrize("module", sorted(one for one in SOURCES if within(one, ("aisexec_ipc", "libais"))))
 def test_programs_need_nothing_else_installed(module: str) -> None:
     """A system's Python finds these two, and none of the libraries that came with them."""
     compiled = {"cpython", "libc", "cython"}
     when_it_is_used = {"gevent", "posix_ipc"}
-    outside = {name.split(".")[0] for name in imported(module)} - {"ipc", "libais"}
+    outside = {name.split(".")[0] for name in imported(module)} - {"aisexec_ipc", "libais"}
     assert outside - compiled - when_it_is_used <= sys.stdlib_module_names
 
 
 def test_imports_of_compiled_modules_are_seen() -> None:
     seen = set(imported("aisexec.services._multicasts"))
-    assert {"aisexec.totem._assembly", "ipc._event_batch", "aisexec.services.cpg.joinlist", "copy"} <= seen
+    assert {"aisexec.totem._assembly", "aisexec_ipc._event_batch", "copy"} <= seen
+    assert "aisexec.services.cpg.joinlist" in seen
     assert "aisexec.totem._wire" in set(imported("aisexec.totem._visit"))
 
 

@@ -36,13 +36,15 @@ def test_tools_find_each_other_when_installed() -> None:
     assert absolute == []
 
 
-@pytest.mark.parametrize("top", ["aisexec", "guard", "ipc", "libais"])
-@pytest.mark.parametrize("package", ["guard", "ipc"])
-def test_what_is_called_otherwise_when_installed_is_imported_by_name(top: str, package: str) -> None:
-    """Only `from ipc... import` is changed."""
-    other = re.compile(rf"^\s*import {package}\b|import_module\([\"']{package}\b", re.M)
-    sources = [path for path in (ROOT / top).rglob("*.py*") if path.suffix in (".py", ".pyx", ".pyi")]
-    assert [str(path) for path in sources if other.search(path.read_text())] == []
+def test_sources_are_installed_as_they_stand(tmp_path: Path) -> None:
+    command = [sys.executable, "setup.py", "-q", "build_py", "--build-lib", tmp_path]
+    subprocess.run(command, cwd=ROOT, capture_output=True, timeout=110, check=True)
+    folders = {"aisexec_guard": "guard", "aisexec_ipc": "ipc", "aisexec_tools": "tools", "ipc": "ipc/earlier"}
+    assert {path.name for path in tmp_path.iterdir()} == {"aisexec", "libais", *folders}
+    assert [path.name for path in (tmp_path / "ipc").iterdir()] == ["waiting.py"]
+    for path in tmp_path.rglob("*.py"):
+        top, *rest = path.relative_to(tmp_path).parts
+        assert path.read_bytes() == ROOT.joinpath(folders.get(top, top), *rest).read_bytes()
 
 
 def test_package_data_covers_all_other_files(setup: configparser.ConfigParser) -> None:
@@ -78,7 +80,7 @@ def test_sources_of_the_extensions_are_in_a_source_distribution() -> None:
     assert "recursive-include libais *.c *.h *.map" in manifest
 
 
-COMPILED = [path for top in ("ipc", "aisexec") for path in sorted((ROOT / top).rglob("_*.pyx"))]
+COMPILED = [path for top in ("aisexec_ipc", "aisexec") for path in sorted((ROOT / top).rglob("_*.pyx"))]
 
 
 @pytest.mark.parametrize("path", COMPILED, ids=lambda path: str(path.relative_to(ROOT)))
@@ -173,3 +175,11 @@ def test_programs_in_the_manual_compile(text: str, tmp_path: Path) -> None:
     flags = ["-Wall", "-Wextra", "-Werror", "-Wno-unused-parameter", *linking.cflags()]
     command = ["cc", *flags, "-o", "program", "program.c", *linking.libs()]
     subprocess.run(command, cwd=tmp_path, check=True)
+
+
+def test_scripts_in_a_checkout_may_name_the_folders() -> None:
+    script = (
+        "from guard.protocol import Start; from ipc.waiting import GeventWaiter;"
+        "from aisexec_guard import protocol; assert Start is protocol.Start"
+    )
+    subprocess.run([sys.executable, "-c", script], cwd=ROOT, check=True)

@@ -10,8 +10,8 @@ from aisexec.ratelimit import RateLimit
 from aisexec.totem.anomalies import Anomalies
 from aisexec.totem.limits import ANOMALY_LOG_INTERVAL, ANOMALY_SENDERS_MAX
 from aisexec.totem.stats import Stats
-from ipc.limits import CAUSES_MAX
-from ipc.ratelimit import WARNING, LimitedLog
+from aisexec_ipc.limits import CAUSES_MAX
+from aisexec_ipc.ratelimit import WARNING, LimitedLog
 
 
 def test_speaks_once_per_interval_and_counts_silence() -> None:
@@ -58,7 +58,7 @@ def test_bad_frames_of_invented_senders_do_not_fill_the_log() -> None:
 
 def test_causes_without_end_do_not_fill_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
     now = 0.0
-    monkeypatch.setattr("ipc.ratelimit.monotonic", lambda: now)
+    monkeypatch.setattr("aisexec_ipc.ratelimit.monotonic", lambda: now)
     lines: list[str] = []
     log = LimitedLog(lambda _, text: lines.append(text))
     for pid in range(50 * CAUSES_MAX):

@@ -51,7 +51,7 @@ def test_imports(what: str, rooms: set[str] | None, allowed: set[str]) -> None:
     found = [module.split(".") for module in done.stderr.split()]
     if rooms is not None:
         assert {parts[1] for parts in found if parts[0] == "aisexec" and len(parts) > 1} == rooms
-    others = {parts[0] for parts in found} - {"aisexec", "guard", "ipc"}
+    others = {parts[0] for parts in found} - {"aisexec", "aisexec_guard", "aisexec_ipc"}
     assert {name for name in others if not name.startswith("_")} <= allowed
 
 

@@ -17,7 +17,7 @@ from aisexec.net.knet.settings import KnetSettings, LinkSettings
 from aisexec.net.transports import create_transport
 from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.services.cmap.stats_map import CONNECTION_KEYS
-from ipc._histogram import Histogram
+from aisexec_ipc._histogram import Histogram
 from tests.harness.simulated import FAST
 
 PAGE = Path(__file__).parents[2] / "docs" / "operating" / "statistics.md"

@@ -24,7 +24,7 @@ SHOWN = 25
 PATIENCE = 10.0
 POLL = 0.05
 PERF_FREQUENCY = 499
-OURS = ("aisexec.", "ipc.", "aisexec_ipc.", "libais.")
+OURS = ("aisexec.", "aisexec_ipc.", "libais.")
 
 Stack = tuple[str, ...]
 """Frames `module:function`, outermost first."""

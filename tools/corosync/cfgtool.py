@@ -6,7 +6,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 
-from ipc.structure import NamedTuple
+from aisexec_ipc.structure import NamedTuple
 from libais import cfg, cmap
 from libais.errors import CsError, CsException, strerror
 

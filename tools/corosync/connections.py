@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import ExitStack
 from types import TracebackType
 
-from ipc.annotations import Self
+from aisexec_ipc.annotations import Self
 
 
 class Connections:

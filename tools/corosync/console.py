@@ -8,7 +8,7 @@ import sys
 import time
 from collections.abc import Callable
 
-from ipc.annotations import TYPE_CHECKING, TypeVar
+from aisexec_ipc.annotations import TYPE_CHECKING, TypeVar
 from libais.errors import TryAgainError
 
 if TYPE_CHECKING:

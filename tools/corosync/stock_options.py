@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from ipc.structure import NamedTuple
+from aisexec_ipc.structure import NamedTuple
 
 
 class Option(NamedTuple):

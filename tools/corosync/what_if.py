@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from ipc.votes import TieBreaker, expects_fewer, first_of_list, is_tie, is_two_node, votes_needed
+from aisexec_ipc.votes import TieBreaker, expects_fewer, first_of_list, is_tie, is_two_node, votes_needed
 
 
 class UnknownNodeError(Exception):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ipc.votes import TieBreaker
+from aisexec_ipc.votes import TieBreaker
 from libais.votequorum import InfoFlag
 
 from .quorum_state import Session, ToolError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from ipc.votes import TieBreaker
+from aisexec_ipc.votes import TieBreaker
 
 from .what_if import Reason, Side, Situation, Verdict, Voter, deciding_node
 

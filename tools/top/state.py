@@ -8,7 +8,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from typing import Final, Generic, TypeVar
 
-from ipc.state_keys import AWAITED_KEY, DISK_KEY
+from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY
 from libais import cmap, quorum, votequorum
 from libais.errors import CsException, LibraryError, NotExistError, NotSupportedError
 

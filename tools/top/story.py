@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ipc.state_keys import in_words
+from aisexec_ipc.state_keys import in_words
 from libais.amf_admin import Row
 from libais.votequorum import InfoFlag
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from ipc import state_keys
+from aisexec_ipc import state_keys
 from libais.votequorum import InfoFlag
 
 from ..amf.status import DEGRADED, DOWN, HEAD, ago, health, ill, in_words

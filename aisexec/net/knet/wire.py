@@ -8,7 +8,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Annotated, Final, NamedTuple
 
-from ipc.layout import U8, U16, Chars, Layout, Nested
+from aisexec_ipc.layout import U8, U16, Chars, Layout, Nested
 
 VERSION: Final = 1
 

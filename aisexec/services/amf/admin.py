@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from aisexec.services.amf.names import Named, units_of
 from aisexec.services.amf.table import Table
-from ipc.errors import CsError
-from ipc.layouts.amf import NO_OP, Admin, Entity, HaState, Operation
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import NO_OP, Admin, Entity, HaState, Operation
 
 _CHANGES: Mapping[Operation, tuple[frozenset[Admin], Admin]] = {
     Operation.UNLOCK: (frozenset({Admin.LOCKED, Admin.SHUTTING_DOWN}), Admin.UNLOCKED),

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from aisexec.services.amf.model import Group, Instance, Redundancy
-from ipc.layouts.amf import HaState
+from aisexec_ipc.layouts.amf import HaState
 
 Plan = dict[int, dict[int, HaState]]
 """For each instance the units that are active and standby for it, both by number."""

@@ -18,8 +18,8 @@ from aisexec.services.base import Client, Context
 from aisexec.services.lease import lease
 from aisexec.services.lease_length import STOPPING
 from aisexec.totem.types import LOG_NOTICE
-from ipc.errors import CsError
-from ipc.layouts.amf import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import (
     AMF_ENTITY_REQUEST,
     AMF_LIST_REQUEST,
     AMF_WHAT_IF_REQUEST,
@@ -33,8 +33,8 @@ from ipc.layouts.amf import (
     pack_rows,
     pack_text,
 )
-from ipc.layouts.calls import payload
-from ipc.votes import votes_needed
+from aisexec_ipc.layouts.calls import payload
+from aisexec_ipc.votes import votes_needed
 
 UNDER_WAY = (Presence.INSTANTIATING, Presence.TERMINATING)
 

@@ -10,8 +10,8 @@ from aisexec.services.amf.participants import Participants
 from aisexec.services.amf.roles import Task, change, tasks
 from aisexec.services.amf.starting import Steps
 from aisexec.services.amf.table import Table
-from ipc.errors import CsError
-from ipc.layouts.amf import AmfNotice, HaState, Readiness
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import AmfNotice, HaState, Readiness
 
 Key = tuple[str, str]
 """A component and a component service instance."""

@@ -76,7 +76,7 @@ from aisexec.services.outbox import Outbox
 from aisexec.services.programs import Clean, ProgramEvent, Resumed
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration, RingId
-from ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Entity, Operation, Presence
+from aisexec_ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Entity, Operation, Presence
 
 UNLEASED_TIME = 10 * 365 * 86400.0
 """Seconds that programs may run on without the other nodes where nobody may replace them."""

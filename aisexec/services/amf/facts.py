@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from aisexec.services.amf.attributes import Attribute, Flag, Key
 from aisexec.services.amf.messages import Entry, Fact
 from aisexec.services.amf.table import Event, Given, NodeState, Phase, Table, UnitState
-from ipc.layouts.amf import Admin, HaState, Presence
-from ipc.layouts.amf import Entity as EntityKind
+from aisexec_ipc.layouts.amf import Admin, HaState, Presence
+from aisexec_ipc.layouts.amf import Entity as EntityKind
 
 DONE, HOT = 1, 2
 READY, UNLEASED = 1, 2

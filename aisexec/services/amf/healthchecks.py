@@ -8,8 +8,8 @@ from typing import Any, Protocol
 
 from aisexec.services.amf.model import Check, Component, Recovery
 from aisexec.services.amf.participants import Participants
-from ipc.errors import CsError
-from ipc.layouts.amf import AmfNotice, Invoked
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import AmfNotice, Invoked
 
 LATER = 0.02
 """Seconds more than a period until a program is asked.

@@ -16,8 +16,8 @@ from aisexec.services.amf.names import said
 from aisexec.services.amf.table import Table
 from aisexec.services.base import Client, Context
 from aisexec.totem.types import LOG_WARNING
-from ipc.errors import CsError
-from ipc.layouts.amf import AmfRequest, Keep, Scope, pack_text, unpack_attribute
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import AmfRequest, Keep, Scope, pack_text, unpack_attribute
 
 OF_CLUSTER: Final = 0
 

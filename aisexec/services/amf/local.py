@@ -20,7 +20,7 @@ from aisexec.services.amf.unit import UnitRunner
 from aisexec.services.base import Context
 from aisexec.services.deadlines import Deadlines
 from aisexec.services.programs import Addressed, Command, Ended, Held, Mounted, Ran, Started, Stopped, Watched
-from ipc.layouts.amf import HaState, Presence
+from aisexec_ipc.layouts.amf import HaState, Presence
 
 Outcome = Ran | Started | Ended | Watched | Stopped | Addressed | Mounted
 

@@ -9,7 +9,7 @@ from typing import Annotated, Final, NamedTuple
 from aisexec.services.amf.limits import ATTRIBUTE_BYTES_MAX, TEXT_MAX
 from aisexec.services.base import AnomalyError
 from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
-from ipc.layout import I64, U8, U16, U32, U64, Layout, Nested
+from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested
 
 SERVICE: Final = 23
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from aisexec.services.amf.model import Cluster
-from ipc.layouts.amf import Entity
-from ipc.layouts.calls import BadMessageError
-from ipc.layouts.sa import SaName, name_of
+from aisexec_ipc.layouts.amf import Entity
+from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.layouts.sa import SaName, name_of
 
 
 class Named(NamedTuple):

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from aisexec.services.amf.names import Named, find, name_of_entity
 from aisexec.services.amf.table import Table
-from ipc.layouts.amf import Admin, Entity
+from aisexec_ipc.layouts.amf import Admin, Entity
 
 FILE: Final = "amf_orders"
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from aisexec.services.amf.roles import Change, Task
 from aisexec.services.base import Client, Context
-from ipc.errors import CsError
-from ipc.layouts.amf import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import (
     AMF_COMPONENT_NOTICE,
     AMF_CSI_NOTICE,
     AmfComponentNotice,
@@ -20,7 +20,7 @@ from ipc.layouts.amf import (
     HaState,
     pack_attributes,
 )
-from ipc.layouts.sa import SaName, pack_name
+from aisexec_ipc.layouts.sa import SaName, pack_name
 
 
 @dataclass(slots=True)

@@ -11,8 +11,8 @@ from aisexec.services.amf.duties import Duties
 from aisexec.services.amf.model import Component, Unit
 from aisexec.services.amf.starting import Steps
 from aisexec.services.amf.surroundings import Answered, Surroundings
-from ipc.errors import CsError
-from ipc.layouts.amf import AmfNotice, Callbacks
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import AmfNotice, Callbacks
 
 ASKED = Callbacks.PROXIED_INSTANTIATE | Callbacks.PROXIED_CLEANUP
 

@@ -6,8 +6,8 @@ from typing import Final, NamedTuple
 
 from aisexec.services.amf.model import Allowance, Component, Group, Recovery
 from aisexec.services.programs import Ended, Ran
-from guard.protocol import UNKNOWN_STATUS
-from ipc.layouts.amf import PmError
+from aisexec_guard.protocol import UNKNOWN_STATUS
+from aisexec_ipc.layouts.amf import PmError
 
 UNIT_DOES_NOT_RUN: Final = (3, 4)
 """Exit statuses of `systemctl is-active`."""

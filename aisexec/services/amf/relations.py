@@ -7,7 +7,7 @@ from typing import Protocol
 
 from aisexec.services.amf.assign import Plan
 from aisexec.services.amf.model import Cluster, Group
-from ipc.layouts.amf import HaState
+from aisexec_ipc.layouts.amf import HaState
 
 
 class Given(Protocol):

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from aisexec.services.amf.model import Cluster, Group, Instance, Unit
 from aisexec.services.amf.table import NodeState, Table
-from ipc.layouts.amf import Entity
+from aisexec_ipc.layouts.amf import Entity
 
 
 def renewed(old: Table, cluster: Cluster) -> Table:

@@ -11,7 +11,7 @@ from typing import Final
 from aisexec.services.amf.agents import resource_name
 from aisexec.services.amf.model import Unit
 from aisexec.services.amf.table import Table
-from ipc.layouts.amf import HaState
+from aisexec_ipc.layouts.amf import HaState
 
 META: Final = "OCF_RESKEY_CRM_meta_"
 

@@ -16,8 +16,8 @@ from aisexec.services.amf.surroundings import Answered
 from aisexec.services.amf.tracking import Tracking
 from aisexec.services.base import Client, Context
 from aisexec.services.programs import Ended
-from ipc.errors import CsError
-from ipc.layouts.amf import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import (
     AMF_COMPONENT_REQUEST,
     AMF_ERROR_REQUEST,
     AMF_HEALTHCHECK_REQUEST,
@@ -36,8 +36,8 @@ from ipc.layouts.amf import (
     PmStop,
     Readiness,
 )
-from ipc.layouts.calls import pack_response
-from ipc.layouts.sa import SaName
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.sa import SaName
 
 PID_MAX = 2**31 - 1
 """What pid_t can hold."""

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from aisexec.services.amf.model import Component, Instance, Part, Unit
 from aisexec.services.amf.table import Table
-from ipc.layouts.amf import CsiFlag, HaState, Transition
+from aisexec_ipc.layouts.amf import CsiFlag, HaState, Transition
 
 
 class Task(NamedTuple):

@@ -19,7 +19,7 @@ from aisexec.services.amf.recovery import could_not_ask, outcome
 from aisexec.services.amf.replicas import names, of_clone, surroundings
 from aisexec.services.amf.table import Table
 from aisexec.services.programs import Command, Mount, Programs, Ran
-from ipc.layouts.amf import HaState
+from aisexec_ipc.layouts.amf import HaState
 
 Steps = Generator[None, Any, Any]
 

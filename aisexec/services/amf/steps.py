@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from aisexec.services.amf.model import Component, Kind, Unit
-from ipc.layouts.amf import HaState, Presence
+from aisexec_ipc.layouts.amf import HaState, Presence
 
 MOMENT: Final = 1.0
 """Seconds."""

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple, Protocol
 
 from aisexec.services.amf import duties, starting
 from aisexec.services.amf.model import Component, Unit
-from ipc.layouts.amf import Presence
+from aisexec_ipc.layouts.amf import Presence
 
 
 class Passed(NamedTuple):

@@ -20,7 +20,7 @@ from aisexec.services.amf.messages import Claimed
 from aisexec.services.amf.model import Cluster, Group, Instance, Redundancy, Unit
 from aisexec.services.amf.relations import is_held_up, missing, related, waits_for
 from aisexec.services.amf.steps import Step
-from ipc.layouts.amf import Admin, Entity, HaState, Presence
+from aisexec_ipc.layouts.amf import Admin, Entity, HaState, Presence
 
 ACTIVE, STANDBY, QUIESCED, NONE = HaState.ACTIVE, HaState.STANDBY, HaState.QUIESCED, HaState.NONE
 STOPPED = (QUIESCED, HaState.QUIESCING)

@@ -8,7 +8,7 @@ from aisexec.services.amf.table import Table
 from aisexec.services.base import Context
 from aisexec.services.evt.engine import Evt
 from aisexec.totem.types import LOG_NOTICE
-from ipc.layouts.amf import Entity
+from aisexec_ipc.layouts.amf import Entity
 
 CHANNEL: Final = b"amf"
 """Patterns of its events: service, unit, role or `changed`; data: the text of the log."""

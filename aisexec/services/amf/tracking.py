@@ -9,8 +9,8 @@ from aisexec.services.amf.names import said
 from aisexec.services.amf.roles import component_for
 from aisexec.services.amf.table import Table
 from aisexec.services.base import Client, Context
-from ipc.errors import CsError
-from ipc.layouts.amf import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import (
     AMF_MEMBER,
     AMF_TRACK_NOTICE,
     AMF_TRACK_REQUEST,
@@ -26,7 +26,7 @@ from ipc.layouts.amf import (
     HaState,
     TrackFlag,
 )
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.layouts.sa import pack_name
 
 Members = dict[str, tuple[HaState, int]]
 """Role and rank by component."""

@@ -24,7 +24,7 @@ from aisexec.services.amf.steps import MOMENT
 from aisexec.services.amf.surroundings import Gone, Surroundings
 from aisexec.services.amf.table import Given
 from aisexec.services.programs import Command, Ended, Held, Watched
-from ipc.layouts.amf import AmfNotice, HaState, Presence
+from aisexec_ipc.layouts.amf import AmfNotice, HaState, Presence
 
 NEEDED_YET = 0.05
 """Seconds until it is looked whether those have ended that need something."""

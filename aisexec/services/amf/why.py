@@ -9,7 +9,7 @@ from aisexec.services.amf.model import Group, Instance, Unit
 from aisexec.services.amf.names import Named, units_of
 from aisexec.services.amf.relations import depth
 from aisexec.services.amf.table import Phase, Table
-from ipc.layouts.amf import Entity, HaState, Presence, Row
+from aisexec_ipc.layouts.amf import Entity, HaState, Presence, Row
 
 ORDINALS = ("first", "second", "third")
 

@@ -24,9 +24,9 @@ from aisexec.services.messages import (
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.reload import Reload
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE
-from ipc.errors import CsError
-from ipc.layouts.calls import pack_response
-from ipc.layouts.cfg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.cfg import (
     AF_INET,
     AF_INET6,
     CALLS,

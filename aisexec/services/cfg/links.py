@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from aisexec.services.links import Links
-from ipc.errors import CsError
-from ipc.layouts.cfg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.cfg import (
     NODE_STATUS_VERSION,
     Interface,
     LinkStatus,

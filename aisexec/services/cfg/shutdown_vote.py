@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from aisexec.services.base import Context
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE
-from ipc.errors import CsError
-from ipc.layouts.cfg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.cfg import (
     TEST_SHUTDOWN_EVENT,
     CfgEvent,
     ShutdownEvent,

@@ -12,9 +12,9 @@ from aisexec.services.ckpt import ops as ckpt_ops
 from aisexec.services.ckpt import state as ckpt_state
 from aisexec.services.ckpt.messages import SERVICE
 from aisexec.services.ckpt.outbox import Undecided
-from ipc.layouts.calls import pack_response
-from ipc.layouts.ckpt import CkptOpenFlag, CkptRequest
-from ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.ckpt import CkptOpenFlag, CkptRequest
+from aisexec_ipc.errors import CsError
 
 
 cdef packed struct Op:  # aisexec.services.ckpt.messages.CKPT_OP
@@ -28,7 +28,7 @@ cdef packed struct Op:  # aisexec.services.ckpt.messages.CKPT_OP
     uint64_t serial
     int64_t time
 
-cdef packed struct Overwrite:  # ipc.layouts.ckpt.CKPT_OVERWRITE_REQUEST
+cdef packed struct Overwrite:  # aisexec_ipc.layouts.ckpt.CKPT_OVERWRITE_REQUEST
     int64_t id
     int64_t size
     uint64_t total_size

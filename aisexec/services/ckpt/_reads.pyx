@@ -13,11 +13,11 @@ from libc.string cimport memcpy
 
 from aisexec.services.ckpt._state cimport CheckpointState, SectionState
 
-from ipc.errors import CsError
-from ipc.layouts import ckpt as layouts
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import ckpt as layouts
 
 
-cdef packed struct Read:  # ipc.layouts.ckpt.CKPT_VECTORS_REQUEST + ipc.layouts.ckpt.CKPT_VECTOR
+cdef packed struct Read:  # aisexec_ipc.layouts.ckpt.CKPT_VECTORS_REQUEST + aisexec_ipc.layouts.ckpt.CKPT_VECTOR
     int64_t id
     int64_t size
     uint32_t checkpoint
@@ -28,7 +28,7 @@ cdef packed struct Read:  # ipc.layouts.ckpt.CKPT_VECTORS_REQUEST + ipc.layouts.
     uint32_t section_id_size
     uint32_t pad
 
-cdef packed struct Answer:  # ipc.layouts.ckpt.CKPT_READ_RESPONSE + ipc.layouts.ckpt.CKPT_READ_RESULT
+cdef packed struct Answer:  # aisexec_ipc.layouts.ckpt.CKPT_READ_RESPONSE + aisexec_ipc.layouts.ckpt.CKPT_READ_RESULT
     int64_t id
     int64_t size
     int64_t error

@@ -4,8 +4,8 @@ from aisexec.services.ckpt.messages import CheckpointId
 from aisexec.services.ckpt.receiver import Incoming
 from aisexec.services.ckpt.state import Checkpoint, Section, Version
 from aisexec.services.ckpt.user import User
-from ipc.layout import Buffer
-from ipc.layouts.ckpt import CkptAttributes
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.ckpt import CkptAttributes
 
 class SectionState:
     """The part of `state.Section` that overwrites need."""

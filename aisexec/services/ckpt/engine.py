@@ -61,8 +61,8 @@ from aisexec.services.durable.engine import Durable
 from aisexec.services.messages import ExecHeader, exec_id
 from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import LOG_INFO, LOG_WARNING, Configuration, RingId
-from ipc.errors import CsError
-from ipc.layouts.ckpt import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.ckpt import (
     CALLS,
     CKPT_OPEN_REQUEST,
     CKPT_RETENTION_REQUEST,
@@ -71,7 +71,7 @@ from ipc.layouts.ckpt import (
     CkptOpenFlag,
     CkptRequest,
 )
-from ipc.layouts.sa import name_of
+from aisexec_ipc.layouts.sa import name_of
 
 _op_head = CKPT_OP.struct.unpack_from
 

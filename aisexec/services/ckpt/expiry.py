@@ -16,8 +16,8 @@ from aisexec.services.ckpt.messages import Function
 from aisexec.services.ckpt.ops import AT, pack_expired
 from aisexec.services.ckpt.state import Checkpoint, Table
 from aisexec.services.timers import Alarm
-from ipc.layouts.calls import payload
-from ipc.layouts.sa import TIME_END
+from aisexec_ipc.layouts.calls import payload
+from aisexec_ipc.layouts.sa import TIME_END
 
 RESOLUTION: Final = 0.05
 """Seconds between two looks at the checkpoints whose time has come."""

@@ -10,9 +10,9 @@ from aisexec.services.ckpt.messages import CheckpointId
 from aisexec.services.ckpt.state import Checkpoint, Version
 from aisexec.services.precedence import NEVER, QuorateChange
 from aisexec.services.serials import SERIAL_MAX
-from ipc.layouts.calls import BadMessageError, payload
-from ipc.layouts.ckpt import CKPT_ATTRIBUTES, CkptAttributes
-from ipc.layouts.sa import NAME_MAX
+from aisexec_ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layouts.ckpt import CKPT_ATTRIBUTES, CkptAttributes
+from aisexec_ipc.layouts.sa import NAME_MAX
 
 NOBODY: Final = CheckpointId(0, 0)
 

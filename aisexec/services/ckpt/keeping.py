@@ -24,8 +24,8 @@ from aisexec.services.ckpt.records import (
 from aisexec.services.ckpt.registry import Registry
 from aisexec.services.ckpt.state import Checkpoint
 from aisexec.services.durable.engine import Durable
-from ipc.errors import CsError
-from ipc.layout import Buffer
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
 
 UNDECIDED: Final = 2**63
 """Position of a change that may not stay."""

@@ -12,7 +12,7 @@ from typing import Annotated, Final, NamedTuple
 from aisexec.services.messages import EXEC_HEADER, ExecHeader
 from aisexec.totem.types import RingId
 from aisexec.totem.wire import RING_ID
-from ipc.layout import I64, U32, U64, Layout, Nested
+from aisexec_ipc.layout import I64, U32, U64, Layout, Nested
 
 SERVICE: Final = 19
 

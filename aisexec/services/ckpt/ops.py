@@ -15,10 +15,10 @@ from typing import Final
 from aisexec.services.ckpt.limits import CKPT_SECTION_BYTES_MAX
 from aisexec.services.ckpt.messages import CKPT_OP, Function
 from aisexec.services.ckpt.state import Checkpoint, Section, next_revision
-from ipc.errors import CsError
-from ipc.layout import Buffer
-from ipc.layouts.calls import BadMessageError, payload
-from ipc.layouts.ckpt import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layouts.ckpt import (
     CKPT_OVERWRITE_REQUEST,
     CKPT_SECTION_CREATE_REQUEST,
     CKPT_SECTION_REQUEST,

@@ -17,7 +17,7 @@ from aisexec.services.ckpt.state import Version
 from aisexec.services.ckpt.user import Pending
 from aisexec.services.messages import exec_id
 from aisexec.services.serials import next_serial
-from ipc.layouts.ckpt import CkptRequest
+from aisexec_ipc.layouts.ckpt import CkptRequest
 
 _pack_op = CKPT_OP.struct.pack
 _FIRST_ID = exec_id(SERVICE, 0)

@@ -13,10 +13,10 @@ from aisexec.services.ckpt.limits import (
 )
 from aisexec.services.ckpt.state import Checkpoint, Section
 from aisexec.services.ckpt.user import Iteration, User
-from ipc.errors import CsError
-from ipc.layout import Buffer
-from ipc.layouts.calls import pack_response
-from ipc.layouts.ckpt import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.ckpt import (
     CKPT_CHECKPOINT_REQUEST,
     CKPT_ITERATION_INITIALIZE_REQUEST,
     CKPT_ITERATION_INITIALIZE_RESPONSE,
@@ -37,7 +37,7 @@ from ipc.layouts.ckpt import (
     pack_sections,
     unpack_vectors,
 )
-from ipc.layouts.sa import TIME_END
+from aisexec_ipc.layouts.sa import TIME_END
 
 
 class Queries:

@@ -14,7 +14,7 @@ from aisexec.services.ckpt.messages import CKPT_OP, Function
 from aisexec.services.ckpt.ops import OPERATIONS, patched
 from aisexec.services.ckpt.state import Checkpoint, Section, Table, merged
 from aisexec.services.ckpt.transfer import Entry, Piece, Summary, Tag, pack_fetch
-from ipc.layout import Buffer
+from aisexec_ipc.layout import Buffer
 
 
 class Incoming:

@@ -18,9 +18,9 @@ from aisexec.services.ckpt.messages import CheckpointId, Function
 from aisexec.services.ckpt.ops import AT, expired
 from aisexec.services.ckpt.state import Checkpoint, Section
 from aisexec.services.durable.owner import IncompleteError
-from ipc.layout import Buffer
-from ipc.layouts.calls import BadMessageError, payload
-from ipc.layouts.ckpt import (
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layouts.ckpt import (
     CKPT_OVERWRITE_REQUEST,
     CKPT_SECTION_REQUEST,
     CKPT_VECTORS_REQUEST,

@@ -11,8 +11,8 @@ from aisexec.services.ckpt.heads import Grave
 from aisexec.services.ckpt.limits import CKPT_TOMBSTONES_MAX
 from aisexec.services.ckpt.messages import CheckpointId
 from aisexec.services.ckpt.state import Checkpoint, Table, default_section
-from ipc.errors import CsError
-from ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag, CkptOpenFlag
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag, CkptOpenFlag
 
 
 class Registry:

@@ -20,10 +20,10 @@ from aisexec.services.ckpt.queries import (
 from aisexec.services.ckpt.registry import Registry, check_attributes
 from aisexec.services.ckpt.state import Checkpoint
 from aisexec.services.ckpt.user import Handle, Pending, User
-from ipc.errors import CsError
-from ipc.layout import ShortBufferError
-from ipc.layouts.calls import BadMessageError, pack_response
-from ipc.layouts.ckpt import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import ShortBufferError
+from aisexec_ipc.layouts.calls import BadMessageError, pack_response
+from aisexec_ipc.layouts.ckpt import (
     CALLS,
     CKPT_ITERATION_INITIALIZE_REQUEST,
     CKPT_OPEN_EVENT,
@@ -49,8 +49,8 @@ from ipc.layouts.ckpt import (
     CkptWriteResponse,
     unpack_vectors,
 )
-from ipc.layouts.headers import REQUEST_HEADER
-from ipc.layouts.sa import SaName, name_of
+from aisexec_ipc.layouts.headers import REQUEST_HEADER
+from aisexec_ipc.layouts.sa import SaName, name_of
 
 Handler = Callable[[User, bytes], None]
 Query = Callable[[User, Checkpoint, bytes], None]

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from aisexec.services.ckpt._state import CheckpointState, SectionState
 from aisexec.services.ckpt.messages import CheckpointId
 from aisexec.services.precedence import NEVER, QuorateChange
-from ipc.layout import Buffer
-from ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag
-from ipc.layouts.sa import TIME_END
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag
+from aisexec_ipc.layouts.sa import TIME_END
 
 Version = dict[int, int]
 """A version vector: by node the serial number of its last operation that went in.

@@ -46,8 +46,8 @@ from aisexec.services.messages import ExecHeader, exec_id
 from aisexec.services.precedence import NEVER
 from aisexec.services.serials import SERIAL_MAX
 from aisexec.totem.types import RingId
-from ipc.layout import Buffer
-from ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.calls import BadMessageError, payload
 
 
 class SyncKind(IntEnum):

@@ -29,8 +29,8 @@ from aisexec.services.ckpt.state import Checkpoint, Section, Version
 from aisexec.services.exchange import parts
 from aisexec.services.messages import ExecHeader, exec_id
 from aisexec.services.part_sender import PartSender
-from ipc.layout import Buffer
-from ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.calls import BadMessageError, payload
 
 Tag = tuple[int, int]
 """The node that asks, and the serial number of its question."""

@@ -15,8 +15,8 @@ from aisexec.services.clm.messages import CLM_FACTS, FACTS, SERVICE, ClmFacts
 from aisexec.services.clm.view import Told, changes, next_view
 from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import RingId
-from ipc.errors import CsError
-from ipc.layouts.clm import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.clm import (
     ADDRESS_MAX,
     CALLS,
     CLM_NODE_GET_ASYNC_REQUEST,
@@ -40,9 +40,9 @@ from ipc.layouts.clm import (
     pack_track_event,
     pack_track_response,
 )
-from ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
-from ipc.layouts.quorum import Track
-from ipc.layouts.sa import NAME_MAX, pack_name
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
+from aisexec_ipc.layouts.quorum import Track
+from aisexec_ipc.layouts.sa import NAME_MAX, pack_name
 
 
 class Clm(Service):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Annotated, Final, NamedTuple
 
 from aisexec.services.messages import EXEC_HEADER, ExecHeader
-from ipc.layout import U32, U64, Layout, Nested
-from ipc.layouts.clm import CLM_NODE, ClmNode
+from aisexec_ipc.layout import U32, U64, Layout, Nested
+from aisexec_ipc.layouts.clm import CLM_NODE, ClmNode
 
 SERVICE: Final = 18
 FACTS: Final = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple
 
-from ipc.layouts.clm import ClmChange, ClmNode, ClmNotification
+from aisexec_ipc.layouts.clm import ClmChange, ClmNode, ClmNotification
 
 
 class Told(NamedTuple):

@@ -8,8 +8,8 @@ from typing import Protocol
 
 from aisexec.icmap import ALL, Change, Icmap, MapError, Track, TrackEvent, Value, ValueType
 from aisexec.services.cmap.stats_map import StatsMap, StatsTrack
-from ipc.errors import CsError
-from ipc.layouts.cmap import VALUE_MAX
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.cmap import VALUE_MAX
 
 Untrack = Callable[[], None]
 

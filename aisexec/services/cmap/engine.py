@@ -16,8 +16,8 @@ from aisexec.services.cmap.stats_map import StatsMap
 from aisexec.services.messages import CMAP_ITEM, CMAP_MCAST, CmapItem, CmapMcast, Name
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR, RingId
-from ipc.layout import ShortBufferError
-from ipc.layouts.cmap import SERVICE_NAME
+from aisexec_ipc.layout import ShortBufferError
+from aisexec_ipc.layouts.cmap import SERVICE_NAME
 
 MCAST = 0
 REASON_SYNC, REASON_NEW_CONFIG_VERSION = range(2)

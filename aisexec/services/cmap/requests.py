@@ -12,9 +12,9 @@ from aisexec.services.base import Client, Context, Request
 from aisexec.services.calls import request_table
 from aisexec.services.cmap.client import CmapClient, ConfigurationView, Iteration, MapView, StatisticsView
 from aisexec.services.cmap.stats_map import StatsMap
-from ipc.errors import CsError
-from ipc.layouts.calls import BadMessageError, pack_response, payload
-from ipc.layouts.cmap import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import BadMessageError, pack_response, payload
+from aisexec_ipc.layouts.cmap import (
     ADJUST_INT_REQUEST,
     CALLS,
     GET_REQUEST,

@@ -10,7 +10,7 @@ from aisexec.services.base import Service
 from aisexec.services.messages import exec_id
 from aisexec.services.options import ExecutiveOptions
 from aisexec.version import VERSION
-from ipc.layouts.cmap import VALUE_MAX
+from aisexec_ipc.layouts.cmap import VALUE_MAX
 
 READ_ONLY_PREFIXES = (
     "internal_configuration.",

@@ -14,7 +14,7 @@ from typing import NamedTuple, Protocol
 from aisexec.icmap import Change, MapError, TrackEvent, Value, ValueType, single, text, u8, u32, u64
 from aisexec.limits import STATS_CACHE, STATS_INTERVAL, STATS_TRACKS_MAX
 from aisexec.services.timers import Alarm
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 
 SERVICE_IDS = {
     "cmap": 0, "cfg": 1, "cpg": 2, "quorum": 3, "votequorum": 5,

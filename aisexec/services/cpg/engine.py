@@ -54,9 +54,9 @@ from aisexec.services.messages import (
     Source,
 )
 from aisexec.totem.types import LOG_DEBUG, LOG_WARNING, RingId
-from ipc.errors import CsError
-from ipc.layouts.calls import BadMessageError, pack_response, payload
-from ipc.layouts.cpg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import BadMessageError, pack_response, payload
+from aisexec_ipc.layouts.cpg import (
     CALLS,
     DELIVER_MAX,
     JOIN_REQUEST,

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from aisexec.services.base import AnomalyError
 from aisexec.services.cpg.processes import Process
-from ipc.layouts.cpg import PartialType
+from aisexec_ipc.layouts.cpg import PartialType
 
 
 class Fragments:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from aisexec.services.cpg.processes import Process, by_group
-from ipc.layouts.cpg import IterationType
+from aisexec_ipc.layouts.cpg import IterationType
 
 
 class Iteration:

@@ -12,9 +12,9 @@ from aisexec.services.cpg.client import CpgClient
 from aisexec.services.cpg.iteration import Iteration, snapshot
 from aisexec.services.cpg.processes import Process, ProcessTable
 from aisexec.totem.types import LOG_WARNING
-from ipc.errors import CsError
-from ipc.layouts.calls import pack_response
-from ipc.layouts.cpg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.cpg import (
     GROUP_NAME_MAX,
     ITERATION_INITIALIZE_REQUEST,
     ITERATION_INITIALIZE_RESPONSE,

@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 from aisexec.services.base import Context
 from aisexec.services.cpg.client import CpgClient
-from ipc.errors import CsError
-from ipc.layouts.calls import pack_response
-from ipc.layouts.cpg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.cpg import (
     DELIVER_MAX,
     MCAST_REQUEST,
     ZC_ALLOC_REQUEST,

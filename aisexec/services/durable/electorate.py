@@ -5,7 +5,7 @@ from __future__ import annotations
 from aisexec.services.base import Context
 from aisexec.services.durable.succession import Electorate
 from aisexec.services.votequorum.options import QuorumOptions
-from ipc.votes import TieBreaker, is_two_node, votes_needed
+from aisexec_ipc.votes import TieBreaker, is_two_node, votes_needed
 
 
 def electorate(context: Context) -> Electorate:

@@ -34,7 +34,7 @@ from aisexec.services.durable.succession import NOBODY, Number, Standing, View
 from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
-from ipc.state_keys import AWAITED_KEY, DISK_KEY, GO_ON_KEY, OTHERS, in_words
+from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, GO_ON_KEY, OTHERS, in_words
 
 # For each commit of each disk.
 _unpack_saved = DURABLE_SAVED.struct.unpack_from

@@ -9,8 +9,8 @@ from typing import Annotated, Final, NamedTuple
 
 from aisexec.services.durable.succession import Electorate, Number, Standing, View
 from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
-from ipc.layout import U32, U64, Buffer, Layout, Nested
-from ipc.layouts.calls import BadMessageError
+from aisexec_ipc.layout import U32, U64, Buffer, Layout, Nested
+from aisexec_ipc.layouts.calls import BadMessageError
 
 SERVICE: Final = 15
 

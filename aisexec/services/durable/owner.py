@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import ClassVar, Protocol
 
-from ipc.layout import Buffer
+from aisexec_ipc.layout import Buffer
 
 
 class IncompleteError(Exception):

@@ -15,7 +15,7 @@ from aisexec.services.durable.messages import pack_record, unpack_record
 from aisexec.services.durable.owner import IncompleteError, Owner
 from aisexec.services.durable.succession import View
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE
-from ipc.layout import Buffer
+from aisexec_ipc.layout import Buffer
 
 VIEW: Final = b"durable/view"
 POSITION: Final = b"durable/position"

@@ -16,9 +16,9 @@ from aisexec.services.calls import for_program, request_table
 from aisexec.services.evs.limits import EVS_GROUPS_PER_CLIENT_MAX, EVS_GROUPS_TOTAL_MAX, EVS_ROUTES_MAX
 from aisexec.services.evs.messages import EVS_MCAST, MCAST, SERVICE, EvsMcast
 from aisexec.totem.types import Configuration
-from ipc.errors import CsError
-from ipc.layouts.calls import BadMessageError, payload
-from ipc.layouts.evs import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layouts.evs import (
     CALLS,
     EVS_GROUPS_REQUEST,
     EVS_GROUPS_RESPONSE,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Final, NamedTuple
 
 from aisexec.services.messages import EXEC_HEADER, ExecHeader
-from ipc.layout import U32, Layout, Nested
+from aisexec_ipc.layout import U32, Layout, Nested
 
 SERVICE: Final = 17
 MCAST: Final = 0

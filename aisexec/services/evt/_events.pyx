@@ -15,11 +15,11 @@ from aisexec.services.evt.messages import EVT_PUBLISH, PUBLISH, SERVICE
 from aisexec.services.evt.programs import AVAILABLE, TAKEN_BYTES_MAX
 from aisexec.services.evt.queue import ENTRY_SIZE, Waiting
 from aisexec.services.messages import exec_id
-from ipc.errors import CsError
-from ipc.layouts import evt as evt_layouts
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import evt as evt_layouts
 
 
-cdef packed struct Head:  # ipc.layouts.evt.EVT_EVENT
+cdef packed struct Head:  # aisexec_ipc.layouts.evt.EVT_EVENT
     uint64_t event_id
     int64_t publish_time
     int64_t retention_time
@@ -31,13 +31,13 @@ cdef packed struct Head:  # ipc.layouts.evt.EVT_EVENT
     uint8_t priority
     char[5] pad
 
-cdef packed struct Request:  # ipc.layouts.evt.EVT_PUBLISH_REQUEST
+cdef packed struct Request:  # aisexec_ipc.layouts.evt.EVT_PUBLISH_REQUEST
     int64_t id
     int64_t size
     uint64_t channel
     Head event
 
-cdef packed struct Response:  # ipc.layouts.evt.EVT_PUBLISH_RESPONSE
+cdef packed struct Response:  # aisexec_ipc.layouts.evt.EVT_PUBLISH_RESPONSE
     int64_t id
     int64_t size
     int64_t error
@@ -55,20 +55,20 @@ cdef packed struct Publish:  # aisexec.services.evt.messages.EVT_PUBLISH
     uint16_t pad3
     Head event
 
-cdef packed struct Take:  # ipc.layouts.evt.EVT_TAKE_REQUEST
+cdef packed struct Take:  # aisexec_ipc.layouts.evt.EVT_TAKE_REQUEST
     int64_t id
     int64_t size
     uint32_t events
     uint32_t bytes
 
-cdef packed struct Taken:  # ipc.layouts.evt.EVT_TAKE_RESPONSE
+cdef packed struct Taken:  # aisexec_ipc.layouts.evt.EVT_TAKE_RESPONSE
     int64_t id
     int64_t size
     int64_t error
     uint32_t events
     uint32_t pad
 
-cdef packed struct Delivery:  # ipc.layouts.evt.EVT_DELIVERY
+cdef packed struct Delivery:  # aisexec_ipc.layouts.evt.EVT_DELIVERY
     uint64_t channel
     uint32_t subscription
     uint32_t size

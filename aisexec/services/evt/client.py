@@ -10,7 +10,7 @@ from aisexec.services.evt.events import Event, EventIds, Filters, matches
 from aisexec.services.evt.limits import EvtLimits
 from aisexec.services.evt.messages import ChannelKey
 from aisexec.services.evt.queue import ENTRY_SIZE, Budget, Queue, Waiting
-from ipc.layouts.evt import EVENT_ID_LOST
+from aisexec_ipc.layouts.evt import EVENT_ID_LOST
 
 RESERVE_FIRST: Final = 16
 RESERVE_GROWTH: Final = 16

@@ -50,9 +50,9 @@ from aisexec.services.evt.sync import StateExchange
 from aisexec.services.evt.transfer import Transfer
 from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import Configuration, RingId
-from ipc.errors import CsError
-from ipc.layouts.evt import EVT_EVENT, SERVICE_NAME, EvtRequest
-from ipc.layouts.sa import SaName, name_of
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.evt import EVT_EVENT, SERVICE_NAME, EvtRequest
+from aisexec_ipc.layouts.sa import SaName, name_of
 
 EVENT_AT = EVT_PUBLISH.offset_of("event")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from ipc.layouts.evt import (
+from aisexec_ipc.layouts.evt import (
     EVENT_ID_LOST,
     EVENT_ID_RESERVED_MAX,
     EVT_EVENT,
@@ -16,7 +16,7 @@ from ipc.layouts.evt import (
     pack_event_tail,
     unpack_patterns,
 )
-from ipc.layouts.sa import TIME_END
+from aisexec_ipc.layouts.sa import TIME_END
 
 Filters = Sequence[tuple[int, bytes]]
 """Types and bytes; the first is for an event's first pattern, and so on."""

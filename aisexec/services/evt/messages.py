@@ -12,9 +12,9 @@ from typing import Annotated, Final, NamedTuple
 
 from aisexec.services.base import AnomalyError
 from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
-from ipc.layout import I64, U8, U16, U32, U64, Layout, Nested, ShortBufferError
-from ipc.layouts.evt import EVT_EVENT, EvtEvent, event_size, is_within_limits
-from ipc.layouts.sa import NAME_MAX, SA_NAME, SaName
+from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested, ShortBufferError
+from aisexec_ipc.layouts.evt import EVT_EVENT, EvtEvent, event_size, is_within_limits
+from aisexec_ipc.layouts.sa import NAME_MAX, SA_NAME, SaName
 
 SERVICE: Final = 20
 

@@ -13,9 +13,9 @@ from aisexec.services.evt.limits import EvtLimits
 from aisexec.services.evt.messages import ChannelKey
 from aisexec.services.evt.queue import Budget, Waiting
 from aisexec.services.evt.retained import RetainedEvents
-from ipc.errors import CsError
-from ipc.layouts.calls import pack_response
-from ipc.layouts.evt import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.evt import (
     EVT_DELIVERY,
     EVT_TAKE_RESPONSE,
     EvtDelivery,

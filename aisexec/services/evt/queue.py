@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from aisexec.services.evt.events import Event
-from ipc.layouts.evt import EvtPriority
+from aisexec_ipc.layouts.evt import EvtPriority
 
 if TYPE_CHECKING:
     from aisexec.services.evt.client import OpenChannel

@@ -24,9 +24,9 @@ from aisexec.services.evt.messages import (
 from aisexec.services.evt.programs import Programs
 from aisexec.services.evt.retained import RetainedEvents
 from aisexec.totem.types import LOG_WARNING
-from ipc.errors import CsError
-from ipc.layouts.calls import BadMessageError, pack_response
-from ipc.layouts.evt import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import BadMessageError, pack_response
+from aisexec_ipc.layouts.evt import (
     CALLS,
     EVENT_ID_RESERVED_MAX,
     EVT_CHANNEL_REQUEST,
@@ -56,7 +56,7 @@ from ipc.layouts.evt import (
     pack_event_tail,
     unpack_filters,
 )
-from ipc.layouts.sa import SaName, name_of
+from aisexec_ipc.layouts.sa import SaName, name_of
 
 Handler = Callable[[Program, bytes], None]
 

@@ -7,12 +7,12 @@ from libc.stdint cimport int32_t, int64_t, uint16_t, uint32_t, uint64_t
 from aisexec.services.lck.messages import SERVICE, Function
 from aisexec.services.lck.relocks import Unlocked
 from aisexec.services.messages import exec_id
-from ipc.errors import CsError
-from ipc.layouts import lck as layouts
-from ipc.layouts.calls import pack_response
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import lck as layouts
+from aisexec_ipc.layouts.calls import pack_response
 
 
-cdef packed struct LockRequest:  # ipc.layouts.lck.LCK_LOCK_REQUEST
+cdef packed struct LockRequest:  # aisexec_ipc.layouts.lck.LCK_LOCK_REQUEST
     int64_t id
     int64_t size
     uint64_t resource
@@ -23,13 +23,13 @@ cdef packed struct LockRequest:  # ipc.layouts.lck.LCK_LOCK_REQUEST
     uint32_t mode
     uint32_t flags
 
-cdef packed struct UnlockRequest:  # ipc.layouts.lck.LCK_UNLOCK_REQUEST
+cdef packed struct UnlockRequest:  # aisexec_ipc.layouts.lck.LCK_UNLOCK_REQUEST
     int64_t id
     int64_t size
     uint64_t lock
     uint64_t invocation
 
-cdef packed struct LockResponse:  # ipc.layouts.lck.LCK_LOCK_RESPONSE
+cdef packed struct LockResponse:  # aisexec_ipc.layouts.lck.LCK_LOCK_RESPONSE
     int64_t id
     int64_t size
     int64_t error

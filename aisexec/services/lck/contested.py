@@ -18,7 +18,7 @@ from aisexec.services.lck.messages import Entry
 from aisexec.services.lck.table import Lock, Table
 from aisexec.services.lease_length import STOPPING
 from aisexec.services.serials import Key
-from ipc.layouts.lck import LckMode
+from aisexec_ipc.layouts.lck import LckMode
 
 
 class Contested:

@@ -51,8 +51,8 @@ from aisexec.services.options import ExecutiveOptions
 from aisexec.services.precedence import with_newest
 from aisexec.services.serials import MICROSECOND, Key
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
-from ipc.errors import CsError
-from ipc.layouts.lck import SERVICE_NAME, LckOpenFlag, LckRequest
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.lck import SERVICE_NAME, LckOpenFlag, LckRequest
 
 
 class Lck(Service):

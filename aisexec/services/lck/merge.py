@@ -18,7 +18,7 @@ from aisexec.services.lck.messages import Entry
 from aisexec.services.lck.table import Lock
 from aisexec.services.precedence import with_newest
 from aisexec.services.serials import Key
-from ipc.layouts.lck import LckMode
+from aisexec_ipc.layouts.lck import LckMode
 
 
 class Agreed(NamedTuple):

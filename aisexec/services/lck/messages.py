@@ -10,10 +10,10 @@ from aisexec.services.base import AnomalyError
 from aisexec.services.lck.table import Lock, Owner
 from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.serials import Key
-from ipc.layout import I64, U8, U16, U32, U64, Layout, Nested, ShortBufferError
-from ipc.layouts.calls import BadMessageError, payload
-from ipc.layouts.lck import LckMode
-from ipc.layouts.sa import NAME_MAX
+from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested, ShortBufferError
+from aisexec_ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layouts.lck import LckMode
+from aisexec_ipc.layouts.sa import NAME_MAX
 
 SERVICE: Final = 21
 

@@ -20,9 +20,9 @@ from aisexec.services.lck.table import End, Lock, Table
 from aisexec.services.serials import Key
 from aisexec.services.tickets import Awaited, Tickets
 from aisexec.services.timers import Alarm
-from ipc.errors import CsError
-from ipc.layouts.calls import BadMessageError, pack_response
-from ipc.layouts.lck import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import BadMessageError, pack_response
+from aisexec_ipc.layouts.lck import (
     CALLS,
     LCK_FREE_REQUEST,
     LCK_GRANTED_NOTICE,
@@ -56,7 +56,7 @@ from ipc.layouts.lck import (
     LckUnlockedNotice,
     LckWaitedForNotice,
 )
-from ipc.layouts.sa import SaName, name_of, pack_name
+from aisexec_ipc.layouts.sa import SaName, name_of, pack_name
 
 SECOND = 10**9
 

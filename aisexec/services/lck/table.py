@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from aisexec.services.lck.limits import LCK_CIRCLE_STEPS_MAX, LCK_LOCKS_MAX, LCK_NUMBERS
 from aisexec.services.serials import Key
-from ipc.layouts.lck import LckFlag, LckMode
+from aisexec_ipc.layouts.lck import LckFlag, LckMode
 
 _MICROSECOND = 1000
 

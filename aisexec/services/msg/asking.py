@@ -12,8 +12,8 @@ from aisexec.services.msg.messages import Function, pack_op
 from aisexec.services.msg.reading import NOTHING, SECOND, received
 from aisexec.services.outbox import Outbox
 from aisexec.services.tickets import Awaited, Tickets
-from ipc.errors import CsError
-from ipc.layouts.msg import MsgMessage, MsgRequest
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.msg import MsgMessage, MsgRequest
 
 _MILLISECOND = 1_000_000
 _NUMBERS = 2**32

@@ -16,7 +16,7 @@ from aisexec.services.msg.groups import Group
 from aisexec.services.msg.messages import SERVICE
 from aisexec.services.msg.queue import Queue
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
-from ipc.layouts.msg import MsgCapacity
+from aisexec_ipc.layouts.msg import MsgCapacity
 
 CHANNEL: Final = b"msg"
 

@@ -52,9 +52,9 @@ from aisexec.services.options import ExecutiveOptions
 from aisexec.services.outbox import Outbox
 from aisexec.services.serials import Key
 from aisexec.totem.types import Configuration, RingId
-from ipc.errors import CsError
-from ipc.layouts.msg import MSG_THRESHOLDS, PRIORITIES, SERVICE_NAME, MsgOpenFlag
-from ipc.layouts.sa import TIME_END
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.msg import MSG_THRESHOLDS, PRIORITIES, SERVICE_NAME, MsgOpenFlag
+from aisexec_ipc.layouts.sa import TIME_END
 
 STEPS_PER_VISIT: Final = 4
 """Of a merge, each with as many messages as an entry names, between two visits of the token."""

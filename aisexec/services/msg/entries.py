@@ -14,16 +14,16 @@ from aisexec.services.msg.queue import Opener, Queue
 from aisexec.services.msg.seen import Seen, hull
 from aisexec.services.msg.table import Table, age
 from aisexec.services.serials import SERIAL_MAX, Key
-from ipc.layout import I64, U8, U16, U32, U64, Layout, Nested, ShortBufferError
-from ipc.layouts.calls import BadMessageError, payload
-from ipc.layouts.msg import (
+from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested, ShortBufferError
+from aisexec_ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layouts.msg import (
     MSG_ATTRIBUTES,
     MSG_THRESHOLDS,
     PRIORITIES,
     MsgAttributes,
     MsgThresholds,
 )
-from ipc.layouts.sa import NAME_MAX, TIME_END
+from aisexec_ipc.layouts.sa import NAME_MAX, TIME_END
 
 HEADS_MAX: Final = 1024
 """Messages that one entry names."""

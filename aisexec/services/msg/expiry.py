@@ -13,7 +13,7 @@ from aisexec.services.deadlines import Deadlines
 from aisexec.services.msg.queue import Queue
 from aisexec.services.msg.table import Table
 from aisexec.services.serials import Key
-from ipc.layouts.sa import TIME_END
+from aisexec_ipc.layouts.sa import TIME_END
 
 ORDER_AGAIN: Final = 1.0
 """Seconds after which an end that has not come is ordered again."""

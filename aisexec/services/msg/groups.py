@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from aisexec.services.msg.queue import Queue
 from aisexec.services.serials import Key
-from ipc.layouts.msg import MsgPolicy
+from aisexec_ipc.layouts.msg import MsgPolicy
 
 
 class Group:

@@ -22,7 +22,7 @@ from aisexec.services.msg.records import (
 )
 from aisexec.services.msg.table import Table
 from aisexec.services.serials import Key
-from ipc.layout import Buffer
+from aisexec_ipc.layout import Buffer
 
 UNDECIDED: Final = 2**63
 """Position of a change that may not stay."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from aisexec.icmap import Icmap
-from ipc.layouts.msg import DATA_MAX
+from aisexec_ipc.layouts.msg import DATA_MAX
 
 MSG_QUEUES_MAX: Final = 65_536
 """Queues that the nodes keep together, with those that have lost their names."""

@@ -10,8 +10,8 @@ from typing import Annotated, Final, NamedTuple
 from aisexec.services.base import AnomalyError
 from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
 from aisexec.services.serials import Key
-from ipc.layout import I64, U16, U32, U64, Array, Layout, Nested
-from ipc.layouts.msg import (
+from aisexec_ipc.layout import I64, U16, U32, U64, Array, Layout, Nested
+from aisexec_ipc.layouts.msg import (
     MSG_ATTRIBUTES,
     MSG_MESSAGE,
     MSG_RECEIVED_RESPONSE,
@@ -19,7 +19,7 @@ from ipc.layouts.msg import (
     MsgAttributes,
     MsgMessage,
 )
-from ipc.layouts.sa import NAME_MAX
+from aisexec_ipc.layouts.sa import NAME_MAX
 
 SERVICE: Final = 22
 

@@ -11,8 +11,8 @@ from aisexec.services.msg.limits import MSG_BROWSED_BYTES_MAX, MSG_BROWSED_MAX, 
 from aisexec.services.msg.messages import MSG_STORED
 from aisexec.services.msg.queue import Queue
 from aisexec.services.msg.table import Table
-from ipc.errors import CsError
-from ipc.layouts.msg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.msg import (
     MSG_BROWSED,
     MSG_LIST_RESPONSE,
     MSG_LISTED,
@@ -26,7 +26,7 @@ from ipc.layouts.msg import (
     MsgRequest,
     MsgStatusResponse,
 )
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.layouts.sa import pack_name
 
 
 class Queries:

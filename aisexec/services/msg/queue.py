@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from aisexec.services.msg.items import content_of, size_of
 from aisexec.services.serials import Key
-from ipc.layouts.msg import MsgAttributes, MsgCreationFlag, MsgThresholds, MsgUsage
+from aisexec_ipc.layouts.msg import MsgAttributes, MsgCreationFlag, MsgThresholds, MsgUsage
 
 
 class Area:

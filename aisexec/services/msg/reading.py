@@ -22,9 +22,9 @@ from aisexec.services.outbox import Outbox
 from aisexec.services.serials import Key
 from aisexec.services.tickets import Awaited, Tickets
 from aisexec.services.timers import Alarm
-from ipc.errors import CsError
-from ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
-from ipc.layouts.msg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
+from aisexec_ipc.layouts.msg import (
     MSG_RECEIVED_RESPONSE,
     MsgMessage,
     MsgReceivedResponse,

@@ -10,7 +10,7 @@ from aisexec.services.msg.entries import QUEUE_ENTRY, pack_queue
 from aisexec.services.msg.items import size_of
 from aisexec.services.msg.queue import Queue
 from aisexec.services.serials import Key
-from ipc.layout import Buffer
+from aisexec_ipc.layout import Buffer
 
 PREFIX: Final = b"msg/"
 

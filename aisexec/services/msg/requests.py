@@ -22,9 +22,9 @@ from aisexec.services.msg.tracking import Tracking
 from aisexec.services.outbox import Outbox
 from aisexec.services.serials import Key
 from aisexec.services.tickets import Awaited, Tickets
-from ipc.errors import CsError
-from ipc.layouts.calls import BadMessageError, pack_response
-from ipc.layouts.msg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import BadMessageError, pack_response
+from aisexec_ipc.layouts.msg import (
     CALLS,
     MSG_ATTRIBUTES,
     MSG_BROWSE_REQUEST,
@@ -64,7 +64,7 @@ from ipc.layouts.msg import (
     MsgRequest,
     MsgThresholdsResponse,
 )
-from ipc.layouts.sa import NAME_MAX, SaName, name_of
+from aisexec_ipc.layouts.sa import NAME_MAX, SaName, name_of
 
 OPEN_FLAGS = int(
     MsgOpenFlag.CREATE | MsgOpenFlag.RECEIVE_CALLBACK | MsgOpenFlag.EMPTY | MsgOpenFlag.DURABLE

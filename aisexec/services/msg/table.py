@@ -20,8 +20,8 @@ from aisexec.services.msg.messages import COPIES, COPIES_AT
 from aisexec.services.msg.queue import Opener, Queue
 from aisexec.services.msg.seen import Lives, Seen
 from aisexec.services.serials import Key
-from ipc.errors import CsError
-from ipc.layouts.msg import MsgAttributes, MsgChange, MsgOpenFlag, MsgPolicy, MsgThresholds
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.msg import MsgAttributes, MsgChange, MsgOpenFlag, MsgPolicy, MsgThresholds
 
 NO_LIMIT = 2**32
 

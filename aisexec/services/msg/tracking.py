@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from aisexec.services.base import Context
 from aisexec.services.msg.program import Program
 from aisexec.services.msg.table import Change, Table
-from ipc.errors import CsError
-from ipc.layouts.msg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.msg import (
     MSG_GROUP_CHANGED_NOTICE,
     MSG_NOTIFICATION,
     MSG_TRACK_REQUEST,
@@ -20,8 +20,8 @@ from ipc.layouts.msg import (
     MsgRequest,
     MsgTrackResponse,
 )
-from ipc.layouts.quorum import Track
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.layouts.quorum import Track
+from aisexec_ipc.layouts.sa import pack_name
 
 Shown = Sequence[tuple[bytes, MsgChange]]
 """Queues by name, and what has become of them."""

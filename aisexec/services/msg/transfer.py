@@ -13,9 +13,9 @@ from aisexec.services.msg.messages import MSG_STORED, SERVICE, Function
 from aisexec.services.msg.queue import Queue
 from aisexec.services.part_sender import PartSender
 from aisexec.services.serials import Key
-from ipc.layout import U32, U64, Layout, Nested
-from ipc.layouts.calls import BadMessageError, payload
-from ipc.layouts.msg import PRIORITIES
+from aisexec_ipc.layout import U32, U64, Layout, Nested
+from aisexec_ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layouts.msg import PRIORITIES
 
 
 class Lacked(NamedTuple):

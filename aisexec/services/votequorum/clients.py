@@ -12,10 +12,10 @@ from aisexec.services.base import Client, Context, Request
 from aisexec.services.calls import request_table
 from aisexec.services.votequorum.counting import Counting
 from aisexec.services.votequorum.state import VOTES_MAX, Ballot, Flag, Voter
-from ipc.errors import CsError
-from ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
-from ipc.layouts.quorum import Track
-from ipc.layouts.votequorum import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
+from aisexec_ipc.layouts.quorum import Track
+from aisexec_ipc.layouts.votequorum import (
     CALLS,
     GETINFO_REQUEST,
     GETINFO_RESPONSE,
@@ -32,7 +32,7 @@ from ipc.layouts.votequorum import (
     pack_nodelist,
     pack_quorum,
 )
-from ipc.votes import TieBreaker
+from aisexec_ipc.votes import TieBreaker
 
 DEVICE_INFO = {
     Flag.QDEVICE_REGISTERED: InfoFlag.QDEVICE_REGISTERED,

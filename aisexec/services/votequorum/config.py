@@ -17,7 +17,7 @@ from aisexec.services.votequorum.device import Device
 from aisexec.services.votequorum.options import DeviceOptions
 from aisexec.services.votequorum.state import VOTES_MAX, Ballot
 from aisexec.totem.types import LOG_CRIT
-from ipc.votes import TieBreaker
+from aisexec_ipc.votes import TieBreaker
 
 FIXED_KEYS = (
     "allow_downscale",

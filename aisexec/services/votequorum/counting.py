@@ -12,7 +12,7 @@ from aisexec.services.base import Context
 from aisexec.services.votequorum.state import VOTES_MAX, Ballot, Flag, signed
 from aisexec.services.votequorum.tie_breaker import breaks_tie, has_master
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE
-from ipc.votes import is_two_node, votes_needed
+from aisexec_ipc.votes import is_two_node, votes_needed
 
 WAITING_LINES_MAX: Final = 16
 """Counts of votes told apart while all are waited for: a forged vote changes them, too."""

@@ -18,9 +18,9 @@ from aisexec.services.timers import Alarm
 from aisexec.services.votequorum.options import DeviceOptions
 from aisexec.services.votequorum.state import QDEVICE, Ballot, Flag
 from aisexec.totem.types import LOG_DEBUG, LOG_INFO, LOG_WARNING
-from ipc.errors import CsError
-from ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
-from ipc.layouts.votequorum import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
+from aisexec_ipc.layouts.votequorum import (
     CALLS,
     QDEVICE_MASTER_WINS_REQUEST,
     QDEVICE_NAME_REQUEST,

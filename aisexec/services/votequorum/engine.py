@@ -36,7 +36,7 @@ from aisexec.services.votequorum.lms import LastManStanding
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.services.votequorum.state import ALL_FLAGS, NO_FLAGS, QDEVICE, Ballot, Flag, Voter
 from aisexec.totem.types import LOG_ERR, LOG_INFO, RingId
-from ipc.layouts.votequorum import SERVICE_NAME, NodeState
+from aisexec_ipc.layouts.votequorum import SERVICE_NAME, NodeState
 
 NODEINFO, RECONFIGURE, QDEVICE_REG, QDEVICE_RECONFIGURE, EXTRA_INFO = range(5)
 PARAM_EXPECTED_VOTES, PARAM_NODE_VOTES, PARAM_CANCEL_WAIT_FOR_ALL = 1, 2, 3

@@ -14,9 +14,9 @@ from aisexec.services.calls import request_table
 from aisexec.services.messages import VOTE_EXTRA_INFO
 from aisexec.services.votequorum.clients import Audience
 from aisexec.services.votequorum.state import Ballot, Flag
-from ipc.errors import CsError
-from ipc.layouts.calls import pack_response
-from ipc.layouts.votequorum import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.votequorum import (
     CALLS,
     EXTRA_INFO_MAX,
     EXTRA_INFO_OFFSET,

@@ -9,7 +9,7 @@ from aisexec.services.timers import Alarm
 from aisexec.services.votequorum.state import Ballot, Voter
 from aisexec.services.votequorum.tie_breaker import has_lowest
 from aisexec.totem.types import LOG_WARNING
-from ipc.votes import TieBreaker, expects_fewer
+from aisexec_ipc.votes import TieBreaker, expects_fewer
 
 
 class LastManStanding:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ipc.votes import TieBreaker
+from aisexec_ipc.votes import TieBreaker
 
 
 @dataclass(frozen=True, slots=True)

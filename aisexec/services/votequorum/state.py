@@ -10,7 +10,7 @@ from typing import Final
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.totem.limits import PROCESSOR_COUNT_MAX
 from aisexec.totem.types import RingId
-from ipc.layouts.votequorum import NodeState as NodeState
+from aisexec_ipc.layouts.votequorum import NodeState as NodeState
 
 VOTES_MAX: Final = 0xFFFFFFFF
 """What a message's field holds; a sum of forged votes is more."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aisexec.services.votequorum.state import Ballot, Flag
-from ipc.votes import TieBreaker, first_of_list, is_tie
+from aisexec_ipc.votes import TieBreaker, first_of_list, is_tie
 
 
 def breaks_tie(ballot: Ballot, total_votes: int) -> bool:

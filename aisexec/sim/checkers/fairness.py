@@ -6,7 +6,7 @@ from typing import Final
 
 from aisexec.sim.checkers.index import name
 from aisexec.sim.cluster.history import History, PutBehind, TokenInVain, Violation
-from ipc.limits import REQUESTS_PER_TURN
+from aisexec_ipc.limits import REQUESTS_PER_TURN
 
 PROPERTY = "fairness"
 

@@ -11,7 +11,7 @@ from collections import defaultdict
 
 from aisexec.sim.checkers.groups import Membership, Segment, memberships, show
 from aisexec.sim.cluster.history import History, Process, ProgramDelivered, ProgramView, Violation
-from ipc.layouts.cpg import Reason
+from aisexec_ipc.layouts.cpg import Reason
 
 PROPERTY = "group views"
 

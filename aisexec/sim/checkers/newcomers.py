@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from aisexec.sim.checkers.calls import Call, UsingProgram, programs
 from aisexec.sim.checkers.index import index
 from aisexec.sim.cluster.history import History, Started, Violation
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 
 PROPERTY = "newcomers"
 

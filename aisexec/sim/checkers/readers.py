@@ -6,7 +6,7 @@ from typing import Final
 
 from aisexec.sim.checkers.index import name
 from aisexec.sim.cluster.history import History, ProgramDelivered, ProgramEnded, Violation
-from ipc.server.stats import CutOff
+from aisexec_ipc.server.stats import CutOff
 
 PROPERTY = "readers"
 

@@ -1,4 +1,4 @@
-from ipc._ring cimport Ring
+from aisexec_ipc._ring cimport Ring
 
 
 cdef class MemoryRing(Ring):

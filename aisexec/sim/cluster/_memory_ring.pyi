@@ -1,6 +1,6 @@
 from collections.abc import Callable
 
-from ipc._ring import Ring
+from aisexec_ipc._ring import Ring
 
 class MemoryRing(Ring):
     """A ring between an executive and a simulated program, in the memory of one process.

@@ -3,7 +3,7 @@
 
 from cpython.bytes cimport PyBytes_CheckExact, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 
-from ipc._event_batch cimport EventBatch
+from aisexec_ipc._event_batch cimport EventBatch
 
 from collections import deque
 

@@ -11,8 +11,8 @@ from aisexec.sim.cluster._memory_ring import MemoryRing
 from aisexec.sim.cluster.sockets import Socket
 from aisexec.sim.programs.program import REQUESTS_AT_ONCE, Pending, Program
 from aisexec.sim.programs.troubles import DIES
-from ipc.limits import MESSAGE_SIZE
-from ipc.server.connection import NO_MULTICASTS, Connection
+from aisexec_ipc.limits import MESSAGE_SIZE
+from aisexec_ipc.server.connection import NO_MULTICASTS, Connection
 
 REACTION: Final = 0.00003
 """Seconds until a program that has heard something says the next thing."""

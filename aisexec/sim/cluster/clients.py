@@ -17,7 +17,7 @@ from aisexec.sim.programs.troubles import Troubles
 from aisexec.sim.services.registry import PROGRAMS
 from aisexec.totem.core import State
 from aisexec.turn.runner import Runner
-from ipc.ringset import Credentials, RingSet
+from aisexec_ipc.ringset import Credentials, RingSet
 
 BEHIND_NOTED: Final = 100
 """Requests of others that may be taken before a program's next one: of so few nothing is written down."""

@@ -39,8 +39,8 @@ from aisexec.totem.core import State
 from aisexec.totem.settings import Settings
 from aisexec.totem.types import Log, StoreRingId
 from aisexec.turn.runner import Runner
-from ipc.server.connection import Connection
-from ipc.server.server import Handler, Server
+from aisexec_ipc.server.connection import Connection
+from aisexec_ipc.server.server import Handler, Server
 
 SOCKET_FRAMES_MAX = 2000
 """Frames that wait in the sockets of a node; the kernel drops what comes then."""

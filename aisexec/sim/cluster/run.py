@@ -25,7 +25,7 @@ from aisexec.sim.plans.plan import Plan, Votes, lifetime
 from aisexec.sim.plans.steps import Conductor
 from aisexec.sim.services.registry import SERVICES
 from aisexec.totem.settings import Settings
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 
 Checker = Callable[[History], None]
 

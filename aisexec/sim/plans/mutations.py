@@ -32,7 +32,7 @@ from aisexec.totem.stack import Totem
 from aisexec.totem.timers import Timer
 from aisexec.totem.types import Configuration
 from aisexec.turn import polling
-from ipc.layouts.cpg import Reason
+from aisexec_ipc.layouts.cpg import Reason
 
 MUTATIONS = Mutations()
 mutation = MUTATIONS.add

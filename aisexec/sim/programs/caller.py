@@ -7,7 +7,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from aisexec.sim.cluster.history import Answered, Called, Connected, Heard, Life
 from aisexec.sim.programs.program import Pending, Program, Recorder
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 
 
 class Call(NamedTuple):

@@ -16,10 +16,10 @@ from aisexec.sim.cluster.history import (
     Refused,
 )
 from aisexec.sim.programs.program import Pending, Program, Recorder, pack
-from ipc.errors import CsError
-from ipc.layouts import cpg
-from ipc.layouts.cpg import CpgEvent, CpgRequest, Guarantee, PartialType
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.cpg import CpgEvent, CpgRequest, Guarantee, PartialType
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 
 
 class Multicast(NamedTuple):

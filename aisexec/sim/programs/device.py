@@ -7,10 +7,10 @@ from typing import ClassVar, Final
 from aisexec.sim.cluster.arbiter import Arbiter
 from aisexec.sim.cluster.history import Life
 from aisexec.sim.programs.program import Pending, Program, Recorder, pack
-from ipc.layouts import votequorum
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.quorum import Track
-from ipc.layouts.votequorum import VotequorumEvent, VotequorumRequest
+from aisexec_ipc.layouts import votequorum
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.quorum import Track
+from aisexec_ipc.layouts.votequorum import VotequorumEvent, VotequorumRequest
 
 NAME: Final = b"arbiter"
 

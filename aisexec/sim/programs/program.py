@@ -15,9 +15,9 @@ from aisexec.sim.cluster.arbiter import Arbiter
 from aisexec.sim.cluster.history import Life, ProgramEnded, Record
 from aisexec.sim.cluster.programs import SimulatedPrograms
 from aisexec.sim.programs.troubles import Troubles
-from ipc.errors import CsError
-from ipc.layout import Layout
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 
 REQUESTS_AT_ONCE = 50
 """Requests that are taken out of a program's ring at once (ipc.REQUESTS_PER_TURN)."""

@@ -12,7 +12,7 @@ from aisexec.sim.rehearsal.reading import Subject
 from aisexec.sim.rehearsal.stage import Stage
 from aisexec.sim.rehearsal.voter import Voter
 from aisexec.sim.services.amf.program import AmfProgram
-from ipc.layouts.amf import SERVICE_NAME
+from aisexec_ipc.layouts.amf import SERVICE_NAME
 
 SLOW_START: Final = 20.0
 """Seconds that a program takes which has something to repair first."""

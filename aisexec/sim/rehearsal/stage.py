@@ -21,7 +21,7 @@ from aisexec.sim.rehearsal.reading import Subject
 from aisexec.sim.rehearsal.timeline import Timeline
 from aisexec.sim.rehearsal.voter import Voter
 from aisexec.totem.core import State
-from ipc.layouts.amf import Entity
+from aisexec_ipc.layouts.amf import Entity
 
 LATENCY: Final = 0.001
 """Seconds that a frame takes: more than mostly, since a ring that waits sends its token all the time."""

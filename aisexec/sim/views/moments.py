@@ -32,8 +32,8 @@ from aisexec.sim.plans.plan import SERVICE_VERBS
 from aisexec.sim.views.names import Names
 from aisexec.sim.views.spans import entered, fault_spans, paused, stream
 from aisexec.totem.types import LOG_WARNING
-from ipc.errors import CsError
-from ipc.layouts.cpg import Reason
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.cpg import Reason
 
 MOMENTS_MAX = 50_000
 """Of one run; of a longer one the middle is left out."""

@@ -19,10 +19,10 @@ from aisexec.services.amf.table import Table
 from aisexec.services.exchange import STATE_HEAD, Origin, State, pack_state
 from aisexec.services.messages import EXEC_HEADER, exec_id
 from aisexec.services.programs import Clean, Ended, Ran, Started, Stopped
-from ipc.layout import Layout
-from ipc.layouts import amf
-from ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, Operation
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts import amf
+from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, Operation
+from aisexec_ipc.layouts.sa import pack_name
 from tests.fuzz.executive import MEMBERS, Stage
 from tests.fuzz.records import Step, join, mutation_of
 from tests.fuzz.session import HANG_UP, MESSAGE, OTHER, PROPER, RING, TIME, NoticeLibrary, Session

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final
 from aisexec.limits import CMAP_ITERATIONS_PER_CLIENT_MAX, CMAP_TRACKS_PER_CLIENT_MAX
 from aisexec.services.cmap.engine import Cmap
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
-from ipc.layouts import cmap
-from ipc.layouts.cmap import CmapRequest, TrackEvent, ValueType
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
-from ipc.limits import MESSAGE_SIZE
+from aisexec_ipc.layouts import cmap
+from aisexec_ipc.layouts.cmap import CmapRequest, TrackEvent, ValueType
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
+from aisexec_ipc.limits import MESSAGE_SIZE
 from tests.fuzz.executive import MEMBERS, LibraryModel, Stage, rightly_sized
 from tests.fuzz.hostile import Leaf, leaves
 from tests.fuzz.records import Step, join, mutation_of, steps

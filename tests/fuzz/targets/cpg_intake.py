@@ -14,7 +14,7 @@ from aisexec.services.messages import CPG_MCAST, CpgMcast, ExecHeader, GroupName
 from aisexec.totem._packing import Packer
 from aisexec.totem._state import CoreState
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX, GROUP_ROOM
-from ipc.layouts.cpg import DELIVER_MAX, MCAST_REQUEST, CpgRequest, Guarantee, McastRequest
+from aisexec_ipc.layouts.cpg import DELIVER_MAX, MCAST_REQUEST, CpgRequest, Guarantee, McastRequest
 from tests.fuzz.hostile import Leaf, leaves
 from tests.fuzz.records import Step, join, mutation_of, steps
 from tests.twins import packing as twin

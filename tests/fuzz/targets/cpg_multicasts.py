@@ -21,8 +21,8 @@ from aisexec.services.messages import (
 )
 from aisexec.totem.assembly import Assembly
 from aisexec.totem.packing import PACKET_HEAD
-from ipc._event_batch import EventBatch
-from ipc.layouts.cpg import DELIVER_MAX, pack_deliver
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc.layouts.cpg import DELIVER_MAX, pack_deliver
 from tests.fuzz.hostile import Leaf, leaves
 from tests.fuzz.records import Step, join, mutation_of, steps
 from tests.fuzz.targets.totem_packets import SENDERS, frame_head

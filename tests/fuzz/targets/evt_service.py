@@ -11,12 +11,12 @@ from aisexec.services.evt import messages
 from aisexec.services.evt.engine import Evt
 from aisexec.services.evt.messages import ChannelKey, Copy, KnownChannel
 from aisexec.services.messages import EXEC_HEADER, exec_id
-from ipc.layout import Layout
-from ipc.layouts import evt
-from ipc.layouts.evt import EvtEvent, EvtNotice, EvtRequest
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.sa import pack_name
-from ipc.limits import MESSAGE_SIZE
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts import evt
+from aisexec_ipc.layouts.evt import EvtEvent, EvtNotice, EvtRequest
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.sa import pack_name
+from aisexec_ipc.limits import MESSAGE_SIZE
 from tests.fuzz.executive import LibraryModel, Stage, header_of
 from tests.fuzz.records import Step, join, mutation_of
 from tests.fuzz.session import HANG_UP, MESSAGE, PROPER, RING, TIME, Session

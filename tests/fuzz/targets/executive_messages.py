@@ -11,7 +11,7 @@ from aisexec.services import messages
 from aisexec.services.cpg.joinlist import PROCLEAVE
 from aisexec.services.messages import EXEC_HEADER, GROUP_SERVICES, GROUP_SYNC, exec_id
 from aisexec.totem.wire import RING_ID
-from ipc.layout import Layout
+from aisexec_ipc.layout import Layout
 from tests.fuzz import captured
 from tests.fuzz.executive import (
     GROUP,

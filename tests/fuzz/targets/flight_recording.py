@@ -7,7 +7,7 @@ import random
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from ipc.blackbox import (
+from aisexec_ipc.blackbox import (
     CHUNK_HEAD,
     FILE_HEADER,
     NEW_FORMAT,

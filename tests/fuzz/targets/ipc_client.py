@@ -13,13 +13,13 @@ from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
-from ipc import client as ipc_client
-from ipc._ring import Ring, RingError
-from ipc.connection import Connection, IpcError
-from ipc.layouts import cpg
-from ipc.layouts.calls import pack_response
-from ipc.layouts.headers import CONNECT_ID, CONNECT_RESPONSE, RESPONSE_HEADER, ConnectResponse
-from ipc.waiting import ThreadWaiter, Waiter
+from aisexec_ipc import client as ipc_client
+from aisexec_ipc._ring import Ring, RingError
+from aisexec_ipc.connection import Connection, IpcError
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.headers import CONNECT_ID, CONNECT_RESPONSE, RESPONSE_HEADER, ConnectResponse
+from aisexec_ipc.waiting import ThreadWaiter, Waiter
 from libais.cpg import Handle
 from libais.errors import CsException
 from tests.fuzz.hostile import Leaf, leaves

@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
-from ipc._event_batch import EventBatch
-from ipc._ring import Ring, RingError
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc._ring import Ring, RingError
 from tests.fuzz.hostile import Leaf
 from tests.fuzz.records import Step, join, mutation_of, steps
 

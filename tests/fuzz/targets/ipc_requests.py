@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 from aisexec.limits import ITERATIONS_PER_CLIENT_MAX
 from aisexec.services.cpg.engine import Cpg
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
-from ipc.layouts import cpg
-from ipc.layouts.headers import REQUEST_HEADER, RequestHeader
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RequestHeader
 from tests.fuzz.executive import GROUP, MEMBERS, Stage
 from tests.fuzz.hostile import Leaf, leaves
 from tests.fuzz.records import Step, join, mutation_of, steps

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
-from ipc._ring import Ring, RingError
+from aisexec_ipc._ring import Ring, RingError
 from tests.fuzz.hostile import Leaf
 from tests.fuzz.records import Step, join, mutation_of, steps
 from tests.fuzz.shared_ring import HEADER_LEAVES, Scribbler

@@ -15,10 +15,10 @@ from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
-from ipc._ring import Ring, RingError
-from ipc.addresses import abstract_address
-from ipc.layouts.cpg import ZC_ALLOC_REQUEST
-from ipc.layouts.headers import (
+from aisexec_ipc._ring import Ring, RingError
+from aisexec_ipc.addresses import abstract_address
+from aisexec_ipc.layouts.cpg import ZC_ALLOC_REQUEST
+from aisexec_ipc.layouts.headers import (
     CONNECT_ID,
     CONNECT_REQUEST,
     CONNECT_RESPONSE,
@@ -28,10 +28,10 @@ from ipc.layouts.headers import (
     RequestHeader,
     ResponseHeader,
 )
-from ipc.limits import BUFFER_BYTES_PER_CLIENT_MAX, MESSAGE_SIZE_MAX, MESSAGE_SIZE_MIN
-from ipc.ringset import Credentials
-from ipc.server.connection import Connection
-from ipc.server.server import Server
+from aisexec_ipc.limits import BUFFER_BYTES_PER_CLIENT_MAX, MESSAGE_SIZE_MAX, MESSAGE_SIZE_MIN
+from aisexec_ipc.ringset import Credentials
+from aisexec_ipc.server.connection import Connection
+from aisexec_ipc.server.server import Server
 from tests.fuzz.hostile import Leaf, leaves
 from tests.fuzz.hub import ManualLoop
 from tests.fuzz.records import Step, join, mutation_of, steps

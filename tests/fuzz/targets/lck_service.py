@@ -14,10 +14,10 @@ from aisexec.services.lck.messages import SERVICE, Entry, Function, pack_entry
 from aisexec.services.lck.table import Lock, Owner
 from aisexec.services.messages import EXEC_HEADER, exec_id
 from aisexec.services.serials import Key
-from ipc.layout import Layout
-from ipc.layouts import lck
-from ipc.layouts.lck import LckMode, LckNotice, LckRequest
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts import lck
+from aisexec_ipc.layouts.lck import LckMode, LckNotice, LckRequest
+from aisexec_ipc.layouts.sa import pack_name
 from tests.fuzz.executive import Stage
 from tests.fuzz.records import Step, join, mutation_of
 from tests.fuzz.session import HANG_UP, MESSAGE, PROPER, RING, TIME, NoticeLibrary, Session

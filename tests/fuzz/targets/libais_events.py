@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from ipc.layout import Layout
-from ipc.layouts import cpg
-from ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
 from libais._cpg_events import Decoder
 from libais.errors import CsException
 from libais.limits import REASSEMBLY_BYTES_MAX

@@ -16,10 +16,10 @@ from aisexec.services.msg.messages import SERVICE, Epoch, Function, MsgSend, Msg
 from aisexec.services.msg.table import Asked, Table
 from aisexec.services.msg.transfer import MSG_CONTENT, MSG_CONTENTS, MsgContent, MsgContents
 from aisexec.services.serials import Key
-from ipc.layout import Layout
-from ipc.layouts import msg
-from ipc.layouts.msg import MsgAttributes, MsgMessage, MsgNotice, MsgPolicy, MsgRequest, MsgThresholds
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts import msg
+from aisexec_ipc.layouts.msg import MsgAttributes, MsgMessage, MsgNotice, MsgPolicy, MsgRequest, MsgThresholds
+from aisexec_ipc.layouts.sa import pack_name
 from tests.fuzz.executive import Stage
 from tests.fuzz.records import Step, join, mutation_of
 from tests.fuzz.session import HANG_UP, MESSAGE, PROPER, RING, TIME, NoticeLibrary, Session

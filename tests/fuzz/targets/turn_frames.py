@@ -23,7 +23,7 @@ from aisexec.totem import wire
 from aisexec.totem.packing import PACKET_HEAD
 from aisexec.totem.types import RingId
 from aisexec.totem.wire import FrameType
-from ipc._event_batch import EventBatch
+from aisexec_ipc._event_batch import EventBatch
 from tests.fuzz.captured import frames
 from tests.fuzz.frames import any_frame, fields
 from tests.fuzz.hub import ManualLoop

@@ -15,7 +15,7 @@ from aisexec.config.network import cluster_mcast_address, match_interface
 from aisexec.config.nodes import generate_nodeid
 from aisexec.config.schema import KeyInfo, keys
 from aisexec.exit_codes import ExitCode
-from ipc.votes import TieBreaker
+from aisexec_ipc.votes import TieBreaker
 from tests.unit.config.support import (
     ETH0,
     ETH1,

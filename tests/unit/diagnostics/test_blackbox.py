@@ -21,7 +21,7 @@ from aisexec.diagnostics.blackbox import DUMP_KEY, STATE_KEY, Blackbox
 from aisexec.diagnostics.log import Logger
 from aisexec.diagnostics.recorder import FlightRecorder
 from aisexec.icmap import Icmap, text
-from ipc.blackbox import read_recording, ring_path
+from aisexec_ipc.blackbox import read_recording, ring_path
 
 ROOT = Path(__file__).parents[3]
 

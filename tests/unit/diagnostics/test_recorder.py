@@ -14,7 +14,7 @@ import pytest
 from aisexec.config.model import Destinations, Logging
 from aisexec.diagnostics.log import DEBUG, NOTICE, TRACE, Logger
 from aisexec.diagnostics.recorder import DUMPS_MAX, FlightRecorder, rescue
-from ipc.blackbox import (
+from aisexec_ipc.blackbox import (
     CHUNK_MAX,
     FILE_HEADER,
     PART_MAX,
@@ -24,7 +24,7 @@ from ipc.blackbox import (
     read_recording,
     ring_path,
 )
-from ipc.blackbox_text import TextError, expand
+from aisexec_ipc.blackbox_text import TextError, expand
 
 ROOT = Path(__file__).parents[3]
 NOW = 1_700_000_000_123_456_789

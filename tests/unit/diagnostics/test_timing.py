@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from aisexec.diagnostics._timing import Timing
 from aisexec.diagnostics.counters import flatten
 from aisexec.diagnostics.timing import Cause
-from ipc._histogram import BITS_MAX, Histogram
+from aisexec_ipc._histogram import BITS_MAX, Histogram
 
 
 @given(st.lists(st.integers(0, 2**40)))

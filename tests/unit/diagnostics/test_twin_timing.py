@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from aisexec.diagnostics._timing import Timing
-from ipc._histogram import Histogram
+from aisexec_ipc._histogram import Histogram
 from tests.twins import histogram as plain_histogram
 from tests.twins import timing as plain_timing
 

@@ -8,11 +8,11 @@ import subprocess
 import time
 from pathlib import Path
 
-from guard.groups import remove_cgroup
-from guard.launch import launch
-from guard.lines import decode_report, encode
-from guard.protocol import Alive, Clean, Heard, Lease, Notice
-from guard.record import Record
+from aisexec_guard.groups import remove_cgroup
+from aisexec_guard.launch import launch
+from aisexec_guard.lines import decode_report, encode
+from aisexec_guard.protocol import Alive, Clean, Heard, Lease, Notice
+from aisexec_guard.record import Record
 
 PATIENCE = 20
 

@@ -7,8 +7,8 @@ import uuid
 
 import pytest
 
-from guard.addresses import ANNOUNCEMENTS
-from guard.protocol import AddAddress, Addressed, Announce, Clean, Ended, Lease, RemoveAddress
+from aisexec_guard.addresses import ANNOUNCEMENTS
+from aisexec_guard.protocol import AddAddress, Addressed, Announce, Clean, Ended, Lease, RemoveAddress
 from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
 from tests.unit.guard.talk import PATIENCE, Talk, soon

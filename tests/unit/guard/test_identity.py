@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from guard.protocol import Ran, Run, Start, Started
+from aisexec_guard.protocol import Ran, Run, Start, Started
 from tests.harness.wait import wait_until
 from tests.unit.guard.talk import PATIENCE, Talk, alive
 

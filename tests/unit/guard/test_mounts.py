@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from guard.protocol import Clean, Heard, Lease, Mount, Mounted, Ran, Run, Start, Started, Unmount
+from aisexec_guard.protocol import Clean, Heard, Lease, Mount, Mounted, Ran, Run, Start, Started, Unmount
 from tests.harness.disk import can_mount, made_disk
 from tests.harness.wait import wait_until
 from tests.unit.guard.talk import PATIENCE, Talk, alive, soon

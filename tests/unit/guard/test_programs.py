@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from guard.groups import Groups, own_cgroup, remove_cgroup
-from guard.lines import decode_report
-from guard.protocol import (
+from aisexec_guard.groups import Groups, own_cgroup, remove_cgroup
+from aisexec_guard.lines import decode_report
+from aisexec_guard.protocol import (
     OUTPUT_MAX,
     UNKNOWN_STATUS,
     Alive,

@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from guard.system_log import LINE_MAX, LINES_AT_ONCE, SystemLog
+from aisexec_guard.system_log import LINE_MAX, LINES_AT_ONCE, SystemLog
 
 
 @pytest.fixture
@@ -35,7 +35,7 @@ def test_lines(log):
 def test_a_flood_is_cut_and_counted(log, monkeypatch):
     daemon, program = log
     moment = program._at
-    monkeypatch.setattr("guard.system_log.now", lambda: moment)
+    monkeypatch.setattr("aisexec_guard.system_log.now", lambda: moment)
     heard = []
     for _ in range(LINES_AT_ONCE // 5):
         program.write(b"flood\n" * 10)

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ipc.layout import ShortBufferError
-from ipc.layouts import ckpt
-from ipc.layouts.calls import BadMessageError
+from aisexec_ipc.layout import ShortBufferError
+from aisexec_ipc.layouts import ckpt
+from aisexec_ipc.layouts.calls import BadMessageError
 
 LONG = st.integers(0, 2**64 - 1)
 KEY = st.binary(max_size=20)

@@ -7,8 +7,8 @@ import socket
 
 import pytest
 
-from ipc import client
-from ipc.connection import IpcError
+from aisexec_ipc import client
+from aisexec_ipc.connection import IpcError
 
 
 @pytest.mark.parametrize(

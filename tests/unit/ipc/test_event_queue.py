@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from ipc._event_batch import EventBatch
-from ipc._ring import Ring
-from ipc.server._event_queue import EventQueue
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc._ring import Ring
+from aisexec_ipc.server._event_queue import EventQueue
 
 RING_SIZE = 65536
 

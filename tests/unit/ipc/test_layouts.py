@@ -9,11 +9,11 @@ import errno
 
 import pytest
 
-from ipc.errors import CsError, from_errno, strerror
-from ipc.layout import Layout, ShortBufferError
-from ipc.layouts import cfg, cmap, cpg
-from ipc.layouts import headers as layouts
-from ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.errors import CsError, from_errno, strerror
+from aisexec_ipc.layout import Layout, ShortBufferError
+from aisexec_ipc.layouts import cfg, cmap, cpg
+from aisexec_ipc.layouts import headers as layouts
+from aisexec_ipc.layouts.calls import BadMessageError, payload
 
 C_STRUCTURES = {
     layouts.REQUEST_HEADER: "16: id 0, size 8",

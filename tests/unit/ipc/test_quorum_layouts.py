@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ipc.layout import ShortBufferError
-from ipc.layouts import quorum, votequorum
+from aisexec_ipc.layout import ShortBufferError
+from aisexec_ipc.layouts import quorum, votequorum
 
 NODES = st.lists(st.integers(0, 2**32 - 1), max_size=20)
 NUMBER = st.integers(0, 2**32 - 1)

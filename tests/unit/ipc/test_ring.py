@@ -20,8 +20,8 @@ from pathlib import Path
 
 import pytest
 
-from ipc._ring import Ring, RingCorrupt, RingError, RingGone, SharedMap, remove_stale_semaphore
-from ipc.limits import MESSAGE_SIZE, WRITE_PARTS_MAX
+from aisexec_ipc._ring import Ring, RingCorrupt, RingError, RingGone, SharedMap, remove_stale_semaphore
+from aisexec_ipc.limits import MESSAGE_SIZE, WRITE_PARTS_MAX
 
 COMMIT, ALLOC, DEAD = 0xA1A1A1A1, 0xA110CED0, 0xD0D0D0D0
 WRITE_PT, READ_PT, WORD_SIZE, HDR_PATH, DATA_PATH, REF_COUNT, SEM, USER_DATA = (
@@ -223,7 +223,7 @@ def test_between_processes(base: str, sysv: bool) -> None:
     ring = Ring.create(base, 12328, sysv=sysv)
     code = """
 import sys
-from ipc._ring import Ring
+from aisexec_ipc._ring import Ring
 ring = Ring.open(sys.argv[1], 12328)
 expected = 0
 while (message := ring.read(-1)) != b"end":
@@ -443,7 +443,7 @@ FOREIGN_FAULT = """
 import mmap, os, sys, tempfile
 if sys.argv[2] == "before":
     import faulthandler; faulthandler.enable()
-from ipc._ring import Ring
+from aisexec_ipc._ring import Ring
 ring = Ring.create(sys.argv[1], 12328)
 if sys.argv[2] == "after":
     import faulthandler; faulthandler.enable()
@@ -488,7 +488,7 @@ def test_create_never_takes_over_a_file(base: str, taken: str) -> None:
 def test_create_leaves_nothing_when_memory_is_short(base: str) -> None:
     code = """
 import resource, sys
-from ipc._ring import Ring
+from aisexec_ipc._ring import Ring
 resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))
 try:
     Ring.create(sys.argv[1], 1 << 20, sysv=True)
@@ -587,7 +587,7 @@ def test_stale_semaphore_is_removed_only_if_there_is_one(base: str) -> None:
     before = semaphore_sets()
     code = """
 import os, signal, sys
-from ipc._ring import Ring
+from aisexec_ipc._ring import Ring
 ring = Ring.create(sys.argv[1], 12328, sysv=True)
 os.kill(os.getpid(), signal.SIGKILL)
 """

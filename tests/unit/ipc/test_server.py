@@ -24,11 +24,11 @@ import gevent
 import pytest
 from gevent.hub import get_hub
 
-from ipc import limits
-from ipc import zerocopy as zerocopy_module
-from ipc._ring import Ring
-from ipc.addresses import abstract_address
-from ipc.layouts.headers import (
+from aisexec_ipc import limits
+from aisexec_ipc import zerocopy as zerocopy_module
+from aisexec_ipc._ring import Ring
+from aisexec_ipc.addresses import abstract_address
+from aisexec_ipc.layouts.headers import (
     CONNECT_REQUEST,
     CONNECT_RESPONSE,
     REQUEST_HEADER,
@@ -38,16 +38,16 @@ from ipc.layouts.headers import (
     RequestHeader,
     ResponseHeader,
 )
-from ipc.ringset import Credentials
-from ipc.server import acceptor as acceptor_module
-from ipc.server import connection as connection_module
-from ipc.server import requests as requests_module
-from ipc.server import server as server_module
-from ipc.server.connection import Connection, process_name
-from ipc.server.server import Server
-from ipc.server.stats import CutOff, Refusal
-from ipc.server.sweep import sweep
-from ipc.zerocopy import PREFIX, BufferCount, BufferTable
+from aisexec_ipc.ringset import Credentials
+from aisexec_ipc.server import acceptor as acceptor_module
+from aisexec_ipc.server import connection as connection_module
+from aisexec_ipc.server import requests as requests_module
+from aisexec_ipc.server import server as server_module
+from aisexec_ipc.server.connection import Connection, process_name
+from aisexec_ipc.server.server import Server
+from aisexec_ipc.server.stats import CutOff, Refusal
+from aisexec_ipc.server.sweep import sweep
+from aisexec_ipc.zerocopy import PREFIX, BufferCount, BufferTable
 
 ROOT = Path(__file__).parents[3]
 SERVICE = f"aisexec-test-{os.getpid()}"
@@ -1107,9 +1107,9 @@ DYING_CLIENT = f"""
 import os, signal, sys
 sys.path.insert(0, {str(ROOT)!r})
 import socket
-from ipc._ring import Ring
-from ipc.addresses import abstract_address
-from ipc.layouts.headers import CONNECT_REQUEST, CONNECT_RESPONSE, ConnectRequest
+from aisexec_ipc._ring import Ring
+from aisexec_ipc.addresses import abstract_address
+from aisexec_ipc.layouts.headers import CONNECT_REQUEST, CONNECT_RESPONSE, ConnectRequest
 socks = []
 for _ in range(int(sys.argv[2])):
     sock = socket.socket(socket.AF_UNIX)
@@ -1340,7 +1340,7 @@ LIBCPG_SERVER = f"""
 import signal, struct, sys
 sys.path.insert(0, {str(ROOT)!r})
 import gevent
-from ipc.server.server import Server
+from aisexec_ipc.server.server import Server
 ANSWERS = {{
     4: struct.pack("<ixxxxixxxxixxxxIxxxx", 7, 32, 1, 77),
     8: struct.pack("<ixxxxixxxxixxxx", 12, 24, 1),

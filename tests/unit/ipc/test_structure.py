@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from ipc import structure
+from aisexec_ipc import structure
 
 
 class Ours(structure.NamedTuple):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import sysv_ipc
 
-from ipc._ring import Ring, RingError
+from aisexec_ipc._ring import Ring, RingError
 
 
 def semaphore_sets() -> set[int]:

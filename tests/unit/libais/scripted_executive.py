@@ -11,13 +11,18 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterator
 
-from ipc._ring import Ring
-from ipc.client import Connection, connect
-from ipc.errors import CsError
-from ipc.layouts.calls import pack_response
-from ipc.layouts.headers import CONNECT_REQUEST, CONNECT_RESPONSE, CONNECTION_TYPE_SHM, ConnectResponse
-from ipc.limits import MESSAGE_SIZE_MIN
-from ipc.waiting import ThreadWaiter, Waiter
+from aisexec_ipc._ring import Ring
+from aisexec_ipc.client import Connection, connect
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.headers import (
+    CONNECT_REQUEST,
+    CONNECT_RESPONSE,
+    CONNECTION_TYPE_SHM,
+    ConnectResponse,
+)
+from aisexec_ipc.limits import MESSAGE_SIZE_MIN
+from aisexec_ipc.waiting import ThreadWaiter, Waiter
 
 PATIENCE = 10.0
 _names = itertools.count()

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from ipc.errors import CsError
-from ipc.layouts.amf import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.amf import (
     AMF_CSI_NOTICE,
     AmfCsiNotice,
     AmfNotice,
@@ -13,8 +13,8 @@ from ipc.layouts.amf import (
     pack_attributes,
     unpack_attributes,
 )
-from ipc.layouts.calls import BadMessageError
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.layouts.sa import pack_name
 from libais import amf
 
 

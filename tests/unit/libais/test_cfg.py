@@ -6,7 +6,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 
 import pytest
 
-from ipc.layouts.cfg import AF_INET, AF_INET6, pack_node_addrs
+from aisexec_ipc.layouts.cfg import AF_INET, AF_INET6, pack_node_addrs
 from libais import cfg
 
 

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 import gevent
 import pytest
 
-from ipc.errors import CsError
-from ipc.layouts import ckpt as layout
-from ipc.layouts.ckpt import DATA_MAX, HEADS_MAX, CkptRequest, Vector
-from ipc.layouts.headers import REQUEST_HEADER
-from ipc.limits import MESSAGE_SIZE
-from ipc.waiting import GeventWaiter
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import ckpt as layout
+from aisexec_ipc.layouts.ckpt import DATA_MAX, HEADS_MAX, CkptRequest, Vector
+from aisexec_ipc.layouts.headers import REQUEST_HEADER
+from aisexec_ipc.limits import MESSAGE_SIZE
+from aisexec_ipc.waiting import GeventWaiter
 from libais import ckpt, errors
 from libais._ckpt_vectors import Batch, Reading, write_batches
 from tests.unit.libais.scripted_executive import PATIENCE, ScriptedExecutive

@@ -14,10 +14,10 @@ import gevent
 import pytest
 from gevent.hub import get_hub
 
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, ResponseHeader
-from ipc.ringset import Credentials
-from ipc.server.connection import Connection
-from ipc.server.server import Server
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, ResponseHeader
+from aisexec_ipc.ringset import Credentials
+from aisexec_ipc.server.connection import Connection
+from aisexec_ipc.server.server import Server
 
 ROOT = Path(__file__).parents[3]
 SERVICE = f"aisexec-core-{os.getpid()}"

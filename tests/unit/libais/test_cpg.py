@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ipc.errors import CsError
-from ipc.layouts import cpg as layout
-from ipc.layouts.cpg import Address, PartialType, Reason
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import cpg as layout
+from aisexec_ipc.layouts.cpg import Address, PartialType, Reason
 from libais import _cpg_events as cpg_events
 from libais import cpg, errors, limits
 from libais._cpg_events import Decoder, decode_group, encode_group

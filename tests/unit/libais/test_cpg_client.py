@@ -15,19 +15,19 @@ from pathlib import Path
 import gevent
 import pytest
 
-from ipc.client import Connection, IpcError, connect
-from ipc.errors import CsError
-from ipc.layouts import cpg as layout
-from ipc.layouts.calls import pack_request, pack_response
-from ipc.layouts.headers import (
+from aisexec_ipc.client import Connection, IpcError, connect
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import cpg as layout
+from aisexec_ipc.layouts.calls import pack_request, pack_response
+from aisexec_ipc.layouts.headers import (
     CONNECT_RESPONSE,
     CONNECTION_TYPE_SHM,
     RESPONSE_HEADER,
     ConnectResponse,
     ResponseHeader,
 )
-from ipc.limits import MESSAGE_SIZE_MIN
-from ipc.waiting import GeventWaiter, ThreadWaiter, Waiter
+from aisexec_ipc.limits import MESSAGE_SIZE_MIN
+from aisexec_ipc.waiting import GeventWaiter, ThreadWaiter, Waiter
 from libais import cpg, errors
 from tests.unit.libais.scripted_executive import PATIENCE, ScriptedExecutive
 

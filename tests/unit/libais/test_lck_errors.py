@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 from libais import lck
 from libais.errors import ExistError, TimedOutError, error_class
 

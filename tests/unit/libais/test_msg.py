@@ -7,11 +7,11 @@ from collections.abc import Iterator
 import gevent
 import pytest
 
-from ipc.errors import CsError
-from ipc.layouts import msg as layout
-from ipc.layouts.calls import pack_response
-from ipc.layouts.msg import MsgRequest
-from ipc.waiting import GeventWaiter
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import msg as layout
+from aisexec_ipc.layouts.calls import pack_response
+from aisexec_ipc.layouts.msg import MsgRequest
+from aisexec_ipc.waiting import GeventWaiter
 from libais import errors, msg
 from tests.unit.libais.scripted_executive import ScriptedExecutive
 

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from ipc.layouts.amf import Entity, HaState, Operational, Row, Scope
+from aisexec_ipc.layouts.amf import Entity, HaState, Operational, Row, Scope
 from libais.errors import LibraryError
 from libais.ocf import command
 

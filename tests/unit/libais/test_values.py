@@ -8,8 +8,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from ipc.layouts import cfg, cmap
-from ipc.layouts.cmap import ValueType
+from aisexec_ipc.layouts import cfg, cmap
+from aisexec_ipc.layouts.cmap import ValueType
 from libais._cmap_types import decode_value, encode_value
 
 TEXT = st.text(alphabet=st.characters(exclude_characters="\0", exclude_categories=["Cs"]))

@@ -16,7 +16,7 @@ from aisexec.net.base import LinkChange, NetStats, Received, Transport
 from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.totem.settings import Settings
 from aisexec.turn import _turn
-from ipc.server.server import Server
+from aisexec_ipc.server.server import Server
 
 ME = 1
 SETTINGS = Settings(consensus=0.01, join=0.005)

@@ -17,7 +17,7 @@ from aisexec.net.transports import create_transport
 from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.services.messages import GROUP_SYNC
 from aisexec.totem.settings import Settings
-from ipc.server.server import Server
+from aisexec_ipc.server.server import Server
 from tests.unit.net.support import PATIENCE, free_port
 
 MEMBERS = {1: "127.0.0.11", 2: "127.0.0.12", 3: "127.0.0.13"}

@@ -16,10 +16,10 @@ from aisexec.services.messages import CFG_KILL_NODE, CfgKillNode, ExecHeader, Na
 from aisexec.services.options import Reconfiguration
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
 from aisexec.totem.types import Configuration, Log, RingId, Unicast
-from ipc.errors import CsError
-from ipc.layouts import cpg
-from ipc.layouts.cmap import KEY_REQUEST, VALUE_MAX, CmapRequest, KeyRequest
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.cmap import KEY_REQUEST, VALUE_MAX, CmapRequest, KeyRequest
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from tests.harness.requests import Memory, fragment_request, join_request, mcast_request
 from tests.harness.simulated import FAST
 

@@ -12,9 +12,9 @@ from aisexec.services.base import Message
 from aisexec.services.messages import EXEC_HEADER, GROUP_SERVICES, ExecHeader, exec_id
 from aisexec.services.pload import Pload
 from aisexec.totem.types import Unicast
-from ipc._event_batch import EventBatch
-from ipc.layouts import cpg
-from ipc.layouts.cpg import Guarantee
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.cpg import Guarantee
 from tests.harness.requests import Memory, fragment_request, join_request, mcast_request, pack
 from tests.harness.simulated import FAST
 

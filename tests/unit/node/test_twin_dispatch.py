@@ -13,12 +13,12 @@ from aisexec.services.ckpt.engine import Ckpt
 from aisexec.services.messages import EXEC_HEADER, GROUP_SERVICES, ExecHeader, exec_id
 from aisexec.sim.services.registry import SERVICES
 from aisexec.totem.types import LOG_WARNING, Log, Unicast
-from ipc._event_batch import EventBatch
-from ipc.errors import CsError
-from ipc.layouts import ckpt
-from ipc.layouts.ckpt import CkptRequest
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
-from ipc.layouts.sa import pack_name
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import ckpt
+from aisexec_ipc.layouts.ckpt import CkptRequest
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.layouts.sa import pack_name
 from tests.harness.requests import Memory
 from tests.harness.simulated import FAST
 from tests.twins.dispatch import Dispatch

@@ -10,8 +10,8 @@ from aisexec.services.machine import Machine, NoMachine
 from aisexec.services.newest_quorum import NewestQuorum
 from aisexec.services.options import ExecutiveOptions, Findings, Reconfiguration
 from aisexec.services.timers import Alarm, Alarms
-from ipc._event_batch import Batches, EventBatch
-from ipc.layout import Buffer
+from aisexec_ipc._event_batch import Batches, EventBatch
+from aisexec_ipc.layout import Buffer
 
 
 class OpenedBatches(Batches):

@@ -21,7 +21,7 @@ from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.totem import wire
 from aisexec.totem.assembly import Assembly
 from aisexec.totem.types import Configuration, RingId
-from ipc.layout import Layout
+from aisexec_ipc.layout import Layout
 from tests.harness.requests import Memory
 from tests.harness.simulated import FAST
 from tests.wire.pcap import datagrams

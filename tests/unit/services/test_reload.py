@@ -15,7 +15,7 @@ from aisexec.services.messages import (
 from aisexec.services.options import ExecutiveOptions, Findings, Reconfiguration
 from aisexec.services.reload import CHECK, Reload
 from aisexec.totem.settings import Settings
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 from tests.unit.services.support import StageContext
 
 BROKEN = Findings(("/etc/corosync.conf:3: totem.token: no number; write 3000",), None)

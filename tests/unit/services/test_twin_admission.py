@@ -16,11 +16,11 @@ from aisexec.services.messages import CPG_MCAST
 from aisexec.totem.settings import Settings
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
 from aisexec.totem.types import Configuration, RingId, Unicast
-from ipc._event_batch import EventBatch
-from ipc.layouts import cpg
-from ipc.layouts.cpg import MCAST_REQUEST, CpgRequest, Guarantee
-from ipc.layouts.evs import MESSAGE_MAX, EvsRequest
-from ipc.layouts.headers import REQUEST_HEADER, RequestHeader
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.cpg import MCAST_REQUEST, CpgRequest, Guarantee
+from aisexec_ipc.layouts.evs import MESSAGE_MAX, EvsRequest
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RequestHeader
 from tests.harness.requests import (
     Memory,
     fragment_request,

@@ -14,11 +14,11 @@ from aisexec.services.evs import messages as evs_messages
 from aisexec.services.evs.engine import Evs
 from aisexec.totem.assembly import Assembly
 from aisexec.totem.packing import PACKET_HEAD
-from ipc._event_batch import EventBatch
-from ipc.layout import Buffer, ShortBufferError
-from ipc.layouts.calls import BadMessageError
-from ipc.layouts.cpg import DELIVER_MAX, CpgRequest
-from ipc.layouts.evs import EvsRequest
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc.layout import Buffer, ShortBufferError
+from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.layouts.cpg import DELIVER_MAX, CpgRequest
+from aisexec_ipc.layouts.evs import EvsRequest
 from tests.harness.requests import join_request
 from tests.unit.services.evs.test_engine import groups_request, keys
 from tests.unit.services.support import StageContext

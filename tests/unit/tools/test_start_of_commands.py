@@ -10,30 +10,30 @@ from pathlib import Path
 import pytest
 
 OURS = {
-    "aisexec_tools.corosync.console", "aisexec_tools.corosync.stock_options",
-    "ipc._event_batch", "ipc._ring", "ipc.addresses", "ipc.annotations", "ipc.client", "ipc.connection",
-    "ipc.errors", "ipc.layout", "ipc.layouts", "ipc.layouts.calls", "ipc.layouts.cmap", "ipc.layouts.headers",
-    "ipc.limits", "ipc.structure", "ipc.waiting",
-    "libais._cmap_iteration", "libais._cmap_keys", "libais._cmap_mapping", "libais._cmap_types",
-    "libais._handle", "libais._iteration", "libais._records", "libais._types",
-    "libais.cmap", "libais.errors", "libais.limits",
+    "aisexec_tools.corosync.console", "aisexec_tools.corosync.stock_options", "aisexec_ipc._event_batch",
+    "aisexec_ipc._ring", "aisexec_ipc.addresses", "aisexec_ipc.annotations", "aisexec_ipc.client",
+    "aisexec_ipc.connection", "aisexec_ipc.errors", "aisexec_ipc.layout", "aisexec_ipc.layouts",
+    "aisexec_ipc.layouts.calls", "aisexec_ipc.layouts.cmap", "aisexec_ipc.layouts.headers",
+    "aisexec_ipc.limits", "aisexec_ipc.structure", "aisexec_ipc.waiting", "libais._cmap_iteration",
+    "libais._cmap_keys", "libais._cmap_mapping", "libais._cmap_types", "libais._handle", "libais._iteration",
+    "libais._records", "libais._types", "libais.cmap", "libais.errors", "libais.limits",
 }  # fmt: skip
 """What all three need."""
 
 COMMANDS = {
     "cmapctl": set(),
-    "cfgtool": {"ipc.layouts.cfg", "libais.cfg"},
+    "cfgtool": {"aisexec_ipc.layouts.cfg", "libais.cfg"},
     "quorumtool": {
         "aisexec_tools.corosync.connections", "aisexec_tools.corosync.quorum_report",
-        "aisexec_tools.corosync.quorum_state", "ipc.layouts.cfg", "ipc.layouts.quorum",
-        "ipc.layouts.votequorum", "libais.cfg", "libais.quorum", "libais.votequorum",
+        "aisexec_tools.corosync.quorum_state", "aisexec_ipc.layouts.cfg", "aisexec_ipc.layouts.quorum",
+        "aisexec_ipc.layouts.votequorum", "libais.cfg", "libais.quorum", "libais.votequorum",
     },
 }  # fmt: skip
 
 PYTHONS = {
-    "abc", "array", "collections", "contextlib", "cython_runtime", "enum", "errno", "functools",
-    "importlib", "itertools", "keyword", "math", "operator", "reprlib", "select", "selectors", "signal",
-    "socket", "struct", "threading", "types", "warnings", "weakref",
+    "abc", "array", "collections", "contextlib", "cython_runtime", "enum", "errno", "functools", "importlib",
+    "itertools", "keyword", "math", "operator", "reprlib", "select", "selectors", "signal", "socket",
+    "struct", "threading", "types", "warnings", "weakref",
 }  # fmt: skip
 """The standard library's; those that begin with an underscore are parts of them."""
 
@@ -53,7 +53,7 @@ def test_imports(name: str) -> None:
         [sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=True
     )
     found = set(ended.stderr.split())
-    packages = {"aisexec", "aisexec_tools", "aisexec_tools.corosync", "ipc", "libais"}
+    packages = {"aisexec", "aisexec_tools", "aisexec_tools.corosync", "aisexec_ipc", "libais"}
     ours = {module for module in found if module.partition(".")[0] in packages}
     assert ours - packages == OURS | COMMANDS[name] | {f"aisexec_tools.corosync.{name}"}
     others = {module.partition(".")[0] for module in found - ours}

@@ -12,7 +12,7 @@ from aisexec.turn.slow_readers import (
     Reader,
     SlowReaders,
 )
-from ipc.limits import EVENT_QUEUE_BYTES_MAX
+from aisexec_ipc.limits import EVENT_QUEUE_BYTES_MAX
 
 
 def test_nobody_waits_for_a_reader_that_keeps_up() -> None:

@@ -21,10 +21,10 @@ from aisexec.node.effects import CloseClient, Event, Events, Respond
 from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.totem.types import Unicast
 from aisexec.turn._clients import Clients
-from ipc._event_batch import EventBatch
-from ipc._ring import RingError
-from ipc.layouts import cpg
-from ipc.layouts.headers import (
+from aisexec_ipc._event_batch import EventBatch
+from aisexec_ipc._ring import RingError
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.headers import (
     CONNECT_ID,
     CONNECT_REQUEST,
     REQUEST_HEADER,
@@ -32,12 +32,12 @@ from ipc.layouts.headers import (
     ConnectRequest,
     RequestHeader,
 )
-from ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN, READ_BYTES_MAX, REQUESTS_PER_TURN
-from ipc.ringset import Credentials
-from ipc.server import requests as requests_module
-from ipc.server import server as server_module
-from ipc.server.connection import Connection
-from ipc.server.server import Server
+from aisexec_ipc.limits import MESSAGE_SIZE, MESSAGE_SIZE_MIN, READ_BYTES_MAX, REQUESTS_PER_TURN
+from aisexec_ipc.ringset import Credentials
+from aisexec_ipc.server import requests as requests_module
+from aisexec_ipc.server import server as server_module
+from aisexec_ipc.server.connection import Connection
+from aisexec_ipc.server.server import Server
 from tests.fuzz.hub import ManualLoop
 from tests.fuzz.targets.ipc_server import Client
 from tests.harness.requests import Memory, join_request, mcast_request

@@ -11,7 +11,7 @@ from aisexec.services.amf.facts import facts
 from aisexec.services.amf.messages import Entry, Fact
 from aisexec.services.amf.model import Unit
 from aisexec.services.amf.table import Phase, Table
-from ipc.layouts.amf import HaState
+from aisexec_ipc.layouts.amf import HaState
 
 
 class AmfHeld(NamedTuple):

@@ -19,7 +19,7 @@ from aisexec.services.amf.takeover import Takeover
 from aisexec.services.amf.unit import UnitRunner
 from aisexec.services.lost_nodes import Claim, LostNodes
 from aisexec.sim.plans.mutation import Mutations, Patches
-from ipc.layouts.amf import HaState
+from aisexec_ipc.layouts.amf import HaState
 
 MUTATIONS = Mutations("amf")
 mutation = MUTATIONS.add

@@ -12,11 +12,11 @@ from aisexec.sim.cluster.programs import KILLED, SimulatedPrograms
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
 from aisexec.sim.services.amf.cluster import HEALTHCHECK, MEMBERS, STEPS
-from ipc.errors import CsError
-from ipc.layouts import amf
-from ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, HaState, Invoked, Keep, Operation, Scope
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import amf
+from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, HaState, Invoked, Keep, Operation, Scope
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.sa import pack_name
 
 SLOW: Final = 0.15
 """Seconds that a program takes which is slow: with one thing it still answers its healthcheck in time."""

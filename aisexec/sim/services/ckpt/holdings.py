@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from aisexec.services.ckpt.engine import Ckpt
 from aisexec.sim.services.simulated import Handle, References
-from ipc.layouts.ckpt import CkptAttributes
-from ipc.layouts.sa import TIME_END
+from aisexec_ipc.layouts.ckpt import CkptAttributes
+from aisexec_ipc.layouts.sa import TIME_END
 
 PATIENCE = 1_500_000_000
 """Nanoseconds after its time for which something may still be there."""

@@ -11,8 +11,8 @@ from aisexec.services.ckpt.requests import Requests
 from aisexec.services.ckpt.state import includes
 from aisexec.services.durable import agreement, succession
 from aisexec.sim.plans.mutation import Mutations, Patches
-from ipc.errors import CsError
-from ipc.layouts.ckpt import CkptRequest
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.ckpt import CkptRequest
 
 MUTATIONS = Mutations("ckpt")
 mutation = MUTATIONS.add

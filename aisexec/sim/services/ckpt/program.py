@@ -8,10 +8,10 @@ from typing import Any, ClassVar
 from aisexec.sim.cluster.history import Life
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
-from ipc.errors import CsError
-from ipc.layouts import ckpt
-from ipc.layouts.ckpt import CkptCreationFlag, CkptOpenFlag, CkptRequest, Vector
-from ipc.layouts.sa import TIME_END, pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import ckpt
+from aisexec_ipc.layouts.ckpt import CkptCreationFlag, CkptOpenFlag, CkptRequest, Vector
+from aisexec_ipc.layouts.sa import TIME_END, pack_name
 
 SECTION_SIZE = 65_536
 """Bytes of the longest section."""

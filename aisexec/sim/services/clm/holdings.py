@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from aisexec.services.clm.engine import Clm
-from ipc.layouts.clm import ClmNode
+from aisexec_ipc.layouts.clm import ClmNode
 
 
 class ViewHeld(NamedTuple):

@@ -7,7 +7,7 @@ from typing import Any
 from aisexec.services.clm import engine as clm
 from aisexec.services.clm.view import next_view
 from aisexec.sim.plans.mutation import Mutations, Patches
-from ipc.layouts.clm import ClmChange
+from aisexec_ipc.layouts.clm import ClmChange
 
 MUTATIONS = Mutations("clm")
 mutation = MUTATIONS.add

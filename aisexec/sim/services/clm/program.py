@@ -7,11 +7,11 @@ from typing import Any, ClassVar
 
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, pack
-from ipc.errors import CsError
-from ipc.layouts import clm
-from ipc.layouts.clm import ClmEvent, ClmNotification, ClmRequest
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
-from ipc.layouts.quorum import Track
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import clm
+from aisexec_ipc.layouts.clm import ClmEvent, ClmNotification, ClmRequest
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
+from aisexec_ipc.layouts.quorum import Track
 
 MODES = {"current": Track.CURRENT, "changes": Track.CHANGES, "only": Track.CHANGES_ONLY}
 """Words of a plan."""

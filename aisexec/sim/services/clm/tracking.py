@@ -5,7 +5,7 @@ from __future__ import annotations
 from aisexec.sim.checkers.calls import UsingProgram, held, programs
 from aisexec.sim.checkers.index import index
 from aisexec.sim.cluster.history import Heard, Held, History, Violation
-from ipc.layouts.clm import ClmChange
+from aisexec_ipc.layouts.clm import ClmChange
 
 PROPERTY = "cluster tracking"
 

@@ -9,9 +9,9 @@ from aisexec.services.evs.messages import EVS_MCAST
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, pack
 from aisexec.totem.types import RingId
-from ipc.layouts import evs
-from ipc.layouts.evs import EvsEvent, EvsGuarantee, EvsRequest
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
+from aisexec_ipc.layouts import evs
+from aisexec_ipc.layouts.evs import EvsEvent, EvsGuarantee, EvsRequest
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
 
 
 class EvsProgram(Caller):

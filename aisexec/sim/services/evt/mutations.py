@@ -12,7 +12,7 @@ from aisexec.services.evt.queue import Queue, Waiting
 from aisexec.services.evt.requests import EvtRequests
 from aisexec.services.evt.transfer import Transfer
 from aisexec.sim.plans.mutation import Mutations, Patches
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 
 MUTATIONS = Mutations("evt")
 mutation = MUTATIONS.add

@@ -8,11 +8,11 @@ from typing import Any, ClassVar
 from aisexec.sim.cluster.history import Life
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
-from ipc.errors import CsError
-from ipc.layouts import evt
-from ipc.layouts.evt import EvtEvent, EvtFilterType, EvtNotice, EvtOpenFlag, EvtRequest
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import evt
+from aisexec_ipc.layouts.evt import EvtEvent, EvtFilterType, EvtNotice, EvtOpenFlag, EvtRequest
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.sa import pack_name
 
 EVENTS_AT_ONCE = 16
 """Events that it takes with one call ..."""

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from aisexec.sim.checkers.calls import Call, UsingProgram
 from aisexec.sim.cluster.history import Called
-from ipc.layouts.lck import LckStatus
+from aisexec_ipc.layouts.lck import LckStatus
 
 
 class Outcome(NamedTuple):

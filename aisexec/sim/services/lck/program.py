@@ -8,11 +8,11 @@ from typing import Any, ClassVar
 from aisexec.sim.cluster.history import Life
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
-from ipc.errors import CsError
-from ipc.layouts import lck
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckOpenFlag, LckRequest, LckStatus
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import lck
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckOpenFlag, LckRequest, LckStatus
+from aisexec_ipc.layouts.sa import pack_name
 
 MODES = {"shared": LckMode.SHARED, "exclusive": LckMode.EXCLUSIVE}
 

@@ -8,9 +8,9 @@ from typing import Any, ClassVar
 from aisexec.sim.cluster.history import Life
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
-from ipc.errors import CsError
-from ipc.layouts import msg
-from ipc.layouts.msg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import msg
+from aisexec_ipc.layouts.msg import (
     MsgAttributes,
     MsgCreationFlag,
     MsgMessage,
@@ -19,7 +19,7 @@ from ipc.layouts.msg import (
     MsgReceivedResponse,
     MsgRequest,
 )
-from ipc.layouts.sa import TIME_END, pack_name
+from aisexec_ipc.layouts.sa import TIME_END, pack_name
 
 FOREVER = "end"
 """In a plan: a queue that stays."""

@@ -7,10 +7,10 @@ from typing import Any, ClassVar
 
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, pack
-from ipc.errors import CsError
-from ipc.layouts import quorum
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
-from ipc.layouts.quorum import QuorumEvent, QuorumRequest, Track
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import quorum
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
+from aisexec_ipc.layouts.quorum import QuorumEvent, QuorumRequest, Track
 
 
 class QuorumProgram(Caller):

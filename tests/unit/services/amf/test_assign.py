@@ -8,7 +8,7 @@ import pytest
 
 from aisexec.services.amf.assign import Plan, assign
 from aisexec.services.amf.model import Group, Instance, Redundancy
-from ipc.layouts.amf import HaState
+from aisexec_ipc.layouts.amf import HaState
 from tests.conftest import variant
 
 ACTIVE, STANDBY = HaState.ACTIVE, HaState.STANDBY

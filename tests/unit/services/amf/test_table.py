@@ -8,7 +8,7 @@ import pytest
 
 from aisexec.services.amf.model import Redundancy
 from aisexec.services.amf.table import Table
-from ipc.layouts.amf import HaState
+from aisexec_ipc.layouts.amf import HaState
 from tests.harness.failover import described
 
 SERVICE = "service a {\n    run = /bin/true\n    copies = 2\n}\n"

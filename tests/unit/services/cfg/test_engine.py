@@ -11,9 +11,9 @@ from aisexec.services.cfg.engine import Cfg
 from aisexec.services.messages import CFG_KILL_NODE, EXEC_HEADER
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.reload import Reload
-from ipc.errors import CsError
-from ipc.layouts.calls import pack_request
-from ipc.layouts.cfg import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_request
+from aisexec_ipc.layouts.cfg import (
     KILL_NODE_REQUEST,
     NODE_REQUEST,
     NODE_STATUS_REQUEST,
@@ -34,7 +34,7 @@ from ipc.layouts.cfg import (
     unpack_node_status,
     unpack_ring_status,
 )
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from tests.unit.services.support import StageContext
 
 

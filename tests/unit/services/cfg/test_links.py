@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from aisexec.net.knet.view import KnetLinks
 from aisexec.services.cfg.links import node_status, ring_status
-from ipc.layouts.cfg import unpack_node_status
+from aisexec_ipc.layouts.cfg import unpack_node_status
 from tests.unit.net.knet.simulated import Wires
 
 

@@ -11,13 +11,13 @@ from aisexec.services.ckpt.engine import Ckpt
 from aisexec.services.ckpt.messages import Function
 from aisexec.services.messages import EXEC_HEADER
 from aisexec.totem.types import Configuration, RingId
-from ipc.errors import CsError
-from ipc.layout import Buffer, ShortBufferError
-from ipc.layouts import ckpt as layouts
-from ipc.layouts.calls import BadMessageError
-from ipc.layouts.ckpt import CkptAttributes, CkptOpenFlag, CkptRequest, Vector
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.sa import TIME_END, pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer, ShortBufferError
+from aisexec_ipc.layouts import ckpt as layouts
+from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptOpenFlag, CkptRequest, Vector
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.sa import TIME_END, pack_name
 from tests.unit.services.support import StageContext
 
 EVERYTHING = CkptOpenFlag.READ | CkptOpenFlag.WRITE | CkptOpenFlag.CREATE

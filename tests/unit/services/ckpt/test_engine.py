@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from ipc.errors import CsError
-from ipc.layouts import ckpt as layouts
-from ipc.layouts.ckpt import CkptOpenFlag, CkptRequest, CkptSectionsChosen
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.sa import TIME_END
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import ckpt as layouts
+from aisexec_ipc.layouts.ckpt import CkptOpenFlag, CkptRequest, CkptSectionsChosen
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.sa import TIME_END
 from tests.unit.services.ckpt.support import (
     ATTRIBUTES,
     EVERYTHING,

@@ -13,11 +13,11 @@ from aisexec.services.ckpt.heads import all_heads, pack_head, unpack_heads
 from aisexec.services.ckpt.messages import CKPT_ANSWER, CKPT_OP, CkptAnswer, CkptOp, Function
 from aisexec.services.messages import ExecHeader, exec_id
 from aisexec.services.options import ExecutiveOptions
-from ipc.errors import CsError
-from ipc.layouts import ckpt as layouts
-from ipc.layouts.calls import BadMessageError
-from ipc.layouts.ckpt import CkptRequest
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import ckpt as layouts
+from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.layouts.ckpt import CkptRequest
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from tests.unit.services.ckpt.support import (
     ATTRIBUTES,
     CkptNode,

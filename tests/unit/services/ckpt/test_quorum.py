@@ -7,16 +7,16 @@ import pytest
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.precedence import NEVER
 from aisexec.totem.types import Configuration, RingId
-from ipc.errors import CsError
-from ipc.layouts.ckpt import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.ckpt import (
     CKPT_RETENTION_REQUEST,
     CKPT_UNLINK_REQUEST,
     CkptRequest,
     CkptRetentionRequest,
     CkptUnlinkRequest,
 )
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.sa import TIME_END, pack_name
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.sa import TIME_END, pack_name
 from tests.unit.services.ckpt.support import (
     CkptNode,
     FirstReleaseNode,

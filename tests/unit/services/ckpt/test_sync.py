@@ -7,10 +7,10 @@ import random
 import pytest
 
 from aisexec.services.ckpt.limits import CKPT_TOMBSTONES_MAX
-from ipc.errors import CsError
-from ipc.layouts import ckpt as layouts
-from ipc.layouts.ckpt import CkptOpenFlag, CkptRequest
-from ipc.layouts.sa import TIME_END, pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import ckpt as layouts
+from aisexec_ipc.layouts.ckpt import CkptOpenFlag, CkptRequest
+from aisexec_ipc.layouts.sa import TIME_END, pack_name
 from tests.unit.services.ckpt.support import (
     ATTRIBUTES,
     CkptNode,

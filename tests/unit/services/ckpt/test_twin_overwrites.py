@@ -9,8 +9,8 @@ import pytest
 
 from aisexec.services.ckpt import engine as ckpt
 from aisexec.services.ckpt._overwrites import OverwriteMessages
-from ipc.layouts import ckpt as layouts
-from ipc.layouts.ckpt import CkptAttributes, CkptOpenFlag, CkptRequest, Vector
+from aisexec_ipc.layouts import ckpt as layouts
+from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptOpenFlag, CkptRequest, Vector
 from tests.unit.services.ckpt.support import ATTRIBUTES, EVERYTHING, CkptNode, Program, Ring
 
 KEYS = (b"", b"a", b"another", b"missing")

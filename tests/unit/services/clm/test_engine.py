@@ -12,8 +12,8 @@ from aisexec.services.clm.engine import Clm
 from aisexec.services.clm.messages import CLM_FACTS, FACTS, ClmFacts
 from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import RingId
-from ipc.errors import CsError
-from ipc.layouts.clm import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.clm import (
     ANY_NUMBER,
     CLM_NODE_GET_REQUEST,
     CLM_NODE_GET_RESPONSE,
@@ -28,8 +28,8 @@ from ipc.layouts.clm import (
     ClmTrackRequest,
     unpack_notifications,
 )
-from ipc.layouts.headers import REQUEST_HEADER, RequestHeader
-from ipc.layouts.quorum import Track
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RequestHeader
+from aisexec_ipc.layouts.quorum import Track
 from tests.unit.services.support import StageContext
 
 ADDRESSES = {1: "10.0.0.1", 2: "10.0.0.2", 3: "fd00::3", 4: "10.0.0.4"}

@@ -16,11 +16,11 @@ from aisexec.services.messages import CMAP_MCAST
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.timers import Alarms
 from aisexec.totem.types import RingId
-from ipc.errors import CsError
-from ipc.layout import Buffer
-from ipc.layouts import cmap
-from ipc.layouts.cmap import CmapRequest, ValueType
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts import cmap
+from aisexec_ipc.layouts.cmap import CmapRequest, ValueType
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from tests.unit.services.support import StageContext
 
 RING = RingId(1, 4)

@@ -10,7 +10,7 @@ import pytest
 from aisexec.icmap import Change, MapError, TrackEvent, ValueType, text
 from aisexec.limits import STATS_CACHE, STATS_INTERVAL, STATS_TRACKS_MAX
 from aisexec.services.cmap.stats_map import CONNECTION_KEYS, Connection, StatsMap
-from ipc.errors import CsError
+from aisexec_ipc.errors import CsError
 from tests.unit.services.support import StageContext
 
 ADD, MODIFY, DELETE, PREFIX = TrackEvent.ADD, TrackEvent.MODIFY, TrackEvent.DELETE, TrackEvent.PREFIX

@@ -14,11 +14,11 @@ from aisexec.services.cpg.iteration import snapshot
 from aisexec.services.cpg.joinlist import DOWNLIST, JOINLIST, MCAST, PROCJOIN, PROCLEAVE, pack_joinlist
 from aisexec.services.cpg.processes import Process, ProcessTable
 from aisexec.totem.types import RingId
-from ipc.errors import CsError
-from ipc.layouts import cpg
-from ipc.layouts.calls import BadMessageError
-from ipc.layouts.cpg import CpgEvent, CpgRequest, IterationType, Reason
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import cpg
+from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.layouts.cpg import CpgEvent, CpgRequest, IterationType, Reason
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from tests.harness.requests import join_request, mcast_request
 from tests.unit.services.support import StageContext
 

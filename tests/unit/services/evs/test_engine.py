@@ -11,8 +11,8 @@ from aisexec.services.evs.engine import Evs
 from aisexec.services.evs.limits import EVS_GROUPS_PER_CLIENT_MAX
 from aisexec.services.evs.messages import EVS_MCAST, MCAST, EvsMcast
 from aisexec.totem.types import Configuration, RingId
-from ipc.errors import CsError
-from ipc.layouts.evs import (
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.evs import (
     EVS_DELIVER_EVENT,
     EVS_GROUPS_REQUEST,
     EVS_GROUPS_RESPONSE,
@@ -29,7 +29,7 @@ from ipc.layouts.evs import (
     unpack_confchg,
     unpack_membership,
 )
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from tests.unit.services.support import StageContext
 
 REGULAR = Configuration(False, (1, 2), (), (2,), RingId(1, 9))

@@ -10,12 +10,12 @@ from aisexec.services.evt.engine import Evt
 from aisexec.services.evt.messages import STATE, pack_state, unpack_state
 from aisexec.services.messages import EXEC_HEADER
 from aisexec.totem.types import Configuration, RingId
-from ipc.errors import CsError
-from ipc.layout import Layout
-from ipc.layouts import evt
-from ipc.layouts.evt import EvtNotice, EvtOpenFlag, EvtRequest
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts import evt
+from aisexec_ipc.layouts.evt import EvtNotice, EvtOpenFlag, EvtRequest
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.sa import pack_name
 from tests.unit.services.support import StageContext
 
 BOTH = EvtOpenFlag.PUBLISHER | EvtOpenFlag.SUBSCRIBER | EvtOpenFlag.CREATE

@@ -10,10 +10,10 @@ from aisexec.services.evt import limits
 from aisexec.services.evt.engine import Evt
 from aisexec.services.evt.events import SERIAL_BITS, EventIds, matches
 from aisexec.services.evt.messages import PUBLISH, RETAINED, STATE, ChannelKey, pack_named
-from ipc.errors import CsError
-from ipc.layouts import evt
-from ipc.layouts.evt import EvtFilterType, EvtNotice, EvtOpenFlag, EvtRequest
-from ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import evt
+from aisexec_ipc.layouts.evt import EvtFilterType, EvtNotice, EvtOpenFlag, EvtRequest
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from tests.unit.services.evt.support import (
     BOTH,
     SECOND,

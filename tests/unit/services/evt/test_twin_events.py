@@ -11,9 +11,9 @@ from aisexec.icmap import u32
 from aisexec.services.base import AnomalyError
 from aisexec.services.evt import engine
 from aisexec.services.evt._events import EventMessages, EventRequests
-from ipc.errors import CsError
-from ipc.layouts import evt
-from ipc.layouts.evt import EvtFilterType, EvtOpenFlag, EvtRequest
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import evt
+from aisexec_ipc.layouts.evt import EvtFilterType, EvtOpenFlag, EvtRequest
 from tests.unit.services.evt.support import BOTH, EVERYTHING, Cluster, Program, pack, publish_request
 
 PATTERNS = (b"", b"a", b"ab", b"b")

@@ -6,7 +6,7 @@ from itertools import count
 
 from aisexec.services.lck.table import End, Lock, Owner, Table
 from aisexec.services.serials import Key
-from ipc.layouts.lck import LckFlag, LckMode
+from aisexec_ipc.layouts.lck import LckFlag, LckMode
 
 EX, PR = LckMode.EXCLUSIVE, LckMode.SHARED
 

@@ -11,9 +11,9 @@ from aisexec.services.lck.messages import LCK_WANTED, SERVICE, Function, LckWant
 from aisexec.services.messages import EXEC_HEADER, exec_id
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.totem.types import Configuration, RingId
-from ipc.layouts import lck
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckRequest, LckStatus
+from aisexec_ipc.layouts import lck
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckRequest, LckStatus
 from tests.unit.services.lck.test_requests import SECOND, Node, Program, outcomes
 
 AHEAD = 3600 * SECOND

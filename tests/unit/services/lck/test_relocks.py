@@ -11,8 +11,8 @@ from aisexec.services.lck import engine
 from aisexec.services.lck.limits import LCK_NUMBERS
 from aisexec.services.lck.messages import Function
 from aisexec.services.messages import EXEC_HEADER
-from ipc.layouts import lck
-from ipc.layouts.lck import LckFlag, LckMode, LckRequest, LckStatus
+from aisexec_ipc.layouts import lck
+from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckRequest, LckStatus
 from tests.twins.relocks import RelockRequests as Twin
 from tests.unit.services.lck.test_requests import SECOND, Node, Program
 

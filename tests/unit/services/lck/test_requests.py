@@ -9,12 +9,12 @@ from aisexec.services.lck.engine import Lck
 from aisexec.services.lck.limits import LCK_CALLS_MAX
 from aisexec.services.messages import EXEC_HEADER
 from aisexec.totem.types import Configuration, RingId
-from ipc.errors import CsError
-from ipc.layout import Layout
-from ipc.layouts import lck
-from ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
-from ipc.layouts.lck import LckMode, LckNotice, LckRequest, LckStatus
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts import lck
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
+from aisexec_ipc.layouts.lck import LckMode, LckNotice, LckRequest, LckStatus
+from aisexec_ipc.layouts.sa import pack_name
 from tests.unit.services.support import StageContext
 
 SECOND = 10**9

@@ -15,10 +15,10 @@ from itertools import pairwise, permutations, product
 from aisexec.icmap import text
 from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import Configuration, RingId
-from ipc.errors import CsError
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.msg import MsgOpenFlag, MsgRequest
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.msg import MsgOpenFlag, MsgRequest
+from aisexec_ipc.layouts.sa import pack_name
 from tests.unit.services.msg.support import (
     Node,
     Program,

@@ -12,13 +12,13 @@ from aisexec.services.msg.engine import Msg
 from aisexec.services.msg.items import content_of
 from aisexec.services.msg.queue import Queue
 from aisexec.totem.types import Configuration, RingId
-from ipc.errors import CsError
-from ipc.layout import Buffer, Layout, ShortBufferError
-from ipc.layouts import msg
-from ipc.layouts.calls import BadMessageError
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.msg import MsgAttributes, MsgMessage, MsgNotice, MsgOpenFlag, MsgPolicy, MsgRequest
-from ipc.layouts.sa import TIME_END, pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Buffer, Layout, ShortBufferError
+from aisexec_ipc.layouts import msg
+from aisexec_ipc.layouts.calls import BadMessageError
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.msg import MsgAttributes, MsgMessage, MsgNotice, MsgOpenFlag, MsgPolicy, MsgRequest
+from aisexec_ipc.layouts.sa import TIME_END, pack_name
 from tests.unit.services.support import StageContext
 
 SECOND = 10**9

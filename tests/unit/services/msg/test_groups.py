@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from aisexec.services.msg.capacity import Capacity
-from ipc.errors import CsError
-from ipc.layouts import msg
-from ipc.layouts.msg import MsgCapacity, MsgChange, MsgNotice, MsgPolicy, MsgRequest, MsgThresholds
-from ipc.layouts.quorum import Track
-from ipc.layouts.sa import name_of
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import msg
+from aisexec_ipc.layouts.msg import MsgCapacity, MsgChange, MsgNotice, MsgPolicy, MsgRequest, MsgThresholds
+from aisexec_ipc.layouts.quorum import Track
+from aisexec_ipc.layouts.sa import name_of
 from tests.unit.services.msg.support import Node, Program, Ring, attributes, pack, send_request
 
 OK = CsError.OK

@@ -10,7 +10,7 @@ from aisexec.services.msg.messages import MSG_STORED, MsgStored
 from aisexec.services.msg.records import load_queues
 from aisexec.services.msg.table import Table
 from aisexec.services.serials import Key
-from ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgMessage, MsgOpenFlag
+from aisexec_ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgMessage, MsgOpenFlag
 
 
 class Service:

@@ -12,10 +12,10 @@ from aisexec.services.msg.sides import Side
 from aisexec.services.msg.table import Table
 from aisexec.services.serials import Key
 from aisexec.totem.types import Configuration, RingId
-from ipc.errors import CsError
-from ipc.layouts import msg
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.msg import MsgNotice, MsgOpenFlag, MsgPolicy, MsgRequest
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import msg
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.msg import MsgNotice, MsgOpenFlag, MsgPolicy, MsgRequest
 from tests.unit.services.msg.support import (
     SECOND,
     Node,

@@ -7,10 +7,10 @@ from typing import Any
 from aisexec.icmap import text, u32
 from aisexec.services.msg.limits import Limits
 from aisexec.services.options import ExecutiveOptions
-from ipc.errors import CsError
-from ipc.layouts import msg
-from ipc.layouts.msg import MsgLimit, MsgRequest
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import msg
+from aisexec_ipc.layouts.msg import MsgLimit, MsgRequest
+from aisexec_ipc.layouts.sa import pack_name
 from tests.unit.services.msg.support import (
     SECOND,
     Node,

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from aisexec.services.msg.limits import MSG_CALLS_MAX
-from ipc.errors import CsError
-from ipc.layouts import msg
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.layouts.msg import MsgNotice, MsgOpenFlag, MsgRequest
-from ipc.layouts.sa import pack_name
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import msg
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.msg import MsgNotice, MsgOpenFlag, MsgRequest
+from aisexec_ipc.layouts.sa import pack_name
 from tests.unit.services.msg.support import (
     SECOND,
     Node,

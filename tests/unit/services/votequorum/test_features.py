@@ -37,12 +37,12 @@ from aisexec.services.votequorum.engine import (
 from aisexec.services.votequorum.options import DeviceOptions
 from aisexec.services.votequorum.state import Flag, Roll, Voter
 from aisexec.totem.types import RingId
-from ipc.errors import CsError
-from ipc.layout import Layout
-from ipc.layouts import quorum as quorum_layouts
-from ipc.layouts import votequorum as lib
-from ipc.layouts.headers import RESPONSE_HEADER
-from ipc.votes import TieBreaker
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layout import Layout
+from aisexec_ipc.layouts import quorum as quorum_layouts
+from aisexec_ipc.layouts import votequorum as lib
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.votes import TieBreaker
 from tests.unit.services.votequorum.test_engine import Node
 
 CLIENT, OTHER = Client(1, 10, 0, 0), Client(2, 11, 0, 0)
