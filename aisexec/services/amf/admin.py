@@ -122,8 +122,10 @@ def carry_out(table: Table, operation: Operation, named: Named, nodeid: int, tim
             table.repaired(unit)
         if named.entity is Entity.NODE:
             table.node_failed(named.number, "")
-    elif operation in (Operation.MAINTENANCE_ON, Operation.MAINTENANCE_OFF):
-        table.hold(named.number, held=operation is Operation.MAINTENANCE_ON)
+    elif operation is Operation.MAINTENANCE_ON:
+        table.hold(table.maintenance | {named.number})
+    elif operation is Operation.MAINTENANCE_OFF:
+        table.hold(table.maintenance - {named.number})
     return True
 
 

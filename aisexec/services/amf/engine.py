@@ -13,6 +13,7 @@ is promised, and how long it takes: docs/operating/amf.md.  Who does what:
     requests, healthchecks    what these programs ask, and whether they are well
     commands, admin, why      operators: what there is and why, and orders
     takeover, fencing         when others may do what a lost node did
+    maintenance               when a node that needed no lease counts as having one again
     returning, leftovers      what goes on while an executive is started anew
     copies                    what somebody else has started here
     meeting                   whose table and whose amf.conf count when nodes meet
@@ -37,10 +38,12 @@ from aisexec.services.amf.greetings import Greetings
 from aisexec.services.amf.keeping import Keeping
 from aisexec.services.amf.limits import AMF_UNSENT_BYTES_MAX, AMF_UNSENT_MAX
 from aisexec.services.amf.local import NODE, REPAIRED, LocalUnits, Place
+from aisexec.services.amf.maintenance import Maintenance
 from aisexec.services.amf.meeting import Meeting
 from aisexec.services.amf.messages import (
     AMF_OP,
     KNOWS_RETURN,
+    LEASED,
     RIVALS,
     SERVICE,
     AmfOp,
@@ -54,7 +57,7 @@ from aisexec.services.amf.messages import (
 )
 from aisexec.services.amf.model import Kind
 from aisexec.services.amf.names import Named, units_of, words_for
-from aisexec.services.amf.orders import FILE, adopt_orders, packed, time_of
+from aisexec.services.amf.orders import FILE, adopt_orders, time_of
 from aisexec.services.amf.outages import Outages
 from aisexec.services.amf.renewal import renewed
 from aisexec.services.amf.requests import Requests
@@ -150,6 +153,7 @@ class Amf(Service):
         self._tracking = Tracking(context, lambda: self.table)
         self._requests = Requests(context, self.local, self._tracking, self._order)
         self._meeting = Meeting(context, lambda: self.table)
+        self._maintenance = Maintenance(context, lambda: self.table, self._order)
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """All nodes take the new file at the same place in the order of messages.
@@ -335,6 +339,9 @@ class Amf(Service):
         """It is renewed from when there is something."""
         if self.local.acts and not self._lease.runs and self.local.has_work:
             self._lease.watch()
+        if self._settled:
+            told = self._programs_ready and not (self._returning.pending or self.local.must_end)
+            self._maintenance.confirm(leased=told and not self.held)
 
     def _let_run(self, until: float) -> None:
         """What nobody may start elsewhere does not end for want of a lease."""
@@ -438,6 +445,7 @@ class Amf(Service):
             self.local.look(touched)
         if touched or table.events:
             self._tracking.tell()
+        self._maintenance.store_changes()
         self._outages.look(table)
         self._telling.tell(table, publish=self.speaks)
 
@@ -483,11 +491,7 @@ class Amf(Service):
             raise AnomalyError(f"an operator's order: {error}") from None
         if not carry_out(self.table, operation, named, op.number, op.time):
             return
-        self._keep_orders()
-        self._maintenance_changed()
-        self._lost.suspect(self.table.unheard)
-        self._takeover.see_to_fences()
-        self._wait_to_begin()
+        self._orders_changed()
         what = operation.name.lower().replace("_", " ")
         name = words_for(self.table.cluster, named)
         self.context.log(LOG_NOTICE, f"An operator on node {nodeid}: {what} {name}")
@@ -498,14 +502,14 @@ class Amf(Service):
         before = self.table.ordered_at
         adopt_orders(self.table, rest_of(message))
         if self.table.ordered_at > before:
-            self._keep_orders()
-            self._maintenance_changed()
+            self._orders_changed()
 
-    def _keep_orders(self) -> None:
-        problem = self.context.machine.store(FILE, packed(self.table))
-        if problem:
-            text = f"What operators have ordered will not outlive this node's executive: {problem}"
-            self.context.log(LOG_WARNING, text)
+    def _orders_changed(self) -> None:
+        self._maintenance.store()
+        self._maintenance_changed()
+        self._lost.suspect(self.table.unheard)
+        self._takeover.see_to_fences()
+        self._wait_to_begin()
 
     def _clean(self, nodeid: int, op: AmfOp, message: bytes) -> None:
         if op.number != self._ring_seq:
@@ -553,6 +557,9 @@ class Amf(Service):
             if self._returning.pending:
                 self._say_clean()
             self._greetings.heard(nodeid, op.unit, op.instance)
+            self._maintenance.greeted(nodeid, op.unit, op.instance)
+        elif op.detail == LEASED:
+            self._maintenance.confirmed(nodeid, op, settled=self._settled)
 
     def _begun(self, nodeid: int, op: AmfOp, message: bytes) -> None:
         if op.detail in tuple(Phase):
@@ -635,7 +642,6 @@ class Amf(Service):
         """From the transitional one on members may get different messages: nobody acts on them."""
         self._settled = self._lease.valid = False
         self._lost.configuration(change)
-        self.table.parting |= frozenset(change.left)
         if change.joined:  # hosts on their side may look for our addresses elsewhere
             self.context.machine.programs.announce()
         self.look()
@@ -644,6 +650,7 @@ class Amf(Service):
         """Nothing changes until the nodes have agreed."""
         self._outbox.closed = True
         self._returning.new_ring()
+        self._maintenance.new_ring(ring_id.seq)
         self._ring_seq = ring_id.seq
         self._meeting.begin(ring_id.seq, trans)
 
@@ -664,9 +671,6 @@ class Amf(Service):
             if winner is not None and winner.quorate_ring:  # else the cluster's start waits
                 self._lost.doubt(len(winner.members), learnt=here not in winner.members)
         self._meeting.end(self._ring_seq, takes_part=self._takes_part)
-        table.parting = frozenset()
-        for nodeid in table.present & table.nodes.keys():
-            table.nodes[nodeid].unleased = False
         may_be_stale = self._meeting.quorate_ring and table.cluster.units and (merged or not table.decides)
         self._greetings.begin(self._ring_seq, table.present if may_be_stale else frozenset())
         table.decides = False

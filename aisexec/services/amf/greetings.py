@@ -36,6 +36,8 @@ class Greeting(IntFlag):
     NEEDS_LEASE = 4
     DOUBTS = 8
     """More may run on nodes that are away: see LostNodes.doubt."""
+    CONFIRMS = 16
+    """See aisexec.services.amf.maintenance."""
 
 
 class Greetings:
@@ -68,7 +70,7 @@ class Greetings:
     def say(self, *, sure: bool, busy: bool) -> dict[str, int]:
         """Fields of this node's CONTINUE.  busy: something runs here."""
         self.said_unsure = not sure
-        greeting = Greeting.OF_RING | Greeting.DOUBTS * self._lost.doubts
+        greeting = Greeting.OF_RING | Greeting.CONFIRMS | Greeting.DOUBTS * self._lost.doubts
         greeting |= Greeting.NEEDS_LEASE * busy if sure else Greeting.UNSURE
         return {"unit": greeting, "instance": self._ring}
 

@@ -39,7 +39,11 @@ class Function(IntEnum):
     """A unit has ended and is not started again by its node."""
     CONTINUE = 8
     """There are decisions left to make.  detail: KNOWS_RETURN of who knows HOLDS and RETURNS; number:
-    RIVALS of who knows that; unit: a Greeting, instance: its ring."""
+    RIVALS of who knows that; unit: a Greeting, instance: its ring.
+
+    Or detail: LEASED, see aisexec.services.amf.maintenance; number: the ring; unit: a nodeid; instance: the
+    end of the time of the latest order.
+    """
     ADMIN = 9
     """An operator's order: detail is the operation, instance the kind of entity, unit its number; number: a
     nodeid."""
@@ -65,6 +69,7 @@ class Function(IntEnum):
 
 
 KNOWS_RETURN: Final = 1
+LEASED: Final = 2
 RIVALS: Final = 1
 """Of units that claim the same, all are noted until they have stopped."""
 
@@ -144,7 +149,7 @@ class Fact(IntEnum):
     CLUSTER = 0
     """detail: phase."""
     NODE = 1
-    """unit: nodeid; detail: ready 1, and 2 if it was lost during maintenance; text: its fault."""
+    """unit: nodeid; detail: ready 1, and 2 if it may have no lease; text: its fault."""
     UNIT = 2
     """detail: presence; text: its fault."""
     GIVEN = 3

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from typing import Any, Final
 
 from aisexec.services.amf.names import Named, find, name_of_entity
@@ -17,15 +18,25 @@ ORDERS_BYTES_MAX: Final = 64 * 1024
 
 def packed(table: Table) -> bytes:
     """With the time of the latest, by which nodes tell whose are newer."""
-    held = [(Entity.NODE if nodeid else Entity.CLUSTER, nodeid) for nodeid in sorted(table.maintenance)]
     orders = {
         "time": table.ordered_at,
         "states": [
             [name_of_entity(table.cluster, Named(*key)), state.name] for key, state in table.admin.items()
         ],
-        "maintenance": [name_of_entity(table.cluster, Named(*key)) for key in held],
+        "maintenance": _names(table, table.maintenance),
     }
+    if table.unleased:
+        orders["unleased"] = _names(table, table.unleased)
     return json.dumps(orders).encode()
+
+
+def _names(table: Table, nodes: Iterable[int]) -> list[str]:
+    named = (Named(Entity.NODE if nodeid else Entity.CLUSTER, nodeid) for nodeid in sorted(nodes))
+    return [name_of_entity(table.cluster, one) for one in named]
+
+
+def _nodes(table: Table, names: Iterable[str]) -> set[int]:
+    return {named.number for name in names if (named := find(table.cluster, name)) is not None}
 
 
 def time_of(content: bytes) -> int:
@@ -41,10 +52,9 @@ def adopt_orders(table: Table, content: bytes) -> None:
     table.ordered_at = int(orders["time"])
     states = [(find(table.cluster, name), Admin[state]) for name, state in orders["states"]]
     table.admin = {(named.entity, named.number): state for named, state in states if named is not None}
-    held = [find(table.cluster, name) for name in orders["maintenance"]]
-    table.maintenance = {named.number for named in held if named is not None}
-    table.touched |= set(range(len(table.units)))
-    table.look_at_all()
+    table.hold(_nodes(table, orders["maintenance"]))
+    for nodeid in table.nodes.keys() & _nodes(table, orders.get("unleased", [])):
+        table.nodes[nodeid].unleased = True
 
 
 def is_held(table: Table, content: bytes, nodeid: int) -> bool:
@@ -52,8 +62,7 @@ def is_held(table: Table, content: bytes, nodeid: int) -> bool:
     orders = _read(content)
     if int(orders.get("time", 0)) <= table.ordered_at:
         return table.is_held(nodeid)
-    held = (find(table.cluster, name) for name in orders["maintenance"])
-    return any(named is not None and named.number in (0, nodeid) for named in held)
+    return not _nodes(table, orders["maintenance"]).isdisjoint((0, nodeid))
 
 
 def _read(content: bytes) -> dict[str, Any]:
@@ -62,7 +71,7 @@ def _read(content: bytes) -> dict[str, Any]:
         orders = json.loads(content) if len(content) <= ORDERS_BYTES_MAX else {}
         whole = all(
             isinstance(name, str) and state in Admin.__members__ for name, state in orders["states"]
-        ) and all(isinstance(name, str) for name in orders["maintenance"])
+        ) and all(isinstance(name, str) for name in (*orders["maintenance"], *orders.get("unleased", [])))
         return orders if whole and isinstance(orders["time"], int) else {}
     except (ValueError, LookupError, TypeError):
         return {}

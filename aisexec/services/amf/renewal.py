@@ -15,7 +15,7 @@ from aisexec_ipc.layouts.amf import Entity
 
 def renewed(old: Table, cluster: Cluster) -> Table:
     """Entities are known by their names."""
-    new = Table(cluster, present=old.present, parting=old.parting, decides=old.decides)
+    new = Table(cluster, present=old.present, decides=old.decides)
     new.attributes = old.attributes
     new.phase, new.number, new.ordered_at = old.phase, old.number, old.ordered_at
     new.maintenance, new.failovers, new.switchovers = old.maintenance, old.failovers, old.switchovers

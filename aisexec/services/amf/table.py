@@ -78,7 +78,7 @@ class NodeState:
     """Nothing runs there that was started before the orders that are known here."""
     fault: str = ""
     unleased: bool = False
-    """It was lost during maintenance: what runs there does not end by itself."""
+    """What runs there may not end by itself, as it did not in maintenance."""
 
 
 class Former(NamedTuple):
@@ -108,8 +108,6 @@ class Table:
     cluster: Cluster
     present: frozenset[int] = frozenset()
     """Nodes of the ring that take part."""
-    parting: frozenset[int] = frozenset()
-    """Those of them that may not get what is carried out now, as the ring has broken."""
     strangers: frozenset[int] = frozenset()
     """Nodes of the ring that have another amf.conf."""
     decides: bool = False
@@ -251,7 +249,10 @@ class Table:
         rivals: all nodes note that they have not yet; those before version 1.3 forget them.
         """
         begins = self.phase is not Phase.WORKING  # so nobody has gone on with what he has claimed
+        unleased = self.unleased
         self.clean(nodeid, time, "its executive was started anew")
+        if nodeid in unleased:
+            self.nodes[nodeid].unleased = True
         for number, stands_by, works in claimed:
             unit = self.cluster.units[number]
             group = self.cluster.groups[unit.group]
@@ -436,12 +437,12 @@ class Table:
         self.touched |= set(range(len(self.units)))
         self.look_at_all()
 
-    def hold(self, nodeid: int, *, held: bool) -> None:
-        """Maintenance of a node, or of all (0), begins or is over."""
-        for lost in self.nodes.keys() - (self.present - self.parting) if not held else ():
-            may_have_some = self.nodes[lost].ready or self.phase is Phase.GATHERING
-            self.nodes[lost].unleased |= self.is_held(lost) and may_have_some
-        (self.maintenance.add if held else self.maintenance.discard)(nodeid)
+    def hold(self, maintenance: set[int]) -> None:
+        """From now on it is on for these nodes, and no others."""
+        for nodeid, node in self.nodes.items() if self.maintenance - maintenance else ():
+            may_have_some = node.ready or nodeid in self.present or self.phase is Phase.GATHERING
+            node.unleased |= self.is_held(nodeid) and may_have_some
+        self.maintenance = maintenance
         self.touched |= set(range(len(self.units)))
         self.look_at_all()
 
@@ -514,6 +515,11 @@ class Table:
     def runs_without_lease(self, nodeid: int) -> bool:
         """What a lost node has does not end by itself."""
         return self.is_held(nodeid) or (nodeid in self.nodes and self.nodes[nodeid].unleased)
+
+    @property
+    def unleased(self) -> set[int]:
+        """See NodeState."""
+        return {nodeid for nodeid, node in self.nodes.items() if node.unleased}
 
     @property
     def silent(self) -> set[int]:

@@ -84,8 +84,10 @@ class Takeover:
         for nodeid, seconds in self.lost.begin_leases().items():
             name = self._name(nodeid)
             when = f"may run for another {seconds:.1f} s, taking over then"
-            if table.runs_without_lease(nodeid):
+            if table.is_held(nodeid):
                 when = "run on, since maintenance is on: nobody takes over"
+            elif table.runs_without_lease(nodeid):
+                when = f"may run on as in maintenance, until it is back, or `aisexec-amf gone {name}`"
             elif self.lost.is_awaited(nodeid):
                 when = f"go on while its executive is started anew, for {seconds:.1f} s at most"
             elif self.fencing.required:

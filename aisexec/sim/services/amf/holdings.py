@@ -62,7 +62,7 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfHeld:
 
 
 def _is_stranded(table: Table, instance: int) -> bool:
-    unleased = {nodeid for nodeid, node in table.nodes.items() if node.unleased}
+    unleased = table.unleased
     if table.phase is Phase.GATHERING:  # nobody knows what they have
         return bool(unleased)
     units = (table.cluster.units[unit] for unit, given in table.given[instance].items() if given.hot)
