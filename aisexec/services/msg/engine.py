@@ -23,7 +23,14 @@ from aisexec.services.evt.engine import Evt
 from aisexec.services.exchange import STATE_HEAD, Exchange, Origin, State
 from aisexec.services.messages import exec_id
 from aisexec.services.msg.capacity import Capacity, Publisher
-from aisexec.services.msg.entries import TELLS_LIVES, Entry, entries, is_complete, unpack_entries
+from aisexec.services.msg.entries import (
+    FOLLOWS_UNIONS,
+    TELLS_LIVES,
+    Entry,
+    entries,
+    is_complete,
+    unpack_entries,
+)
 from aisexec.services.msg.expiry import Expiry
 from aisexec.services.msg.keeping import Answer, Keeping
 from aisexec.services.msg.limits import MSG_UNSENT_BYTES_MAX, MSG_UNSENT_MAX, read_limits
@@ -450,7 +457,7 @@ class Msg(Service):
         if MSG_CONTENTS.unpack(message).ring_seq == self._ring_seq:
             for queue, priority, place, stored in contents_in(message):
                 self.table.fill(queue, priority, place, stored)
-        self.calls.reading.serve_all()
+        self.calls.reading.serve_all(is_complete=not self.table.absent)
         if self._keeping is not None and not self.table.absent:
             self._keeping.complete()
         if nodeid == self.context.nodeid:
@@ -500,7 +507,7 @@ class Msg(Service):
         self._exchange = self._new_exchange(Origin(self._epoch.ring_seq, min(alike, default=here)))
 
     def _new_exchange(self, origin: Origin) -> Exchange[Entry]:
-        state = State(self._ring_seq, TELLS_LIVES, self.context.wall_time, origin)
+        state = State(self._ring_seq, FOLLOWS_UNIONS, self.context.wall_time, origin)
         return Exchange(
             self.context.nodeid,
             exec_id(SERVICE, Function.STATE),
@@ -510,9 +517,13 @@ class Msg(Service):
         )
 
     @property
+    def _rules(self) -> int:
+        """Those that all know, when they have said so; others than msg say there what they know of quorum."""
+        return min((state.quorate_ring for state in self._exchange.heard.values()), default=FOLLOWS_UNIONS)
+
+    @property
     def _all_tell_lives(self) -> bool:
-        """When all have said who they are; others than msg say there what they know of quorum."""
-        return all(state.quorate_ring >= TELLS_LIVES for state in self._exchange.heard.values())
+        return self._rules >= TELLS_LIVES
 
     def sync_process(self) -> bool:
         """Say what programs here have read, then what we know."""
@@ -532,13 +543,7 @@ class Msg(Service):
             sources = frozenset[int]() if self._keeping is None else self._keeping.sources
             for side in sides:
                 side.counts = not sources or not sources.isdisjoint(side.members)
-            self._merger = Merger(
-                sides,
-                self.table,
-                self.context.nodeid,
-                self.context.now,
-                lives=self._all_tell_lives,
-            )
+            self._merger = Merger(sides, self.table, self.context.nodeid, self.context.now, self._rules)
             self._steps = self._merger.steps()
         return all(next(self._steps, self) is self for _ in range(STEPS_PER_VISIT))
 

@@ -51,6 +51,9 @@ TELLS_LIVES: Final = 1
 """What nodes say of themselves that tell each life of a node apart, MOVED and REFUSED, and for whom removals
 of messages are operations that they have seen.  Others say 0: while one of them is there nobody does."""
 
+FOLLOWS_UNIONS: Final = 2
+"""And those, from version 1.3.3, for which queues are the same that any part knows to have become one."""
+
 
 class EntryHead(NamedTuple):
     """Begins each; `size` counts what follows it."""

@@ -22,7 +22,6 @@ from aisexec.services.msg.items import (
 )
 from aisexec.services.msg.queue import Area, Queue
 from aisexec.services.msg.sides import Side, ident_of
-from aisexec.services.msg.table import followed
 from aisexec.services.msg.transfer import Lacked
 from aisexec.services.serials import Key
 
@@ -30,14 +29,20 @@ from aisexec.services.serials import Key
 class Gathering:
     """For one node."""
 
-    def __init__(self, sides: Sequence[Side], own: Side, here: int, before: Mapping[Key, Queue]) -> None:
-        """before: this node's queues."""
+    def __init__(
+        self,
+        sides: Sequence[Side],
+        own: Side,
+        here: int,
+        before: Mapping[Key, Queue],
+        known_as: Mapping[Key, Key],
+    ) -> None:
+        """before: this node's queues.  known_as: queues that were one with another for some."""
         self._sides = sides
         self._own = own
         self._speaks = here == min(own.members)
         self._before = before
-        self._known_as = followed(pair for side in sides for pair in side.moved.items())
-        """Queues that were one with another for some."""
+        self._known_as = known_as
         self._contents: dict[bytes, bytes] = {}
         """All that is here."""
         self._placed: set[bytes] = set()

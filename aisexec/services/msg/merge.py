@@ -12,13 +12,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 
-from aisexec.services.msg.entries import DURABLE, Entry, QueueEntry
+from aisexec.services.msg.entries import DURABLE, FOLLOWS_UNIONS, TELLS_LIVES, Entry, QueueEntry
 from aisexec.services.msg.gathering import Gathering
 from aisexec.services.msg.groups import Group
 from aisexec.services.msg.queue import Opener, Queue
 from aisexec.services.msg.seen import Lives, hull, united
-from aisexec.services.msg.sides import Side, durable_queues
-from aisexec.services.msg.table import Table
+from aisexec.services.msg.sides import Side, durable_queues, unions
+from aisexec.services.msg.table import Table, followed
 from aisexec.services.msg.transfer import Lacked
 from aisexec.services.serials import Key
 
@@ -26,17 +26,21 @@ from aisexec.services.serials import Key
 class Merger:
     """What comes of it, for a node that was in step with one part."""
 
-    def __init__(self, sides: Iterable[Side], table: Table, here: int, now: float, *, lives: bool) -> None:
-        """table: as the node has it.  now: on its own clock.  lives: see entries.TELLS_LIVES."""
-        self._tell_lives = lives
+    def __init__(self, sides: Iterable[Side], table: Table, here: int, now: float, rules: int) -> None:
+        """table: as the node has it.  now: on its own clock.  rules: see entries.TELLS_LIVES."""
+        self._tell_lives = rules >= TELLS_LIVES
         self._sides = sorted(sides, key=lambda side: (-len(side.members), min(side.members)))
+        known = [pair for side in self._sides for pair in side.moved.items()]
+        known_as = unions(known) if rules >= FOLLOWS_UNIONS else followed(known)
+        for side in self._sides if rules >= FOLLOWS_UNIONS else ():
+            side.follow(known_as)
         self._table = table
         own = next(side for side in self._sides if here in side.members)
         self.is_source = own.counts
         """Durable state is what this node has."""
         self._queues, self._moved = _united(_queues(self._sides, now))
         self._counting = [side for side in self._sides if side.counts]
-        self._gathering = Gathering(self._sides, own, here, table.queues)
+        self._gathering = Gathering(self._sides, own, here, table.queues, known_as)
 
     @property
     def to_send(self) -> Sequence[Lacked]:
@@ -113,11 +117,7 @@ def _queues(sides: Sequence[Side], now: float) -> Iterator[Queue]:
         queue.durable = key in durable
         for side in having:
             _add_opener(queue, side)
-        dropped = [
-            side
-            for side in sides
-            if key not in side.queues and side.saw(*key) and (side.counts or not queue.durable)
-        ]
+        dropped = [side for side in sides if side.has_dropped(key) and (side.counts or not queue.durable)]
         unlinked = [side for side in holders if not side.queues[key][0].linked]
         unlinked += [side for side in dropped if key in side.unlinked]
         linked = [side for side in holders if side not in unlinked]

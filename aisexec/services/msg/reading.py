@@ -9,6 +9,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import count
 from typing import Final, NamedTuple
 
 from aisexec.services.base import Context
@@ -60,18 +61,21 @@ class Get(Awaited):
 
     reader: Reader
     room: int
+    until: float
 
 
 class Reader:
     """Of a queue that a program here has open."""
 
-    __slots__ = ("next", "notice", "program", "queue", "told", "waiting")
+    __slots__ = ("announced", "next", "notice", "program", "queue", "told", "waiting")
 
     def __init__(self, queue: Queue, program: Program, notice: bytes) -> None:
         self.queue = queue
         self.program = program
         self.notice = notice
         """What it gets for each message that arrives."""
+        self.announced = 0
+        """Times that it has got that, and has not asked for a message since."""
         self.next = [area.first for area in queue.areas]
         """Places of the messages to be read next."""
         self.told = tuple(self.next)
@@ -92,6 +96,12 @@ class Reader:
         place = max(self.next[priority], self.queue.areas[priority].first)
         self.next[priority] = place + 1
         return place
+
+    @property
+    def unread(self) -> int:
+        """Messages."""
+        places = zip(self.next, self.queue.areas, strict=True)
+        return sum(area.end - max(place, area.first) for place, area in places)
 
     @property
     def ahead(self) -> bool:
@@ -118,6 +128,10 @@ class Held(NamedTuple):
     request: int
     room: int
     stored: bytes
+    until: float
+    """The call would have waited for a message, ..."""
+    ticket: int
+    """... or has, with this one."""
     others_got_it: bool = False
     """In another part of the cluster."""
     left: bool = False
@@ -145,6 +159,8 @@ class Reading:
         self._opened = opened
         self._outbox = outbox
         self._tickets = tickets
+        self._numbers = count(1)
+        """For tickets."""
         self._readers: dict[int, Reader] = {}
         self._taken: dict[Key, Reader] = {}
         """Those that have taken messages of which the others have not heard, by queue."""
@@ -185,10 +201,14 @@ class Reading:
 
     def begin(self, serial: int, queue: Queue, program: Program, notice: bytes) -> None:
         """It is open.  notice: what the program gets for each message, if it wants to hear of them."""
-        self._readers[serial] = Reader(queue, program, notice)
-        if notice:
-            for _ in range(sum(len(area.messages) for area in queue.areas)):
-                self._context.event(program.client.id, notice)
+        reader = self._readers[serial] = Reader(queue, program, notice)
+        self._announce(reader)
+
+    def _announce(self, reader: Reader) -> None:
+        """What it has not heard of, or has asked for in vain."""
+        for _ in range(reader.unread - reader.announced if reader.notice else 0):
+            reader.announced += 1
+            self._context.event(reader.program.client.id, reader.notice)
 
     def arrived(self, queue: Queue) -> None:
         """A message is in it."""
@@ -196,6 +216,7 @@ class Reading:
         if reader is None:
             return
         if reader.notice:
+            reader.announced += 1
             self._context.event(reader.program.client.id, reader.notice)
         if reader.waiting:
             self.serve(reader)
@@ -222,10 +243,12 @@ class Reading:
 
     # Calls.
 
-    def take(self, reader: Reader, client: int, request: int, room: int) -> bool:
-        """Give the next message to a client; False when there is none."""
+    def take(self, reader: Reader, client: int, room: int, until: float, ticket: int = 0) -> bool:
+        """Give the next message to a client; False when there is none.  until, ticket: see Held."""
+        request = MsgRequest.WAIT if ticket else MsgRequest.GET
         priority, stored = self._next(reader)
         if not stored:
+            reader.announced = 0  # a program that finds nothing may wait for the next event
             return False
         size = data_size(stored)
         if size > room:
@@ -234,7 +257,7 @@ class Reading:
             return True
         place = self._took(reader, priority)
         if self.removes_first:
-            held = Held(reader, priority, place, client, request, room, stored)
+            held = Held(reader, priority, place, client, request, room, stored, until, ticket)
             self._held[self.tell()] = held
             return True
         self._context.respond(client, received(request, CsError.OK, stored=stored))
@@ -256,12 +279,16 @@ class Reading:
         self._context.respond(client, b"".join((RESPONSE_HEADER.pack(head), *answers)))
         if answers:
             self._tell_soon(reader)
+        else:
+            reader.announced = 0
 
     def _next(self, reader: Reader) -> tuple[int, bytes]:
         return (0, b"") if self.paused or not self.may_take(reader.queue) else reader.first()
 
     def _took(self, reader: Reader, priority: int) -> int:
         self.read += 1
+        if reader.announced:
+            reader.announced -= 1
         self._taken[reader.queue.key] = reader
         return reader.took(priority)
 
@@ -271,18 +298,29 @@ class Reading:
         elif self._alarm is None or not self._alarm.pending:
             self._alarm = self._context.call_later(TOLD_AFTER, self._tell_later)
 
-    def wait(self, reader: Reader, ticket: int, room: int, timeout: int) -> None:
-        """For the next message, so many nanoseconds."""
-        call = Get(reader.program.client, reader=reader, room=room)
+    def wait(self, reader: Reader, client: int, room: int, until: float, ticket: int = 0) -> None:
+        """For the next message.  A client that has no ticket gets one."""
+        call, asks = Get(reader.program.client, reader=reader, room=room, until=until), bool(ticket)
+        ticket = ticket or next(self._numbers)
         reader.waiting[ticket] = call
         self._tickets.add(ticket, call)
-        self._time_outs.set(timeout / SECOND, ticket)
+        self._time_outs.set(until - self._context.now, ticket)
+        if asks:
+            self._tickets.claim(call.client._replace(id=client), ticket)
+        else:
+            self._context.respond(client, received(MsgRequest.GET, CsError.OK, ticket=ticket))
+
+    def hung_up(self, client: int) -> None:
+        """It waits for no other message than the one that is being removed for it."""
+        for serial, held in self._held.items():
+            if held.client == client:
+                self._held[serial] = held._replace(until=0.0)
 
     def serve(self, reader: Reader) -> None:
         """Those who wait, the oldest first, as far as there are messages."""
         for ticket, call in list(reader.waiting.items()):
             if call.waiter:
-                if not self.take(reader, call.waiter, MsgRequest.WAIT, call.room):
+                if not self.take(reader, call.waiter, call.room, call.until, ticket):
                     return
                 self.forget(ticket, call)
 
@@ -350,7 +388,11 @@ class Reading:
         queue = held.reader.queue
         if self.of(queue) is not held.reader:
             self._context.respond(held.client, received(held.request, CsError.INTERRUPT))
-        elif not self.take(held.reader, held.client, held.request, held.room):
+        elif self.take(held.reader, held.client, held.room, held.until, held.ticket):
+            pass
+        elif held.until > self._context.now:
+            self.wait(held.reader, held.client, held.room, held.until, held.ticket)
+        else:
             self._context.respond(held.client, received(held.request, CsError.TIMEOUT))
 
     def serve_again(self) -> None:
@@ -382,16 +424,14 @@ class Reading:
 
     def _go_on(self, reader: Reader, queue: Queue) -> None:
         """With a queue that may have got messages of other parts."""
-        known = sum(len(area.messages) for area in reader.queue.areas) if queue is not reader.queue else 0
-        if reader.notice and known:
-            for _ in range(sum(len(area.messages) for area in queue.areas) - known):
-                self._context.event(reader.program.client.id, reader.notice)
         reader.queue = queue
         reader.next = [area.first for area in queue.areas]
         reader.told = tuple(reader.next)
 
-    def serve_all(self) -> None:
-        """The content of messages has come."""
+    def serve_all(self, *, is_complete: bool = True) -> None:
+        """There may be messages that could not be read before.  is_complete: no content is on its way."""
         for reader in self._readers.values():
             if reader.waiting:
                 self.serve(reader)
+            if reader.notice and is_complete and self._next(reader)[1]:
+                self._announce(reader)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from itertools import count
 from typing import Any, NamedTuple
 
 from aisexec.services.base import Client, Context, Request
@@ -16,7 +15,7 @@ from aisexec.services.msg.messages import MSG_SEND, SERVICE, Function, pack_op
 from aisexec.services.msg.program import Opened, Program
 from aisexec.services.msg.queries import Queries
 from aisexec.services.msg.queue import Queue
-from aisexec.services.msg.reading import Get, Reader, Reading, received
+from aisexec.services.msg.reading import SECOND, Get, Reader, Reading, received
 from aisexec.services.msg.table import Table
 from aisexec.services.msg.tracking import Tracking
 from aisexec.services.outbox import Outbox
@@ -121,7 +120,6 @@ class Requests:
         self._unsafe: list[tuple[Pending, CsError, int]] = []
         """What is to be safe, and of which others may have to hear when the nodes have agreed; and what was
         on its way when quorum was lost."""
-        self._numbers = count(1)
         self.sent = 0
         self.full = 0
         """Messages that found no room."""
@@ -180,6 +178,7 @@ class Requests:
         """It is gone, and closes what it had open; what it waited for nobody wants any more."""
         program = self.programs.pop(client.id)
         self._drop_call(self._tickets.hung_up(client.id))
+        self.reading.hung_up(client.id)
         for ticket in tuple(self._tickets.made_by(client.id)):
             self._drop_call(ticket)
         for opened in program.opens.values():
@@ -574,20 +573,18 @@ class Requests:
         return None if opened is None else self.reading.get(opened.serial)
 
     def _get(self, program: Program, message: bytes) -> None:
-        request, _, number, timeout, room = _get_head(message)
-        reader = self._reader(program, number)
+        _, _, number, timeout, room = _get_head(message)
+        reader, until = self._reader(program, number), self._context.now + timeout / SECOND
         if reader is None:
             self._answer_get(program, CsError.BAD_HANDLE)
-        elif self.reading.take(reader, program.client.id, request, room):
+        elif self.reading.take(reader, program.client.id, room, until):
             pass
         elif timeout <= 0:
             self._answer_get(program, CsError.TIMEOUT)
         elif self._waits_often(program):
             self._answer_get(program, CsError.NO_RESOURCES)
         else:
-            ticket = next(self._numbers)
-            self.reading.wait(reader, ticket, room, timeout)
-            self._answer_get(program, CsError.OK, ticket)
+            self.reading.wait(reader, program.client.id, room, until)
 
     def _get_many(self, program: Program, message: bytes) -> None:
         request = MSG_GET_MANY_REQUEST.unpack(message)
@@ -597,8 +594,8 @@ class Requests:
         else:
             self.reading.take_many(reader, program.client.id, request.most)
 
-    def _answer_get(self, program: Program, error: CsError, ticket: int = 0) -> None:
-        self._context.respond(program.client.id, received(MsgRequest.GET, error, ticket=ticket))
+    def _answer_get(self, program: Program, error: CsError) -> None:
+        self._context.respond(program.client.id, received(MsgRequest.GET, error))
 
     def _wait(self, program: Program, message: bytes) -> None:
         ticket = MSG_WAIT_REQUEST.unpack(message).ticket

@@ -20,7 +20,7 @@ from aisexec.services.msg.entries import (
 from aisexec.services.msg.items import ABSENT, COPY, HEAD, HEAD_SIZE, IDENT_SIZE, cut
 from aisexec.services.msg.limits import MSG_REFUSED_MAX
 from aisexec.services.msg.seen import Seen
-from aisexec.services.msg.table import Asked
+from aisexec.services.msg.table import Asked, age
 from aisexec.services.serials import Key
 
 
@@ -46,6 +46,22 @@ def durable_queues(sides: Sequence[Side]) -> tuple[set[Key], set[Key]]:
     return there, others - there
 
 
+def unions(moved: Iterable[tuple[Key, Key]]) -> dict[Key, Key]:
+    """Queues that have become one, here or there: each with the oldest of them."""
+    older: dict[Key, Key] = {}
+
+    def oldest(key: Key) -> Key:
+        while key in older:
+            key = older[key]
+        return key
+
+    for pair in moved:
+        first, second = sorted(map(oldest, pair), key=age)
+        if first != second:
+            older[second] = first
+    return {key: oldest(key) for key in older}
+
+
 class Side:
     """One part."""
 
@@ -57,6 +73,9 @@ class Side:
         """Nodes that have ordered something in their present life."""
         self.moved: dict[Key, Key] = {}
         """Queues that have become one with another."""
+        self._unions: Mapping[Key, Key] = {}
+        self._of_union: dict[Key, Key] = {}
+        """See `follow`."""
         self.queues: dict[Key, tuple[QueueEntry, bytes]] = {}
         self.messages: defaultdict[tuple[Key, int], list[bytes]] = defaultdict(list)
         """By queue and priority, as entries have them."""
@@ -101,6 +120,19 @@ class Side:
             case Kind.ASKED:
                 self.asked[entry.key.serial] = Asked(entry.key.nodeid, room_in(entry))
 
+    def follow(self, known_as: Mapping[Key, Key]) -> None:
+        """Its queues stand for all that are one with them for some part: see `unions`."""
+        self._unions = known_as
+        self._of_union = {known_as.get(key, key): key for key, (one, _) in self.queues.items() if one.linked}
+
+    def _in_place_of(self, queue: Key) -> Key | None:
+        return self._of_union.get(self._unions.get(queue, queue))
+
+    def has_dropped(self, queue: Key) -> bool:
+        """It was unlinked here, or has expired."""
+        is_united = queue in self.moved and self._in_place_of(queue) is not None
+        return queue not in self.queues and self.saw(*queue) and not is_united
+
     def look(self, moved: Mapping[Key, Key]) -> Iterator[None]:
         """Find out what it has, step by step.  moved: by what any part knows."""
         for (key, _), chunks in self.messages.items():
@@ -129,5 +161,7 @@ class Side:
 
     def knew(self, queue: Key) -> bool:
         """What was in the queue is there yet, or was taken out, maybe in the one with which it is one now."""
-        known = self.moved.get(queue, queue)
+        known: Key | None = self.moved.get(queue, queue)
+        if known not in self.queues:
+            known = self._in_place_of(queue)
         return known in self.queues and known not in self.silent_of

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from aisexec.services.exchange import Version
+from aisexec.services.msg.entries import FOLLOWS_UNIONS
 from aisexec.services.msg.items import HEAD
 from aisexec.services.msg.merge import Merger
 from aisexec.services.msg.seen import Seen
@@ -290,6 +291,38 @@ def test_messages_come_along_to_an_older_queue_of_that_name(nodes: list[Node]) -
     assert nodes[0].waiting() == [b"a"]
 
 
+def test_a_queue_that_has_become_one_with_another_is_not_taken_for_unlinked() -> None:
+    nodes = [Node(nodeid) for nodeid in (1, 2, 3, 4)]
+    one, two, _, four = map(Program, nodes)
+    parted(nodes, (1,), (2, 3, 4))
+    for program in (one, two):
+        program.open()
+        program.close()
+        nodes[1].context.pass_time(1)
+    parted(nodes, (2, 3), (4,))
+    assert (four.put(b"c"), two.put(b"d")) == (OK, OK)
+    parted(nodes, (1, 2), (3, 4))
+    (ring,) = parted(nodes, (1, 2, 3, 4))
+    assert ring.agree()
+    assert sorted(nodes[0].waiting()) == [b"c", b"d"]
+
+
+def test_what_is_read_from_a_queue_that_has_become_one_with_another_elsewhere_is_gone(
+    nodes: list[Node],
+) -> None:
+    one, three = Program(nodes[0]), Program(nodes[2])
+    parted(nodes, (1,), (2, 3))
+    one.open()
+    one.close()
+    three.open()
+    three.put(b"m")
+    parted(nodes, (1, 2), (3,))
+    assert read_all(three) == [b"m"]
+    (ring,) = parted(nodes, (1, 2, 3))
+    assert ring.agree()
+    assert read_all(three) == []
+
+
 @pytest.mark.parametrize(("in_time", "kept"), [(3, True), (1, False)])
 def test_a_message_without_room_when_the_ring_breaks_is_where_its_sender_was_told(
     nodes: list[Node], in_time: int, kept: bool
@@ -331,7 +364,7 @@ def test_a_durable_message_that_those_who_count_have_refused_is_not_taken_for_st
     """Its sender's node had it in the transitional configuration, where there is room for all."""
     others = side(2, saw=7)
     others.refused[Key(1, 7)] = None
-    merger = Merger([side(1, saw=7, counts=False), others], Table(), 1, 0.0, lives=True)
+    merger = Merger([side(1, saw=7, counts=False), others], Table(), 1, 0.0, FOLLOWS_UNIONS)
     assert merger.counting_saw(1, 6)
     assert not merger.counting_saw(1, 7)
 
@@ -341,5 +374,5 @@ def test_a_durable_message_that_was_dropped_with_a_part_is_remembered_as_refused
     dropped, table = side(3, saw=7, counts=False), Table()
     dropped.messages[Key(1, 1), 0].append(HEAD.pack(6, 1, 20) + HEAD.pack(7, 1, 20))
     dropped.be_silent_of([Key(1, 1)])
-    Merger([side(2, saw=6), dropped], table, 2, 0.0, lives=True).take_over()
+    Merger([side(2, saw=6), dropped], table, 2, 0.0, FOLLOWS_UNIONS).take_over()
     assert list(table.refused) == [Key(1, 7)]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from aisexec.icmap import text, u32
 from aisexec.services.msg.limits import Limits
 from aisexec.services.options import ExecutiveOptions
@@ -21,6 +23,7 @@ from tests.unit.services.msg.support import (
     pack,
     parted,
     received,
+    send_request,
     wait_request,
 )
 
@@ -66,6 +69,38 @@ def test_the_answer_is_not_lost_with_the_ring() -> None:
     assert Ring(*nodes).agree()
     assert [received(answer) for answer in one.answers()] == [(OK, b"a")]
     assert nodes[1].waiting() == []
+
+
+@pytest.mark.parametrize("has_ticket", [False, True])
+@pytest.mark.parametrize("comes", [b"b", b""])
+def test_a_call_waits_on_whose_message_another_part_has_read(has_ticket: bool, comes: bytes) -> None:
+    nodes = nodes_with(removal=text("first"))
+    one, waiter, two = Program(nodes[0], 7), Program(nodes[0], 7), Program(nodes[1])
+    one.open()
+    get = get_request(timeout=60 * SECOND)
+    if has_ticket:
+        waiter.send(wait_request(msg.MSG_RECEIVED_RESPONSE.unpack(one.call(get)).ticket))
+    two.send(send_request(b"a"))
+    assert nodes[0].ring
+    nodes[0].ring.step()
+    one.answers()
+    if not has_ticket:
+        one.send(get)
+    nodes[0].context.ordinary.clear()
+    parted(nodes, (2, 3))
+    nodes[1].context.pass_time(1)
+    assert two.open() == OK
+    assert two.get() == (OK, b"a")
+    ring = Ring(*nodes)
+    if not has_ticket:
+        (answer,) = one.answers()
+        waiter.send(wait_request(msg.MSG_RECEIVED_RESPONSE.unpack(answer).ticket))
+    ring.pass_time(59)
+    assert not waiter.answers()
+    if comes:
+        two.put(comes)
+    ring.pass_time(2)
+    assert [received(answer) for answer in waiter.answers()] == [(OK if comes else CsError.TIMEOUT, comes)]
 
 
 def test_a_part_without_quorum_waits() -> None:
