@@ -100,7 +100,7 @@ class Ckpt(Service):
         self._expiry = Expiry(context, self.registry.table, self._order_expiry)
         self._sender = StateSender(context)
         self._receiver = Receiver(context, self.registry.table, self._outbox.next_serial)
-        self._requests.wanted = self._receiver.go_on
+        self._requests.wanted = self._wanted
         self._keeping: Keeping | None = None
         """None: nothing can be durable."""
         if durable is not None:
@@ -413,6 +413,11 @@ class Ckpt(Service):
         self.context.multicast([CKPT_OP.pack(operation), body])
 
     # ------------------------------------------------------------- bringing nodes up to date
+
+    def _wanted(self) -> None:
+        """Who has not settled yet would drop a question, and it is asked only once."""
+        if not self._outbox.closed:
+            self._receiver.go_on()
 
     def _asked(self, nodeid: int, message: bytes) -> tuple[Checkpoint | None, Tag]:
         """Which checkpoint a node asks for."""

@@ -8,12 +8,14 @@ the one changed last, that of the lowest node.
 
 What lost to a newer change made under quorum has changed nothing, nor has a deletion that did not know the
 newest changes.  The version that won stays what it was: what a node that was away has added to it is newer.
-All others that lost are settled with it, since the rules could turn out otherwise when other nodes meet.
+All others that lost are settled with it, since the rules could turn out otherwise when other nodes meet; but
+not durable changes of a node that is away: it would take them for done, and answer its programs.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from enum import IntEnum
 from typing import NamedTuple
 
 from aisexec.services.ckpt.heads import DELETED, DURABLE, NOBODY, WHOLE, Grave, Head
@@ -23,6 +25,16 @@ from aisexec.services.precedence import NEVER, QuorateChange, with_newest
 
 Opens = dict[int, int]
 """How often a checkpoint is open, by node."""
+
+
+class Rules(IntEnum):
+    """Those of the oldest node count."""
+
+    FIRST_RELEASE = 0
+    """Deletions that were in vain are settled."""
+    QUORUM = 1
+    DELETIONS_FIRST = 2
+    """From version 1.3.3: what is deleted takes nobody's name.  And see above, of durable changes."""
 
 
 class Group(NamedTuple):
@@ -69,23 +81,21 @@ def merge(
     groups: Iterable[Group],
     opens: Mapping[CheckpointId, Opens],
     serials: Mapping[int, int],
-    *,
-    first_release: bool,
+    rules: Rules,
 ) -> Merger:
     """What all come to.
 
     serials: of every node a number that no operation of its bears.
-    first_release: one of the nodes is of it, and settles deletions that were in vain.
     """
     result = Merger([], {}, [], [])
     groups = list(groups)
     living, spare, graves = _sort(groups)
-    chosen = _choose_versions(living, serials, result)
+    chosen = _choose_versions(living, serials, result, rules)
     for head_id, candidates in spare.items():
         owner = candidates[0].head.replaced_by
         if owner not in chosen:
             if head_id not in chosen:
-                chosen.update(_choose_versions({head_id: candidates}, serials, result))
+                chosen.update(_choose_versions({head_id: candidates}, serials, result, rules))
             if head_id in chosen:
                 result.moved[owner] = head_id
     for ident in sorted(living.keys() - chosen.keys() - result.moved.keys()):
@@ -95,8 +105,9 @@ def merge(
     for ident in durable & chosen.keys():
         head = chosen[ident].head
         chosen[ident] = chosen[ident]._replace(head=head._replace(flags=head.flags | DURABLE))
-    _choose_names(chosen, opens, result)
-    _bury(chosen, opens, graves, result, settle_all=first_release)
+    nameless = _nameless(chosen, _users(opens, result.moved), graves) if rules > Rules.QUORUM else set()
+    _choose_names(chosen, nameless, result)
+    _bury(chosen, opens, graves, result, settle_all=rules is Rules.FIRST_RELEASE)
     return result
 
 
@@ -124,7 +135,7 @@ def _sort(groups: Iterable[Group]) -> tuple[Candidates, Candidates, dict[Checkpo
 
 
 def _choose_versions(
-    living: Candidates, serials: Mapping[int, int], result: Merger
+    living: Candidates, serials: Mapping[int, int], result: Merger, rules: Rules
 ) -> dict[CheckpointId, Kept]:
     chosen: dict[CheckpointId, Kept] = {}
     for ident in sorted(living):
@@ -142,7 +153,9 @@ def _choose_versions(
         version = dict(best.head.version)
         if len(rivals) > 1:
             # Both sides' operations are settled with it, and nobody else has this version.
-            version = merged(c.head.version for c in rivals)
+            settled = merged(c.head.version for c in rivals)
+            waits = rules > Rules.QUORUM and any(c.head.flags & DURABLE for c in rivals)
+            version |= {nodeid: last for nodeid, last in settled.items() if nodeid in serials or not waits}
             lowest = min(best.nodes)
             version[lowest] = max(version.get(lowest, 0), serials.get(lowest, 0))
         if len(newest) > 1:
@@ -182,13 +195,25 @@ def _rank(candidate: _Candidate) -> tuple[bool, int, int, int, int]:
     return head.last_update > 0, len(candidate.nodes), -head.id.serial, head.last_update, -lowest
 
 
-def _choose_names(
-    chosen: dict[CheckpointId, Kept], opens: Mapping[CheckpointId, Opens], result: Merger
-) -> None:
+def _nameless(
+    chosen: Mapping[CheckpointId, Kept],
+    users: Mapping[CheckpointId, Opens],
+    graves: Mapping[CheckpointId, Grave],
+) -> set[CheckpointId]:
+    """Those that `_bury` is going to drop or to unlink."""
+    over = (ident for ident in graves.keys() & chosen.keys() if _prevails(graves[ident], chosen[ident]))
+    return {ident for ident in over if graves[ident].unlinked or not users.get(ident)}
+
+
+def _prevails(grave: Grave, kept: Kept) -> bool:
+    return grave.quorate_change > kept.quorate_change or includes(grave.version, kept.version)
+
+
+def _choose_names(chosen: dict[CheckpointId, Kept], nameless: set[CheckpointId], result: Merger) -> None:
     """Of several linked ones with one name only one remains; who has another one open gets that."""
     by_name: dict[bytes, list[Kept]] = {}
     for kept in chosen.values():
-        if not kept.unlinked:
+        if not kept.unlinked and kept.head.id not in nameless:
             by_name.setdefault(kept.head.name, []).append(kept)
     for rivals in by_name.values():
         if len(rivals) > 1:
@@ -216,21 +241,16 @@ def _bury(
 
     One that was deleted under quorum was not changed since by those who did not know.
     """
-    users: dict[CheckpointId, Opens] = {}
-    for ident, counts in opens.items():
-        into = users.setdefault(_final(ident, result.moved), {})
-        for nodeid, count in counts.items():
-            into[nodeid] = into.get(nodeid, 0) + count
+    users = _users(opens, result.moved)
     for ident, kept in chosen.items():
         grave = graves.get(ident)
         now_open = users.get(ident, {})
         version, unlinked = kept.version, kept.unlinked
         if grave is not None:
             both = merged((version, grave.version))
-            outvoted = grave.quorate_change > kept.quorate_change
-            if outvoted or includes(grave.version, version):
+            if _prevails(grave, kept):
                 if not now_open:
-                    if outvoted and both != grave.version:
+                    if both != grave.version:
                         graves[ident] = grave._replace(version=both)
                         result.stories.append(_deletion(kept))
                     continue
@@ -241,6 +261,17 @@ def _bury(
             del graves[ident]
         result.kept.append(kept._replace(version=version, unlinked=unlinked, opens=now_open))
     result.graves.extend(graves.values())
+
+
+def _users(
+    opens: Mapping[CheckpointId, Opens], moved: Mapping[CheckpointId, CheckpointId]
+) -> dict[CheckpointId, Opens]:
+    users: dict[CheckpointId, Opens] = {}
+    for ident, counts in opens.items():
+        into = users.setdefault(_final(ident, moved), {})
+        for nodeid, count in counts.items():
+            into[nodeid] = into.get(nodeid, 0) + count
+    return users
 
 
 def _final(ident: CheckpointId, moved: Mapping[CheckpointId, CheckpointId]) -> CheckpointId:

@@ -34,7 +34,7 @@ from aisexec.services.ckpt.heads import (
     unpack_heads,
 )
 from aisexec.services.ckpt.limits import CKPT_HEADS_PER_VISIT, CKPT_PART_BYTES, CKPT_SYNC_BYTES_MAX
-from aisexec.services.ckpt.merge import Group, Merger, merge
+from aisexec.services.ckpt.merge import Group, Merger, Rules, merge
 from aisexec.services.ckpt.messages import (
     CKPT_SYNC_PART,
     SERVICE,
@@ -76,6 +76,8 @@ class Digest(NamedTuple):
     """Who else will speak."""
     opens: Mapping[CheckpointId, int]
     standing: Standing | None = None
+    rules: Rules = Rules.DELETIONS_FIRST
+    """The newest that it knows; a byte behind its standing, which versions before 1.3.3 pass over."""
 
 
 _HASH_SIZE: Final = 16
@@ -90,7 +92,8 @@ def pack_digest(digest: Digest) -> bytes:
     head = _DIGEST.pack(digest.hash, digest.serial, len(digest.companions), len(digest.opens))
     nodes = struct.pack(f"<{len(digest.companions)}I", *sorted(digest.companions))
     opens = b"".join(_OPEN.pack(*ident, count) for ident, count in digest.opens.items())
-    return head + nodes + opens + (_STANDING.pack(*digest.standing) if digest.standing else b"")
+    rest = _STANDING.pack(*digest.standing) + bytes([digest.rules]) if digest.standing else b""
+    return head + nodes + opens + rest
 
 
 def unpack_digest(body: Buffer) -> Digest:
@@ -102,12 +105,14 @@ def unpack_digest(body: Buffer) -> Digest:
     opens = payload(body, _DIGEST.size + len(nodes), open_count * _OPEN.size)
     end = _DIGEST.size + len(nodes) + len(opens)
     told = len(body) >= end + _STANDING.size
+    rules = body[end + _STANDING.size] if len(body) > end + _STANDING.size else Rules.QUORUM
     return Digest(
         hashed,
         serial,
         frozenset(struct.unpack(f"<{node_count}I", nodes)),
         {CheckpointId(nodeid, number): count for nodeid, number, count in _OPEN.iter_unpack(opens)},
         Standing(*_STANDING.unpack_from(body, end)) if told else None,
+        Rules(min(max(rules, Rules.QUORUM), max(Rules))),
     )
 
 
@@ -274,4 +279,5 @@ class Exchange:
             return Merger([], {}, [], [], agreed=opens)
         serials = {nodeid: digest.serial for nodeid, digest in self._digests.items()}
         told = [Group(tuple(nodes), self._heads[nodes[0]]) for nodes in groups]
-        return merge(told, opens, serials, first_release=not self.tells_quorate_changes)
+        rules = min(self._digests[nodeid].rules for nodeid in self.companions)
+        return merge(told, opens, serials, rules if self.tells_quorate_changes else Rules.FIRST_RELEASE)

@@ -18,6 +18,7 @@ class Ends:
         self._paused = True
         self._said = False
         """A message is on its way; the next follows it."""
+        self._knows_more = False
         self.wants_token = False
         """It found no room."""
 
@@ -36,13 +37,19 @@ class Ends:
         self._said = False
         self.watch()
 
+    def knows_more(self) -> None:
+        """Something is over of which the lowest node may not know that."""
+        self._knows_more = True
+        self.watch()
+
     def watch(self) -> None:
         """Wait for the next end."""
         end = self._retained.next_end()
         context = self._context
         if end is None or self._paused or self._said:
             return
-        if context.nodeid != min(context.companions, default=context.nodeid):
+        self._knows_more &= end <= context.now
+        if context.nodeid != min(context.companions, default=context.nodeid) and not self._knows_more:
             return
         if self._alarm is not None and self._alarm.pending:
             if self._alarm.due <= end:

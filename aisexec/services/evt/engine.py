@@ -280,7 +280,10 @@ class Evt(Service):
             head = EVT_EVENT.unpack(copy.event)
             if copy.key in self.channels and self.retained.is_new(head.event_id):
                 event = Event(head, copy.event)
-                if self._retain(copy.key, event, copy.left):
+                if self.retained.has_ended(event.id):
+                    self._retain(copy.key, event, 0)  # as all nodes do, until they hear of its end
+                    self._ends.knows_more()
+                elif self._retain(copy.key, event, copy.left):
                     self.programs.deliver(copy.key, event, retained=True, late=True)
         self._part_delivered(nodeid)
 

@@ -7,7 +7,7 @@ what one of them has dropped on purpose: that is remembered for a while.
 from __future__ import annotations
 
 import heapq
-from collections import defaultdict
+from collections import OrderedDict, defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
@@ -68,6 +68,9 @@ class RetainedEvents:
         self._digest = 0
         self.bytes = 0
         self.forgotten = Forgotten(forgotten)
+        self._ended: OrderedDict[int, None] = OrderedDict()
+        """As many ids, of those that have ended last here: `forgotten` has no room for one that is old."""
+        self._ended_max = forgotten
 
     def __len__(self) -> int:
         return len(self._events)
@@ -94,6 +97,10 @@ class RetainedEvents:
         """Neither here nor forgotten."""
         return event_id not in self._events and event_id not in self.forgotten
 
+    def has_ended(self, event_id: int) -> bool:
+        """As far as this node knows; others may not."""
+        return event_id in self._ended
+
     def add(self, kept: Retained) -> None:
         """A new one."""
         event = kept.event
@@ -109,7 +116,12 @@ class RetainedEvents:
     def remove(self, event_id: int) -> Retained | None:
         """It is over, and is not to come back."""
         self.forgotten.add(event_id)
-        return self._take_out(event_id)
+        kept = self._take_out(event_id)
+        if kept is not None:
+            self._ended[event_id] = None
+            if len(self._ended) > self._ended_max:
+                self._ended.popitem(last=False)
+        return kept
 
     def drop_channel(self, channel: ChannelKey) -> None:
         """Its events go with it."""

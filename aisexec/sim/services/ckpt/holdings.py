@@ -49,6 +49,7 @@ class CheckpointsHeld(NamedTuple):
     """Without quorum no checkpoint ends because nobody has it open."""
     goes_on: bool = False
     """Durable ones may change, so the node has the newest state."""
+    deleted: frozenset[tuple[int, int]] = frozenset()
 
 
 def hold(engine: Ckpt, pids: Mapping[int, int]) -> CheckpointsHeld:
@@ -77,7 +78,8 @@ def hold(engine: Ckpt, pids: Mapping[int, int]) -> CheckpointsHeld:
     }
     goes_on = engine._keeping is not None and engine._keeping.goes_on
     clock = engine.context.wall_time
-    return CheckpointsHeld(checkpoints, handles, clock, engine.registry.keeps_idle, goes_on)
+    deleted = frozenset(engine.registry.graves)
+    return CheckpointsHeld(checkpoints, handles, clock, engine.registry.keeps_idle, goes_on, deleted)
 
 
 def left_behind(content: CheckpointsHeld, clock: int) -> Iterator[str]:

@@ -46,6 +46,24 @@ def check(history: History) -> None:
         for ident, held in stay.begin.content.checkpoints.items():
             if held.whole and not held.durable:  # what was there before a power cut is for another checker
                 judge.check(stay.begin, ident, held, brought)
+        _check_names(stay.begin, brought)
+
+
+def _check_names(now: Held, brought: list[Held]) -> None:
+    """What nobody has deleted stays, unless another one has its name."""
+    names = {one.name for one in now.content.checkpoints.values() if not one.unlinked}
+    deleted = now.content.deleted.union(*(record.content.deleted for record in brought))
+    all_of = [(by, ident, one) for by in brought for ident, one in by.content.checkpoints.items()]
+    deleted |= {ident for _, ident, one in all_of if one.unlinked or one.durable}
+    for record, ident, one in all_of:
+        lasts = one.attributes.retention_duration > 0 and ident not in deleted
+        if one.whole and lasts and one.name not in names:
+            raise Violation(
+                PROPERTY,
+                f"{name(now.life)} has no {one.name!r} at {now.at:.6f}, which {name(record.life)} has"
+                " brought, and nobody has deleted",
+                (now, record),
+            )
 
 
 def _brought(history: History) -> dict[Ring | None, list[Held]]:
@@ -102,8 +120,9 @@ class _Judge:
             for record in brought
             if (other := record.content.checkpoints.get(ident)) is not None and other.whole
         ]
-        fetching = (r for r in brought if (c := r.content.checkpoints.get(ident)) is not None and not c.whole)
-        if any(self._had_before(record, ident, held) for record in fetching):
+        fetching = (record for record in brought if _fetches(record, held.name))
+        kept = (held, held._replace(unlinked=False))  # another side may have unlinked it
+        if any(self._had_before(record, ident, one) for record in fetching for one in kept):
             return
         if all(other.sections != held.sections for _, other in others):
             raise Violation(
@@ -149,6 +168,11 @@ class _Judge:
             for change in self._changes
             if change.ring not in own
         )
+
+
+def _fetches(record: Held, checkpoint: str) -> bool:
+    """Then it keeps what it had by that name, also another checkpoint."""
+    return any(one.name == checkpoint and not one.whole for one in record.content.checkpoints.values())
 
 
 def _state(held: CheckpointHeld) -> tuple[object, ...]:

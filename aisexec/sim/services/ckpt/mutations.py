@@ -81,6 +81,12 @@ def _ckpt_oldest_wins() -> Patches:
     return [(merge, "_is_older", is_newer)]
 
 
+@mutation("ckpt-names-first", "a checkpoint that one side has deleted takes the name of its successor",
+          "checkpoint merging", profile="merges")  # fmt: skip
+def _ckpt_names_first() -> Patches:
+    return [(merge, "_nameless", lambda *known: set())]
+
+
 @mutation("ckpt-quorum-ignored", "checkpoints that nodes have changed apart are chosen whoever had quorum",
           "checkpoint quorum", profile="merges")  # fmt: skip
 def _ckpt_quorum_ignored() -> Patches:

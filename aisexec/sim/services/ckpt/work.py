@@ -60,8 +60,12 @@ def draw_same_checkpoints(draw: random.Random, nodes: Sequence[int], times: Time
         steps += [worker.step("ckpt.create", section, 20, "end", at=worker.begin) for section in SECTIONS]
         for _ in range(draw.randint(5, 25)):
             steps.append(worker.step("ckpt.overwrite", draw.choice(SECTIONS), draw.choice((1, 1, 5)), 20))
-        if draw.random() < 0.1:
-            steps.append(worker.step("ckpt.unlink", "one"))
+        if draw.random() < 0.3:
+            at = worker.at()
+            steps.append(worker.step("ckpt.unlink", "one", at=at))
+            if draw.random() < 0.7:
+                steps += [worker.step("ckpt.close", at=at), worker.step("ckpt.open", "one", "end", at=at)]
+                steps += [worker.step("ckpt.create", section, 20, "end", at=at) for section in SECTIONS]
     return steps
 
 

@@ -118,6 +118,31 @@ def test_requests_for_a_checkpoint_that_is_on_its_way_wait_for_it() -> None:
     assert one.content()[b"c"][b"a"] == b"mine"
 
 
+def test_a_request_before_the_others_have_settled_does_not_stop_the_transfer() -> None:
+    ring, (one, two) = cluster(1, 2)
+    writer, reader = Program(ring, one), Program(ring, two)
+    writer.create(writer.open(b"c"), b"a", b"old")
+    reader.open(b"c")
+    Ring(two, seq=8)
+    writer.ring = Ring(one, seq=8)
+    writer.overwrite(1, b"a", b"new")
+    ring = Ring(one, two, seq=12, synchronise=False)
+    while not two.ckpt.sync_process():
+        if not one.ckpt._exchange.is_complete:
+            one.ckpt.sync_process()
+        ring.step(urgent=True)
+    reader.send(CkptRequest.STATUS_GET, checkpoint_request(CkptRequest.STATUS_GET, 1))
+    ring.step(urgent=True)
+    while not one.ckpt.sync_process():
+        ring.step(urgent=True)
+    for node in ring.nodes:
+        node.context.synchronising = False
+        node.ckpt.synchronised()
+    ring.run()
+    assert len(reader.answers()) == 2
+    assert two.content()[b"c"][b"a"] == b"new"
+
+
 def test_when_the_only_node_that_had_all_of_it_dies_the_old_version_counts() -> None:
     ring, (one, two) = cluster(1, 2)
     program, stale = Program(ring, one), Program(ring, two)

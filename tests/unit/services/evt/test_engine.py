@@ -493,6 +493,25 @@ def test_a_merge_does_not_bring_back_what_was_cleared_or_has_expired() -> None:
     assert two.data() == [b"cleared", b"expired"]
 
 
+@pytest.mark.parametrize("clearing", [1, 2])
+def test_an_old_event_that_is_cleared_stays_away(monkeypatch: pytest.MonkeyPatch, clearing: int) -> None:
+    """More events that are younger have ended than nodes remember together."""
+    monkeypatch.setattr("aisexec.services.evt.engine.EVT_FORGOTTEN_MAX", 4)
+    cluster = Cluster(1, 2)
+    program = listener(cluster, clearing)
+    old = program.publish(1, b"old", retention=100 * SECOND)
+    for _ in range(4):
+        assert program.clear(1, program.publish(1, retention=100 * SECOND)) is CsError.OK
+    program.take_all()
+    cluster.rings((1,), (2,))
+    assert program.clear(1, old) is CsError.OK
+    cluster.rings((1, 2))
+    cluster[clearing].context.pass_time(0)
+    cluster.run()
+    assert program.data() == []
+    assert cluster.agreed(lambda evt: (len(evt.retained), evt.retained.digest))[0] == 0
+
+
 def test_what_is_cleared_while_a_node_still_lacks_it_is_gone_everywhere() -> None:
     cluster = Cluster(1, 2)
     program = listener(cluster, 1)
