@@ -227,8 +227,8 @@ class Handle(MulticastHandle[Event]):
         `max_atomic_msgsize_get` goes in fragments and is put together by the receivers; then the call
         lasts until the executive has taken the last one.
         guarantee: the executive orders everything at least AGREED.
-        Without an error the message is on its way; it is lost only with this node, or when the handle
-        has joined no group (then silently, as in C).
+        Without an error the message is on its way; it is lost only with this node, when the handle is
+        closed before it has come back, or when the handle has joined no group (then silently, as in C).
         Raises TryAgainError (nothing was sent), TooBigError above 512 MiB, and for a long message
         InterruptError (membership changed, nobody gets it: send it again) and NotExistError (not
         joined).

@@ -63,6 +63,21 @@ def test_a_view_interrupts_fragments():
     until(net, lambda: sum(event[0] == "P" for event in b.history) == 3)
 
 
+def test_who_joins_again_gets_no_fragment_without_those_before_it():
+    """Its library would put it behind the beginning of the message before."""
+    net = formed([1, 2])
+    b, a, c = joined(net, (1, 10), (1, 11), (2, 20))
+    assert a.fragment(PartialType.FIRST, b"1" * 10, 20) is CsError.OK
+    assert b.leave(b"g") is CsError.OK
+    until(net, lambda: len(a.members) == 2)
+    assert a.fragment(PartialType.FIRST, b"2" * 10, 20) is CsError.OK
+    b.send(join_request(b"g", 10, 0))
+    assert a.fragment(PartialType.LAST, b"3" * 10, 20) is CsError.OK
+    until(net, lambda: c.history[-1][0] == "P" and len(c.members) == 3)
+    net.pass_time(0.1)
+    assert [event[3] for event in b.history if event[0] == "P"] == [b"1" * 10]
+
+
 @pytest.mark.parametrize(
     "fragments",
     [

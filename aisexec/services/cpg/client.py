@@ -7,6 +7,7 @@ from enum import Enum
 
 from aisexec.services.base import Client
 from aisexec.services.cpg.iteration import Iteration
+from aisexec_ipc.layouts.cpg import PartialType
 
 
 class Membership(Enum):
@@ -34,6 +35,8 @@ class CpgClient:
     message_size: int = 0
     fragments_size: int = 0
     """Bytes of the message sent in fragments at present, and of the fragments so far."""
+    begun: set[tuple[int, int]] = field(default_factory=set)
+    """Node and pid of those whose long message it has got all of so far."""
     finalized: bool = False
     iterations: dict[int, Iteration] = field(default_factory=dict)
     entries: int = 0
@@ -42,6 +45,17 @@ class CpgClient:
     def move(self, state: Membership, group: bytes, pid: int) -> None:
         """Into a group, or out of it."""
         self.state, self.group, self.pid = state, group, pid
+        if state is Membership.UNJOINED:
+            self.begun.clear()
+
+    def gets_fragment(self, sender: tuple[int, int], place: int) -> bool:
+        """Not without those before it: its library may still have the beginning of an earlier message."""
+        if place == PartialType.FIRST:
+            self.begun.add(sender)
+        gets = sender in self.begun
+        if place == PartialType.LAST:
+            self.begun.discard(sender)
+        return gets
 
     def may_send(self) -> bool:
         """Multicasting is allowed from the moment the join was asked for."""

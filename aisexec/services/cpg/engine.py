@@ -397,6 +397,8 @@ class Cpg(Service):
                 raise AnomalyError(f"fragment of {mcast.fraglen} bytes, receivers take {PARTIAL_DELIVER_MAX}")
             body = payload(message, CPG_PARTIAL_MCAST.size, mcast.fraglen)
             head = pack_partial_deliver(group, nodeid, mcast.pid, mcast.msglen, len(body), mcast.type)
+            listed = (cpg for cpg in self._groups[group] if cpg.receives())
+            receivers = [cpg.client.id for cpg in listed if cpg.gets_fragment(sender[:2], mcast.type)]
             self.context.event_to_all(receivers, head, body)
 
     def _receivers(self, nodeid: int, group: bytes) -> Sequence[int]:
@@ -434,6 +436,7 @@ class Cpg(Service):
         receivers = [cpg for cpg in listed if cpg.receives()]
         for cpg in receivers:
             cpg.changes += 1
+            cpg.begun -= gone
         self.context.event_to_all([cpg.client.id for cpg in receivers], event)
         departed = {pid for nodeid, pid in gone if nodeid == here}
         for cpg in list(listed) if departed else ():
