@@ -110,6 +110,20 @@ def test_who_has_come_back_is_not_waited_for_at_the_next_start():
     assert cluster.runs("web", "beta", within=120.0)
 
 
+def test_a_node_that_has_missed_the_end_of_maintenance_makes_nobody_wait_for_another():
+    cluster = maintained()
+    cluster.node("alpha").power_off()
+    cluster.settle([2, 3])
+    assert cluster.order(Operation.MAINTENANCE_OFF, "cluster", at="beta") == "OK"
+    cluster.pass_time(1)
+    for node in cluster.nodes.values():
+        node.power_off()
+    cluster.node("alpha").start()
+    cluster.pass_time(1)
+    cluster.node("beta").start()
+    assert cluster.runs("web", "alpha", within=120.0)
+
+
 def test_a_node_of_an_older_version_is_replaced_after_maintenance(monkeypatch):
     """It says neither that it will confirm its lease, nor does it."""
     say, look = Greetings.say, Maintenance.confirm

@@ -19,8 +19,9 @@ def facts(table: Table) -> Iterator[Entry]:
     yield Entry(Fact.CLUSTER, detail=table.phase, number=table.number, since=table.ordered_at)
     for nodeid, node in table.nodes.items():
         if node.ready or node.fault or node.unleased:
-            detail = READY * node.ready + UNLEASED * node.unleased
-            yield Entry(Fact.NODE, unit=nodeid, detail=detail, text=node.fault)
+            unleased = UNLEASED * node.unleased
+            detail = READY + unleased if node.ready else 0  # for the first release any detail means ready
+            yield Entry(Fact.NODE, unit=nodeid, detail=detail, flags=unleased, text=node.fault)
     for number, unit in enumerate(table.units):
         if unit.since or unit.fault or unit.presence is not Presence.UNINSTANTIATED:
             yield Entry(Fact.UNIT, number, detail=unit.presence, since=unit.since, text=unit.fault)
@@ -62,7 +63,7 @@ def adopt(table: Table, entries: Iterable[Entry]) -> None:
                 table.phase, table.number = Phase(entry.detail), entry.number
                 table.ordered_at = entry.since
             case Fact.NODE:
-                ready, unleased = bool(entry.detail & READY), bool(entry.detail & UNLEASED)
+                ready, unleased = bool(entry.detail & READY), bool((entry.detail | entry.flags) & UNLEASED)
                 table.nodes[unit] = NodeState(ready, entry.text, unleased)
             case Fact.UNIT:
                 table.units[unit] = UnitState(Presence(entry.detail), entry.text, since=entry.since)

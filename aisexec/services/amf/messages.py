@@ -149,7 +149,7 @@ class Fact(IntEnum):
     CLUSTER = 0
     """detail: phase."""
     NODE = 1
-    """unit: nodeid; detail: ready 1, and 2 if it may have no lease; text: its fault."""
+    """unit: nodeid; flags: 2 if it may have no lease; detail: if it is ready, that and 1; text: its fault."""
     UNIT = 2
     """detail: presence; text: its fault."""
     GIVEN = 3

@@ -52,7 +52,7 @@ def adopt_orders(table: Table, content: bytes) -> None:
     table.ordered_at = int(orders["time"])
     states = [(find(table.cluster, name), Admin[state]) for name, state in orders["states"]]
     table.admin = {(named.entity, named.number): state for named, state in states if named is not None}
-    table.hold(_nodes(table, orders["maintenance"]))
+    table.hold(_nodes(table, orders["maintenance"]), is_news=False)
     for nodeid in table.nodes.keys() & _nodes(table, orders.get("unleased", [])):
         table.nodes[nodeid].unleased = True
 

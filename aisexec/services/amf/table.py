@@ -437,10 +437,14 @@ class Table:
         self.touched |= set(range(len(self.units)))
         self.look_at_all()
 
-    def hold(self, maintenance: set[int]) -> None:
-        """From now on it is on for these nodes, and no others."""
+    def hold(self, maintenance: set[int], *, is_news: bool = True) -> None:
+        """From now on it is on for these nodes, and no others.
+
+        is_news: else it was ordered before the cluster's start, by nodes that knew who had something then.
+        """
+        unknown = is_news and self.phase is Phase.GATHERING
         for nodeid, node in self.nodes.items() if self.maintenance - maintenance else ():
-            may_have_some = node.ready or nodeid in self.present or self.phase is Phase.GATHERING
+            may_have_some = node.ready or nodeid in self.present or unknown
             node.unleased |= self.is_held(nodeid) and may_have_some
         self.maintenance = maintenance
         self.touched |= set(range(len(self.units)))

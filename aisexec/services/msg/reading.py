@@ -132,6 +132,7 @@ class Held(NamedTuple):
     """The call would have waited for a message, ..."""
     ticket: int
     """... or has, with this one."""
+    interrupted: bool = False
     others_got_it: bool = False
     """In another part of the cluster."""
     left: bool = False
@@ -231,6 +232,7 @@ class Reading:
 
     def interrupt(self, reader: Reader) -> bool:
         """Calls that wait end; False when there is none."""
+        self.end_held(lambda held: held.reader is reader)
         waiting = list(reader.waiting.items())
         for ticket, call in waiting:
             self.end_wait(ticket, call, CsError.INTERRUPT)
@@ -310,11 +312,11 @@ class Reading:
         else:
             self._context.respond(client, received(MsgRequest.GET, CsError.OK, ticket=ticket))
 
-    def hung_up(self, client: int) -> None:
-        """It waits for no other message than the one that is being removed for it."""
+    def end_held(self, is_meant: Callable[[Held], bool]) -> None:
+        """These calls wait for no other message than the one that is being removed for them."""
         for serial, held in self._held.items():
-            if held.client == client:
-                self._held[serial] = held._replace(until=0.0)
+            if is_meant(held):
+                self._held[serial] = held._replace(interrupted=True)
 
     def serve(self, reader: Reader) -> None:
         """Those who wait, the oldest first, as far as there are messages."""
@@ -386,7 +388,7 @@ class Reading:
     def _take_again(self, held: Held) -> None:
         """What was put back, or the next message."""
         queue = held.reader.queue
-        if self.of(queue) is not held.reader:
+        if self.of(queue) is not held.reader or held.interrupted:
             self._context.respond(held.client, received(held.request, CsError.INTERRUPT))
         elif self.take(held.reader, held.client, held.room, held.until, held.ticket):
             pass

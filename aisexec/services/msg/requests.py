@@ -178,7 +178,7 @@ class Requests:
         """It is gone, and closes what it had open; what it waited for nobody wants any more."""
         program = self.programs.pop(client.id)
         self._drop_call(self._tickets.hung_up(client.id))
-        self.reading.hung_up(client.id)
+        self.reading.end_held(lambda held: held.client == client.id)
         for ticket in tuple(self._tickets.made_by(client.id)):
             self._drop_call(ticket)
         for opened in program.opens.values():
@@ -610,9 +610,10 @@ class Requests:
 
     def _give_up(self, program: Program, message: bytes) -> None:
         ticket = MSG_WAIT_REQUEST.unpack(message).ticket
-        call = self._tickets.get(ticket)
+        call, pid = self._tickets.get(ticket), program.client.pid
+        self.reading.end_held(lambda held: held.ticket == ticket and held.reader.program.client.pid == pid)
         error = CsError.NOT_EXIST
-        if isinstance(call, Get) and call.client.pid == program.client.pid and not call.outcome:
+        if isinstance(call, Get) and call.client.pid == pid and not call.outcome:
             if call.waiter:
                 self.reading.end_wait(ticket, call, CsError.INTERRUPT)
             else:

@@ -103,6 +103,24 @@ def test_a_call_waits_on_whose_message_another_part_has_read(has_ticket: bool, c
     assert [received(answer) for answer in waiter.answers()] == [(OK if comes else CsError.TIMEOUT, comes)]
 
 
+@pytest.mark.parametrize("how", [MsgRequest.GIVE_UP, MsgRequest.CANCEL])
+def test_a_call_that_is_interrupted_while_its_message_is_removed_does_not_wait_on(how: MsgRequest) -> None:
+    nodes = nodes_with(removal=text("first"))
+    one, waiter = Program(nodes[0], 7), Program(nodes[0], 7)
+    one.open()
+    ticket = msg.MSG_RECEIVED_RESPONSE.unpack(one.call(get_request(timeout=60 * SECOND))).ticket
+    waiter.send(wait_request(ticket))
+    Program(nodes[1]).send(send_request(b"a"))
+    assert nodes[0].ring
+    nodes[0].ring.step()
+    nodes[0].context.ordinary.clear()
+    gives_up = how is MsgRequest.GIVE_UP
+    one.send(pack(msg.MSG_WAIT_REQUEST, how, ticket) if gives_up else pack(msg.MSG_QUEUE_REQUEST, how, 1))
+    assert Ring(*nodes).agree()
+    assert [received(answer)[0] for answer in waiter.answers()] == [CsError.INTERRUPT]
+    assert one.get() == (OK, b"a")
+
+
 def test_a_part_without_quorum_waits() -> None:
     nodes = nodes_with(partition=text("wait"))
     for node in nodes:
