@@ -6,6 +6,7 @@ import uuid
 
 import pytest
 
+from aisexec_guard.lines import encode
 from aisexec_guard.protocol import Ended, Ran, Run, Stop, Stopped, Unwatch, Watched, WatchUnit
 from tests.harness.systemd_bus import Bus, Systemd, Unit
 from tests.harness.wait import wait_until
@@ -154,8 +155,9 @@ def test_a_start_that_nobody_waits_for_any_more_does_not_last(guard, systemd):
     watch(guard, "other.service")
     guard.hear(Ended)
     systemd.units[WEB].is_slow = True
-    guard.say(Run, "unit", ["systemctl", "start", WEB], {}, [], 30.0)
-    assert guard.ask(Stop, "unit", 5.0, answer=Stopped).problem == ""
+    start = Run(next(guard.numbers), "unit", ["systemctl", "start", WEB], {}, [], 30.0)
+    guard.socket.sendall(encode(start) + encode(Stop(next(guard.numbers), "unit", 5.0)))  # before any answer
+    assert guard.hear(Stopped).problem == ""
     wait_until(lambda: ("StopUnit", WEB, "replace") in systemd.heard, 20, "the call")
 
 
