@@ -5,6 +5,7 @@ is promised, and how long it takes: docs/operating/amf.md.  Who does what:
 
     model                     what amf.conf describes
     table, assign             what is known, and who gets which work
+    reports                   what nodes say of their units
     local, unit               the units of this node, each with its next step
     surroundings, checks      what a unit needs of its node, and whether its components are well
     starting, recovery        how components are started, and what is done when they fail
@@ -37,7 +38,7 @@ from aisexec.services.amf.facts import adopt
 from aisexec.services.amf.greetings import Greetings
 from aisexec.services.amf.keeping import Keeping
 from aisexec.services.amf.limits import AMF_UNSENT_BYTES_MAX, AMF_UNSENT_MAX
-from aisexec.services.amf.local import NODE, REPAIRED, LocalUnits, Place
+from aisexec.services.amf.local import LocalUnits
 from aisexec.services.amf.maintenance import Maintenance
 from aisexec.services.amf.meeting import Meeting
 from aisexec.services.amf.messages import (
@@ -55,14 +56,13 @@ from aisexec.services.amf.messages import (
     text_of,
     unpack_units,
 )
-from aisexec.services.amf.model import Kind
 from aisexec.services.amf.names import Named, units_of, words_for
 from aisexec.services.amf.orders import FILE, adopt_orders, time_of
 from aisexec.services.amf.outages import Outages
 from aisexec.services.amf.renewal import renewed
+from aisexec.services.amf.reports import Reports
 from aisexec.services.amf.requests import Requests
 from aisexec.services.amf.returning import Returning
-from aisexec.services.amf.steps import unpacked
 from aisexec.services.amf.table import Phase, Table
 from aisexec.services.amf.takeover import Takeover
 from aisexec.services.amf.telling import Telling
@@ -79,7 +79,7 @@ from aisexec.services.outbox import Outbox
 from aisexec.services.programs import Clean, ProgramEvent, Resumed
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration, RingId
-from aisexec_ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Entity, Operation, Presence
+from aisexec_ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Entity, Operation
 
 UNLEASED_TIME = 10 * 365 * 86400.0
 """Seconds that programs may run on without the other nodes where nobody may replace them."""
@@ -388,17 +388,18 @@ class Amf(Service):
 
     def messages(self) -> Mapping[int, Message]:
         """By function number."""
+        reports = Reports(self.context.nodeid, self)
         handlers: dict[Function, Callable[[int, AmfOp, bytes], None]] = {
             Function.GO: self._go,
             Function.RENEW: self._renewed,
             Function.ABANDON: self._abandoned,
             Function.CLEAN: self._clean,
             Function.BEGIN: self._begun,
-            Function.DONE: self._done,
-            Function.PRESENCE: self._presence,
-            Function.FAILED: self._failed,
+            Function.DONE: reports.done,
+            Function.PRESENCE: reports.presence,
+            Function.FAILED: reports.failed,
             Function.ADMIN: self._admin,
-            Function.ERROR: self._error,
+            Function.ERROR: reports.error,
             Function.ORDERS: self._adopt_orders,
             Function.GONE: lambda nodeid, op, message: self.table.gone(op.instance, nodeid),
             Function.ATTRIBUTE: lambda nodeid, op, message: self._keeping.heard(nodeid, op, rest_of(message)),
@@ -448,41 +449,6 @@ class Amf(Service):
         self._maintenance.store_changes()
         self._outages.look(table)
         self._telling.tell(table, publish=self.speaks)
-
-    def _done(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        if op.number:
-            self.table.done(op.unit, op.instance, op.number, nodeid, op.time)
-        else:
-            self.table.units[op.unit].step = unpacked(op.detail, op.time)
-
-    def _presence(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        if op.detail not in tuple(Presence):
-            raise AnomalyError(f"presence {op.detail}")
-        if op.instance:
-            there = op.detail == Presence.INSTANTIATED
-            self.table.component_is(op.unit, op.instance - 1, nodeid, op.time, there=there)
-        else:
-            self.table.present_is(op.unit, Presence(op.detail), text_of(message), op.time)
-            if nodeid == self.context.nodeid and op.unit in self.local.runners:
-                self.local.runners[op.unit].heard_presence(op.detail)
-
-    def _failed(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        self.table.failed(op.unit, op.number, text_of(message), op.time, repaired=bool(op.detail & REPAIRED))
-        if op.detail & NODE:
-            self.table.node_failed(nodeid, text_of(message))
-        if nodeid == self.context.nodeid and op.unit in self.local.runners:
-            self.local.runners[op.unit].heard_failed()
-
-    def _error(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        """Who hosts a component deals with it; one that others have started gets no work until it is over."""
-        unit, why = self.table.cluster.units[op.unit], text_of(message)
-        component = unit.components[op.instance]
-        if not op.detail:
-            self.table.repaired(op.unit)
-        elif component.kind is Kind.EXTERNAL:
-            self.table.error(op.unit, f"{component.name}: {why}", op.time)
-        elif unit.nodeid == self.context.nodeid:
-            self.local.blame(Place(unit, component), f": {why}", op.detail)
 
     def _admin(self, nodeid: int, op: AmfOp, message: bytes) -> None:
         try:

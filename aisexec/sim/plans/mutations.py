@@ -76,6 +76,21 @@ def _waits_without_end() -> Patches:
     return [(polling, "pause", lambda *visit: 1e9)]
 
 
+@mutation("waits-for-the-dead", "the token waits for the next call of a program that has gone", "pacing",
+          profile="load")  # fmt: skip
+def _waits_for_the_dead() -> Patches:
+    take = polling.ClientPolling.take_requests
+
+    def hopeful(self: polling.ClientPolling) -> int:
+        there = self._server.connections.keys()
+        if vars(self).get("callers", set()) - there:
+            self._environment.pause(0.05)
+        vars(self)["callers"] = set(there)
+        return take(self)
+
+    return [(polling.ClientPolling, "take_requests", hopeful)]
+
+
 @mutation("slow-reader-not-awaited", "nobody waits for a program that takes its time with each message",
           "readers", profile="load")  # fmt: skip
 def _slow_reader_not_awaited() -> Patches:

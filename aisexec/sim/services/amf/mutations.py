@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping
 from aisexec.services import lost_nodes
 from aisexec.services.amf import duties
 from aisexec.services.amf.duties import Duties
-from aisexec.services.amf.engine import Amf
 from aisexec.services.amf.fencing import Fencing
 from aisexec.services.amf.local import LocalUnits
 from aisexec.services.amf.messages import AmfOp
 from aisexec.services.amf.model import Component, Group, Kind
+from aisexec.services.amf.reports import Reports
 from aisexec.services.amf.roles import Task
 from aisexec.services.amf.starting import Starter, Steps
 from aisexec.services.amf.table import Table
@@ -42,13 +42,13 @@ def _amf_forgets_groups() -> Patches:
 
 @mutation("amf-failure-unheard", "odd nodes do not hear that a unit has failed", "failover agreement")
 def _amf_failure_unheard() -> Patches:
-    failed = Amf._failed
+    failed = Reports.failed
 
-    def unheard(self: Amf, nodeid: int, op: AmfOp, message: bytes) -> None:
-        if not self.context.nodeid % 2 or nodeid == self.context.nodeid:
+    def unheard(self: Reports, nodeid: int, op: AmfOp, message: bytes) -> None:
+        if not self._here % 2 or nodeid == self._here:
             failed(self, nodeid, op, message)
 
-    return [(Amf, "_failed", unheard)]
+    return [(Reports, "failed", unheard)]
 
 
 @mutation("amf-stopped-when-told", "who is told to stop has stopped", "failover roles")
