@@ -87,10 +87,10 @@ class Failover(Cluster):
             node = self.node(name)
             node.options = replace(node.options, amf=described(text, self.count))
 
-    def reload(self, text, *names):
+    def reload(self, text, *names, at="alpha"):
         """All nodes, or these, read another file, all in one place of the order of messages."""
         self.conf(text, *names)
-        node = self.node("alpha")
+        node = self.node(at)
         done = []
         node.executive.services[16].request(done.append)
         node.carry_out()

@@ -72,12 +72,14 @@ def test_commands_exist(setup: configparser.ConfigParser) -> None:
         assert (ROOT / script).read_text().startswith("#!/usr/bin/env python3\n")
 
 
-def test_sources_of_the_extensions_are_in_a_source_distribution() -> None:
-    manifest = (ROOT / "MANIFEST.in").read_text()
-    for suffix in ("c", "h", "pyx", "pxd"):
-        assert f"ipc/*.{suffix}" in manifest
-    assert "recursive-include aisexec *.pyx *.pxd" in manifest
-    assert "recursive-include libais *.c *.h *.map" in manifest
+def test_all_that_is_compiled_is_in_a_source_distribution(tmp_path: Path) -> None:
+    command = [sys.executable, "setup.py", "-q", "egg_info", "--egg-base", tmp_path]
+    subprocess.run(command, cwd=ROOT, capture_output=True, timeout=110, check=True)
+    listed = {ROOT / line for line in (tmp_path / "aisexec.egg-info/SOURCES.txt").read_text().splitlines()}
+    patterns = ("*.pyx", "*.pxd", "*.h", "[!_]*.c", "*.map")
+    folders = [ROOT / top for top in ("aisexec", "ipc", "libais")]
+    sources = {path for folder in folders for pattern in patterns for path in folder.rglob(pattern)}
+    assert sources - listed == set()
 
 
 COMPILED = [path for top in ("aisexec_ipc", "aisexec") for path in sorted((ROOT / top).rglob("_*.pyx"))]

@@ -57,7 +57,7 @@ from aisexec.services.amf.messages import (
     unpack_units,
 )
 from aisexec.services.amf.names import Named, units_of, words_for
-from aisexec.services.amf.orders import FILE, adopt_orders, time_of
+from aisexec.services.amf.orders import adopt_orders
 from aisexec.services.amf.outages import Outages
 from aisexec.services.amf.renewal import renewed
 from aisexec.services.amf.reports import Reports
@@ -127,7 +127,7 @@ class Amf(Service):
         self._begin: Alarm | None = None
         self._settled = False
         """Nodes are in step, and the ring has not broken since."""
-        self._takes_part = True
+        self.takes_part = True
         """Most nodes have the same amf.conf."""
         self._programs_ready = False
         """The guard can be asked for something."""
@@ -161,12 +161,12 @@ class Amf(Service):
         What was ordered by the old one and comes later is passed over by all: it is said again.
         """
         if new.amf != self.table.cluster:
-            self.table = renewed(self.table, new.amf)
+            self.table = renewed(self.table, new.amf, waits=self._maintenance.all_confirm)
             self.local.use(self.table)
             self._said_clean = -1
             self._outages.forget()
             self.local.tell_again()
-            if not self._takes_part:
+            if not self.takes_part:
                 self._meeting.files_differ()
             if self.table.decides:
                 self._lost.begin_leases()
@@ -228,7 +228,7 @@ class Amf(Service):
     def _all_hear(self) -> bool:
         """What agents say reaches all who may take over: nobody is lost who could yet do so by himself."""
         alone = self.table.kept is not None and self._takeover.fencing.required
-        return self._settled and self._takes_part and self.table.decides and not alone
+        return self._settled and self.takes_part and self.table.decides and not alone
 
     @property
     def settled(self) -> bool:
@@ -283,7 +283,7 @@ class Amf(Service):
         if ready and counts:
             self._returning.end()
         goes_on = ready or (node is not None and not self._must_say_clean and self._returning.pending)
-        local.must_end = not goes_on or self._leaves or not self._takes_part
+        local.must_end = not goes_on or self._leaves or not self.takes_part
         local.acts = ready and counts and self._programs_ready and not local.must_end
         return before != (local.must_end, local.acts)
 
@@ -312,7 +312,7 @@ class Amf(Service):
         node = self.table.nodes.get(self.context.nodeid)
         owes = self._must_say_clean or self._leaves or (node is not None and not node.ready)
         owes = owes or self._returning.has_untold
-        can_say = self._programs_ready and self._settled and self._takes_part and not self._has_left
+        can_say = self._programs_ready and self._settled and self.takes_part and not self._has_left
         rests = self._rest is not None and self._rest.pending
         if not (owes and can_say) or rests or self._said_clean == self._ring_seq:
             return
@@ -330,9 +330,7 @@ class Amf(Service):
     def _say(self, function: Function, **what: int | str | bytes) -> None:
         """What runs here, once in each ring; before it what operators have ordered."""
         self._said_clean = self._ring_seq
-        kept = self.context.machine.load(FILE)
-        if time_of(kept) > self.table.ordered_at:
-            self._order(Function.ORDERS, rest=kept)
+        self._maintenance.tell_newer_orders()
         self._order(function, number=self._ring_seq, **what)
 
     def _see_to_lease(self) -> None:
@@ -416,7 +414,7 @@ class Amf(Service):
     def _op(self, handler: Callable[[int, AmfOp, bytes], None]) -> Callable[[int, bytes], None]:
         def handle(nodeid: int, message: bytes) -> None:
             op = AMF_OP.unpack(message)
-            if not self._takes_part:
+            if not self.takes_part:
                 return
             if op.digest != self.table.cluster.digest:
                 if nodeid in self.table.present:
@@ -627,16 +625,18 @@ class Amf(Service):
     def sync_activate(self) -> None:
         """Everybody has heard the same."""
         table, here = self.table, self.context.nodeid
-        winner, merged, table.present, self._takes_part = self._meeting.agreement()
-        if self._takes_part and merged and winner is not None and here not in winner.members:
+        winner, merged, table.present, self.takes_part = self._meeting.agreement()
+        if self.takes_part and merged and winner is not None and here not in winner.members:
             self._adopt(winner)
             self._claim_what_runs()
+        if merged and self.takes_part:
+            self._maintenance.tell_newer_orders()
         if merged:
             table.wait_again()
             self.local.tell_again()
             if winner is not None and winner.quorate_ring:  # else the cluster's start waits
                 self._lost.doubt(len(winner.members), learnt=here not in winner.members)
-        self._meeting.end(self._ring_seq, takes_part=self._takes_part)
+        self._meeting.end(self._ring_seq, takes_part=self.takes_part)
         may_be_stale = self._meeting.quorate_ring and table.cluster.units and (merged or not table.decides)
         self._greetings.begin(self._ring_seq, table.present if may_be_stale else frozenset())
         table.decides = False
@@ -659,7 +659,7 @@ class Amf(Service):
         try:
             adopt(self.table, version.entries)
         except (ValueError, LookupError) as error:
-            self._takes_part = False
+            self.takes_part = False
             self.context.log(LOG_ERR, f"What other nodes know of services cannot be used: {error!r}")
 
     def synchronised(self) -> None:
@@ -699,7 +699,7 @@ class Amf(Service):
     @property
     def ends_programs(self) -> bool:
         """Something still runs, or others do not know yet that nothing does."""
-        can_tell = self._settled and self._takes_part
+        can_tell = self._settled and self.takes_part
         return self._leaves and not self._has_left and (self.local.busy or can_tell)
 
     # ------------------------------------------------------------- the send queue

@@ -41,6 +41,11 @@ class Maintenance:
         if greeting & Greeting.CONFIRMS and ring == self._ring_seq & RING_BITS:
             self._confirming.add(nodeid)
 
+    @property
+    def all_confirm(self) -> bool:
+        """So no member is older than version 1.3.3."""
+        return self._table().present <= self._confirming
+
     def confirm(self, *, leased: bool) -> None:
         """leased: what runs here ends when its lease does."""
         table = self._table()
@@ -62,6 +67,12 @@ class Maintenance:
         is_current = (op.number, op.instance) == (self._ring_seq, table.ordered_at & RING_BITS)
         if is_current and (nodeid == op.unit or (settled and self._is_old(op.unit))):
             table.nodes[op.unit].unleased = False
+
+    def tell_newer_orders(self) -> None:
+        """Those in this node's file: given before the cluster's start, or in another part of it."""
+        kept = self._context.machine.load(FILE)
+        if time_of(kept) > self._table().ordered_at:
+            self._order(Function.ORDERS, rest=kept)
 
     def store(self) -> None:
         """Operators' orders, and who is waited for because of them."""

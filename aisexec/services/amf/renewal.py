@@ -13,8 +13,8 @@ from aisexec.services.amf.table import NodeState, Table
 from aisexec_ipc.layouts.amf import Entity
 
 
-def renewed(old: Table, cluster: Cluster) -> Table:
-    """Entities are known by their names."""
+def renewed(old: Table, cluster: Cluster, *, waits: bool = True) -> Table:
+    """Entities are known by their names.  waits: see `_wait_for_old`; not before version 1.3.3."""
     new = Table(cluster, present=old.present, decides=old.decides)
     new.attributes = old.attributes
     new.phase, new.number, new.ordered_at = old.phase, old.number, old.ordered_at
@@ -37,7 +37,21 @@ def renewed(old: Table, cluster: Cluster) -> Table:
                 new.leftovers.setdefault(after, set()).add(old.cluster.units[unit].nodeid)
         if before in old.leftovers:
             new.leftovers.setdefault(after, set()).update(old.leftovers[before])
+    if waits:
+        _wait_for_old(old, new, instances)
     return new
+
+
+def _wait_for_old(old: Table, new: Table, instances: Mapping[int, int]) -> None:
+    """A new instance may be an old one by another name, or run where the lost partner is."""
+    if old.kept is not None:
+        new.kept = frozenset(instances[number] for number in old.kept & instances.keys())
+    nodes: set[int] = set()
+    for number in set(range(len(old.given))) - instances.keys():
+        hot = (old.cluster.units[unit].nodeid for unit, given in old.given[number].items() if given.hot)
+        nodes.update(filter(None, hot), old.leftovers.get(number, ()))
+    for number in set(range(len(new.given))) - set(instances.values()) if nodes else ():
+        new.leftovers[number] = set(nodes)
 
 
 def _take_states(

@@ -23,6 +23,8 @@ class Engine(Protocol):
     table: Table
     held: bool
     """Somebody works on this node, and whoever could take over knows it."""
+    takes_part: bool
+    """Most nodes have the same amf.conf."""
 
     @property
     def settled(self) -> bool:
@@ -67,7 +69,8 @@ class Takeover:
     @property
     def may_be_replaced(self) -> bool:
         """Others do what runs here if they do not hear this node for a lease."""
-        return not self._engine.held and self.lost.may_be_replaced(takes_over=self._takes_over)
+        takes_over = self._takes_over or not self._engine.takes_part  # a partner hears it, and does not wait
+        return not self._engine.held and self.lost.may_be_replaced(takes_over=takes_over)
 
     @property
     def outlives(self) -> bool:
