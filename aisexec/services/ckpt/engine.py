@@ -25,8 +25,9 @@ from aisexec.services.ckpt._reads import ReadRequests
 from aisexec.services.ckpt.adoption import adopt
 from aisexec.services.ckpt.expiry import Expiry, expired_mark
 from aisexec.services.ckpt.heads import Head, all_heads
-from aisexec.services.ckpt.keeping import Keeping
+from aisexec.services.ckpt.keeping import Keeping, is_on_its_way
 from aisexec.services.ckpt.limits import CKPT_CONFLICTS_LOGGED_MAX, read_guarantee, read_limits
+from aisexec.services.ckpt.merge import Rules
 from aisexec.services.ckpt.messages import (
     CKPT_ANSWER,
     CKPT_FETCH,
@@ -330,7 +331,9 @@ class Ckpt(Service):
         durable = bool(request.open_flags & CkptOpenFlag.DURABLE)
         keeping = self._keeping if durable else None
         known = self.registry.table.named(name)
-        if keeping is not None and not keeping.goes_on and (known is None or not known.durable):
+        becomes = keeping is not None and (known is None or not known.durable)
+        is_change = becomes and known is not None and self._exchange.rules > Rules.QUORUM
+        if keeping is not None and becomes and (not keeping.goes_on or (is_change and is_on_its_way(known))):
             self._done(nodeid, operation.serial, CsError.TRY_AGAIN)
             return
         error, opened = self.registry.open(
@@ -339,6 +342,8 @@ class Ckpt(Service):
         if keeping is None or opened is None or opened.durable:
             self._done(nodeid, operation.serial, error, opened)
             return
+        if is_change:
+            opened.version[nodeid] = operation.serial  # so that a deletion elsewhere does not know all of it
         keeping.add(opened)
         if opened is known or nodeid != self.context.nodeid:
             self._done(nodeid, operation.serial, error, opened)

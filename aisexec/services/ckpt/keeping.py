@@ -48,6 +48,11 @@ class Waiting(NamedTuple):
     error: CsError
 
 
+def is_on_its_way(checkpoint: Checkpoint | None) -> bool:
+    """Then it cannot become durable: a node that lacks it has said that its disk has all there is."""
+    return checkpoint is not None and not checkpoint.durable and bool(checkpoint.lacking)
+
+
 class Keeping:
     """Of one node.  Owner of durable state."""
 
@@ -114,7 +119,7 @@ class Keeping:
         """Now?"""
         known = self._registry.table.named(name)
         if self._service.goes_on and self._service.takes_changes:
-            return True
+            return not is_on_its_way(known)
         self._service.want()
         return known is not None and known.durable and self._went_on
 

@@ -34,7 +34,8 @@ class Rules(IntEnum):
     """Deletions that were in vain are settled."""
     QUORUM = 1
     DELETIONS_FIRST = 2
-    """From version 1.3.3: what is deleted takes nobody's name.  And see above, of durable changes."""
+    """From version 1.3.3: what is deleted takes nobody's name, and what is durable goes before all that is
+    not.  And see above, of durable changes."""
 
 
 class Group(NamedTuple):
@@ -106,7 +107,7 @@ def merge(
         head = chosen[ident].head
         chosen[ident] = chosen[ident]._replace(head=head._replace(flags=head.flags | DURABLE))
     nameless = _nameless(chosen, _users(opens, result.moved), graves) if rules > Rules.QUORUM else set()
-    _choose_names(chosen, nameless, result)
+    _choose_names(chosen, nameless, result, rules)
     _bury(chosen, opens, graves, result, settle_all=rules is Rules.FIRST_RELEASE)
     return result
 
@@ -148,7 +149,7 @@ def _choose_versions(
         newest = [_with_past(c, whole) for c in whole if not any(_is_older(c, other) for other in whole)]
         if not newest:
             continue
-        rivals = with_newest(newest, lambda candidate: candidate.quorate_change)
+        rivals = with_newest(_durable_first(newest, rules), lambda candidate: candidate.quorate_change)
         best = max(rivals, key=_rank)
         version = dict(best.head.version)
         if len(rivals) > 1:
@@ -163,6 +164,12 @@ def _choose_versions(
         unlinked = any(c.head.unlinked for c in rivals)
         chosen[ident] = Kept(best.head, version, unlinked, best.nodes, {}, best.quorate_change)
     return chosen
+
+
+def _durable_first(candidates: list[_Candidate], rules: Rules) -> list[_Candidate]:
+    """These were changed under quorum, though no disk knows that of the ring that a power cut has ended."""
+    durable = [one for one in candidates if one.head.flags & DURABLE and rules > Rules.QUORUM]
+    return durable or candidates
 
 
 def _united(candidates: Iterable[_Candidate]) -> list[_Candidate]:
@@ -209,7 +216,9 @@ def _prevails(grave: Grave, kept: Kept) -> bool:
     return grave.quorate_change > kept.quorate_change or includes(grave.version, kept.version)
 
 
-def _choose_names(chosen: dict[CheckpointId, Kept], nameless: set[CheckpointId], result: Merger) -> None:
+def _choose_names(
+    chosen: dict[CheckpointId, Kept], nameless: set[CheckpointId], result: Merger, rules: Rules
+) -> None:
     """Of several linked ones with one name only one remains; who has another one open gets that."""
     by_name: dict[bytes, list[Kept]] = {}
     for kept in chosen.values():
@@ -219,7 +228,7 @@ def _choose_names(chosen: dict[CheckpointId, Kept], nameless: set[CheckpointId],
         if len(rivals) > 1:
             candidates = [_Candidate(kept.head, kept.nodes, kept.quorate_change) for kept in rivals]
             # Only in different rings can there be two of one name; of two, progress says nothing.
-            newest = with_newest(candidates, lambda candidate: candidate.quorate_change[:1])
+            newest = with_newest(_durable_first(candidates, rules), lambda one: one.quorate_change[:1])
             best = max(newest, key=_rank)
             if sum(c.head.last_update > 0 for c in candidates) > 1:
                 result.stories.append(_story(best, candidates, "was created"))

@@ -224,6 +224,12 @@ class Exchange:
         return all(self._digests[nodeid].standing is not None for nodeid in self.companions)
 
     @property
+    def rules(self) -> Rules:
+        """That all nodes know; to be asked when all digests are here."""
+        known = (self._digests[nodeid].rules for nodeid in self.companions)
+        return min(known, default=max(Rules)) if self.tells_quorate_changes else Rules.FIRST_RELEASE
+
+    @property
     def quorate(self) -> frozenset[int]:
         """Who has said that it has quorum."""
         standings = ((nodeid, digest.standing) for nodeid, digest in self._digests.items())
@@ -279,5 +285,4 @@ class Exchange:
             return Merger([], {}, [], [], agreed=opens)
         serials = {nodeid: digest.serial for nodeid, digest in self._digests.items()}
         told = [Group(tuple(nodes), self._heads[nodes[0]]) for nodes in groups]
-        rules = min(self._digests[nodeid].rules for nodeid in self.companions)
-        return merge(told, opens, serials, rules if self.tells_quorate_changes else Rules.FIRST_RELEASE)
+        return merge(told, opens, serials, self.rules)

@@ -265,9 +265,8 @@ class Msg(Service):
             raise AnomalyError(f"process {op.about}")
         durable, known = op.detail & MsgOpenFlag.DURABLE, self.table.names.get(name)
         error, queue, changes = CsError.TRY_AGAIN, None, self._changes
-        if not self._refuses(known) and not (
-            durable and self._keeping is not None and not self._keeping.goes_on
-        ):
+        waits = self._keeping is not None and (not self._keeping.goes_on or self._is_on_its_way(known))
+        if not self._refuses(known) and not (durable and waits):
             error, queue = self.table.open(
                 name, key, attributes_in(message, op), op.detail, op.about, op.time
             )
@@ -283,6 +282,11 @@ class Msg(Service):
                     key.serial, CsError.TIMEOUT if lost else error, None if lost else queue
                 ),
             )
+
+    def _is_on_its_way(self, queue: Queue | None) -> bool:
+        """Then it cannot become durable: a node that lacks messages has said that its disk has all."""
+        becomes = queue is not None and not queue.durable
+        return becomes and bool(self._lacking) and self._rules >= FOLLOWS_UNIONS
 
     def _close(self, key: Key, op: MsgOp, message: bytes) -> CsError:
         queue = self.table.close(Key(key.nodeid, op.about), op.time, self.context.now)

@@ -52,7 +52,8 @@ TELLS_LIVES: Final = 1
 of messages are operations that they have seen.  Others say 0: while one of them is there nobody does."""
 
 FOLLOWS_UNIONS: Final = 2
-"""And those, from version 1.3.3, for which queues are the same that any part knows to have become one."""
+"""And those, from version 1.3.3, for which queues are the same that any part knows to have become one; and
+for which a durable one lasts as long as it was made for, whatever it becomes one with."""
 
 
 class EntryHead(NamedTuple):

@@ -38,7 +38,7 @@ class Merger:
         own = next(side for side in self._sides if here in side.members)
         self.is_source = own.counts
         """Durable state is what this node has."""
-        self._queues, self._moved = _united(_queues(self._sides, now))
+        self._queues, self._moved = _united(_queues(self._sides, now), rules)
         self._counting = [side for side in self._sides if side.counts]
         self._gathering = Gathering(self._sides, own, here, table.queues, known_as)
 
@@ -164,7 +164,7 @@ def _first(one: Opener | None, other: Opener | None) -> Opener | None:
     )
 
 
-def _united(queues: Iterable[Queue]) -> tuple[dict[Key, Queue], dict[Key, Key]]:
+def _united(queues: Iterable[Queue], rules: int) -> tuple[dict[Key, Queue], dict[Key, Key]]:
     """There is one of each name, the oldest; and which one has taken the place of which others."""
     found: dict[Key, Queue] = {}
     names: dict[bytes, Queue] = {}
@@ -173,6 +173,8 @@ def _united(queues: Iterable[Queue]) -> tuple[dict[Key, Queue], dict[Key, Key]]:
         known = names.setdefault(queue.name, queue) if queue.linked else queue
         if known is not queue:
             moved[queue.key] = known.key
+            if queue.durable and not known.durable and rules >= FOLLOWS_UNIONS:
+                known.flags, known.retention = queue.flags, queue.retention
             known.unite(queue)
             known.opener = _first(known.opener, queue.opener)
         else:

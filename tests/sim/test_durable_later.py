@@ -1,0 +1,86 @@
+"""Checkpoints and queues that become durable, or meet others of their name that are not."""
+
+import pytest
+
+from aisexec.icmap import text
+from aisexec.services.ckpt.engine import Ckpt
+from aisexec.services.ckpt.records import load_checkpoints
+from aisexec.services.msg.engine import Msg
+from aisexec.sim.cluster.run import Simulation
+from aisexec.sim.plans.plan import parse
+from tests.sim.test_durable_edges import checkpoints_on
+
+THREE = """
+seed 1
+nodes 1 2 3
+keys ckpt.durable=two
+heal 30
+0 start 1
+0 start 2
+0 start 3
+"""
+
+
+def seen(plan, look, *, durable_at, service="ckpt"):
+    """What `look` finds in each node.  durable_at: from then on nodes 1 and 2 open all as durable."""
+    simulation, found = Simulation(parse(THREE + plan), trace=False), []
+    network = simulation.network
+
+    def configure():
+        for nodeid in (1, 2):
+            network.nodes[nodeid].executive.services[Ckpt.id].context.map.set(f"{service}.durable", text("*"))
+
+    network.later(durable_at, configure)
+    network.later(29.0, lambda: found.extend(map(look, network.nodes.values())))
+    assert not simulation.run().crash
+    return found
+
+
+def on_disk(node):
+    return {one.name: sorted(one.sections) for one in load_checkpoints(checkpoints_on(node), 0.0)}
+
+
+@pytest.mark.parametrize("after", [0.03, 0.1])
+def test_a_checkpoint_becomes_durable_when_all_nodes_have_it(after):
+    names = "abcdefgh"
+    plan = "2 use 1 11 ckpt\n2 ckpt.open 1 11 one end\n3 crash 3\n"
+    plan += "".join(f"2 ckpt.create 1 11 {name} 60000 end\n" for name in names)
+    plan += f"8 start 3\n7 use 2 12 ckpt\n{8 + after} ckpt.open 2 12 one end\n12 ckpt.open 2 12 one end\n"
+    assert seen(plan, on_disk, durable_at=7.0) == [{b"one": [name.encode() for name in names]}] * 3
+
+
+APART = """
+3 partition 1,2/3 {apart}
+6 use 3 13 ckpt
+6 ckpt.open 3 13 one end
+6 ckpt.create 3 13 c 20 end
+7 use 1 11 ckpt
+7 ckpt.open 1 11 one end
+"""
+
+
+def test_a_durable_checkpoint_goes_before_an_older_one_that_is_not():
+    assert seen(APART.format(apart=8), on_disk, durable_at=5.0) == [{b"one": []}] * 3
+
+
+def test_also_when_a_power_cut_has_made_its_nodes_forget_their_quorum():
+    plan = APART.format(apart=8) + "7 ckpt.create 1 11 a 20 end\n"
+    plan += "9 unplug 1\n9 unplug 2\n12 start 1\n18 start 2\n"
+    assert seen(plan, on_disk, durable_at=5.0) == [{b"one": [b"a"]}] * 3
+
+
+def test_a_node_that_was_away_does_not_delete_what_has_become_durable():
+    plan = "2 use 1 11 ckpt\n2 ckpt.open 1 11 one end\n2 ckpt.create 1 11 a 20 end\n2 ckpt.close 1 11\n"
+    plan += "3 partition 1,2/3 8\n7 ckpt.open 1 11 one end\n7 ckpt.close 1 11\n"
+    plan += "7 use 3 13 ckpt\n7 ckpt.unlink 3 13 one\n"
+    assert seen(plan, on_disk, durable_at=5.0) == [{b"one": [b"a"]}] * 3
+
+
+def test_a_durable_queue_lasts_as_long_as_it_was_made_for():
+    plan = "3 partition 1,2/3 8\n6 use 3 13 msg\n6 msg.open 3 13 one 1000 1\n"
+    plan += "7 use 1 11 msg\n7 msg.open 1 11 one 1000 end\n7 msg.close 1 11\n15 msg.close 3 13\n"
+
+    def names(node):
+        return list(node.executive.services[Msg.id].table.names)
+
+    assert seen(plan, names, durable_at=5.0, service="msg") == [[b"one"]] * 3
