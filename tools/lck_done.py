@@ -14,10 +14,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from libais import ckpt, cpg
-from libais.errors import CsException, ExistError
+from libais.errors import CsException, ExistError, NotExistError
 
 NAME: Final = "aisexec-lck"
-"""Of the checkpoint; a section for each job."""
+"""Of the checkpoint.  A section for each time that a job is begun: a node that is far behind comes for one of
+the times before.  And one for each job with the last time, which is all that versions before 1.3.3 know."""
 
 SAME_TIME: Final = 30.0
 """Seconds between two moments that cron means by the same minute; the next one is 60 away."""
@@ -54,22 +55,34 @@ class Done:
 
     def elsewhere(self) -> bool:
         """Another node has begun it at the same time."""
-        with contextlib.suppress(CsException, ValueError), self._checkpoint() as checkpoint:
-            node, at = checkpoint.read(self._section).split()
-            return int(node) != self._node and abs(float(at) - self._at) < SAME_TIME
+        sections = (self._section, *(self._section_at(self._at + n * SAME_TIME) for n in (-1, 0, 1)))
+        with contextlib.suppress(CsException), self._checkpoint() as checkpoint:
+            return any(self._is_of_another(checkpoint, section) for section in sections)
         return False
+
+    def _section_at(self, at: float) -> bytes:
+        return b"%b%x" % (self._section, int(at // SAME_TIME))
+
+    def _is_of_another(self, checkpoint: ckpt.Checkpoint, section: bytes) -> bool:
+        try:
+            node, at = checkpoint.read(section).split()
+            return int(node) != self._node and abs(float(at) - self._at) < SAME_TIME
+        except (NotExistError, ValueError):
+            return False
 
     def note(self) -> None:
         """This node begins it."""
         with contextlib.suppress(CsException), self._checkpoint() as checkpoint:
             content = f"{self._node} {self._at:.3f}".encode()
-            try:
-                checkpoint.section_create(self._section, content, self._at + KEPT)
-            except ExistError:
-                checkpoint.section_overwrite(self._section, content)
-                checkpoint.section_expiration_time_set(self._section, self._at + KEPT)
+            for section in (self._section, self._section_at(self._at)):
+                try:
+                    checkpoint.section_create(section, content, self._at + KEPT)
+                except ExistError:
+                    checkpoint.section_overwrite(section, content)
+                    checkpoint.section_expiration_time_set(section, self._at + KEPT)
 
     def forget(self) -> None:
         """This node cannot do it; another one may."""
         with contextlib.suppress(CsException), self._checkpoint() as checkpoint:
             checkpoint.section_delete(self._section)
+            checkpoint.section_delete(self._section_at(self._at))

@@ -65,6 +65,9 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
     if amf.groups:
         check_quorum(root, quorum, problems)
         check_fence(root, machine, problems)
+    elif root.one("amf").value("fence"):
+        what = "fence switches off nodes that may run services of amf.conf, and there are none"
+        problems.warning(root.one("amf").where_of("fence"), what, "for locks alone add a quorum device")
     allowed = rights(root, problems)
     found = _in_order(loaded.problems.found + problems.found, loaded.path)
     if network is None:

@@ -43,7 +43,7 @@ def derive_quorum(
         problems.warning(
             section.where_of("two_node"),
             f"two_node is set but there are {len(nodes)} nodes in the nodelist",
-            "it is disabled when they meet: remove it",
+            "remove it: it is disabled for quorum when they meet, but nobody takes over from a lost node",
         )
     counted = sum(node.votes for node in nodes)
     tracking = bool(section.value("expected_votes_tracking") or section.value("allow_downscale"))

@@ -167,7 +167,7 @@ class LostNodes:
         """
         now = self._context.now
         self._departed -= present
-        self.gone -= present
+        self.gone -= present | set(self._context.members)
         before = {} if merged else self.since
         lost = sorted(known - self._departed - present)
         if not self.provided:

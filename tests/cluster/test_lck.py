@@ -304,6 +304,7 @@ def test_whoever_comes_first_runs_the_next_minutes_job(
     assert not comes(2, minute)
     assert not comes(3, minute + 8)
     assert comes(2, minute + 60)
+    assert not comes(3, minute + 29), "its clock is more than a minute behind"
     assert not comes(1, minute + 62)
     with inside(ring[2]):
         Done("each-minute", "/bin/true", PATIENCE).forget()

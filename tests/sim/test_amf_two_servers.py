@@ -1,15 +1,25 @@
 """What operators do with two servers that both have quorum alone: other files, other names, orders."""
 
+from dataclasses import replace
+
+from aisexec.icmap import u8, u32
+from aisexec.services.amf.model import NOTHING
 from aisexec.services.votequorum.options import QuorumOptions
+from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.amf import Operation
+from aisexec_ipc.layouts.sa import pack_name
 from tests.harness.failover import Failover
+from tests.harness.simulated import Client
 
 DB = "service db {\n run = /usr/bin/db\n}\n"
 TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
+KEYS = {"quorum.expected_votes": u32(2), "quorum.two_node": u8(1)}
+"""What votequorum reads at a reload."""
 
 
 def on_beta():
-    cluster = Failover(DB, 2, quorum=TWO).start()
+    cluster = Failover(DB, 2, KEYS, quorum=TWO).start()
     assert cluster.runs("db", "alpha")
     cluster.pass_time(1)
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
@@ -66,3 +76,54 @@ def test_an_order_counts_when_they_meet_on_whichever_side_it_was_given():
         met(cluster)
         assert [cluster.engine(each).table.maintenance for each in ("alpha", "beta")] == [{0}, {0}]
         assert cluster.running("db") == ["beta"]
+
+
+def test_a_service_can_be_renamed_that_came_by_a_reload():
+    cluster = Failover(DB, 2, KEYS, quorum=TWO)
+    for node in cluster.nodes.values():
+        node.options = replace(node.options, amf=NOTHING)
+    cluster.start().reload(DB)
+    assert cluster.runs("db", "alpha", within=60.0)
+    cluster.node("alpha").programs_held.trouble("stuck", "db", 3)
+    cluster.reload(DB.replace("service db", "service pg"))
+    assert not cluster.wait(lambda: cluster.running("db") and cluster.running("pg"), 30.0)
+    assert cluster.running("pg") == ["alpha"]
+
+
+def asks_for_lock(cluster, name, flags):
+    """What a new program is told."""
+    program = cluster.let_in(cluster.node(name), 4100, lck.SERVICE_NAME, Client)
+    size, create = lck.LCK_OPEN_REQUEST.size, lck.LckOpenFlag.CREATE
+    opening = lck.LckOpenRequest(lck.LckRequest.RESOURCE_OPEN, size, 1, create, pack_name(b"disk"))
+    assert program.error(lck.LCK_OPEN_REQUEST.pack(opening)) is CsError.OK
+    size, mode = lck.LCK_LOCK_REQUEST.size, lck.LckMode.EXCLUSIVE
+    wanted = lck.LckLockRequest(lck.LckRequest.LOCK, size, 1, 1, 1, 0, 10**9, mode, flags)
+    return lck.LckStatus(lck.LCK_LOCK_RESPONSE.unpack(program.call(lck.LCK_LOCK_REQUEST.pack(wanted))).status)
+
+
+def test_a_lock_that_is_to_stay_does_when_its_node_is_started_anew():
+    cluster = on_beta()
+    assert asks_for_lock(cluster, "beta", lck.LckFlag.ORPHAN) is lck.LckStatus.GRANTED
+    cluster.node("beta").power_off()
+    cluster.settle([1])
+    cluster.node("beta").start()
+    met(cluster)
+    assert asks_for_lock(cluster, "alpha", lck.LckFlag.ORPHAN) is lck.LckStatus.ORPHANED
+
+
+def test_locks_hear_of_it_each_time_that_a_node_is_gone():
+    """In between it was there with another amf.conf."""
+    cluster = on_beta()
+
+    def is_gone():
+        cluster.node("beta").power_off()
+        cluster.settle([1])
+        assert cluster.order(Operation.GONE, "beta") == "OK"
+        cluster.pass_time(10)
+
+    is_gone()
+    cluster.reload(DB.replace("bin", "sbin"), "alpha")
+    cluster.node("beta").start()
+    met(cluster)
+    is_gone()
+    assert asks_for_lock(cluster, "alpha", lck.LckFlag.NO_QUEUE) is lck.LckStatus.GRANTED

@@ -172,7 +172,7 @@ class Amf(Service):
                 self._lost.begin_leases()
             self._wait_to_begin()
             self.look()
-            if self._settled and not self.table.decides:
+            if self._settled and not (self.table.decides and self._maintenance.all_confirm):
                 self._greet()  # who speaks may wait for it
             if self._settled and self.speaks:
                 self._order(Function.CONTINUE)
@@ -466,6 +466,9 @@ class Amf(Service):
         before = self.table.ordered_at
         adopt_orders(self.table, rest_of(message))
         if self.table.ordered_at > before:
+            if before:
+                text = f"Locks and maintenance are now as node {nodeid} knows them: it has the latest order"
+                self.context.log(LOG_WARNING, text)
             self._orders_changed()
 
     def _orders_changed(self) -> None:

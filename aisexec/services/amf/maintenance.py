@@ -25,7 +25,7 @@ class Maintenance:
         self._order = order
         self._ring_seq = 0
         self._confirming: set[int] = set()
-        """Members that speak for themselves."""
+        """Members that speak for themselves, by their greetings: the same on all."""
         self._said: dict[int, tuple[int, int]] = {}
         """In this ring, of these nodes: after which order, and by which amf.conf."""
         self._stored: tuple[int, set[int]] = (0, set())
@@ -33,7 +33,7 @@ class Maintenance:
     def new_ring(self, ring_seq: int) -> None:
         """What was said before does not count."""
         self._ring_seq = ring_seq
-        self._confirming = {self._context.nodeid}
+        self._confirming = set()
         self._said = {}
 
     def greeted(self, nodeid: int, greeting: int, ring: int) -> None:

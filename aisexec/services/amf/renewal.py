@@ -37,7 +37,7 @@ def renewed(old: Table, cluster: Cluster, *, waits: bool = True) -> Table:
                 new.leftovers.setdefault(after, set()).add(old.cluster.units[unit].nodeid)
         if before in old.leftovers:
             new.leftovers.setdefault(after, set()).update(old.leftovers[before])
-    if waits:
+    if waits or len(old.present) == 1:
         _wait_for_old(old, new, instances)
     return new
 

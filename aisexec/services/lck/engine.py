@@ -19,6 +19,7 @@ and beside them in aisexec.services:
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from copy import copy
 from functools import partial
 from typing import ClassVar
 
@@ -43,7 +44,7 @@ from aisexec.services.lck.numbers import Numbers
 from aisexec.services.lck.outbox import Outbox
 from aisexec.services.lck.relocks import Relocks
 from aisexec.services.lck.requests import Program, Requests, Telling
-from aisexec.services.lck.table import Table
+from aisexec.services.lck.table import Lock, Table
 from aisexec.services.lease import Lease
 from aisexec.services.lost_nodes import Claim, LostNodes
 from aisexec.services.messages import exec_id
@@ -52,7 +53,7 @@ from aisexec.services.precedence import with_newest
 from aisexec.services.serials import MICROSECOND, Key
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.lck import SERVICE_NAME, LckOpenFlag, LckRequest
+from aisexec_ipc.layouts.lck import SERVICE_NAME, LckFlag, LckOpenFlag, LckRequest
 
 
 class Lck(Service):
@@ -399,8 +400,17 @@ class Lck(Service):
                 if not locks:
                     yield Entry(resource.name, opened)
             for lock in (*resource.held.values(), *resource.waiting.values()):
-                yield Entry(resource.name, lock.opened, lock)
+                yield Entry(resource.name, lock.opened, self._as_it_is_left(lock))
         yield from self._contested.unlisted(self._staying)
+
+    def _as_it_is_left(self, lock: Lock) -> Lock:
+        """A node that knows of no quorum any more was started anew: its programs have gone."""
+        theirs = self._exchange.heard.get(lock.key.nodeid)
+        is_new = theirs is not None and self._quorate_ring and not theirs.quorate_ring
+        if is_new and lock.number and lock.flags & LckFlag.ORPHAN:
+            lock = copy(lock)
+            lock.orphan = True
+        return lock
 
     def _state(self, nodeid: int, message: bytes) -> None:
         self._exchange.hear(nodeid, message)

@@ -247,6 +247,7 @@ class Simulation:
         network = self.network
         if not network.services:
             return
+        self._settle(network.now + self.settings.token)  # the end of something may be on its way
         for node in network.nodes.values():
             node.hold("end")
         for node in network.nodes.values():

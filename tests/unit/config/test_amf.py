@@ -280,3 +280,9 @@ def test_warnings_about_quorum(tmp_path: Path, quorum: str, expected: str) -> No
     found = [line for line in messages(configure(tmp_path, rest=two + quorum)) if "service" in line]
     assert len(found) == bool(expected)
     assert all(expected in line for line in found)
+
+
+def test_a_fence_without_services_never_runs(tmp_path: Path) -> None:
+    one = nodelist("nodeid:1 ring0_addr:192.0.2.1")
+    (line,) = messages(configure(tmp_path, rest=one + "amf {\nfence: x\n}\n"))
+    assert "there are none" in line

@@ -56,6 +56,8 @@ def test_it_can_be_used(block: Block, tmp_path: Path) -> None:
     (tmp_path / "corosync.conf").write_text(text)
     if kind(block) == "amf.conf":
         (tmp_path / "amf.conf").write_text(block.text)
+    elif "fence:" in text:
+        (tmp_path / "amf.conf").write_text("service web {\n    run = /bin/true\n}\n")
     on = replace(machine("alpha", addresses_of(text)), read_key=lambda path: bytes(range(256)))
     assert all_messages(load(str(tmp_path / "corosync.conf"), {}), on) == []
 

@@ -162,7 +162,10 @@ class _Judge:
 
         Or have others chosen between versions of it?  Their choice is a version of its own.
         """
-        own = {passage.ring for passage in self._passages[record.life]}
+        passages = self._passages[record.life]
+        own = {passage.ring for passage in passages}
+        # Others may have left that ring long before this node did.
+        since = max((one.at for one in passages if one.at < since), default=since)
         return bool(self._choices.get(ident, set()) - own) or any(
             change.name == checkpoint and change.end >= since and change.begin <= record.at
             for change in self._changes
