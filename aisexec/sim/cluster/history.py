@@ -363,6 +363,8 @@ class History:
     """When the last fault was taken back."""
     stood_still: list[tuple[float, float, int]] = field(default_factory=list)
     """From when until when which node did not run, though it was up."""
+    jitter: float = 0.0
+    """Seconds by which the network has delayed frames at some time."""
     ended_at: float = 0.0
     last_words: float = float("inf")
     """What services send from then on may not be delivered any more."""

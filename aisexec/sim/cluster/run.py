@@ -198,6 +198,8 @@ class Simulation:
         network, history = self.network, self.network.history
         history.limits = limits(self.settings)
         history.healed_at = self.plan.heal
+        jitters = (float(step.arguments[0]) for step in self.plan.steps if step.verb == "jitter")
+        history.jitter = max(jitters, default=0.0)
         result = Result(self.plan, history)
         try:
             self._phases()

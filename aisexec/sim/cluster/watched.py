@@ -164,6 +164,7 @@ class WatchedExecutive(Executive):
 
     def configuration(self, change: Configuration) -> None:
         world, life = self.node.world, self.node.life
+        self._behind_barrier.submit()  # as is done first below: it was said before the ring broke
         if change.transitional:
             world.record(Transitional(world.now, life, change.ring_id, change.members))
         else:

@@ -12,7 +12,10 @@ PROPERTY = "failover replicas"
 CHANGES: Final = ("promoted", "demoted", "ended")
 
 KNOWN_TIME: Final = 1.0
-"""Seconds after which all nodes of a ring know a score and have acted on it."""
+"""Seconds after which all nodes of a ring know a score and have acted on it, ..."""
+
+HOPS: Final = 20
+"""... and how often the token is passed on for that, where the network delays it."""
 
 
 class _Replica:
@@ -59,7 +62,7 @@ def check(history: History) -> None:
                 # One whose executive was started anew goes on with its order: nobody has newer data.
                 stays = last is not None and last[0] == record.life[0] and last != record.life
                 if not (ordered or stays):
-                    _check_best(record, replicas)
+                    _check_best(record, replicas, KNOWN_TIME + HOPS * history.jitter)
                 last = record.life
 
 
@@ -74,14 +77,14 @@ def _check_one(service: str, record: Heard, other: Heard | None) -> None:
         raise Violation(PROPERTY, text, (other, record))
 
 
-def _check_best(record: Heard, replicas: dict[int, _Replica]) -> None:
+def _check_best(record: Heard, replicas: dict[int, _Replica], known_time: float) -> None:
     here = replicas.setdefault(record.life[0], _Replica())
     members, since = here.ring
-    if here.score is None or record.at - since < KNOWN_TIME:
+    if here.score is None or record.at - since < known_time:
         return
     for nodeid in members:
         other = replicas.get(nodeid, here)
-        known = other.score is not None and record.at - max(other.score[1], other.ring[1]) > KNOWN_TIME
+        known = other.score is not None and record.at - max(other.score[1], other.ring[1]) > known_time
         if known and other.score is not None and other.score[0] > here.score[0]:
             text = f"node {record.life[0]} with score {here.score[0]} is promoted, not node {nodeid}"
             raise Violation(PROPERTY, f"{text}, which has {other.score[0]}", (record,))
