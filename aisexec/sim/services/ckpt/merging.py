@@ -52,8 +52,10 @@ def check(history: History) -> None:
 def _check_names(now: Held, brought: list[Held]) -> None:
     """What nobody has deleted stays, unless another one has its name."""
     names = {one.name for one in now.content.checkpoints.values() if not one.unlinked}
-    deleted = now.content.deleted.union(*(record.content.deleted for record in brought))
+    deleted = set().union(*(record.content.deleted for record in brought))
     all_of = [(by, ident, one) for by in brought for ident, one in by.content.checkpoints.items()]
+    # The one that was kept has ended at once, as nobody has it open.
+    names |= {one.name for _, ident, one in all_of if ident in now.content.deleted - deleted}
     deleted |= {ident for _, ident, one in all_of if one.unlinked or one.durable}
     for record, ident, one in all_of:
         lasts = one.attributes.retention_duration > 0 and ident not in deleted
