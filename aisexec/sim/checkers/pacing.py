@@ -17,10 +17,17 @@ KEPT_MAX: Final = 0.015
 def check(history: History) -> None:
     """Visit by visit."""
     for record in history.records:
-        if isinstance(record, TokenKept) and record.seconds > KEPT_MAX:
+        if isinstance(record, TokenKept) and record.seconds - _stood_still(history, record) > KEPT_MAX:
             raise Violation(
                 PROPERTY,
                 f"{name(record.life)} has kept the token for {record.seconds * 1000:.1f} ms until"
                 f" {record.at:.6f}, waiting for its programs",
                 (record,),
             )
+
+
+def _stood_still(history: History, record: TokenKept) -> float:
+    """Seconds of that visit in which the node did not run."""
+    begin = record.at - record.seconds
+    own = ((since, until) for since, until, nodeid in history.stood_still if nodeid == record.life[0])
+    return sum(max(0.0, min(until, record.at) - max(since, begin)) for since, until in own)
