@@ -2,6 +2,7 @@
 
 import pytest
 
+from aisexec.durable.recovery import recover
 from aisexec.icmap import text
 from aisexec.services.ckpt.engine import Ckpt
 from aisexec.services.ckpt.records import load_checkpoints
@@ -47,6 +48,17 @@ def test_a_checkpoint_becomes_durable_when_all_nodes_have_it(after):
     plan += "".join(f"2 ckpt.create 1 11 {name} 60000 end\n" for name in names)
     plan += f"8 start 3\n7 use 2 12 ckpt\n{8 + after} ckpt.open 2 12 one end\n12 ckpt.open 2 12 one end\n"
     assert seen(plan, on_disk, durable_at=7.0) == [{b"one": [name.encode() for name in names]}] * 3
+
+
+def test_a_queue_becomes_durable_when_all_nodes_have_its_messages():
+    plan = "2 use 1 11 msg\n2 msg.open 1 11 one 900000 end\n2 msg.send 1 11 one 8 60000 1\n2 msg.close 1 11\n"
+    plan += "3 crash 3\n8 start 3\n7 use 2 12 msg\n8.1 msg.open 2 12 one 900000 end\n"
+    plan += "11 msg.close 2 12\n12 msg.open 2 12 one 900000 end\n"
+
+    def long_ones(node):
+        return sum(len(value) > 60000 for value in recover(node.disk.read()).entries.values())
+
+    assert seen(plan, long_ones, durable_at=7.0, service="msg") == [8] * 3
 
 
 APART = """

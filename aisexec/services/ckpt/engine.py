@@ -331,9 +331,7 @@ class Ckpt(Service):
         durable = bool(request.open_flags & CkptOpenFlag.DURABLE)
         keeping = self._keeping if durable else None
         known = self.registry.table.named(name)
-        becomes = keeping is not None and (known is None or not known.durable)
-        is_change = becomes and known is not None and self._exchange.rules > Rules.QUORUM
-        if keeping is not None and becomes and (not keeping.goes_on or (is_change and is_on_its_way(known))):
+        if keeping is not None and self._cannot_be_durable_now(keeping, known):
             self._done(nodeid, operation.serial, CsError.TRY_AGAIN)
             return
         error, opened = self.registry.open(
@@ -342,7 +340,7 @@ class Ckpt(Service):
         if keeping is None or opened is None or opened.durable:
             self._done(nodeid, operation.serial, error, opened)
             return
-        if is_change:
+        if opened is known and self._exchange.rules > Rules.QUORUM:
             opened.version[nodeid] = operation.serial  # so that a deletion elsewhere does not know all of it
         keeping.add(opened)
         if opened is known or nodeid != self.context.nodeid:
@@ -353,6 +351,11 @@ class Ckpt(Service):
                 self._outbox.undecided.append(one)
             else:
                 keeping.wait(one)
+
+    def _cannot_be_durable_now(self, keeping: Keeping, known: Checkpoint | None) -> bool:
+        if known is not None and known.durable:
+            return False
+        return not keeping.goes_on or (is_on_its_way(known) and self._exchange.rules > Rules.QUORUM)
 
     def _close(self, nodeid: int, message: bytes) -> None:
         checkpoint, operation = self._whole(nodeid, message)

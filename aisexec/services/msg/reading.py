@@ -55,6 +55,10 @@ def received(
     return MSG_RECEIVED_RESPONSE.pack(MsgReceivedResponse(request, size, error, ticket, 0, 0, 0, 0, message))
 
 
+def _request_with(ticket: int) -> int:
+    return MsgRequest.WAIT if ticket else MsgRequest.GET
+
+
 @dataclass(slots=True, kw_only=True)
 class Get(Awaited):
     """A call that waits for a message."""
@@ -125,7 +129,6 @@ class Held(NamedTuple):
     priority: int
     place: int
     client: int
-    request: int
     room: int
     stored: bytes
     until: float
@@ -137,6 +140,11 @@ class Held(NamedTuple):
     """In another part of the cluster."""
     left: bool = False
     """It had left the queue when nodes met last: places are others since."""
+
+    @property
+    def request(self) -> int:
+        """That is to be answered."""
+        return _request_with(self.ticket)
 
     @property
     def gone(self) -> bool:
@@ -247,7 +255,7 @@ class Reading:
 
     def take(self, reader: Reader, client: int, room: int, until: float, ticket: int = 0) -> bool:
         """Give the next message to a client; False when there is none.  until, ticket: see Held."""
-        request = MsgRequest.WAIT if ticket else MsgRequest.GET
+        request = _request_with(ticket)
         priority, stored = self._next(reader)
         if not stored:
             reader.announced = 0  # a program that finds nothing may wait for the next event
@@ -259,7 +267,7 @@ class Reading:
             return True
         place = self._took(reader, priority)
         if self.removes_first:
-            held = Held(reader, priority, place, client, request, room, stored, until, ticket)
+            held = Held(reader, priority, place, client, room, stored, until, ticket)
             self._held[self.tell()] = held
             return True
         self._context.respond(client, received(request, CsError.OK, stored=stored))
