@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from aisexec.sim.plans.plan import NetworkProfile, Plan, Votes
 from aisexec.sim.plans.reunions import draw_reunion
-from aisexec.sim.plans.service_work import early_programs, service_work, writers_at_outages
+from aisexec.sim.plans.service_work import company, early_programs, service_work, writers_at_outages
 from aisexec.sim.plans.step import Step, Times
 from aisexec.sim.plans.troubles import draw_trouble
 from aisexec.sim.services.registry import SERVICES
@@ -63,7 +63,7 @@ FAULT_KINDS: dict[str, dict[str, int]] = {
         "outage": 10, "unplug": 3, "stall": 3, "full": 1, "rot": 1, "crash": 2, "lose": 1, "leave": 3,
         "partition": 4, "parting": 2, "pause": 1, "unvoted": 2, "alone": 1, "lossy": 1,
     },
-    "reunions": {"reunion": 20, "parting": 2, "lossy": 1, "pause": 1},
+    "reunions": {"reunion": 20, "parting": 2, "leave": 2, "lossy": 1, "pause": 1},
 }  # fmt: skip
 """Weights."""
 FAULT_KINDS["queues"] = FAULT_KINDS["power"]
@@ -80,6 +80,9 @@ FAULT_COUNTS = {"storm": (21, 27), "merges": (1, 2), "reunions": (2, 4), "power"
 
 COUNTS = {"reunions": 5}
 """Nodes, where it is not left to the seed."""
+
+TOKENS = {"reunions": (0.5, 0.5, 1.0)}
+"""Token timeouts, where not the usual ones: with longer ones parts meet as fast, and idle for longer."""
 
 KEYS = {"power": {"ckpt.durable": "*"}, "queues": {"msg.durable": "*"}}
 """Of the services' configuration."""
@@ -125,7 +128,7 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
     draw = random.Random(seed * 2 + 1)
     count = nodes or COUNTS.get(profile) or draw.choice(NODE_COUNTS)
     ids = tuple(sorted(draw.sample(range(1, max(2 * count, 10)), count)))
-    timeouts = _timeouts(draw, count, seed)
+    timeouts = _timeouts(draw, count, seed, TOKENS.get(profile, (0.5, 1.0, 3.0)))
     heal = round(draw.uniform(2.0, 8.0) * timeouts["token"] * LENGTHS.get(profile, 1), 4)
     ground = Ground(draw, ids, heal, timeouts["token"], timeouts["consensus"])
     kinds = FAULT_KINDS[profile]
@@ -137,6 +140,7 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
     steps.extend(_work(ground, safe=profile == "safe"))
     times = Times(heal * 1.02, timeouts["token"])
     steps.extend(service_work(seed, ids, times, profile))
+    steps.extend(company(seed, ids, times, profile))
     steps.extend(Step(heal, "start", (str(n),)) for n in ids if draw.random() < 0.9)
     steps.extend(early_programs(seed, steps))
     if profile == "power":
@@ -153,9 +157,9 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
     )
 
 
-def _timeouts(draw: random.Random, nodes: int, seed: int) -> dict[str, float]:
+def _timeouts(draw: random.Random, nodes: int, seed: int, tokens: Sequence[float]) -> dict[str, float]:
     """In the proportions corosync.conf(5) derives from the token timeout."""
-    token = draw.choice((0.5, 1.0, 3.0)) + 0.05 * max(0, nodes - 2)
+    token = draw.choice(tokens) + 0.05 * max(0, nodes - 2)
     retransmit = token / 4.2
     return {
         "token": round(token, 4),
@@ -183,7 +187,7 @@ def _network(draw: random.Random, profile: str) -> NetworkProfile:
         loss=draw.choice((0.0, 0.0, 0.0, 0.01)) if profile != "calm" else 0.0,
         checksum=draw.choice((0.0, 1.0)) if profile == "hostile" else 1.0,
         drift=draw.choice((0.0, 0.001, 0.05)),
-        knet=float(profile == "reunions" and draw.random() < 0.5),
+        knet=float(profile == "reunions" and draw.random() < 0.25),
     )
 
 

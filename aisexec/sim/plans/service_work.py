@@ -6,7 +6,7 @@ It is drawn from a source of its own: all else in a plan is as it would be witho
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from aisexec.sim.plans.step import NAMES, Step, Times, Worker
 from aisexec.sim.plans.troubles import draw_trouble
@@ -24,6 +24,17 @@ LATER_CHANCE = 0.1
 LATER = ("msg", "lck")
 """... and those that came later: of plans without any, so that all others stay as they were."""
 
+OWN_WORK: Mapping[str, Callable[[random.Random, Sequence[int], Times], list[Step]]] = {
+    "merges": draw_same_checkpoints,
+    "power": draw_durable_checkpoints,
+    "queues": draw_durable_queues,
+    "reunions": draw_same_queues,
+}
+"""By profile."""
+
+COMPANY_CHANCE = 0.1
+"""Of a plan for one service to have programs with queues, too; with AMF also of having some with locks."""
+
 WRITERS_MAX = 3
 """Of a plan, that write just when the power goes."""
 
@@ -31,14 +42,9 @@ WRITERS_MAX = 3
 def service_work(seed: int, nodes: Sequence[int], times: Times, profile: str) -> list[Step]:
     """The programs of a plan. profile: one of SERVICES has much of its work, others a little of any."""
     draw = random.Random(f"services {seed}")
-    if profile == "merges":
-        return draw_same_checkpoints(draw, nodes, times)
-    if profile == "power":
-        return draw_durable_checkpoints(draw, nodes, times)
-    if profile == "queues":
-        return draw_durable_queues(draw, nodes, times)
-    if profile == "reunions":
-        return draw_same_queues(draw, nodes, times)
+    if profile in OWN_WORK:
+        steps = OWN_WORK[profile](draw, nodes, times)
+        return steps + _troubles(draw, steps, times)
     if profile in SERVICES:
         chosen, most = (profile,), 3
     elif draw.random() < MIXED_CHANCE:
@@ -47,10 +53,37 @@ def service_work(seed: int, nodes: Sequence[int], times: Times, profile: str) ->
         chosen, most = (later.choice(LATER),), 1
     else:
         return []
+    steps = _programs(draw, nodes, times, chosen, most, 5000)
+    if profile in SERVICES:
+        scenes = SERVICES[profile].draw_scenes(draw, nodes, times)
+        steps += scenes + _troubles(draw, scenes, times)
+    return steps
+
+
+def company(seed: int, nodes: Sequence[int], times: Times, profile: str) -> list[Step]:
+    """Programs of a second service, in profiles that are for one."""
+    draw = random.Random(f"company {seed}")
+    steps: list[Step] = []
+    if profile in (*SERVICES, "merges", "power") and profile != "msg" and draw.random() < COMPANY_CHANCE:
+        steps += _programs(draw, nodes, times, ("msg",), 1, 8000)
+    if profile == "amf" and draw.random() < COMPANY_CHANCE:
+        steps += _programs(draw, nodes, times, ("lck",), 2, 8500)
+    return steps
+
+
+def _troubles(draw: random.Random, steps: Sequence[Step], times: Times) -> list[Step]:
+    """Of the programs that these steps have."""
+    begun = [(*step.arguments[:2], step.at) for step in steps if step.verb == "use"]
+    return [step for node, pid, at in begun for step in draw_trouble(draw, node, pid, at, times.timeout)]
+
+
+def _programs(
+    draw: random.Random, nodes: Sequence[int], times: Times, chosen: Sequence[str], most: int, pid: int
+) -> list[Step]:
+    """On each node up to `most`, with the pids behind `pid`."""
     steps: list[Step] = []
     alone = draw.choice(nodes) if draw.random() < 0.5 else 0
     """Node of the only programs that change anything: nothing of theirs may be lost in a merge."""
-    pid = 5000
     for node in nodes:
         for _ in range(draw.randint(1, most)):
             pid += 1
@@ -62,8 +95,6 @@ def service_work(seed: int, nodes: Sequence[int], times: Times, profile: str) ->
             if draw.random() < 0.2:
                 steps.append(worker.step("exit"))
             steps.extend(draw_trouble(draw, worker.node, worker.pid, begin, times.timeout))
-    if profile in SERVICES:
-        steps += SERVICES[profile].draw_scenes(draw, nodes, times)
     return steps
 
 
@@ -81,7 +112,7 @@ def early_programs(seed: int, steps: Sequence[Step]) -> list[Step]:
         return []
     draw = random.Random(f"early {seed}")
     found: list[Step] = []
-    for pid, start in enumerate((step for step in steps if step.verb == "start"), 5901):
+    for pid, start in enumerate((step for step in steps if step.verb == "start"), 9001):
         if draw.random() < 0.5:
             program = start.arguments[0], str(pid)
             found.append(Step(start.at, "use", (*program, "msg")))

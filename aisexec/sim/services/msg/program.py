@@ -58,7 +58,7 @@ class MsgProgram(Caller):
     # What the plan wants of it.
 
     def want_open(self, name: str, size: str, time: str) -> None:
-        """Created if it is not there; others may have it."""
+        """Created if it is not there; others may have it.  Every other program is called back for messages."""
         if self._name:
             return
         self._number += 1
@@ -74,7 +74,7 @@ class MsgProgram(Caller):
             layout.size,
             self._number,
             attributes,
-            MsgOpenFlag.CREATE,
+            MsgOpenFlag.CREATE | (MsgOpenFlag.RECEIVE_CALLBACK if self.pid % 2 else 0),
             pack_name(name.encode()),
         )
         self.call("open", request, self._number, name, stays)
