@@ -120,6 +120,7 @@ def scene(tmp_path: Path, extra: str) -> Iterator[Scene]:
     try:
         scene.cluster.start()
         assert scene.wait_for().node == "node1"
+        scene.answered("node1")
         yield scene
     finally:
         scene.close()
