@@ -28,6 +28,8 @@ from aisexec.services.base import Context
 from aisexec.services.deadlines import Deadlines
 from aisexec.services.lease import lease
 from aisexec.services.lease_length import STOPPING
+from aisexec.services.options import ExecutiveOptions
+from aisexec.services.votequorum.config import TWO_NODE_KEY
 from aisexec.totem.types import Configuration
 from aisexec_ipc.votes import votes_needed
 
@@ -44,7 +46,7 @@ class LostNodes:
     """As one node sees them."""
 
     def __init__(self, context: Context, over: Callable[[int], None], sure: Callable[[], None]) -> None:
-        """over: the lease of this node is.  sure: nothing is to be doubted any more."""
+        """over: the lease of this node is.  sure: the claim may be another one now."""
         self._context = context
         self._over = over
         self._sure = sure
@@ -61,6 +63,33 @@ class LostNodes:
         self._left_ring: dict[int, float] = {}
         """When the last ring ended in which a node was, for those that are away."""
         self._was_without_quorum = False
+        self._unaware: set[int] = set()
+        """Partners that were lost when a reload ended `two_node`: they go on by it."""
+        context.map.track(TWO_NODE_KEY, lambda change: sure())
+        self.removed: dict[str, int] = {}
+        """Lost nodes that a reload has taken out of the nodelist, by their names."""
+
+    @property
+    def two_node(self) -> bool:
+        """A partner may have quorum without this node."""
+        return self._has_two_node(self._context.options) or bool(self._unaware)
+
+    def _has_two_node(self, options: ExecutiveOptions) -> bool:
+        """Votequorum follows the map, too, and does not follow all of a reload."""
+        return options.quorum.two_node or bool(self._context.map.number(TWO_NODE_KEY))
+
+    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+        """A reload reaches members only."""
+        if self._has_two_node(old):
+            self._unaware |= self._unproven(old.addresses.keys())
+        self._unaware &= new.addresses.keys()
+        names = {**self.removed, **{name: nodeid for nodeid, name in old.names.items()}}
+        removed = self.since.keys() - new.addresses.keys()
+        self.removed = {name: nodeid for name, nodeid in names.items() if nodeid in removed}
+
+    def _unproven(self, nodes: Set[int]) -> set[int]:
+        """Those that are not here, and may have something."""
+        return set(nodes) - set(self._context.members) - self._departed - self.gone
 
     @property
     def provided(self) -> bool:
@@ -75,7 +104,7 @@ class LostNodes:
 
     def may_be_replaced(self, *, takes_over: bool) -> bool:
         """Will others take what this node has if they do not hear it for a lease?"""
-        partner_waits = self.provided and self._context.options.quorum.two_node and not takes_over
+        partner_waits = self.provided and self._has_two_node(self._context.options) and not takes_over
         return not (partner_waits or self.is_only_node)
 
     @property
@@ -88,7 +117,7 @@ class LostNodes:
 
         takes_over: of two nodes that both have quorum alone, one may take the other's place.
         """
-        context, options = self._context, self._context.options
+        context = self._context
         if self.provided and not context.quorate:
             self._was_without_quorum = True
         elif self._was_without_quorum and self._has_device and self._somebody_is_away:
@@ -99,18 +128,16 @@ class LostNodes:
             return False
         if not self.provided:
             return True
-        if not context.quorate or not options.quorum.two_node:
+        if not context.quorate or not self.two_node:
             return context.quorate
-        partner_is_lost = options.addresses.keys() - set(context.members) - self._departed - self.gone
-        return takes_over or not partner_is_lost
+        return takes_over or not self._unproven(context.options.addresses.keys())
 
     def may_keep(self) -> bool:
         """Could nobody else take over what this part had when it lost its partner?
 
         Of two nodes that both have quorum alone, neither takes the other's place by itself.
         """
-        quorum = self._context.options.quorum
-        return self.provided and not self.doubts and quorum.two_node and self._context.quorate
+        return self.provided and not self.doubts and self.two_node and self._context.quorate
 
     @property
     def _has_device(self) -> bool:
@@ -124,6 +151,7 @@ class LostNodes:
         """It cannot do anything, and need not be waited for; all services of this node hear of it."""
         if nodeid not in self.gone:
             self.gone.add(nodeid)
+            self._unaware.discard(nodeid)
             self._context.tell_off(nodeid)
 
     def suspect(self, nodes: Set[int]) -> None:
@@ -167,6 +195,7 @@ class LostNodes:
         """
         now = self._context.now
         self._departed -= present
+        self._unaware.difference_update(self._context.members)
         self.gone -= present | set(self._context.members)
         before = {} if merged else self.since
         lost = sorted(known - self._departed - present)
@@ -185,8 +214,7 @@ class LostNodes:
         too few for quorum, there may have been a later one, with nodes that have forgotten it since.
         learnt: this node was not among them.  Else a doubt stays: some may only have heard of that ring.
         """
-        quorum = self._context.options.quorum
-        enough = remembering >= votes_needed(quorum.expected_votes, 0, two_node=quorum.two_node)
+        enough = remembering >= votes_needed(self._node_votes + self._device_votes, 0, two_node=self.two_node)
         if learnt or not self._somebody_is_away:
             self._doubted_until = 0.0
         if self.provided and not enough and self._somebody_is_away:
@@ -199,9 +227,19 @@ class LostNodes:
 
     @property
     def _somebody_is_away(self) -> bool:
-        quorum = self._context.options.quorum
-        nodes = quorum.expected_votes - (quorum.device.votes if quorum.device is not None else 0)
-        return len(self._context.members) < nodes
+        return len(self._context.members) < self._node_votes
+
+    @property
+    def _node_votes(self) -> int:
+        """What is expected need not include the votes of a device."""
+        options = self._context.options
+        listed = len(options.addresses) if self._has_device else 0
+        return max(options.quorum.expected_votes - self._device_votes, listed)
+
+    @property
+    def _device_votes(self) -> int:
+        device = self._context.options.quorum.device
+        return 0 if device is None else device.votes
 
     def _doubt_for_a_lease(self) -> None:
         patience = lease(self._context) + STOPPING

@@ -24,10 +24,11 @@ from tests.harness.simulated import FAST, Client, Cluster
 NAMES = ("alpha", "beta", "gamma", "delta", "epsilon", "zeta", "eta", "theta")
 
 
-def described(text, count):
+def described(text, count, without=""):
     """amf.conf of a cluster with so many nodes."""
     problems = Problems()
     listed = [Node(n, f"192.0.2.{n}", name) for n, name in enumerate(NAMES[:count], start=1)]
+    listed = [node for node in listed if node.name != without]
     cluster = build_cluster(parse(text.encode(), "amf.conf", problems), listed, problems)
     assert not problems.found, problems.found
     return cluster

@@ -2,14 +2,16 @@
 
 from dataclasses import replace
 
-from aisexec.icmap import u8, u32
+import pytest
+
+from aisexec.icmap import text, u8, u32
 from aisexec.services.amf.model import NOTHING
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.sa import pack_name
-from tests.harness.failover import Failover
+from tests.harness.failover import Failover, described
 from tests.harness.simulated import Client
 
 DB = "service db {\n run = /usr/bin/db\n}\n"
@@ -127,3 +129,75 @@ def test_locks_hear_of_it_each_time_that_a_node_is_gone():
     met(cluster)
     is_gone()
     assert asks_for_lock(cluster, "alpha", lck.LckFlag.NO_QUEUE) is lck.LckStatus.GRANTED
+
+
+def rewrite(cluster, name, keys=(), **changes):
+    """Its corosync.conf, and a reload there."""
+    node = cluster.node(name)
+    node.options = replace(node.options, keys={**node.options.keys, **dict(keys)}, **changes)
+    cluster.reload(DB, name, at=name)
+
+
+ONE_VOTE = {"quorum.expected_votes": u32(1), "quorum.two_node": u8(0)}
+
+
+def test_two_node_counts_however_votequorum_has_got_it():
+    """As with corosync-cmapctl."""
+    cluster = Failover(DB, 2, {"quorum.expected_votes": u32(2)}).start()
+    assert cluster.runs("db", "alpha")
+    for node in cluster.nodes.values():
+        node.executive.map.set("quorum.two_node", u8(1))
+        node.carry_out()
+    cluster.pass_time(1)
+    parted(cluster)
+    assert not cluster.wait(lambda: cluster.running("db") != ["alpha"], 20.0)
+
+
+def test_a_partner_that_has_not_heard_of_the_end_of_two_node_is_waited_for():
+    cluster = on_beta()
+    parted(cluster)
+    rewrite(cluster, "alpha", ONE_VOTE, quorum=QuorumOptions(expected_votes=1))
+    assert not cluster.wait(lambda: cluster.running("db") != ["beta"], 20.0)
+    cluster.node("beta").power_off()
+    assert cluster.order(Operation.GONE, "beta") == "OK"
+    assert cluster.runs("db", "alpha")
+
+
+def test_a_takeover_that_is_allowed_long_after_the_loss_takes_place():
+    cluster = on_beta()
+    cluster.node("beta").power_off()
+    cluster.pass_time(20)
+    rewrite(cluster, "alpha", {"amf.two_node_takeover": text("yes")})
+    assert cluster.runs("db", "alpha")
+
+
+def with_a_fence_that_fails():
+    cluster = Failover(DB, 3, {"quorum.expected_votes": u32(3), "amf.fence": text("/bin/off")})
+    for node in cluster.nodes.values():
+        node.options = replace(node.options, names={1: "alpha", 2: "beta", 3: "gamma"})
+    assert cluster.start().runs("db", "alpha")
+    cluster.outlets.fails = True
+    cluster.node("alpha").power_off()
+    assert not cluster.wait(lambda: cluster.running("db"), 20.0)
+    return cluster
+
+
+def test_a_fence_that_is_not_required_any_more_is_not_waited_for():
+    cluster = with_a_fence_that_fails()
+    for name in ("gamma", "beta"):
+        rewrite(cluster, name, {"amf.fence_required": text("no")})
+    assert cluster.runs("db", "beta")
+
+
+@pytest.mark.parametrize("name", ["alpha", "1"])
+def test_a_node_can_be_gone_that_is_not_in_the_nodelist_any_more(name):
+    cluster = with_a_fence_that_fails()
+    for nodeid in (2, 3):
+        node = cluster.nodes[nodeid]
+        left = {other: address for other, address in node.options.addresses.items() if other != 1}
+        amf = described(DB, 3, without="alpha")
+        node.options = replace(node.options, addresses=left, names={2: "beta", 3: "gamma"}, amf=amf)
+    cluster.node("beta").reload()
+    cluster.pass_time(5)
+    assert cluster.order(Operation.GONE, name, at="beta") == "OK"
+    assert cluster.runs("db", "beta")

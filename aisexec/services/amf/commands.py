@@ -94,7 +94,7 @@ class Commands:
 
     def _partner(self, table: Table) -> Iterator[str]:
         """Of two nodes one has come back alone."""
-        if table.decides or not self._context.options.quorum.two_node:
+        if table.decides or not self._takeover.lost.two_node:
             return
         for node in table.cluster.nodes:
             if node.nodeid not in table.present:
@@ -114,7 +114,7 @@ class Commands:
         options, there = self._context.options, self._table().present
         if not options.votequorum:
             return True
-        if options.quorum.two_node:
+        if self._takeover.lost.two_node:
             return there.isdisjoint(lost) or self._context.map.text("amf.two_node_takeover") == "yes"
         return len(there.difference(lost)) >= votes_needed(options.quorum.expected_votes, 0)
 
@@ -122,8 +122,8 @@ class Commands:
         """An operator says that a lost node is off.  Locks wait for nodes that have no services, too."""
         if named is not None and named.entity is not Entity.NODE:
             return CsError.INVALID_PARAM, "only a node can be gone"
-        options = self._context.options
-        nodes = {str(nodeid): nodeid for nodeid in options.addresses}
+        options, lost = self._context.options, self._takeover.lost
+        nodes = {str(nodeid): nodeid for nodeid in (*options.addresses, *lost.since)} | lost.removed
         nodes.update((text, nodeid) for nodeid, text in options.names.items())
         nodeid = nodes.get(name) if named is None else named.number
         if nodeid is None:

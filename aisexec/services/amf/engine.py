@@ -160,6 +160,9 @@ class Amf(Service):
 
         What was ordered by the old one and comes later is passed over by all: it is said again.
         """
+        self._lost.reconfigured(old, new)
+        if self.table.decides:
+            self._lost.begin_leases()  # why they were not enough may be over
         if new.amf != self.table.cluster:
             self.table = renewed(self.table, new.amf, waits=self._maintenance.all_confirm)
             self.local.use(self.table)
@@ -168,8 +171,6 @@ class Amf(Service):
             self.local.tell_again()
             if not self.takes_part:
                 self._meeting.files_differ()
-            if self.table.decides:
-                self._lost.begin_leases()
             self._wait_to_begin()
             self.look()
             if self._settled and not (self.table.decides and self._maintenance.all_confirm):
@@ -550,14 +551,14 @@ class Amf(Service):
     def _go(self, nodeid: int, op: AmfOp, message: bytes) -> None:
         if op.number != self._ring_seq or nodeid != min(self.table.present, default=0):
             return
-        allowed = bool(op.detail)
+        allowed, kept = bool(op.detail), self.table.kept is not None
         if allowed and self._lost.provided:
             self._meeting.quorate_ring = self.context.newest_quorum.of(self._ring_seq)
         if allowed and op.detail == Claim.OWN:
             self.table.keep()
         elif self.table.kept is not None:
             self.table.keep_all()
-        if allowed and not self.table.decides:
+        if allowed and (not self.table.decides or (kept and self.table.kept is None)):
             self._takeover.begin_leases()
         self.table.decides = allowed
         self._lease.valid = allowed and self._settled

@@ -62,7 +62,7 @@ class Takeover:
     @property
     def _partner_is_unknown(self) -> bool:
         """It is back, has gone on with what it had, and has not said yet what that is."""
-        table, two_node = self._engine.table, self._context.options.quorum.two_node
+        table, two_node = self._engine.table, self.lost.two_node
         waits = self.lost.provided and two_node and not self._takes_over and table.phase is Phase.WORKING
         return waits and bool(table.silent)
 
@@ -127,7 +127,7 @@ class Takeover:
 
     def _delay(self, nodeid: int) -> float:
         """Both halves of two nodes want to do it: who runs less waits, and of equals the higher number."""
-        if not self._context.options.quorum.two_node:
+        if not self.lost.two_node:
             return 0.0
         ahead = self._runs(self._context.nodeid) > self._runs(nodeid)
         return 0.0 if ahead else self.fencing.delay

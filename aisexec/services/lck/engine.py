@@ -135,6 +135,7 @@ class Lck(Service):
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """Other limits."""
+        self._lost.reconfigured(old, new)
         self._requests.limits = read_limits(self.context.map)
         self.quorum_changed()
 
@@ -359,7 +360,7 @@ class Lck(Service):
         here = self.context.nodeid
         known = any(key.nodeid == here for one in self.table.resources.values() for key in one.opens)
         self._leaving = Leaving(self.context, self._requests, lambda: self._outbox.order(Function.LEAVE))
-        if known or self.context.options.quorum.two_node:
+        if known or self._lost.two_node:
             self._leaving.begin()
             return True
         return False

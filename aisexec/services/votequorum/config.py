@@ -30,6 +30,9 @@ FIXED_KEYS = (
 )
 """Keys of section quorum that programs cannot change."""
 
+TWO_NODE_KEY = "runtime.votequorum.two_node"
+"""What is in force."""
+
 _NODE_KEY = re.compile(r"nodelist\.node\.([0-9]+)\.\S", re.ASCII)
 
 
@@ -110,7 +113,7 @@ class LiveConfiguration:
 
     def _publish(self) -> None:
         self.set_floor(self._ballot.us.expected_votes)
-        self._context.map.set("runtime.votequorum.two_node", u8(self._ballot.two_node))
+        self._context.map.set(TWO_NODE_KEY, u8(self._ballot.two_node))
 
     def reread(self) -> None:
         """The map has changed."""

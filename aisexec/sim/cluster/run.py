@@ -172,7 +172,7 @@ class Simulation:
         options = ExecutiveOptions(
             votequorum=bool(votes.provider),
             quorum=QuorumOptions(
-                expected_votes=expected,
+                expected_votes=len(plan.nodes),  # votes that are written for a device count when it is there
                 device=_device(votes),
                 two_node=bool(votes.two_node),
                 wait_for_all=bool(votes.wait_for_all),
