@@ -14,9 +14,10 @@ import argparse
 import sys
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 
 from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, GO_ON_KEY, in_words
-from libais import cmap
+from libais import cmap, quorum
 from libais.errors import CsException, NotExistError
 
 from . import stored
@@ -47,7 +48,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parsed = build_parser().parse_args(arguments)
     try:
         if parsed.action in stored.COMMANDS:
-            stored.run(parsed, disk_failure)
+            stored.run(parsed, ask)
             return OK
         with cmap.Handle(retry_for=CONNECT_PATIENCE) as keys:
             return go_on(keys) if parsed.action == "go-on" else show(keys)
@@ -56,10 +57,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return FAILED
 
 
-def disk_failure() -> str:
-    """Of an executive that runs."""
+def ask() -> stored.Running:
+    """An executive that runs."""
     with cmap.Handle() as keys:
-        return _text(keys, DISK_KEY)
+        failure, nodes = _text(keys, DISK_KEY), _text(keys, AWAITED_KEY)
+    if nodes:
+        return stored.Running(failure, f"waits for {in_words(nodes)}")
+    with suppress(CsException), quorum.Handle() as votes:
+        if not votes.getquorate():
+            return stored.Running(failure, "has no quorum")
+    return stored.Running(failure)
 
 
 def show(keys: cmap.Handle) -> int:

@@ -95,11 +95,20 @@ def add_commands(commands: argparse._SubParsersAction[argparse.ArgumentParser]) 
             command.add_argument("file", metavar="FILE")
 
 
-def run(parsed: argparse.Namespace, disk_failure: Callable[[], str]) -> None:
-    """disk_failure: why the disk of an executive that runs takes nothing.  Raises Failure."""
+class Running(NamedTuple):
+    """What an executive says."""
+
+    disk_failure: str = ""
+    """Why its disk takes nothing."""
+    behind: str = ""
+    """Why others may have a newer state."""
+
+
+def run(parsed: argparse.Namespace, ask: Callable[[], Running]) -> None:
+    """Raises Failure."""
     try:
         if parsed.action == "backup":
-            backup(parsed.file, disk_failure)
+            backup(parsed.file, ask)
         elif parsed.action == "restore":
             restore(parsed.file)
         elif parsed.action == "show":
@@ -238,14 +247,20 @@ def moment(nanoseconds: int) -> str:
 # Backups.
 
 
-def backup(path: str, disk_failure: Callable[[], str]) -> None:
+def backup(path: str, ask: Callable[[], Running]) -> None:
     """Raises Failure and StateError."""
     state_dir = state_directory()
+    running = Running()
     with suppress(CsException):  # it does not run: what is on the disk is all that there is
-        if failure := disk_failure():
-            text = f"The disk of this node takes nothing, so what it has may be old: {failure}."
-            raise Failure(f"{text} Back up another node.")
+        running = ask()
+    if running.disk_failure:
+        text = f"The disk of this node takes nothing, so what it has may be old: {running.disk_failure}."
+        raise Failure(f"{text} Back up another node.")
     entries = read_node(JournalFiles(state_dir)).entries
+    if running.behind and VIEW not in entries:
+        raise Failure(f"This node has no durable state, and {running.behind}. Back up another one.")
+    if running.behind:
+        print(f"aisexec-state: what this node has may be old: it {running.behind}", file=sys.stderr)
     if VIEW in entries and not unpack_record(entries[VIEW])[2]:
         raise Failure("This node has not got all durable state from the others yet. Back up another one.")
     for name in SMALL_FILES:

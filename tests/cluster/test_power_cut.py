@@ -47,7 +47,7 @@ def test_what_was_acknowledged_is_there(new_cluster: NewCluster) -> None:
             numbers = check({writer.section: writer.acknowledged for writer in writers}, cluster[nodeid])
 
 
-def test_who_went_on_alone_is_waited_for(new_cluster: NewCluster) -> None:
+def test_who_went_on_alone_is_waited_for(new_cluster: NewCluster, tmp_path: Path) -> None:
     """Until an operator says that it is gone for good."""
     quorum = {"two_node": 1, "wait_for_all": 0}
     cluster = new_cluster("aa", Settings(totem=dict(TOTEM), quorum=quorum, extra=CONFIGURATION))
@@ -75,6 +75,7 @@ def test_who_went_on_alone_is_waited_for(new_cluster: NewCluster) -> None:
     partner.kill()
     alone.start()
     wait_until(lambda: state(alone)[0] == 1, PATIENCE, "it waits")
+    assert "may be old: it waits for node 2" in state(alone, "backup", str(tmp_path / "backup"))[1]
     assert state(alone, "go-on") == (0, "Durable state goes on without what node 2 may have.\n")
     assert check({"total": writer.acknowledged}, alone)
 

@@ -276,6 +276,8 @@ class Keeping:
         for checkpoint in self._registry.table:
             if checkpoint.durable:
                 checkpoint.changed_at = position
+                if checkpoint.idle_since is not None:
+                    checkpoint.idle_since = self._service.without_the_wait(checkpoint.idle_since)
                 self._registry.settle(checkpoint, position, self._context.now)
         self._waiting = deque(
             entry._replace(position=position) if entry.position == UNDECIDED else entry

@@ -17,6 +17,7 @@ from aisexec.services.durable.succession import (
     Verdict,
     View,
     decide,
+    in_era,
     is_known,
     is_stored,
     needs_renewal,
@@ -116,17 +117,23 @@ class Agreement:
         self.awaited = verdict.awaited
         if not (self.quorate and self.wanted and verdict.may_go_on) or self.mute:
             return
-        views = [one.standing.view for one in self.told.values() if one.standing.view is not None]
-        ring_seq = max([self.ring_seq, *(view.number.ring_seq for view in views)])
-        time = max([*(one.time for one in self.told.values()), *(view.number.time + 1 for view in views)])
         standings = {nodeid: one.standing for nodeid, one in self.told.items()}
         verdict = verdict._replace(sources=self.sources & verdict.sources or verdict.sources)
         self.position += 1
-        view = succeeding(Number(ring_seq, time), standings, verdict, self._configured)
+        view = succeeding(self._next_number(), standings, verdict, self._configured)
         if self._forced:
             view = view._replace(former=view.former & self.present)
             self.told = {nodeid: one._replace(forced=False) for nodeid, one in self.told.items()}
         self._begin(view)
+
+    def _next_number(self) -> Number:
+        told = self.told.values()
+        known = [one.standing.view.number for one in told if one.standing.view is not None]
+        number = Number(
+            max([self.ring_seq, *(one.ring_seq for one in known)]),
+            max([*(one.time for one in told), *(one.time + 1 for one in known)]),
+        )
+        return in_era(number, self.ring_seq, begins=self._forced) if all(one.eras for one in told) else number
 
     def _stop(self, view: View) -> None:
         for nodeid, one in self.told.items():

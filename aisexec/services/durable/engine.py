@@ -67,6 +67,7 @@ class Durable(Service):
         self._unsent: Saved | None = None
         """What they do not know yet of our disk."""
         self._said_last = ""
+        self._went_on_until = 0.0
         self._in_step = self._leaves = False
 
     @classmethod
@@ -89,6 +90,14 @@ class Durable(Service):
     def goes_on(self) -> bool:
         """Durable state may change: the same on all nodes at the same place in the order of messages."""
         return self._agreement.view is not None
+
+    def without_the_wait(self, since: float) -> float:
+        """For `Owner.went_on`: a retention that began then has not run while nobody could use anything."""
+        return since + self.context.now - max(since, self._went_on_until)
+
+    def _note_time(self) -> None:
+        if self._in_step and self.goes_on:
+            self._went_on_until = self.context.now
 
     @property
     def waits(self) -> bool:
@@ -142,6 +151,7 @@ class Durable(Service):
         self._show(AWAITED_KEY, "")
         self._show(DISK_KEY, "")
         self.context.map.track(GO_ON_KEY, self._ordered)
+        self._went_on_until = self.context.now
         self._saving.load()
 
     def _show(self, key: str, value: str) -> None:
@@ -150,6 +160,7 @@ class Durable(Service):
 
     def _ordered(self, change: Change) -> None:
         nodes = self.context.map.text(GO_ON_KEY)
+        self._show(GO_ON_KEY, "")  # the same order once more would be no change
         if nodes and nodes == self._awaited:
             self._forced = True
             self.context.log(LOG_WARNING, f"Durable state goes on without {in_words(nodes)}, as ordered")
@@ -232,6 +243,7 @@ class Durable(Service):
             self._wanted or any(owner.wants for owner in self._owners),
             self._forced,
             bool(saving.failure),
+            eras=True,
         )
 
     def _tell(self) -> None:
@@ -285,6 +297,7 @@ class Durable(Service):
             return
         told = unpack_told(message)
         if self._in_step:
+            self._note_time()
             self._agreement.hear_told(nodeid, told)
             if nodeid == self.context.nodeid:
                 self._reassure(told)
@@ -363,6 +376,7 @@ class Durable(Service):
 
     def configuration(self, change: Configuration) -> None:
         """From the transitional one on members may get different messages."""
+        self._note_time()
         self._in_step = self._forced = False
         self._saving.stop()
 

@@ -38,6 +38,12 @@ class Told(NamedTuple):
     """An operator has said that nobody is to be waited for."""
     failing: bool = False
     """Its disk takes nothing."""
+    eras: bool = False
+    """It numbers views by eras (`succession.in_era`), as versions before 1.3.4 do not."""
+
+
+ERAS: Final = 0
+"""No node's id.  Among those that are off it stands for `Told.eras`: older versions pass over it there."""
 
 
 class DurableTold(NamedTuple):
@@ -78,7 +84,7 @@ def pack_told(ring_seq: int, told: Told) -> bytes:
     numbers = [
         told.time, told.quorate, told.wanted, told.forced, told.failing,
         standing.whole, standing.position, standing.unbroken,
-        *_listed(sorted(standing.off)),
+        *_listed(sorted(standing.off | {ERAS} if told.eras else standing.off)),
         *_electorate(told.electorate),
         *(() if standing.view is None else view_numbers(standing.view)),
     ]  # fmt: skip
@@ -94,8 +100,9 @@ def unpack_told(message: bytes) -> Told:
     off = frozenset(read.list())
     electorate = _read_electorate(read)
     view = _read_view(read) if read.more else None
-    standing = Standing(view, bool(whole), position, bool(unbroken), off)
-    return Told(standing, electorate, time, bool(quorate), bool(wanted), bool(forced), bool(failing))
+    standing = Standing(view, bool(whole), position, bool(unbroken), off - {ERAS})
+    flags = map(bool, (quorate, wanted, forced, failing, ERAS in off))
+    return Told(standing, electorate, time, *flags)
 
 
 def pack_record(view: View, position: int, *, whole: bool) -> bytes:

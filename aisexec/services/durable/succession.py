@@ -23,6 +23,11 @@ NOBODY: Final = frozenset[int]()
 ANSWERS_KEPT: Final = 64
 """Of `is_stored`."""
 
+ERA: Final = 1 << 40
+"""Numbers of rings in one: see `in_era`."""
+ERA_SECONDS: Final = 256
+ERA_MAX: Final = (1 << 24) - 1
+
 
 class Electorate(NamedTuple):
     """Who votes, as one configuration has it."""
@@ -172,6 +177,18 @@ def is_stored(view: View, having: frozenset[int]) -> bool:
     """
     enough = len(having) > 1 and not view.others_may_have_quorum(having)
     return not view.is_first and (view.members <= having or enough)
+
+
+def in_era(known: Number, ring_seq: int, *, begins: bool) -> Number:
+    """The number of a view in this ring.  known: no view has had it, or a higher one, as far as nodes know.
+
+    An era begins when an operator gives nodes up, whose rings may have had any number: if they come back
+    after all, theirs is the older view.  It is counted by the clock, as new machines know of none before.
+    """
+    era = known.ring_seq // ERA
+    if begins:
+        era = min(max(era + 1, known.time // ERA_SECONDS), ERA_MAX)
+    return known._replace(ring_seq=max(known.ring_seq, era * ERA + ring_seq % ERA))
 
 
 def succeeding(

@@ -194,6 +194,8 @@ class Keeping:
     def went_on(self) -> None:
         """See Owner."""
         position = self._service.position
+        for queue in self._durable():
+            queue.closed_at = self._service.without_the_wait(queue.closed_at)
         self._waiting = deque(
             entry._replace(position=position) if entry.position == UNDECIDED else entry
             for entry in self._waiting

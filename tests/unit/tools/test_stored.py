@@ -8,7 +8,7 @@ import pytest
 
 from aisexec.services.durable.messages import unpack_record
 from aisexec.services.durable.saving import VIEW
-from tools import state
+from tools import state, stored
 from tools.stored import items, read_backup
 
 OLD = Path(__file__).parents[2] / "released" / "state-format-1"
@@ -52,3 +52,19 @@ def test_a_bad_file_is_refused(
     assert said in capsys.readouterr().err
     assert state.main(["list", "--file", str(tmp_path / "none")]) == 1
     assert "No such file" in capsys.readouterr().err
+
+
+def test_a_node_that_may_be_behind_says_so_and_replaces_no_backup_by_nothing(tmp_path, monkeypatch, capsys):
+    backup = tmp_path / "backup"
+    backup.write_bytes(b"of yesterday")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(stored, "state_directory", lambda: str(tmp_path))
+    monkeypatch.setattr(state, "ask", lambda: stored.Running(behind="has no quorum"))
+    (tmp_path / stored.LOCK_NUMBERS).write_bytes(b"1")
+    assert state.main(["backup", str(backup)]) == 1
+    assert "has no durable state, and has no quorum" in capsys.readouterr().err
+    assert backup.read_bytes() == b"of yesterday"
+
+    assert state.main(["restore", str(OLD)]) == 0
+    assert state.main(["backup", str(backup)]) == 0
+    assert "may be old: it has no quorum" in capsys.readouterr().err

@@ -58,7 +58,7 @@ class MsgProgram(Caller):
     # What the plan wants of it.
 
     def want_open(self, name: str, size: str, time: str) -> None:
-        """Created if it is not there; others may have it.  Every other program is called back for messages."""
+        """Created if it is not there; others may have it.  Every other program is called back."""
         if self._name:
             return
         self._number += 1

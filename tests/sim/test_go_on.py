@@ -1,0 +1,78 @@
+"""An operator gives up a node for which durable state waits: `aisexec-state go-on`."""
+
+import pytest
+
+from aisexec.icmap import text
+from aisexec.services.ckpt.engine import Ckpt
+from aisexec.services.durable.messages import Told, pack_told, unpack_told
+from aisexec.services.msg.engine import Msg
+from aisexec.sim.cluster.run import Simulation
+from aisexec.sim.plans.plan import parse
+from aisexec_ipc.state_keys import AWAITED_KEY, GO_ON_KEY
+
+TWO = """
+seed 1
+nodes 1 2
+quorum provider=1 two_node=1
+keys ckpt.durable=* msg.durable=*
+heal 60
+0 start 1
+0 start 2
+"""
+
+
+def play(plan, orders, look, at=59.0):
+    """What `look` finds in the nodes that are up.  orders: when node 1 is told to go on."""
+    simulation, found = Simulation(parse(TWO + plan), trace=False), []
+    network = simulation.network
+
+    def go_on():
+        keys = network.nodes[1].executive.map
+        assert keys.text(AWAITED_KEY) == "2"
+        keys.set(GO_ON_KEY, text("2"))
+        network.nodes[1].carry_out()
+
+    for order in orders:
+        network.later(order, go_on)
+    network.later(at, lambda: found.extend(look(node.executive) for node in network.nodes.values() if node.up))
+    assert not simulation.run().crash
+    return found
+
+
+def sections(executive):
+    return [key for one in executive.services[Ckpt.id].registry.table for key in sorted(one.sections)]
+
+
+def writes(at, node, section):
+    program = f"{node} {100 + at}"
+    steps = f"use {program} ckpt", f"ckpt.open {program} one end", f"ckpt.create {program} {section} 20 end"
+    return "".join(f"{at} {step}\n" for step in steps)
+
+
+def test_a_node_that_was_given_up_and_comes_back_takes_nothing_away():
+    """It has been in more rings than the other one has since."""
+    plan = writes(2, 1, "a") + "4 leave 1\n" + writes(6, 2, "b")
+    plan += "".join(f"{at} pause 2 1.5\n" for at in range(8, 24, 2))
+    plan += "25 crash 2\n26 start 1\n" + writes(32, 1, "c") + "40 start 2\n"
+    assert play(plan, [30], sections) == [[b"a", b"c"]] * 2
+
+
+def test_it_can_be_said_again_of_the_same_node():
+    plan = writes(2, 1, "a") + "4 crash 2\n12 start 2\n20 crash 2\n" + writes(32, 1, "b")
+    assert play(plan, [10, 30], sections) == [[b"a", b"b"]]
+
+
+def names(executive):
+    return [*executive.services[Msg.id].table.names, *sections(executive)]
+
+
+@pytest.mark.parametrize(("at", "left"), [(45.0, [b"two", b"a"]), (55.0, [])])
+def test_retention_does_not_run_while_nobody_may_open_anything(at, left):
+    plan = "2 use 2 11 msg\n2 msg.open 2 11 two 1000 10\n2 msg.send 2 11 two 1 20 0\n"
+    plan += "2 use 2 12 ckpt\n2 ckpt.open 2 12 one 10\n2 ckpt.create 2 12 a 20 end\n4 crash 2\n"
+    assert play(plan, [40], names, at) == [left]
+
+
+@pytest.mark.parametrize("eras", [False, True])
+def test_nodes_tell_whether_they_know_of_eras(eras):
+    assert unpack_told(pack_told(4, Told(eras=eras))) == Told(eras=eras)
