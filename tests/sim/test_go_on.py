@@ -34,7 +34,7 @@ def play(plan, orders, look, at=59.0):
 
     for order in orders:
         network.later(order, go_on)
-    network.later(at, lambda: found.extend(look(node.executive) for node in network.nodes.values() if node.up))
+    network.later(at, lambda: found.extend(look(one.executive) for one in network.nodes.values() if one.up))
     assert not simulation.run().crash
     return found
 

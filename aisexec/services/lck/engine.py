@@ -405,13 +405,27 @@ class Lck(Service):
         yield from self._contested.unlisted(self._staying)
 
     def _as_it_is_left(self, lock: Lock) -> Lock:
-        """A node that knows of no quorum any more was started anew: its programs have gone."""
-        theirs = self._exchange.heard.get(lock.key.nodeid)
-        is_new = theirs is not None and self._quorate_ring and not theirs.quorate_ring
-        if is_new and lock.number and lock.flags & LckFlag.ORPHAN:
-            lock = copy(lock)
-            lock.orphan = True
-        return lock
+        """A merge takes what programs have left behind from the part that had quorum last.
+
+        So that part tells what nodes had that were started anew; another part tells what its own programs
+        have left as if they still had it, and closes it afterwards.
+        """
+        if not (lock.number and lock.flags & LckFlag.ORPHAN):
+            return lock
+        nodeid, heard, told = lock.key.nodeid, self._exchange.heard, copy(lock)
+        if nodeid in self._staying:
+            told.orphan &= self._exchange.quorate_ring <= self._quorate_ring
+        elif nodeid in heard:
+            is_new = bool(self._quorate_ring and not heard[nodeid].quorate_ring)
+            told.orphan |= is_new or not self._lost.provided
+        return told
+
+    def _close_again(self, left: Iterable[tuple[bytes, Key]]) -> None:
+        """See `_as_it_is_left`."""
+        for name, opened in left:
+            resource = self.table.resources.get(name)
+            if opened.nodeid == self.context.nodeid and resource is not None and opened in resource.opens:
+                self._outbox.order(Function.CLOSE, name=name, serial=opened.serial)
 
     def _state(self, nodeid: int, message: bytes) -> None:
         self._exchange.hear(nodeid, message)
@@ -427,7 +441,9 @@ class Lck(Service):
             knew = any(self.context.nodeid in version.members for version in newest)
             self._lost.doubt(knowing, learnt=not knew)
             pair = self.context.options.quorum.two_node
+            left = [(resource.name, lock.opened) for resource, lock in table if lock.orphan]
             table.replace(merge(versions, keeps_absent=self._lost.provided, keeps_own=pair))
+            self._close_again(left)
             known |= {key.nodeid for resource in table.resources.values() for key in resource.opens}
             self._contested.merged(versions)
         else:

@@ -89,7 +89,7 @@ def _merge(
             if not granted.number and not lock.number:
                 waiting.append(lock)
             elif (index < newest or key in known or index in had) and _fits(lock, agreed.locks):
-                agreed.locks[key] = granted if granted.number else lock
+                agreed.locks[key] = granted if granted.number and not lock.orphan else lock
     for lock in sorted(waiting, key=lambda one: (one.since, one.key)):
         agreed.locks[lock.key] = lock
     return agreed

@@ -30,6 +30,8 @@ class Grant(NamedTuple):
     until: float
     """When it gave it back, or ended."""
     uses: list[Call]
+    stays: bool
+    """Also when its program has gone."""
 
 
 def grants(program: UsingProgram) -> list[Grant]:
@@ -45,7 +47,8 @@ def grants(program: UsingProgram) -> list[Grant]:
         open_as, name, lock, mode = call.about
         until = _end(program, open_as, lock)
         uses = [one for one in program.calls.values() if one.request == "lck.use" and one.about[2] == lock]
-        found.append(Grant(program, call.called, name, mode == "exclusive", since, number, until, uses))
+        alone, stays = mode != "shared", mode == "orphan"
+        found.append(Grant(program, call.called, name, alone, since, number, until, uses, stays))
     return found
 
 

@@ -16,6 +16,7 @@ class ResourceHeld(NamedTuple):
     opens: frozenset[tuple[int, int]]
     locks: Mapping[tuple[int, int], int]
     """Numbers in the cluster, 0 for who waits."""
+    orphans: frozenset[tuple[int, int]] = frozenset()
 
 
 class LocksHeld(NamedTuple):
@@ -37,6 +38,7 @@ def hold(engine: Lck, pids: Mapping[int, int]) -> LocksHeld:
             name.decode(): ResourceHeld(
                 frozenset(resource.opens),
                 {lock.key: lock.number for lock in (*resource.held.values(), *resource.waiting.values())},
+                frozenset(key for key, lock in resource.held.items() if lock.orphan),
             )
             for name, resource in engine.table.resources.items()
         },
@@ -53,7 +55,9 @@ def hold(engine: Lck, pids: Mapping[int, int]) -> LocksHeld:
 def left_behind(content: LocksHeld, clock: int) -> Iterator[str]:
     """See SimulatedService."""
     for name, resource in content.resources.items() if content.grants else ():
-        yield f"resource {name!r}, opened by {sorted(resource.opens)}, with locks {sorted(resource.locks)}"
+        locks = resource.locks.keys() - resource.orphans
+        if resource.opens or locks or not resource.orphans:
+            yield f"resource {name!r}, opened by {sorted(resource.opens)}, with locks {sorted(locks)}"
 
 
 def _open_here(content: LocksHeld) -> Mapping[str, int]:

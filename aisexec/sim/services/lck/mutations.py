@@ -46,6 +46,11 @@ def _lck_forgets_who_waits() -> Patches:
     return [(Table, "_next", lambda self, resource: None)]
 
 
+@mutation("lck-orphans-untold", "a merge needs no help with what programs have left behind", "lock orphans")
+def _lck_orphans_untold() -> Patches:
+    return [(engine.Lck, "_as_it_is_left", lambda self, lock: lock)]
+
+
 @mutation("lck-never-in-doubt", "nodes that know nothing grant locks at once", "lock exclusion")
 def _lck_never_in_doubt() -> Patches:
     return [(lost_nodes.LostNodes, "doubt", lambda self, remembering, learnt: None)]

@@ -14,7 +14,7 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckNotice, LckOpenFlag, LckRequest, LckStatus
 from aisexec_ipc.layouts.sa import pack_name
 
-MODES = {"shared": LckMode.SHARED, "exclusive": LckMode.EXCLUSIVE}
+MODES = {"shared": LckMode.SHARED, "exclusive": LckMode.EXCLUSIVE, "orphan": LckMode.EXCLUSIVE}
 
 STOPPING_TIME = 0.1
 """Seconds that it takes to stop when its lock is lost; other nodes wait a whole one."""
@@ -34,13 +34,14 @@ class LckProgram(Caller):
     service: ClassVar[str] = lck.SERVICE_NAME
     verbs: ClassVar[Mapping[str, str]] = {
         "open": "NODE PID NAME: a resource that can be locked",
-        "lock": "NODE PID LOCK TIME: `shared` or `exclusive`; it waits for TIME seconds",
+        "lock": "NODE PID LOCK TIME: `shared`, `exclusive` or `orphan`, which outlives it; it waits for TIME",
         "ask": "NODE PID LOCK TIME: the same, and it does other things meanwhile",
         "try": "NODE PID LOCK: if it is free",
         "take_back": "NODE PID: what it has asked for last, or the lock if it has got it",
         "use": "NODE PID: it does what only holders of the lock may do",
         "unlock": "NODE PID",
         "close": "NODE PID",
+        "purge": "NODE PID: what programs have left behind of its resource",
     }
 
     def __init__(self, recorder: Recorder, life: Life, client: int, pid: int) -> None:
@@ -78,6 +79,11 @@ class LckProgram(Caller):
         self._with("close", pack(layout, LckRequest.RESOURCE_CLOSE, layout.size, self._resource))
         self._name = ""
 
+    def want_purge(self) -> None:
+        """Without knowing whether there is something."""
+        layout = lck.LCK_RESOURCE_REQUEST
+        self._with("purge", pack(layout, LckRequest.PURGE, layout.size, self._resource))
+
     def want_lock(self, mode: str, time: str) -> None:
         """Unless it has one then."""
         self._want_lock("lock", LckRequest.LOCK, mode, time)
@@ -94,6 +100,7 @@ class LckProgram(Caller):
         self._lock += 1
         layout, timeout = lck.LCK_LOCK_REQUEST, int(float(time) * 1e9)
         number, kind = self._lock, MODES[mode]
+        flags |= LckFlag.ORPHAN if mode == "orphan" else 0
         request = pack(layout, call, layout.size, self._resource, number, 1, 0, timeout, kind, flags)
         self._with(what, request, number, mode, patience=float(time) if what == "lock" else 0)
 

@@ -25,7 +25,7 @@ class _Scene:
     def __init__(self, draw: random.Random, nodes: Sequence[int], times: Times, pids: count[int]) -> None:
         self.draw = draw
         self.times = times
-        self.name = draw.choice(("one", "three"))
+        self.name = draw.choice(("one", "three", "four"))
         self.at = round(draw.uniform(0.1, 0.5) * times.end, 4)
         self.nodes = draw.sample(nodes, min(3, len(nodes)))
         self.pids = {node: next(pids) for node in self.nodes}
@@ -76,7 +76,8 @@ def _stands_still(scene: _Scene) -> None:
     scene.do(waiting, "lck.lock", "exclusive", scene.patience, at=scene.at + 0.05)
     given_back = scene.at + 0.1
     scene.do(first, "lck.unlock", at=given_back)
-    scene.happens("pause", waiting, still, at=given_back + scene.moment)
+    scene.happens("slow", waiting, HOP, 0.2, at=given_back)
+    scene.happens("pause", waiting, still, at=given_back + scene.draw.uniform(0.0, 2 * HOP))
     for other in others or (first,):
         scene.do(other, "lck.lock", "exclusive", scene.patience, at=given_back + 0.1)
     # Before the others look for it: else it would know by what is in its sockets that time has passed.
@@ -125,7 +126,7 @@ def _is_stopped(scene: _Scene) -> None:
 
 def _takes_back(scene: _Scene) -> None:
     """Requests that are not wanted any more while they are under way."""
-    at = scene.at
+    at = scene.draw.choice((scene.at, scene.times.end))  # a new ring would clear up what is left of them
     for _ in range(scene.draw.randint(2, 5)):
         for node in scene.nodes:
             scene.do(node, "lck.ask", "exclusive", scene.draw.choice((0.0003, 0.001, 0.01, 1)), at=at)
@@ -136,7 +137,33 @@ def _takes_back(scene: _Scene) -> None:
         at += scene.draw.choice((0.001, 0.1))
 
 
-SCENES: Sequence[Callable[[_Scene], None]] = (_stands_still, _is_cut_off, _is_stopped, _takes_back)
+def _leaves_it_behind(scene: _Scene) -> None:
+    """A program ends that has a lock which is to stay: with its node, or while that is cut off."""
+    holder, *others = scene.nodes
+    draw, timeout, trouble = scene.draw, scene.times.timeout, scene.at + 0.5
+    scene.do(holder, "lck.lock", "orphan", 0.2, at=scene.at)
+    away = round(draw.choice((0.2, 0.2, 1.5, 2.5, 3.0, 6.0)) * timeout, 4)
+    if draw.random() < 0.4:
+        scene.happens(draw.choice(("crash", "leave")), holder, at=trouble)
+        scene.happens("start", holder, at=trouble + away)
+    else:
+        sides = f"{holder}/{draw.choice(',/').join(map(str, others))}"
+        scene.happens("partition", sides, away, at=trouble)
+        scene.do(holder, draw.choice(("exit", "lck.close")), at=trouble + away * draw.random())
+    for other in others:
+        back = trouble + away + timeout * draw.uniform(0.5, 3.0)
+        if draw.random() < 0.2:
+            scene.do(other, "lck.purge", at=draw.uniform(trouble, back))
+        scene.do(other, "lck.try", draw.choice(("exclusive", "shared")), at=back)
+
+
+SCENES: Sequence[Callable[[_Scene], None]] = (
+    _stands_still,
+    _is_cut_off,
+    _is_stopped,
+    _takes_back,
+    _leaves_it_behind,
+)
 
 
 def draw_scenes(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:

@@ -1,0 +1,48 @@
+"""A lock that its program has left behind on purpose stays until somebody purges it."""
+
+from __future__ import annotations
+
+from aisexec.sim.checkers.calls import programs
+from aisexec.sim.cluster.history import Delivered, Ended, History, Submitted, Transitional, Violation
+from aisexec.sim.services.lck.grants import Grant, grants
+
+PROPERTY = "lock orphans"
+
+
+def check(history: History) -> None:
+    """Nobody gets what it excludes."""
+    if history.corrupted or not history.one_holder:
+        return
+    using = programs(history, "lck")
+    found = [grant for program in using for grant in grants(program)]
+    calls = [call for program in using for call in program.calls.values()]
+    for first in (grant for grant in found if grant.stays and _is_left(grant)):
+        purges = (one for one in calls if one.request == "lck.purge" and one.about[1] == first.resource)
+        purged = min((one.called.at for one in purges), default=float("inf"))
+        for later in found:
+            excluded = later.resource == first.resource and (first.alone or later.alone)
+            if excluded and first.since < later.since < purged and _is_known(history, first, later):
+                text = f"{later.program} gets {later.resource!r}, which {first.program} has left behind"
+                raise Violation(PROPERTY, text, (first.asked, later.asked))
+
+
+def _is_left(grant: Grant) -> bool:
+    """Its program has not given it back."""
+    lock, calls = grant.asked.about[2], grant.program.calls.values()
+    return not any(one.request in ("lck.unlock", "lck.take_back") and one.about[2] == lock for one in calls)
+
+
+def _is_known(history: History, first: Grant, later: Grant) -> bool:
+    """All nodes have got what its node said next in that ring, and no other one has ended since."""
+    life, unaware = first.program.life, {record.life[0] for record in history.records}
+    others, said = unaware - {life[0]}, set[int]()
+    for record in history.records:
+        if not first.since < record.at < later.since:
+            continue
+        if isinstance(record, Submitted) and record.life == life:
+            said.add(record.message)
+        elif isinstance(record, Delivered) and record.message in said:
+            unaware.discard(record.life[0])
+        elif record.life[0] in {Transitional: unaware, Ended: others}.get(type(record), ()):
+            return False
+    return bool(others) and not unaware
