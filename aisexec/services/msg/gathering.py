@@ -72,10 +72,10 @@ class Gathering:
                 queue = queues.get(moved.get(key, key))
                 if queue is None:
                     continue
-                if side is self._own:
-                    self._keep(self._before[key].areas[priority], queue, priority)
-                else:
+                if side is not self._own:
                     yield from self._learn(chunks, queue.areas[priority])
+                elif key in self._before:  # else a frame was changed on its way to this node, or another
+                    self._keep(self._before[key].areas[priority], queue, priority)
 
     def _rivals(self, side: Side, queue: Key) -> list[Side]:
         """Who may have read its messages; not who has dropped the whole queue."""
