@@ -7,6 +7,7 @@ import pytest
 from aisexec.icmap import text, u8, u32
 from aisexec.services.amf.model import NOTHING
 from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.sim.services.amf.holdings import hold
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.amf import Operation
@@ -20,8 +21,8 @@ KEYS = {"quorum.expected_votes": u32(2), "quorum.two_node": u8(1)}
 """What votequorum reads at a reload."""
 
 
-def on_beta():
-    cluster = Failover(DB, 2, KEYS, quorum=TWO).start()
+def on_beta(keys=()):
+    cluster = Failover(DB, 2, {**KEYS, **dict(keys)}, quorum=TWO).start()
     assert cluster.runs("db", "alpha")
     cluster.pass_time(1)
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
@@ -201,3 +202,32 @@ def test_a_node_can_be_gone_that_is_not_in_the_nodelist_any_more(name):
     cluster.pass_time(5)
     assert cluster.order(Operation.GONE, name, at="beta") == "OK"
     assert cluster.runs("db", "beta")
+
+
+def test_who_has_another_file_is_not_switched_off():
+    cluster = on_beta({"amf.fence": text("/bin/off")})
+    cluster.reload(DB.replace("bin", "sbin"), "beta")
+    assert cluster.runs("db", "alpha")
+    cluster.pass_time(20)
+    assert not cluster.outlets.switched
+    assert "this node has another amf.conf" in cluster.order(Operation.LOCK, "db", at="beta")
+
+
+def test_who_had_another_file_does_not_go_on_by_its_old_orders_when_the_cable_is_pulled():
+    cluster = on_beta()
+    cluster.reload(DB.replace("bin", "sbin"), "beta")
+    assert cluster.runs("db", "alpha")
+    parted(cluster)
+    assert not cluster.wait(lambda: cluster.running("db") != ["alpha"], 20.0)
+
+
+def test_nodes_that_reload_one_after_the_other_know_the_same():
+    cluster = on_beta()
+    more = DB + DB.replace("service db", "service web")
+    cluster.reload(more, "alpha")
+    cluster.pass_time(0.3)
+    cluster.reload(more, "beta")
+    cluster.pass_time(20)
+    assert cluster.order(Operation.SI_SWAP, "web", "beta", at="beta") == "OK"
+    assert cluster.runs("web", "beta")
+    assert hold(cluster.engine("alpha"), {}).facts == hold(cluster.engine("beta"), {}).facts

@@ -142,6 +142,8 @@ class Commands:
             error, text = CsError.INVALID_PARAM, "there is no such operation"
         elif request.operation == Operation.GONE:
             error, text = self._gone(said(request.entity), named)
+        elif self._context.nodeid in table.strangers:
+            error, text = CsError.BAD_OPERATION, "this node has another amf.conf: say it on another one"
         elif named is None or target is None or target.entity is not Entity.NODE:
             error, text = CsError.NOT_EXIST, f"there is no {said(request.entity) if named is None else node}"
         else:

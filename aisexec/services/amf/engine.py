@@ -17,6 +17,7 @@ is promised, and how long it takes: docs/operating/amf.md.  Who does what:
     maintenance               when a node that needed no lease counts as having one again
     returning, leftovers      what goes on while an executive is started anew
     copies                    what somebody else has started here
+    strangers                 nodes with another amf.conf
     meeting                   whose table and whose amf.conf count when nodes meet
     facts, renewal, orders    the table for who joins, for another amf.conf, for another day
 
@@ -63,6 +64,7 @@ from aisexec.services.amf.renewal import renewed
 from aisexec.services.amf.reports import Reports
 from aisexec.services.amf.requests import Requests
 from aisexec.services.amf.returning import Returning
+from aisexec.services.amf.strangers import Strangers
 from aisexec.services.amf.table import Phase, Table
 from aisexec.services.amf.takeover import Takeover
 from aisexec.services.amf.telling import Telling
@@ -152,7 +154,8 @@ class Amf(Service):
         self._keeping = Keeping(context, lambda: self.table, self._order, self._all_hear)
         self._tracking = Tracking(context, lambda: self.table)
         self._requests = Requests(context, self.local, self._tracking, self._order)
-        self._meeting = Meeting(context, lambda: self.table)
+        self.meeting = Meeting(context, lambda: self.table)
+        self._strangers = Strangers(lambda: self.table, self._takeover, self._order)
         self._maintenance = Maintenance(context, lambda: self.table, self._order)
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
@@ -165,18 +168,19 @@ class Amf(Service):
             self._lost.begin_leases()  # why they were not enough may be over
         if new.amf != self.table.cluster:
             self.table = renewed(self.table, new.amf, waits=self._maintenance.all_confirm)
+            self.meeting.reloaded()
             self.local.use(self.table)
             self._said_clean = -1
             self._outages.forget()
             self.local.tell_again()
             if not self.takes_part:
-                self._meeting.files_differ()
+                self.meeting.files_differ()
             self._wait_to_begin()
             self.look()
             if self._settled and not (self.table.decides and self._maintenance.all_confirm):
                 self._greet()  # who speaks may wait for it
-            if self._settled and self.speaks:
-                self._order(Function.CONTINUE)
+            if self._settled:
+                self._order(Function.CONTINUE)  # by which others see, too, if they have another file
         self.quorum_changed()
 
     def counters(self) -> Mapping[str, int]:
@@ -310,6 +314,8 @@ class Amf(Service):
 
     def _say_clean(self) -> None:
         """When nothing runs here any more that others wait for."""
+        if not self.takes_part and self._programs_ready and self._settled and not self.local.busy:
+            self._strangers.say_idle()
         node = self.table.nodes.get(self.context.nodeid)
         owes = self._must_say_clean or self._leaves or (node is not None and not node.ready)
         owes = owes or self._returning.has_untold
@@ -409,17 +415,20 @@ class Amf(Service):
             Function.RETURNS: lambda nodeid, op, message: self._lost.returns(nodeid),
         }
         table = {int(number): Message(self._op(handler), AMF_OP.size) for number, handler in handlers.items()}
-        table[Function.STATE] = Message(self._meeting.hear, STATE_HEAD.size)
+        table[Function.STATE] = Message(self.meeting.hear, STATE_HEAD.size)
         return table
 
     def _op(self, handler: Callable[[int, AmfOp, bytes], None]) -> Callable[[int, bytes], None]:
         def handle(nodeid: int, message: bytes) -> None:
             op = AMF_OP.unpack(message)
+            self.meeting.operations += 1
             if not self.takes_part:
                 return
             if op.digest != self.table.cluster.digest:
                 if nodeid in self.table.present:
-                    self._meeting.files_differ()
+                    self.meeting.files_differ()
+                else:
+                    self._strangers.heard(nodeid, op)
                 return
             try:
                 handler(nodeid, op, message)
@@ -553,7 +562,7 @@ class Amf(Service):
             return
         allowed, kept = bool(op.detail), self.table.kept is not None
         if allowed and self._lost.provided:
-            self._meeting.quorate_ring = self.context.newest_quorum.of(self._ring_seq)
+            self.meeting.quorate_ring = self.context.newest_quorum.of(self._ring_seq)
         if allowed and op.detail == Claim.OWN:
             self.table.keep()
         elif self.table.kept is not None:
@@ -618,18 +627,19 @@ class Amf(Service):
         """Nothing changes until the nodes have agreed."""
         self._outbox.closed = True
         self._returning.new_ring()
+        self._strangers.new_ring(ring_id.seq)
         self._maintenance.new_ring(ring_id.seq)
         self._ring_seq = ring_id.seq
-        self._meeting.begin(ring_id.seq, trans)
+        self.meeting.begin(ring_id.seq, trans)
 
     def sync_process(self) -> bool:
         """Say what we know."""
-        return self._meeting.speak()
+        return self.meeting.speak()
 
     def sync_activate(self) -> None:
         """Everybody has heard the same."""
         table, here = self.table, self.context.nodeid
-        winner, merged, table.present, self.takes_part = self._meeting.agreement()
+        winner, merged, table.present, self.takes_part = self.meeting.agreement()
         if self.takes_part and merged and winner is not None and here not in winner.members:
             self._adopt(winner)
             self._claim_what_runs()
@@ -640,14 +650,17 @@ class Amf(Service):
             self.local.tell_again()
             if winner is not None and winner.quorate_ring:  # else the cluster's start waits
                 self._lost.doubt(len(winner.members), learnt=here not in winner.members)
-        self._meeting.end(self._ring_seq, takes_part=self.takes_part)
-        may_be_stale = self._meeting.quorate_ring and table.cluster.units and (merged or not table.decides)
+        self.meeting.end(self._ring_seq, takes_part=self.takes_part)
+        may_be_stale = self.meeting.quorate_ring and table.cluster.units and (merged or not table.decides)
         self._greetings.begin(self._ring_seq, table.present if may_be_stale else frozenset())
         table.decides = False
         self.local.notifying.present_are(table.present)
         table.look_at_all()
         if len(table.present) > 1:
             table.keep_all()
+        self._strangers.known(takes_part=self.takes_part)
+        if not self.takes_part:
+            self._must_say_clean, self._why_clean = True, "its node had another amf.conf"
         known = {nodeid for nodeid, node in table.nodes.items() if node.ready}
         known |= {nodeid for nodes in table.leftovers.values() for nodeid in nodes}
         for nodeid in self._lost.compare(known, table.present, merged=merged):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -42,6 +43,10 @@ class Meeting:
         """Number of the newest ring with quorum that is known here."""
         self._disagreement: Alarm | None = None
         self._origin = Origin(0, context.nodeid)
+        self.operations = 0
+        """Delivered since nodes were in step, whatever file they are by."""
+        self._reloads = 0
+        """A checksum of the files since then, and of their places among the operations."""
         self._exchange = self._new_exchange(0, self._origin)
 
     def _new_exchange(self, ring_seq: int, origin: Origin) -> Exchange[Entry]:
@@ -52,12 +57,18 @@ class Meeting:
     def _packed(self) -> Iterator[bytes]:
         return map(pack_entry, facts(self._table()))
 
+    def reloaded(self) -> None:
+        """Nodes that come to the same file at different places have passed over different operations."""
+        step = f"{self.operations} {self._table().cluster.digest}"
+        self._reloads = zlib.crc32(step.encode(), self._reloads)
+
     def begin(self, ring_seq: int, trans: Sequence[int]) -> None:
         """In a new ring; trans: those that come from the same one as this node."""
         here = self._context.nodeid
         origin = Origin(0, here)
         if self._origin.ring_seq:  # nodes that have changed to different files know different things
-            origin = Origin(self._origin.ring_seq ^ self._table().cluster.digest, min({*trans, here}))
+            files = self._table().cluster.digest ^ self._reloads
+            origin = Origin(self._origin.ring_seq ^ files, min({*trans, here}))
         self._exchange = self._new_exchange(ring_seq, origin)
 
     def speak(self) -> bool:
@@ -81,6 +92,7 @@ class Meeting:
     def end(self, ring_seq: int, *, takes_part: bool) -> None:
         """Who takes part knows from now on what all of this ring know."""
         self.quorate_ring = self._exchange.quorate_ring
+        self.operations = self._reloads = 0
         self._origin = Origin(ring_seq, 0) if takes_part else Origin(0, self._context.nodeid)
 
     def _compare_files(self, digests: Mapping[int, int], agreed: int) -> None:
@@ -100,6 +112,11 @@ class Meeting:
         """Or did, until a reload: who has which amf.conf is found out when a ring begins."""
         if self._disagreement is None:
             self._disagreement = self._context.call_later(DISAGREEMENT_TIME, self._compare_again)
+
+    @property
+    def will_compare(self) -> bool:
+        """In a new ring."""
+        return self._disagreement is not None
 
     def _compare_again(self) -> None:
         self._disagreement = None

@@ -70,6 +70,8 @@ class Function(IntEnum):
 
 KNOWS_RETURN: Final = 1
 LEASED: Final = 2
+IDLE: Final = 3
+"""Detail of CONTINUE: see aisexec.services.amf.strangers."""
 RIVALS: Final = 1
 """Of units that claim the same, all are noted until they have stopped."""
 

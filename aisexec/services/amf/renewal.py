@@ -15,7 +15,7 @@ from aisexec_ipc.layouts.amf import Entity
 
 def renewed(old: Table, cluster: Cluster, *, waits: bool = True) -> Table:
     """Entities are known by their names.  waits: see `_wait_for_old`; not before version 1.3.3."""
-    new = Table(cluster, present=old.present, decides=old.decides)
+    new = Table(cluster, present=old.present, strangers=old.strangers, decides=old.decides)
     new.attributes = old.attributes
     new.phase, new.number, new.ordered_at = old.phase, old.number, old.ordered_at
     new.maintenance, new.failovers, new.switchovers = old.maintenance, old.failovers, old.switchovers

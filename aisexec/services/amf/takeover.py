@@ -87,7 +87,9 @@ class Takeover:
         for nodeid, seconds in self.lost.begin_leases().items():
             name = self._name(nodeid)
             when = f"may run for another {seconds:.1f} s, taking over then"
-            if table.is_held(nodeid):
+            if nodeid in table.strangers:
+                when = "are taken over when they have ended there: it has another amf.conf"
+            elif table.is_held(nodeid):
                 when = "run on, since maintenance is on: nobody takes over"
             elif table.runs_without_lease(nodeid):
                 when = f"may run on as in maintenance, until it is back, or `aisexec-amf gone {name}`"
