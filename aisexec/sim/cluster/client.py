@@ -91,7 +91,7 @@ class Client:
             count += 1
         if count:
             self._socket.announce(count)
-        elif program.todo and not (program.awaited or program.tired or program.busy):
+        elif program.todo and program.may_ask:
             self._react(RETRY_AFTER)
 
     @property

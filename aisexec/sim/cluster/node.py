@@ -425,7 +425,7 @@ class Node:
 
     def in_step(self, members: tuple[int, ...]) -> bool:
         """Operational in a ring of these, synchronised, with nothing left to send or missing."""
-        if not self.serving or self.leaving:
+        if not self.serving or self.leaving or self.executive.will_compare_files:
             return False
         core = self.executive.totem.core
         return (

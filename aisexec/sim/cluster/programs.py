@@ -87,6 +87,7 @@ class Node(Protocol):
     """What is needed of the node."""
 
     life: Life
+    powered: bool
     machine: SimulatedMachine
 
     @property
@@ -140,6 +141,11 @@ class SimulatedPrograms:
     def any(self) -> bool:
         """Something runs."""
         return bool(self._held)
+
+    @property
+    def is_off(self) -> bool:
+        """The whole machine."""
+        return not self._node.powered
 
     def runs(self, component: str) -> bool:
         """Or its address is here."""

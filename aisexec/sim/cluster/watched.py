@@ -154,7 +154,13 @@ class WatchedExecutive(Executive):
         if self._failover is not None and (self._knew_orders or self._failover.table.ordered_at):
             self._knew_orders = True
             heard = self._failover.table.decides and not self.sync.running
-            self.node.programs_held.see_maintenance(self._failover.table.maintenance, heard=heard)
+            nodes = self._failover.table.maintenance if self._failover.takes_part else set()
+            self.node.programs_held.see_maintenance(nodes, heard=heard)
+
+    @property
+    def will_compare_files(self) -> bool:
+        """It is about to ask for a new ring, as nodes have had different ones."""
+        return self._failover is not None and self._failover.meeting.will_compare
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
         node, world = self.node, self.node.world

@@ -8,7 +8,13 @@ from dataclasses import dataclass
 
 from aisexec.sim.plans.plan import NetworkProfile, Plan, Votes
 from aisexec.sim.plans.reunions import draw_reunion
-from aisexec.sim.plans.service_work import company, early_programs, service_work, writers_at_outages
+from aisexec.sim.plans.service_work import (
+    company,
+    early_programs,
+    scenes_alone,
+    service_work,
+    writers_at_outages,
+)
 from aisexec.sim.plans.step import Step, Times
 from aisexec.sim.plans.troubles import draw_trouble
 from aisexec.sim.services.registry import SERVICES
@@ -132,7 +138,8 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
     heal = round(draw.uniform(2.0, 8.0) * timeouts["token"] * LENGTHS.get(profile, 1), 4)
     ground = Ground(draw, ids, heal, timeouts["token"], timeouts["consensus"])
     kinds = FAULT_KINDS[profile]
-    steps = _births(ground)
+    births = _births(ground)
+    steps = list(births)
     fewest, most = FAULT_COUNTS.get(profile, (1, 7))
     for _ in range(draw.randint(fewest, most)):
         kind = draw.choices(tuple(kinds), tuple(kinds.values()))[0]
@@ -141,10 +148,14 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
     times = Times(heal * 1.02, timeouts["token"])
     steps.extend(service_work(seed, ids, times, profile))
     steps.extend(company(seed, ids, times, profile))
+    if scenes := scenes_alone(seed, ids, times, profile):
+        steps = births + scenes
     steps.extend(Step(heal, "start", (str(n),)) for n in ids if draw.random() < 0.9)
     steps.extend(early_programs(seed, steps))
     if profile == "power":
         steps.extend(writers_at_outages(seed, ids, times, steps))
+    if profile == "load" and count == 1:
+        steps.extend(_flood(ground))
     return Plan(
         seed=seed,
         nodes=ids,
@@ -309,6 +320,18 @@ def _mix(draw: random.Random, node: str, pid: str, at: float) -> Step:
     """Messages of all lengths in a plain loop: the more, the shorter."""
     size, most = draw.choice(((1000, 100), (40_000, 40), (1_000_000, 6)))
     return Step(round(at, 4), "mix", (node, pid, str(draw.randint(2, most)), str(size)))
+
+
+def _flood(ground: Ground) -> list[Step]:
+    """A program sends more to itself than may wait for it, and takes its time to read.  In a larger ring that
+    would be a run of minutes."""
+    program, at = (ground.node(), "7101"), ground.time()
+    return [
+        Step(at, "connect", program),
+        Step(at, "join", (*program, "flooded")),
+        Step(round(at + 0.1, 4), "lag", (*program, "0.02", f"{ground.heal:.4f}")),
+        Step(round(at + 0.1, 4), "flood", (*program, "80", "1000000")),
+    ]
 
 
 def _slow(ground: Ground) -> list[Step]:

@@ -17,6 +17,7 @@ from aisexec.services import lost_nodes, newest_quorum
 from aisexec.services.cpg import engine as cpg
 from aisexec.services.votequorum import counting as votequorum_counting
 from aisexec.services.votequorum import state as votequorum_state
+from aisexec.sim.cluster.watched import WatchedExecutive
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec.sim.services.registry import SERVICES
 from aisexec.totem import commit, core, interrupted, operational, recovery, ring, stack, wire
@@ -33,6 +34,7 @@ from aisexec.totem.timers import Timer
 from aisexec.totem.types import Configuration
 from aisexec.turn import polling
 from aisexec_ipc.layouts.cpg import Reason
+from aisexec_ipc.server.connection import Connection
 
 MUTATIONS = Mutations()
 mutation = MUTATIONS.add
@@ -61,7 +63,27 @@ def _newcomer_knows_nothing() -> Patches:
     return [(Arrival, "is_over", lambda self, members, serving, heard_since, now: True)]
 
 
+@mutation("short-ones-first", "in a ring of one short messages overtake long ones", "agreed order",
+          "self-delivery", profile="load")  # fmt: skip
+def _short_ones_first() -> Patches:
+    admitted = WatchedExecutive._admitted
+
+    def overtaking(self: WatchedExecutive, head: bytes, requests: list[bytes]) -> None:
+        admitted(self, head, requests)
+        past_the_packets, self.core.loopback_queue = self.core.loopback_queue, []
+        for group, message in past_the_packets:
+            self._submit(group, [message])
+
+    return [(WatchedExecutive, "_admitted", overtaking)]
+
+
 # Waiting for programs.
+
+
+@mutation("sender-not-limited", "who has much to read may send as much as it likes", "readers",
+          profile="load")  # fmt: skip
+def _sender_not_limited() -> Patches:
+    return [(Connection, "limit_sender", lambda self: None)]
 
 
 @mutation("waits-for-more", "the token waits far too long for a stream's next messages", "pacing",

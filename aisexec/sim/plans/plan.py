@@ -19,6 +19,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, fields, replace
 
 from aisexec.sim.plans.step import Step as Step
+from aisexec.sim.services.amf.cluster import EDITIONS
 from aisexec.sim.services.registry import SERVICES
 
 PLAN_STEPS_MAX = 100_000
@@ -68,6 +69,7 @@ VERBS: dict[str, tuple[int, str]] = {
     "clock": (2, "NODE STEP: somebody sets its clock on the wall forward by STEP seconds, or back"),
     # configuration
     "configure": (2, "NODE FACTOR: its file gets FACTOR (to 1) times the plan's timeouts; 0 breaks the file"),
+    "edit": (2, f"NODE EDITION: it gets another amf.conf: {', '.join(EDITIONS)}"),
     "reload": (1, "NODE: it is told to reload the configuration of all nodes"),
     "rekey": (1, "NODE: all nodes get another key file, and it is told to reload; with network knet=1 only"),
     # work
@@ -76,6 +78,7 @@ VERBS: dict[str, tuple[int, str]] = {
     "quit": (2, "NODE PID: cpg_leave"),
     "exit": (2, "NODE PID: the program dies"),
     "send": (4, "NODE PID COUNT SIZE: multicasts of SIZE bytes to its group"),
+    "flood": (4, "NODE PID COUNT SIZE: the same, from a thread that does not wait for its callbacks"),
     "mix": (4, "NODE PID COUNT SIZE: multicasts of any size from 1 byte to SIZE, one behind the other"),
     "pieces": (4, "NODE PID COUNT SIZE: one multicast of COUNT fragments of SIZE bytes"),
     "raw": (4, "NODE COUNT SIZE agreed|safe: messages handed to Totem itself, without cpg"),

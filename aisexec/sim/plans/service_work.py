@@ -35,6 +35,9 @@ OWN_WORK: Mapping[str, Callable[[random.Random, Sequence[int], Times], list[Step
 COMPANY_CHANCE = 0.1
 """Of a plan for one service to have programs with queues, too; with AMF also of having some with locks."""
 
+ALONE_CHANCE = 0.3
+"""Of a plan for one service to have nothing but scenes, if any are drawn."""
+
 WRITERS_MAX = 3
 """Of a plan, that write just when the power goes."""
 
@@ -58,6 +61,14 @@ def service_work(seed: int, nodes: Sequence[int], times: Times, profile: str) ->
         scenes = SERVICES[profile].draw_scenes(draw, nodes, times)
         steps += scenes + _troubles(draw, scenes, times)
     return steps
+
+
+def scenes_alone(seed: int, nodes: Sequence[int], times: Times, profile: str) -> list[Step]:
+    """All that happens in some plans: among many faults a scene seldom takes its course."""
+    draw = random.Random(f"scenes {seed}")
+    if profile not in SERVICES or draw.random() >= ALONE_CHANCE:
+        return []
+    return SERVICES[profile].draw_scenes(draw, nodes, times)
 
 
 def company(seed: int, nodes: Sequence[int], times: Times, profile: str) -> list[Step]:

@@ -10,6 +10,7 @@ from aisexec.sim.cluster.knet import KnetNetwork
 from aisexec.sim.cluster.network import Fault, Network
 from aisexec.sim.plans.plan import SERVICE_VERBS, Plan, PlanError, Step, check_argument, parameters
 from aisexec.sim.programs.program import Program
+from aisexec.sim.services.amf.cluster import EDITIONS, edited
 from aisexec.sim.services.registry import PROGRAMS
 
 FACTOR_MIN = 0.2
@@ -171,6 +172,17 @@ class Conductor:
             raise ValueError(f"a factor is 0 or {FACTOR_MIN} to 1: no longer than planned")
         return lambda: node.configure(factor)
 
+    def _edit(self, step: Step) -> Callable[[], None]:
+        node, edition = self.network.nodes[self._node(step.arguments[0])], step.arguments[1]
+        if edition not in EDITIONS:
+            raise ValueError(f"there are the editions {', '.join(EDITIONS)}")
+
+        def act() -> None:
+            if "amf" in self.network.services:
+                node.options = edited(node.options, self.plan.nodes, edition)
+
+        return act
+
     def _reload(self, step: Step) -> Callable[[], None]:
         return self.network.nodes[self._node(step.arguments[0])].reload
 
@@ -259,7 +271,7 @@ class Conductor:
         return act
 
 
-_WORK = {"connect", "use", "join", "quit", "exit", "send", "mix", "pieces", "raw"} | SERVICE_VERBS.keys()
+_WORK = {"connect", "use", "join", "quit", "exit", "send", "flood", "mix", "pieces", "raw", *SERVICE_VERBS}
 
 _ACTIONS: dict[str, Callable[[Conductor, Step], Callable[[], None]]] = {
     "crash": Conductor._end,
@@ -283,6 +295,7 @@ _ACTIONS: dict[str, Callable[[Conductor, Step], Callable[[], None]]] = {
     "corrupt": Conductor._everywhere,
     "jitter": Conductor._everywhere,
     "configure": Conductor._configure,
+    "edit": Conductor._edit,
     "reload": Conductor._reload,
     "rekey": Conductor._rekey,
     "replay": Conductor._replay,
@@ -296,6 +309,7 @@ _ACTIONS: dict[str, Callable[[Conductor, Step], Callable[[], None]]] = {
     "quit": Conductor._program,
     "exit": Conductor._exit,
     "send": Conductor._program,
+    "flood": Conductor._program,
     "mix": Conductor._program,
     "pieces": Conductor._program,
     "raw": Conductor._raw,

@@ -96,6 +96,11 @@ class CpgProgram(Program):
             message = self.recorder.new_message(int(size))
             self._do("send", mcast_request(message), message, answered=False)
 
+    def want_flood(self, count: str, size: str) -> None:
+        """The same, however far it is behind with reading."""
+        self.has_thread = True
+        self.want_send(count, size)
+
     def want_mix(self, count: str, size: str) -> None:
         """Multicast in a plain loop, as many short ones as long ones."""
         draw = random.Random(f"{self.pid} {len(self.todo)}")

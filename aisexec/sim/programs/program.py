@@ -76,6 +76,8 @@ class Program:
         self.troubles: Troubles | None = None
         self.busy_until = 0.0
         """It is in a callback; it has heard by then what it hears."""
+        self.has_thread = False
+        """It sends while it is in a callback, too."""
         self.woken: Callable[[], None] = lambda: None
         """Called when there is something new to do."""
         self.component = ""
@@ -125,9 +127,14 @@ class Program:
         """It asks for nothing until a callback has returned."""
         return self.busy_until > 0.0 and self.busy_until > self.recorder.now
 
+    @property
+    def may_ask(self) -> bool:
+        """It waits for nothing."""
+        return self.awaited is None and not self.tired and (self.has_thread or not self.busy)
+
     def next_requests(self) -> list[bytes]:
         """What comes out of its request ring now: up to the first one to which it waits for an answer."""
-        if self.awaited is not None or self.tired or self.busy:
+        if not self.may_ask:
             return []
         while self.todo:
             first = self.ready(self.todo[0])

@@ -15,6 +15,7 @@ from aisexec.sim.services.amf.cluster import configure
 from aisexec.sim.services.amf.holdings import hold
 from aisexec.sim.services.amf.mutations import MUTATIONS
 from aisexec.sim.services.amf.program import AmfProgram
+from aisexec.sim.services.amf.scenes import draw_scenes
 from aisexec.sim.services.amf.work import draw_work
 from aisexec.sim.services.simulated import SimulatedService
 
@@ -37,4 +38,5 @@ AMF = SimulatedService(
     mutations=MUTATIONS,
     configure=configure,
     keys=fenced.keys,
+    draw_scenes=draw_scenes,
 )

@@ -15,9 +15,11 @@ def check(history: History) -> None:
     if history.corrupted:
         return
     moments = ("in step", "rest") if history.settled_at is not None else ("in step",)
-    first: dict[tuple[RingId, str], Held] = {}
+    first: dict[tuple[RingId, str, int], Held] = {}
     for record in held(history, "amf", *moments):
-        other = first.setdefault((record.ring, record.moment), record)
+        if not record.content.digest:
+            continue
+        other = first.setdefault((record.ring, record.moment, record.content.digest), record)
         if record.content.present == other.content.present and record.content.facts != other.content.facts:
             differ = set(record.content.facts) ^ set(other.content.facts)
             raise Violation(

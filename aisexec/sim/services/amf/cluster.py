@@ -47,6 +47,17 @@ TAKING_PART = ("three", "four")
 """Of programs that are told their roles, on three nodes at most: those of `three` are asked whether they are
 well and do not have much time, those of `four` have so much that a run is over before."""
 
+EDITED = ("six", "seven")
+"""The names of one more service, that only some files have."""
+
+EDITIONS = {
+    "first": None,
+    "added": (EDITED[0], "/bin/program"),
+    "changed": (EDITED[0], "/bin/other"),
+    "renamed": (EDITED[1], "/bin/program"),
+}
+"""Of amf.conf, with the name and the program of that service."""
+
 AGENT = "/usr/lib/ocf/resource.d/sim/replica"
 REPLICA = Component(
     "replica",
@@ -88,6 +99,15 @@ def configure(options: ExecutiveOptions, nodes: Sequence[int]) -> ExecutiveOptio
         "member", Kind.EXTERNAL, aware=True, healthchecks=(HEALTHCHECK,), times=SHORT
     )
     return replace(options, amf=with_service(cluster, MEMBERS, listed, (member,), anywhere=True))
+
+
+def edited(options: ExecutiveOptions, nodes: Sequence[int], edition: str) -> ExecutiveOptions:
+    """With another amf.conf."""
+    cluster = replace(configure(options, nodes).amf, digest=1 + list(EDITIONS).index(edition))
+    if (more := EDITIONS[edition]) is not None:
+        program = Component("program", Kind.PROGRAM, instantiate=(more[1],))
+        cluster = with_service(cluster, more[0], cluster.nodes, (program,))
+    return replace(options, amf=cluster)
 
 
 def with_service(

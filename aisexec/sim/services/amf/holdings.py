@@ -34,6 +34,8 @@ class AmfHeld(NamedTuple):
     """The start of the cluster waits for nodes."""
     stranded: frozenset[str] = frozenset()
     """Services that may run on a node that was lost in maintenance, until an operator says that it is off."""
+    digest: int = 0
+    """Of its amf.conf; 0: most others have another one, and it takes no part."""
 
 
 def hold(engine: Amf, pids: Mapping[int, int]) -> AmfHeld:
@@ -44,7 +46,7 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfHeld:
     return AmfHeld(
         known,
         table.present,
-        table.decides and table.kept is None,
+        table.decides and table.kept is None and not table.strangers,
         {instance.label: len(table.actives(instance.number)) for instance in cluster.instances},
         {group.label: sum(bool(table.units[n].fault) for n in group.units) for group in cluster.groups},
         {
@@ -58,6 +60,7 @@ def hold(engine: Amf, pids: Mapping[int, int]) -> AmfHeld:
         bool(table.admin or table.maintenance),
         table.phase is Phase.GATHERING,
         frozenset(instance.label for instance in cluster.instances if _is_stranded(table, instance.number)),
+        cluster.digest if engine.takes_part else 0,
     )
 
 

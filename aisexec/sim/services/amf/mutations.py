@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from aisexec.services import lost_nodes
-from aisexec.services.amf import duties
+from aisexec.services.amf import duties, renewal
 from aisexec.services.amf.duties import Duties
 from aisexec.services.amf.fencing import Fencing
 from aisexec.services.amf.local import LocalUnits
+from aisexec.services.amf.meeting import Meeting
 from aisexec.services.amf.messages import AmfOp
 from aisexec.services.amf.model import Component, Group, Kind
 from aisexec.services.amf.reports import Reports
@@ -91,6 +92,16 @@ def _amf_lets_go() -> Patches:
         (LostNodes, "may_keep", lambda self: False),
         (LostNodes, "may_be_replaced", lambda self, *, takes_over: True),
     ]
+
+
+@mutation("amf-new-name-at-once", "a service that was renamed begins while it still ends", "one active")
+def _amf_new_name_at_once() -> Patches:
+    return [(renewal, "_wait_for_old", lambda old, new, instances: None)]
+
+
+@mutation("amf-same-file-same-table", "nodes that have the same file now know the same", "failover agreement")
+def _amf_same_file_same_table() -> Patches:
+    return [(Meeting, "reloaded", lambda self: None)]
 
 
 @mutation("amf-no-rest", "what has failed is started again while somebody works on the node", "maintenance")

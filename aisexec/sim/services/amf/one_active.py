@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aisexec.sim.cluster.history import Heard, History, Violation
-from aisexec.sim.services.amf.cluster import ON_ONE
+from aisexec.sim.services.amf.cluster import EDITED, ON_ONE
 
 PROPERTY = "one active"
 
@@ -18,9 +18,9 @@ def check(history: History) -> None:
             continue
         component, _, rest = record.content[0].partition(",")
         service = rest.rpartition("=")[2]
-        what = f"{component} of {service}"
-        if service not in ON_ONE:
+        if service not in (*ON_ONE, *EDITED):
             continue
+        what = f"{component} of {' or '.join(EDITED) if service in EDITED else service}"
         if record.event == "ended":
             running.pop(what, None)
             continue

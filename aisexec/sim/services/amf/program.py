@@ -7,6 +7,7 @@ from typing import ClassVar, Final
 
 from aisexec.services.amf.agents import resource_name
 from aisexec.services.amf.attributes import SCORE
+from aisexec.services.amf.model import Recovery
 from aisexec.sim.cluster.history import Life
 from aisexec.sim.cluster.programs import KILLED, SimulatedPrograms
 from aisexec.sim.programs.caller import Caller
@@ -39,6 +40,7 @@ class AmfProgram(Caller):
         "register": "NODE PID: as the component that its node has in group `members`",
         "unregister": "NODE PID",
         "report": "NODE PID: an error of this component",
+        "blame": "NODE PID SERVICE: an error of its component here, for which another node is to take over",
         "clear": "NODE PID: its errors",
         "silent": "NODE PID TIME: for so long it answers nothing",
         "spoil": "NODE PID SERVICE CALLBACK HOW TIME: for so long its programs crash, hang or are slow here"
@@ -48,6 +50,7 @@ class AmfProgram(Caller):
         "guard": "NODE PID: the guard of this node is killed",
         "restart": "NODE PID HOW: its executive is started anew, after a kill or an upgrade",
         "order": "NODE PID OPERATION ENTITY: an operator wants it: lock, unlock, shutdown, si_swap, restart",
+        "gone": "NODE PID MEMBER: an operator says that this node is off, if it is",
         "watch": "NODE PID TIME: so long after all is healed everything has to run again",
     }
 
@@ -125,8 +128,15 @@ class AmfProgram(Caller):
 
     def want_report(self) -> None:
         """It gets none until that is cleared."""
-        layout, name = amf.AMF_ERROR_REQUEST, pack_name(self._component.encode())
-        self.call("report", pack(layout, AmfRequest.ERROR_REPORT, layout.size, 0, 2, name))
+        self._report(self._component, Recovery.COMPONENT_RESTART)
+
+    def want_blame(self, service: str) -> None:
+        """Of one whose programs take part."""
+        self._report(self._component.replace(MEMBERS, service), Recovery.COMPONENT_FAILOVER)
+
+    def _report(self, component: str, recovery: Recovery) -> None:
+        layout, name = amf.AMF_ERROR_REQUEST, pack_name(component.encode())
+        self.call("report", pack(layout, AmfRequest.ERROR_REPORT, layout.size, 0, recovery, name))
 
     def want_clear(self) -> None:
         """All of its errors."""
@@ -190,6 +200,11 @@ class AmfProgram(Caller):
         layout, names = amf.AMF_ENTITY_REQUEST, (pack_name(entity.encode()), pack_name(b""))
         number = Operation[operation.upper()]
         self.call("order", pack(layout, AmfRequest.ADMIN, layout.size, number, *names), operation, entity)
+
+    def want_gone(self, member: str) -> None:
+        """He looks at its lights."""
+        if self.recorder.programs(int(member)).is_off:
+            self.want_order("gone", f"node{member}")
 
     def want_kill(self, service: str) -> None:
         """Now."""

@@ -62,7 +62,7 @@ class _Roles:
         if service != MEMBERS:
             return True
         role, told = self.told[other.life, other.pid]
-        if role != "quiesced" or new.at - told.at > HEALTHCHECK.duration:
+        if role != "active" and (role != "quiesced" or new.at - told.at > HEALTHCHECK.duration):
             return False  # it may have been given up
         ring, since = self.rings.get(other.life, (None, 0.0))
         return self.rings.get(new.life, (None, 0.0))[0] == ring and since < other.at

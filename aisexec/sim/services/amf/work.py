@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from aisexec.sim.plans.step import Step, Worker
+from aisexec.sim.plans.step import Step, Times, Worker
 from aisexec.sim.services.amf.cluster import MEMBERS, REPLICATED, SERVICES, TAKING_PART
 
 CALLBACKS = ("start", "active", "standby", "quiesced", "quiescing", "remove", "healthcheck", "terminate")
@@ -18,11 +18,15 @@ SETTLING_TIME = 8.0
 """... seconds until everything has to run again: leases, the start of a cluster, a check that is repeated."""
 
 
+def settling(times: Times) -> float:
+    """Seconds until everything has to run again."""
+    return SETTLING * times.timeout + SETTLING_TIME
+
+
 def draw_work(worker: Worker) -> list[Step]:
     """See SimulatedService."""
     draw = worker.random
-    settling = SETTLING * worker.times.timeout + SETTLING_TIME
-    steps = [worker.step("amf.watch", f"{settling:.4f}", at=worker.begin)]
+    steps = [worker.step("amf.watch", f"{settling(worker.times):.4f}", at=worker.begin)]
     if draw.random() < 0.7:
         steps.append(worker.step("amf.register", at=worker.begin))
         for _ in range(draw.randint(0, 4)):
