@@ -231,3 +231,14 @@ def test_nodes_that_reload_one_after_the_other_know_the_same():
     assert cluster.order(Operation.SI_SWAP, "web", "beta", at="beta") == "OK"
     assert cluster.runs("web", "beta")
     assert hold(cluster.engine("alpha"), {}).facts == hold(cluster.engine("beta"), {}).facts
+
+
+def test_a_new_service_is_not_started_before_the_partner_has_it_too():
+    cluster = on_beta()
+    more = DB + "service web {\n run = /usr/bin/web\n nodes = beta alpha\n}\n"
+    cluster.node("beta").programs_held.trouble("stuck", "web", 30)
+    cluster.reload(more, "beta")
+    cluster.pass_time(1.2)
+    cluster.reload(more, "alpha")
+    assert not cluster.wait(lambda: len(cluster.running("web")) > 1, 20.0)
+    assert cluster.running("web")

@@ -154,7 +154,7 @@ class Amf(Service):
         self._keeping = Keeping(context, lambda: self.table, self._order, self._all_hear)
         self._tracking = Tracking(context, lambda: self.table)
         self._requests = Requests(context, self.local, self._tracking, self._order)
-        self.meeting = Meeting(context, lambda: self.table)
+        self.meeting = Meeting(context, lambda: self.table, self.look)
         self._strangers = Strangers(lambda: self.table, self._takeover, self._order)
         self._maintenance = Maintenance(context, lambda: self.table, self._order)
 
@@ -289,7 +289,8 @@ class Amf(Service):
             self._returning.end()
         goes_on = ready or (node is not None and not self._must_say_clean and self._returning.pending)
         local.must_end = not goes_on or self._leaves or not self.takes_part
-        local.acts = ready and counts and self._programs_ready and not local.must_end
+        may_act = self._programs_ready and self.meeting.all_have_it and not local.must_end
+        local.acts = ready and counts and may_act
         return before != (local.must_end, local.acts)
 
     def look(self) -> None:
@@ -421,10 +422,10 @@ class Amf(Service):
     def _op(self, handler: Callable[[int, AmfOp, bytes], None]) -> Callable[[int, bytes], None]:
         def handle(nodeid: int, message: bytes) -> None:
             op = AMF_OP.unpack(message)
-            self.meeting.operations += 1
+            same = self.meeting.is_by_our_file(nodeid, op.digest)
             if not self.takes_part:
                 return
-            if op.digest != self.table.cluster.digest:
+            if not same:
                 if nodeid in self.table.present:
                     self.meeting.files_differ()
                 else:

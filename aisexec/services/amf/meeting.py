@@ -36,14 +36,19 @@ class Agreement(NamedTuple):
 class Meeting:
     """One node's part."""
 
-    def __init__(self, context: Context, table: Callable[[], Table]) -> None:
+    def __init__(self, context: Context, table: Callable[[], Table], look: Callable[[], None]) -> None:
+        """look: at what may be done now."""
+        self._look = look
         self._context = context
         self._table = table
         self.quorate_ring = 0
         """Number of the newest ring with quorum that is known here."""
         self._disagreement: Alarm | None = None
         self._origin = Origin(0, context.nodeid)
-        self.operations = 0
+        self._unheard: set[int] = set()
+        """Nodes that have said nothing by the new file yet."""
+        self._patience: Alarm | None = None
+        self._operations = 0
         """Delivered since nodes were in step, whatever file they are by."""
         self._reloads = 0
         """A checksum of the files since then, and of their places among the operations."""
@@ -59,8 +64,30 @@ class Meeting:
 
     def reloaded(self) -> None:
         """Nodes that come to the same file at different places have passed over different operations."""
-        step = f"{self.operations} {self._table().cluster.digest}"
+        step = f"{self._operations} {self._table().cluster.digest}"
         self._reloads = zlib.crc32(step.encode(), self._reloads)
+        self._unheard = set(self._table().present) - {self._context.nodeid}
+        if self._patience is not None:
+            self._patience.cancel()
+        # Nodes before version 1.3.4 may say nothing; with another file they ask for a new ring before.
+        self._patience = self._context.call_later(2 * DISAGREEMENT_TIME, self._stop_waiting)
+
+    def _stop_waiting(self) -> None:
+        self._unheard.clear()
+        self._look()
+
+    @property
+    def all_have_it(self) -> bool:
+        """The same file.  Else others could start what is new in it without knowing that this node has."""
+        return not self._unheard
+
+    def is_by_our_file(self, nodeid: int, digest: int) -> bool:
+        """Of each operation that is delivered."""
+        self._operations += 1
+        same = digest == self._table().cluster.digest
+        if same:
+            self._unheard.discard(nodeid)
+        return same
 
     def begin(self, ring_seq: int, trans: Sequence[int]) -> None:
         """In a new ring; trans: those that come from the same one as this node."""
@@ -92,7 +119,8 @@ class Meeting:
     def end(self, ring_seq: int, *, takes_part: bool) -> None:
         """Who takes part knows from now on what all of this ring know."""
         self.quorate_ring = self._exchange.quorate_ring
-        self.operations = self._reloads = 0
+        self._operations = self._reloads = 0
+        self._unheard.clear()
         self._origin = Origin(ring_seq, 0) if takes_part else Origin(0, self._context.nodeid)
 
     def _compare_files(self, digests: Mapping[int, int], agreed: int) -> None:
