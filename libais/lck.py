@@ -30,7 +30,7 @@ from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple, Self, TypeVar
 
-from aisexec_ipc.layouts.headers import RESPONSE_HEADER
+from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
 from aisexec_ipc.layouts.lck import (
     LCK_FREE_REQUEST,
     LCK_LIST_REQUEST,
@@ -181,6 +181,13 @@ class Lock:
         """Raise NotExistError if others may have it by now."""
         if self.lost:
             raise NotExistError(f"lock {self.name!r} is lost: the node was cut off from the cluster")
+
+    def seconds_left(self) -> float:
+        """For so long from the call on no other node gets it, even if the executive stands still and cannot
+        tell of its loss.  Infinite where others never take over by themselves, and before version 1.3.4."""
+        request = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
+        left = LCK_LOCK_RESPONSE.unpack(self._handle._request("seconds_left", request)).ticket
+        return (left - 1) / 1000 if left else float("inf")
 
     def fileno(self) -> int:
         """Descriptor that is readable when it may be lost: for select and poll, never to be read."""

@@ -7,10 +7,12 @@
 from __future__ import annotations
 
 import argparse
+import errno
 import os
+import shutil
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from aisexec.version import VERSION
 from libais import lck
@@ -87,6 +89,8 @@ def _run(locks: lck.Handle, parsed: argparse.Namespace) -> int:
     done = Done(parsed.name, parsed.command[0], CONNECT_PATIENCE) if _is_for_one(parsed) else None
     if done is not None and done.elsewhere():
         return _leave_to_others(f"another node has just run {parsed.command[0]}")
+    if done is not None and (problem := _why_not_executable(parsed.command[0])):
+        return _cannot_run(parsed.command[0], problem)  # without the lock, which sends the others away
     timeout = 0.0 if parsed.no_wait else parsed.timeout
     take = locks.shared if parsed.shared else locks.exclusive
     try:
@@ -98,14 +102,23 @@ def _run(locks: lck.Handle, parsed: argparse.Namespace) -> int:
         return TAKEN if done is not None and done.elsewhere() else _fail(str(error), TAKEN)
     with lock:
         if done is None:
-            return _run_command(parsed, lock)
+            return _run_command(parsed, lock, lambda: None)
         if done.elsewhere():  # since we asked
             return _leave_to_others(f"another node has just run {parsed.command[0]}")
         done.note()
-        status = _run_command(parsed, lock)
-        if status in (NOT_FOUND, NOT_EXECUTABLE):
-            done.forget()
-        return status
+        return _run_command(parsed, lock, done.forget)
+
+
+def _why_not_executable(program: str) -> int:
+    """As errno has it, as far as it is known without trying; else 0."""
+    if shutil.which(program):
+        return 0
+    return errno.EACCES if shutil.which(program, os.F_OK) else errno.ENOENT
+
+
+def _cannot_run(program: str, error: int) -> int:
+    status = NOT_FOUND if error == errno.ENOENT else NOT_EXECUTABLE
+    return _fail(f"cannot run {program}: {os.strerror(error)}", status)
 
 
 def _is_for_one(parsed: argparse.Namespace) -> bool:
@@ -118,7 +131,7 @@ def _leave_to_others(text: str) -> int:
     return _fail(text, TAKEN) if sys.stderr.isatty() else TAKEN
 
 
-def _run_command(parsed: argparse.Namespace, lock: lck.Lock) -> int:
+def _run_command(parsed: argparse.Namespace, lock: lck.Lock, not_started: Callable[[], None]) -> int:
     program = parsed.command[0]
     environment = os.environ | {"AISEXEC_LOCK_NUMBER": str(lock.number)}
     try:
@@ -126,8 +139,8 @@ def _run_command(parsed: argparse.Namespace, lock: lck.Lock) -> int:
             commands.append(Command(parsed.command, environment, lock))
             status = commands[0].wait()
     except OSError as error:
-        missing = isinstance(error, FileNotFoundError)
-        return _fail(f"cannot run {program}: {error.strerror}", NOT_FOUND if missing else NOT_EXECUTABLE)
+        not_started()
+        return _cannot_run(program, error.errno or errno.EIO)
     except LostError:
         return _fail(f"lock {parsed.name!r} is lost, {program} was ended: others may run it now")
     except GuardKilledError:

@@ -23,6 +23,8 @@ from aisexec_guard.processes import end_children
 from libais import lck
 from libais.errors import BadHandleError, LibraryError
 
+from .lck_lease import LeaseWatch
+
 PASSED_ON: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 END_TIME: Final = STOP_TIME + 0.2
@@ -44,6 +46,7 @@ class Command:
         self.refused = ""
         """Ids of processes that are still there, since other users' may not be ended."""
         self._lock = lock
+        self._lease = LeaseWatch(lock.seconds_left)
         self._status: int | None = None
         self._error = 0
         self._channel, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -70,12 +73,14 @@ class Command:
         Raises OSError if it cannot be executed, LostError, GuardKilledError.
         """
         try:
+            self._lease.start()
             lost = self._hear_until_lost()
             status = self._status
             if lost:
                 self.signal(END)
                 self._hear_until(time.monotonic() + END_TIME)
         finally:
+            self._lease.stop()
             self._guard.kill()
             self._guard.wait()
             if not self.refused:
@@ -92,8 +97,8 @@ class Command:
         poller.register(self._channel, select.POLLIN)
         try:
             poller.register(self._lock.fileno(), select.POLLIN)
-            while not self._lock.lost:
-                ready = dict(poller.poll())
+            while not self._lock.lost and (patience := self._lease.patience()):
+                ready = dict(poller.poll(1000 * patience))
                 if self._channel.fileno() in ready and not self._hear():
                     return False
         except (BadHandleError, LibraryError):

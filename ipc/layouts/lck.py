@@ -148,7 +148,8 @@ class LckWaitRequest(NamedTuple):
 class LckLockResponse(NamedTuple):
     """What came of a lock.  number: higher than those of all that were granted before it.
 
-    LIMIT_GET is answered with it, too: number is how many locks there may be.
+    LIMIT_GET is answered with it, too: number is how many locks there may be; ticket the milliseconds that
+    are left of the node's lease and one more, or 0 where it needs none.
     """
 
     id: WideI32

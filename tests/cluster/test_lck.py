@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import subprocess
 import sys
 import threading
@@ -286,6 +287,19 @@ def test_a_short_job_in_the_crontab_of_all_nodes_is_done_once(ring: Cluster, tmp
     assert run_and_read(ring[3], *other) == (0, ""), "that is something else"
 
 
+def test_a_job_that_ends_like_a_missing_program_is_done_once_too(ring: Cluster) -> None:
+    line = ["--no-wait", "typo", "--", "sh", "-c", "exit 127"]
+    assert [run_and_read(ring[nodeid], *line)[0] for nodeid in (1, 2)] == [127, 75]
+
+
+def test_who_lacks_the_program_says_so_whoever_has_the_lock(ring: Cluster, tmp_path: Path) -> None:
+    """It never takes it: the others come in the same moment, and would leave the job to it."""
+    (tmp_path / "plain").touch()
+    with connect(ring[2]) as two, inside(ring[2]), two.exclusive("lacks"):
+        for program, status in (("/does/not/exist", 127), (str(tmp_path / "plain"), 126)):
+            assert run_and_read(ring[1], "--no-wait", "lacks", "--", program)[0] == status
+
+
 def test_whoever_comes_first_runs_the_next_minutes_job(
     ring: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -332,6 +346,34 @@ def test_who_is_killed_leaves_the_lock_when_nothing_of_its_command_runs(ring: Cl
         with inside(ring[2]), two.exclusive("k", timeout=PATIENCE):
             assert not processes_with(hangs)
     job.communicate()
+
+
+@pytest.mark.parametrize("how", ["pause", "stop"])
+def test_a_command_has_ended_when_another_node_gets_the_lock(new_cluster: NewCluster, how: str) -> None:
+    """Its executive stands still and tells it nothing, or is stopped in good order."""
+    cluster = new_cluster("aaa", Settings(totem=dict(TOTEM), quorum=PROVIDER))
+    cluster.start()
+    hangs = f"trap '' TERM; while :; do sleep 1; done # {uuid.uuid4()}"
+    job = run(cluster[1], "run", "k", "--", "sh", "-c", 'sh -c "$0"; :', hangs)
+    wait_for(lambda: len(processes_with(hangs)) >= 3)
+    with connect(cluster[2]) as two:
+        getattr(cluster[1], how)()
+        with inside(cluster[2]), two.exclusive("k", timeout=PATIENCE):
+            assert set(processes_with(hangs)) <= {job.pid}
+    if how == "pause":
+        cluster[1].resume()
+    assert job.wait(PATIENCE) == 1
+    job.communicate()
+
+
+def test_a_command_goes_on_when_only_its_wrapper_has_stood_still(ring: Cluster) -> None:
+    job = run(ring[1], "run", "z", "--", "sh", "-c", f"echo; sleep {LEASE + 1.5}")
+    job.stdout.readline()
+    job.send_signal(signal.SIGSTOP)
+    time.sleep(LEASE + 0.5)  # what is tested is the time
+    job.send_signal(signal.SIGCONT)
+    job.communicate(timeout=PATIENCE)
+    assert job.returncode == 0
 
 
 def compiled(source: str, program: Path) -> Path:

@@ -11,7 +11,7 @@ table.  It is his node that does not tell him yet.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Set
+from collections.abc import Iterable, Iterator, Sequence, Set
 
 from aisexec.services.exchange import Version
 from aisexec.services.lck.messages import Entry
@@ -62,12 +62,14 @@ class Contested:
             if not any(LckMode.EXCLUSIVE in (mode, lock.mode) for mode in modes[name])
         )
 
-    def merged(self, versions: Iterable[Version[Entry]]) -> None:
+    def merged(self, versions: Sequence[Version[Entry]]) -> None:
         """The table is new.  It does not say who had a lock when a node was lost: any request may count."""
         told = [(name, lock, one.members) for one in versions for name, _, lock in one.entries if lock]
         self._add([*self._take_refused(), *((name, lock) for name, lock, _ in told)])
+        # Programs of a node that was started anew have learnt it from the end of their connections.
+        new = {nodeid for one in versions if not one.quorate_ring for nodeid in one.members}
         for name, lock, members in told:
-            is_used = lock.number and not lock.orphan and lock.key.nodeid in members
+            is_used = lock.number and not lock.orphan and lock.key.nodeid in new | members
             if is_used and lock.key not in self._table.locks:
                 self._stopping[name] = math.inf
 

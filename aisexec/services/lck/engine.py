@@ -73,7 +73,12 @@ class Lck(Service):
         self._outbox = Outbox(context)
         limits = read_limits(context.map)
         self._contested = Contested(self.table)
-        telling = Telling(self._may_have, lambda lock: self._contested.bars(lock, context.now), self._compare)
+        telling = Telling(
+            self._may_have,
+            lambda lock: self._contested.bars(lock, context.now),
+            self._compare,
+            lambda: self._lease.seconds if self._may_be_replaced else None,
+        )
         self._requests = Requests(context, self.table, self._outbox, limits, telling)
         self._lease = Lease(
             context,
@@ -343,7 +348,7 @@ class Lck(Service):
     def _abandoned(self, nodeid: int, message: bytes) -> None:
         op = LCK_OP.unpack(message)
         if op.serial == self._ring_seq and op.nodeid not in self.table.present:
-            self._lost.since.pop(op.nodeid, None)
+            self._lost.given_up(op.nodeid)
             self.table.leave(op.nodeid, op.time)
             self._contested.abandoned()
             self._tell()

@@ -75,21 +75,23 @@ def _merge(
     known = {key: lock for index, part in parts.items() if index < newest for key, lock in part.locks.items()}
     had = {home.get(key.nodeid) for key, lock in known.items() if lock.number and keeps_own}
     waiting: list[Lock] = []
+
+    def speaks_for(index: int, key: Key) -> bool:
+        at = home.get(key.nodeid)
+        return at == index or (at is None and keeps_absent and index < newest)
+
     for index, part in parts.items():
-
-        def speaks_for(key: Key, index: int = index) -> bool:
-            at = home.get(key.nodeid)
-            return at == index or (at is None and keeps_absent and index < newest)
-
-        agreed.opens.update((key, None) for key in part.opens if speaks_for(key))
+        agreed.opens.update((key, None) for key in part.opens if speaks_for(index, key))
+    for index, part in parts.items():
         for key, lock in part.locks.items():
-            if key in agreed.locks or not (index < newest if lock.orphan else speaks_for(key)):
+            if key in agreed.locks or not (index < newest if lock.orphan else speaks_for(index, key)):
                 continue
             granted = known.get(key, lock)
             if not granted.number and not lock.number:
                 waiting.append(lock)
             elif (index < newest or key in known or index in had) and _fits(lock, agreed.locks):
-                agreed.locks[key] = granted if granted.number and not lock.orphan else lock
+                is_valid = granted.number and (granted.orphan or granted.opened in agreed.opens)
+                agreed.locks[key] = granted if is_valid else lock
     for lock in sorted(waiting, key=lambda one: (one.since, one.key)):
         agreed.locks[lock.key] = lock
     return agreed

@@ -137,6 +137,8 @@ class Telling(NamedTuple):
     """Could somebody still act under a lock that this one excludes?"""
     look_again: Callable[[], None]
     """Has `compare` called."""
+    seconds_left: Callable[[], float | None]
+    """For which they can rely on what they have; None: until they are told otherwise."""
 
 
 class Requests:
@@ -481,7 +483,9 @@ class Requests:
         self._answer(program, LckRequest.PURGE, CsError.BAD_HANDLE if opened is None else CsError.OK)
 
     def _limit_get(self, program: Program, message: bytes) -> None:
-        answer = _outcome(LckRequest.LIMIT_GET, CsError.OK, LckStatus.WAITS, number=self.limits.locks)
+        left, number = self._telling.seconds_left(), self.limits.locks
+        ticket = 0 if left is None else 1 + int(1000 * left)
+        answer = _outcome(LckRequest.LIMIT_GET, CsError.OK, LckStatus.WAITS, ticket=ticket, number=number)
         self._context.respond(program.client.id, answer)
 
     # Locks that are lost.

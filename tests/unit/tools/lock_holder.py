@@ -18,6 +18,9 @@ class Lock:
     def fileno(self):
         return self.fd
 
+    def seconds_left(self):
+        return float("inf")
+
     @property
     def lost(self):
         return bool(select.select([self.fd], [], [], 0)[0])

@@ -1,0 +1,57 @@
+"""The end of a lock's lease, for `aisexec-lck run`: an executive that stands still cannot tell of it."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import threading
+import time
+from collections.abc import Callable
+from typing import Final
+
+from libais.errors import CsException
+
+ASKED_EACH: Final = 0.25
+"""Seconds; more often when little is left ..."""
+ASKED_MIN: Final = 0.02
+"""... down to these."""
+
+ANSWER_TIME: Final = 0.2
+"""Seconds for a last answer when the time has passed: it may be this process that has stood still."""
+
+
+class LeaseWatch:
+    """Asks again and again, in a thread: a call has no timeout."""
+
+    def __init__(self, seconds_left: Callable[[], float]) -> None:
+        self._seconds_left = seconds_left
+        self._stops = threading.Event()
+        self._until = math.inf
+        self._doubted_since = math.inf
+        self._ask()
+
+    def _ask(self) -> None:
+        asked = time.monotonic()
+        with contextlib.suppress(CsException):  # an executive that is gone is noticed anyway
+            self._until = asked + self._seconds_left()
+
+    def start(self) -> None:
+        """When all processes are started."""
+        threading.Thread(target=self._watch, daemon=True).start()
+
+    def _watch(self) -> None:
+        while not self._stops.wait(min(ASKED_EACH, max(ASKED_MIN, (self._until - time.monotonic()) / 2))):
+            self._ask()
+
+    def stop(self) -> None:
+        """No more questions."""
+        self._stops.set()
+
+    def patience(self) -> float:
+        """Seconds after which to look again; 0: the lease is over."""
+        now = time.monotonic()
+        if now < self._until:
+            self._doubted_since = math.inf
+            return min(self._until - now, 4 * ASKED_EACH)
+        self._doubted_since = min(self._doubted_since, now)
+        return max(0.0, self._doubted_since + ANSWER_TIME - now)
