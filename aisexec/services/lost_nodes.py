@@ -24,6 +24,7 @@ from __future__ import annotations
 from collections.abc import Callable, Set
 from enum import IntEnum
 
+from aisexec.icmap import Change, u8
 from aisexec.services.base import Context
 from aisexec.services.deadlines import Deadlines
 from aisexec.services.lease import lease
@@ -65,9 +66,9 @@ class LostNodes:
         self._was_without_quorum = False
         self._unaware: set[int] = set()
         """Partners that were lost when a reload ended `two_node`: they go on by it."""
-        context.map.track(TWO_NODE_KEY, lambda change: sure())
         self.removed: dict[str, int] = {}
         """Lost nodes that a reload has taken out of the nodelist, by their names."""
+        context.map.track(TWO_NODE_KEY, self._two_node_changed)
 
     @property
     def two_node(self) -> bool:
@@ -86,6 +87,18 @@ class LostNodes:
         names = {**self.removed, **{name: nodeid for nodeid, name in old.names.items()}}
         removed = self.since.keys() - new.addresses.keys()
         self.removed = {name: nodeid for name, nodeid in names.items() if nodeid in removed}
+
+    def _two_node_changed(self, change: Change) -> None:
+        if change.old == u8(1):
+            self._unaware |= self._unproven(self._context.options.addresses.keys())
+        self._sure()
+
+    def given_up(self, nodeid: int) -> float | None:
+        """All members have heard that what it had is free.  Since when it was lost, if that is known."""
+        if nodeid in self._unaware:
+            self._unaware.remove(nodeid)
+            self._sure()
+        return self.since.pop(nodeid, None)
 
     def _unproven(self, nodes: Set[int]) -> set[int]:
         """Those that are not here, and may have something."""

@@ -7,6 +7,7 @@ import pytest
 from aisexec.icmap import text, u8, u32
 from aisexec.services.amf.model import NOTHING
 from aisexec.services.votequorum.options import QuorumOptions
+from aisexec.sim.cluster.history import Heard
 from aisexec.sim.services.amf.holdings import hold
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
@@ -152,6 +153,10 @@ def test_two_node_counts_however_votequorum_has_got_it():
     cluster.pass_time(1)
     parted(cluster)
     assert not cluster.wait(lambda: cluster.running("db") != ["alpha"], 20.0)
+    for key, value in reversed(ONE_VOTE.items()):
+        cluster.node("beta").executive.map.set(key, value)
+        cluster.node("beta").carry_out()
+    assert not cluster.wait(lambda: cluster.running("db") != ["alpha"], 20.0)
 
 
 def test_a_partner_that_has_not_heard_of_the_end_of_two_node_is_waited_for():
@@ -242,3 +247,55 @@ def test_a_new_service_is_not_started_before_the_partner_has_it_too():
     cluster.reload(more, "alpha")
     assert not cluster.wait(lambda: len(cluster.running("web")) > 1, 20.0)
     assert cluster.running("web")
+    assert cluster.engine("beta").takes_part
+
+
+def ended(cluster):
+    return [one for one in cluster.history.records if isinstance(one, Heard) and one.event == "ended"]
+
+
+def three(conf=DB):
+    cluster = Failover(conf, 3, {"quorum.expected_votes": u32(3)}).start()
+    assert cluster.wait(lambda: cluster.running("db"), 20.0)
+    cluster.pass_time(1)
+    return cluster
+
+
+def test_reloads_one_after_the_other_end_nothing_while_a_node_is_off():
+    cluster, more = three(), DB + DB.replace("service db", "service web")
+    cluster.node("gamma").power_off()
+    cluster.pass_time(10)
+    cluster.reload(more, "alpha")
+    cluster.pass_time(0.3)
+    cluster.reload(more, "beta")
+    cluster.pass_time(20)
+    assert cluster.running("web")
+    assert not ended(cluster)
+
+
+def test_nodes_that_do_not_count_reloads_are_not_taken_to_know_something_else(monkeypatch):
+    """As those before 1.3.4."""
+    cluster = three()
+    for name in ("beta", "gamma"):
+        monkeypatch.setattr(cluster.engine(name).meeting, "reloaded", lambda: None)
+    cluster.engine("alpha").meeting._counting = {1}
+    cluster.reload(DB + DB.replace("service db", "service web"))
+    monkeypatch.setattr(cluster.engine("beta"), "_adopt", lambda version: pytest.fail("they merge"))
+    cluster.node("gamma").power_off()
+    cluster.pass_time(20)
+    assert cluster.running("db") == ["alpha"]
+
+
+def test_a_node_that_was_lost_in_maintenance_is_waited_for_when_amf_conf_has_forgotten_it():
+    cluster = three(DB.replace("}", " nodes = gamma alpha\n}"))
+    assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
+    cluster.pass_time(1)
+    cluster.partition([1, 2], [3])
+    cluster.settle([1, 2])
+    assert cluster.order(Operation.MAINTENANCE_OFF, "cluster") == "OK"
+    cluster.pass_time(1)
+    cluster.reload(DB.replace("}", " nodes = alpha beta\n}"), "alpha", "beta")
+    assert not cluster.wait(lambda: cluster.running("db") != ["gamma"], 20.0)
+    cluster.node("gamma").power_off()
+    assert cluster.order(Operation.GONE, "3") == "OK"
+    assert cluster.runs("db", "alpha")

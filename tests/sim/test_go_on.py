@@ -73,6 +73,15 @@ def test_retention_does_not_run_while_nobody_may_open_anything(at, left):
     assert play(plan, [40], names, at) == [left]
 
 
+@pytest.mark.parametrize("partition", ["go", "wait"])
+def test_nor_for_a_node_that_takes_it_over_from_one_that_has_waited(partition):
+    plan = f"quorum provider=1\nnodes 1 2 3\nkeys ckpt.durable=* msg.durable=* msg.partition={partition}\n"
+    plan += "0 start 3\n2 use 2 11 msg\n2 msg.open 2 11 two 1000 20\n2 msg.send 2 11 two 1 20 0\n"
+    plan += "2 use 2 12 ckpt\n2 ckpt.open 2 12 one 20\n2 ckpt.create 2 12 a 20 end\n"
+    plan += "3 leave 1\n5 leave 2\n50 start 1\n"
+    assert play(plan, [], names) == [[b"two", b"a"]] * 2
+
+
 @pytest.mark.parametrize("eras", [False, True])
 def test_nodes_tell_whether_they_know_of_eras(eras):
     assert unpack_told(pack_told(4, Told(eras=eras))) == Told(eras=eras)

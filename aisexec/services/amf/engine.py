@@ -163,9 +163,7 @@ class Amf(Service):
 
         What was ordered by the old one and comes later is passed over by all: it is said again.
         """
-        self._lost.reconfigured(old, new)
-        if self.table.decides:
-            self._lost.begin_leases()  # why they were not enough may be over
+        self._takeover.reconfigured(old, new)
         if new.amf != self.table.cluster:
             self.table = renewed(self.table, new.amf, waits=self._maintenance.all_confirm)
             self.meeting.reloaded()
@@ -173,7 +171,7 @@ class Amf(Service):
             self._said_clean = -1
             self._outages.forget()
             self.local.tell_again()
-            if not self.takes_part:
+            if not self.takes_part or self.table.strangers:
                 self.meeting.files_differ()
             self._wait_to_begin()
             self.look()
@@ -422,8 +420,10 @@ class Amf(Service):
     def _op(self, handler: Callable[[int, AmfOp, bytes], None]) -> Callable[[int, bytes], None]:
         def handle(nodeid: int, message: bytes) -> None:
             op = AMF_OP.unpack(message)
-            same = self.meeting.is_by_our_file(nodeid, op.digest)
+            same = self.meeting.is_by_our_file(nodeid, op)
             if not self.takes_part:
+                if same and nodeid in self.table.present:  # the others have come to our file
+                    self.meeting.files_differ()
                 return
             if not same:
                 if nodeid in self.table.present:
@@ -590,7 +590,7 @@ class Amf(Service):
 
     def _abandoned(self, nodeid: int, op: AmfOp, message: bytes) -> None:
         if op.number == self._ring_seq and op.detail not in self.table.present:
-            self._outages.begin = self._lost.since.pop(op.detail, None)
+            self._outages.begin = self._lost.given_up(op.detail)
             if self.table.runs_without_lease(op.detail):  # so somebody has said that it is off
                 self._lost.gone.add(op.detail)
             self.table.drop(op.detail, op.time, "node lost")
@@ -631,7 +631,7 @@ class Amf(Service):
         self._strangers.new_ring(ring_id.seq)
         self._maintenance.new_ring(ring_id.seq)
         self._ring_seq = ring_id.seq
-        self.meeting.begin(ring_id.seq, trans)
+        self.meeting.begin(ring_id.seq, trans, members)
 
     def sync_process(self) -> bool:
         """Say what we know."""
@@ -649,7 +649,8 @@ class Amf(Service):
         if merged:
             table.wait_again()
             self.local.tell_again()
-            if winner is not None and winner.quorate_ring:  # else the cluster's start waits
+            # Who knows of no ring with quorum waits as at the cluster's start.
+            if winner is not None and winner.quorate_ring and not self.meeting.is_latest(winner):
                 self._lost.doubt(len(winner.members), learnt=here not in winner.members)
         self.meeting.end(self._ring_seq, takes_part=self.takes_part)
         may_be_stale = self.meeting.quorate_ring and table.cluster.units and (merged or not table.decides)

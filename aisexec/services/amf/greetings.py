@@ -38,6 +38,8 @@ class Greeting(IntFlag):
     """More may run on nodes that are away: see LostNodes.doubt."""
     CONFIRMS = 16
     """See aisexec.services.amf.maintenance."""
+    COUNTS_RELOADS = 32
+    """See Meeting.reloaded."""
 
 
 class Greetings:
@@ -70,7 +72,8 @@ class Greetings:
     def say(self, *, sure: bool, busy: bool) -> dict[str, int]:
         """Fields of this node's CONTINUE.  busy: something runs here."""
         self.said_unsure = not sure
-        greeting = Greeting.OF_RING | Greeting.CONFIRMS | Greeting.DOUBTS * self._lost.doubts
+        greeting = Greeting.OF_RING | Greeting.CONFIRMS | Greeting.COUNTS_RELOADS
+        greeting |= Greeting.DOUBTS * self._lost.doubts
         greeting |= Greeting.NEEDS_LEASE * busy if sure else Greeting.UNSURE
         return {"unit": greeting, "instance": self._ring}
 

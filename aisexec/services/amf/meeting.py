@@ -8,7 +8,17 @@ from typing import NamedTuple
 
 from aisexec.icmap import text
 from aisexec.services.amf.facts import facts
-from aisexec.services.amf.messages import SERVICE, Entry, Function, pack_entry, unpack_entries
+from aisexec.services.amf.greetings import Greeting
+from aisexec.services.amf.messages import (
+    KNOWS_RETURN,
+    SERVICE,
+    AmfOp,
+    Entry,
+    Function,
+    is_continue,
+    pack_entry,
+    unpack_entries,
+)
 from aisexec.services.amf.table import Table
 from aisexec.services.base import Context
 from aisexec.services.cmap.runtime_keys import FORCE_GATHER
@@ -52,6 +62,10 @@ class Meeting:
         """Delivered since nodes were in step, whatever file they are by."""
         self._reloads = 0
         """A checksum of the files since then, and of their places among the operations."""
+        self._counting: set[int] = set()
+        """Nodes that make one, too: to others it would look as if all knew different things."""
+        self._last_ring = self._ring = 0
+        self._all_came_along = False
         self._exchange = self._new_exchange(0, self._origin)
 
     def _new_exchange(self, ring_seq: int, origin: Origin) -> Exchange[Entry]:
@@ -81,20 +95,24 @@ class Meeting:
         """The same file.  Else others could start what is new in it without knowing that this node has."""
         return not self._unheard
 
-    def is_by_our_file(self, nodeid: int, digest: int) -> bool:
+    def is_by_our_file(self, nodeid: int, op: AmfOp) -> bool:
         """Of each operation that is delivered."""
         self._operations += 1
-        same = digest == self._table().cluster.digest
+        if is_continue(op, KNOWS_RETURN) and op.unit & Greeting.COUNTS_RELOADS:
+            self._counting.add(nodeid)
+        same = op.digest == self._table().cluster.digest
         if same:
             self._unheard.discard(nodeid)
         return same
 
-    def begin(self, ring_seq: int, trans: Sequence[int]) -> None:
+    def begin(self, ring_seq: int, trans: Sequence[int], members: Sequence[int]) -> None:
         """In a new ring; trans: those that come from the same one as this node."""
+        self._last_ring, self._ring = self._ring, ring_seq
+        self._all_came_along = set(members) <= set(trans)
         here = self._context.nodeid
         origin = Origin(0, here)
         if self._origin.ring_seq:  # nodes that have changed to different files know different things
-            files = self._table().cluster.digest ^ self._reloads
+            files = self._table().cluster.digest ^ self._reloads * (self._table().present <= self._counting)
             origin = Origin(self._origin.ring_seq ^ files, min({*trans, here}))
         self._exchange = self._new_exchange(ring_seq, origin)
 
@@ -121,7 +139,12 @@ class Meeting:
         self.quorate_ring = self._exchange.quorate_ring
         self._operations = self._reloads = 0
         self._unheard.clear()
+        self._counting.clear()
         self._origin = Origin(ring_seq, 0) if takes_part else Origin(0, self._context.nodeid)
+
+    def is_latest(self, winner: Version[Entry]) -> bool:
+        """All come from one ring with quorum: nobody can have had a later one."""
+        return self._all_came_along and winner.quorate_ring >= self._last_ring
 
     def _compare_files(self, digests: Mapping[int, int], agreed: int) -> None:
         """Who has another amf.conf than most runs nothing."""

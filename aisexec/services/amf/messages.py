@@ -228,3 +228,8 @@ def unpack_entries(packed: bytes) -> Iterator[Entry]:
         yield Entry(
             FACTS[head.fact], head.unit, head.instance, head.detail, head.flags, head.number, head.since, text
         )
+
+
+def is_continue(op: AmfOp, detail: int) -> bool:
+    """For what is looked at whatever file it is by."""
+    return op.header.id == exec_id(SERVICE, Function.CONTINUE) and op.detail == detail

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from aisexec.services.amf.messages import IDLE, AmfOp, Function
+from aisexec.services.amf.messages import IDLE, AmfOp, Function, is_continue
 from aisexec.services.amf.table import Table
 from aisexec.services.amf.takeover import Takeover
 
@@ -45,8 +45,7 @@ class Strangers:
 
     def heard(self, nodeid: int, op: AmfOp) -> None:
         """An operation by another file."""
-        is_word = op.header.id & 0xFFFF == Function.CONTINUE and op.detail == IDLE
-        if is_word and op.number == self._ring_seq and nodeid in self._table().strangers:
+        if is_continue(op, IDLE) and op.number == self._ring_seq and nodeid in self._table().strangers:
             self._idle.add(nodeid)
             self._takeover.lost.gone.add(nodeid)
             self._takeover.abandon_gone()

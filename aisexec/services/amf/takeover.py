@@ -13,6 +13,7 @@ from aisexec.services.amf.local import LocalUnits
 from aisexec.services.amf.table import Phase, Table
 from aisexec.services.base import Context
 from aisexec.services.lost_nodes import Claim, LostNodes
+from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import LOG_NOTICE
 
 
@@ -53,6 +54,19 @@ class Takeover:
         self._engine = engine
         self.lost = LostNodes(context, self._lease_over, sure)
         self.fencing = Fencing(context, engine.local, self.gone, lambda: engine.settled)
+        self._unleased: set[int] = set()
+        """Lost nodes without a lease that the table has forgotten, as amf.conf has no unit there any more."""
+
+    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+        """Before the table is that of the new file."""
+        table, staying = self._engine.table, {node.nodeid for node in new.amf.nodes}
+        self.lost.reconfigured(old, new)
+        self._unleased = set(filter(self._runs_without_lease, self.lost.since)) - staying
+        if table.decides:
+            self.lost.begin_leases()  # why they were not enough may be over
+
+    def _runs_without_lease(self, nodeid: int) -> bool:
+        return nodeid in self._unleased or self._engine.table.runs_without_lease(nodeid)
 
     def claim(self) -> Claim:
         """What this part of the cluster may do."""
@@ -84,6 +98,7 @@ class Takeover:
     def begin_leases(self) -> None:
         """What ran on lost nodes may run for a while yet."""
         table = self._engine.table
+        self._unleased &= self.lost.since.keys()
         for nodeid, seconds in self.lost.begin_leases().items():
             name = self._name(nodeid)
             when = f"may run for another {seconds:.1f} s, taking over then"
@@ -91,7 +106,7 @@ class Takeover:
                 when = "are taken over when they have ended there: it has another amf.conf"
             elif table.is_held(nodeid):
                 when = "run on, since maintenance is on: nobody takes over"
-            elif table.runs_without_lease(nodeid):
+            elif self._runs_without_lease(nodeid):
                 when = f"may run on as in maintenance, until it is back, or `aisexec-amf gone {name}`"
             elif self.lost.is_awaited(nodeid):
                 when = f"go on while its executive is started anew, for {seconds:.1f} s at most"
@@ -103,7 +118,7 @@ class Takeover:
 
     def _lease_over(self, nodeid: int) -> None:
         table = self._engine.table
-        waits = self.fencing.required or table.kept is not None or table.runs_without_lease(nodeid)
+        waits = self.fencing.required or table.kept is not None or self._runs_without_lease(nodeid)
         if not waits and self._engine.speaks:
             self._engine.abandon(nodeid)
 

@@ -269,6 +269,12 @@ class Keeping:
             self._write_head(checkpoint)
         self._changed.clear()
 
+    def waited(self, since: float) -> None:
+        """See Owner."""
+        for checkpoint in self._registry.table:
+            if checkpoint.durable and checkpoint.idle_since is not None:
+                checkpoint.idle_since += self._context.now - max(since, checkpoint.idle_since)
+
     def went_on(self) -> None:
         """See Owner."""
         self._went_on = True
@@ -276,8 +282,6 @@ class Keeping:
         for checkpoint in self._registry.table:
             if checkpoint.durable:
                 checkpoint.changed_at = position
-                if checkpoint.idle_since is not None:
-                    checkpoint.idle_since = self._service.without_the_wait(checkpoint.idle_since)
                 self._registry.settle(checkpoint, position, self._context.now)
         self._waiting = deque(
             entry._replace(position=position) if entry.position == UNDECIDED else entry

@@ -91,9 +91,11 @@ class Durable(Service):
         """Durable state may change: the same on all nodes at the same place in the order of messages."""
         return self._agreement.view is not None
 
-    def without_the_wait(self, since: float) -> float:
-        """For `Owner.went_on`: a retention that began then has not run while nobody could use anything."""
-        return since + self.context.now - max(since, self._went_on_until)
+    def _take_off_the_wait(self) -> None:
+        """Before nodes tell each other for how long things have been unused, and when they go on."""
+        for owner in self._owners:
+            owner.waited(self._went_on_until)
+        self._went_on_until = self.context.now
 
     def _note_time(self) -> None:
         if self._in_step and self.goes_on:
@@ -338,6 +340,7 @@ class Durable(Service):
         self._unbroken &= self.context.nodeid in view.members  # its members would not wait for this node
         self._saving.begin(view, self._agreement.position)
         if resumes:
+            self._take_off_the_wait()
             for owner in self._owners:
                 owner.went_on()
 
@@ -385,6 +388,7 @@ class Durable(Service):
         self._ring_seq = ring_id.seq
         self._heard, self._said, self._unsent, self._told = {}, False, None, None
         self._off -= set(members)
+        self._take_off_the_wait()
 
     def sync_process(self) -> bool:
         """Say it."""

@@ -37,6 +37,9 @@ class Owner(Protocol):
     def finish_batch(self) -> None:
         """Tell the journal what was put off since this was last called: a commit is about to end."""
 
+    def waited(self, since: float) -> None:
+        """Nobody could use durable state from then until now: retention has not run."""
+
     def went_on(self) -> None:
         """Durable state changes from here on, after a time in which it did not."""
 

@@ -307,6 +307,9 @@ class Msg(Service):
         return CsError.OK
 
     def _order_expiry(self, queue: Queue) -> None:
+        """Not kept: it is ordered again as long as it is due."""
+        if self._outbox.closed or self._refuses(queue):
+            return
         self.calls.order(
             Function.EXPIRE, about=queue.key.serial, nodeid=queue.key.nodeid, number=queue.close_time
         )

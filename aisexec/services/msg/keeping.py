@@ -191,11 +191,14 @@ class Keeping:
     def finish_batch(self) -> None:
         """See Owner: nothing is put off."""
 
+    def waited(self, since: float) -> None:
+        """See Owner."""
+        for queue in self._durable():
+            queue.closed_at += self._context.now - max(since, queue.closed_at)
+
     def went_on(self) -> None:
         """See Owner."""
         position = self._service.position
-        for queue in self._durable():
-            queue.closed_at = self._service.without_the_wait(queue.closed_at)
         self._waiting = deque(
             entry._replace(position=position) if entry.position == UNDECIDED else entry
             for entry in self._waiting
