@@ -278,7 +278,7 @@ def test_nodes_that_do_not_count_reloads_are_not_taken_to_know_something_else(mo
     cluster = three()
     for name in ("beta", "gamma"):
         monkeypatch.setattr(cluster.engine(name).meeting, "reloaded", lambda: None)
-    cluster.engine("alpha").meeting._counting = {1}
+    cluster.engine("alpha").meeting.counting = {1}
     cluster.reload(DB + DB.replace("service db", "service web"))
     monkeypatch.setattr(cluster.engine("beta"), "_adopt", lambda version: pytest.fail("they merge"))
     cluster.node("gamma").power_off()

@@ -74,6 +74,13 @@ class Duties:
         self._ceasing = {key: task for key, task in self._ceasing.items() if key[0] != component}
         self._ready.discard(component)
 
+    def call_off(self, unit: Unit, component: str, number: Callable[[], int]) -> None:
+        """It does not answer, and nobody can end it: it is to find this when it goes on."""
+        for (name, _), (task, role) in self._has.items():
+            if name == component and role in WORKING:
+                what = change(self._node.table, unit, task, QUIESCED, is_new=False)
+                self._node.participants.set_role(task, QUIESCED, what, number())
+
     def interrupted(self) -> None:
         """Nobody waits for answers any more: who was to stop is told again."""
         self._has |= {key: (task, ACTIVE) for key, task in self._ceasing.items()}

@@ -17,7 +17,7 @@ is promised, and how long it takes: docs/operating/amf.md.  Who does what:
     maintenance               when a node that needed no lease counts as having one again
     returning, leftovers      what goes on while an executive is started anew
     copies                    what somebody else has started here
-    strangers                 nodes with another amf.conf
+    strangers, new_units      nodes with another amf.conf, and when what a reload has brought begins
     meeting                   whose table and whose amf.conf count when nodes meet
     facts, renewal, orders    the table for who joins, for another amf.conf, for another day
 
@@ -44,6 +44,7 @@ from aisexec.services.amf.maintenance import Maintenance
 from aisexec.services.amf.meeting import Meeting
 from aisexec.services.amf.messages import (
     AMF_OP,
+    CLEARED,
     KNOWS_RETURN,
     LEASED,
     RIVALS,
@@ -58,6 +59,7 @@ from aisexec.services.amf.messages import (
     unpack_units,
 )
 from aisexec.services.amf.names import Named, units_of, words_for
+from aisexec.services.amf.new_units import NewUnits
 from aisexec.services.amf.orders import adopt_orders
 from aisexec.services.amf.outages import Outages
 from aisexec.services.amf.renewal import renewed
@@ -154,7 +156,8 @@ class Amf(Service):
         self._keeping = Keeping(context, lambda: self.table, self._order, self._all_hear)
         self._tracking = Tracking(context, lambda: self.table)
         self._requests = Requests(context, self.local, self._tracking, self._order)
-        self.meeting = Meeting(context, lambda: self.table, self.look)
+        self.meeting = Meeting(context, lambda: self.table)
+        self._new_units = NewUnits(context, self, self._order)
         self._strangers = Strangers(lambda: self.table, self._takeover, self._order)
         self._maintenance = Maintenance(context, lambda: self.table, self._order)
 
@@ -167,6 +170,7 @@ class Amf(Service):
         if new.amf != self.table.cluster:
             self.table = renewed(self.table, new.amf, waits=self._maintenance.all_confirm)
             self.meeting.reloaded()
+            self._new_units.reloaded()
             self.local.use(self.table)
             self._said_clean = -1
             self._outages.forget()
@@ -287,9 +291,10 @@ class Amf(Service):
             self._returning.end()
         goes_on = ready or (node is not None and not self._must_say_clean and self._returning.pending)
         local.must_end = not goes_on or self._leaves or not self.takes_part
-        may_act = self._programs_ready and self.meeting.all_have_it and not local.must_end
+        may_act = self._programs_ready and self.meeting.is_one_table and not local.must_end
         local.acts = ready and counts and may_act
-        return before != (local.must_end, local.acts)
+        begins = local.acts and self._new_units.begin(self._lost.since.keys())
+        return begins or before != (local.must_end, local.acts)
 
     def look(self) -> None:
         """At all units of this node, and whether they have ended that have to."""
@@ -313,6 +318,8 @@ class Amf(Service):
 
     def _say_clean(self) -> None:
         """When nothing runs here any more that others wait for."""
+        if self._settled and self._programs_ready:
+            self._new_units.say()
         if not self.takes_part and self._programs_ready and self._settled and not self.local.busy:
             self._strangers.say_idle()
         node = self.table.nodes.get(self.context.nodeid)
@@ -428,6 +435,7 @@ class Amf(Service):
             if not same:
                 if nodeid in self.table.present:
                     self.meeting.files_differ()
+                    self._judge()
                 else:
                     self._strangers.heard(nodeid, op)
                 return
@@ -536,6 +544,8 @@ class Amf(Service):
                 self._say_clean()
             self._greetings.heard(nodeid, op.unit, op.instance)
             self._maintenance.greeted(nodeid, op.unit, op.instance)
+        elif op.detail == CLEARED:
+            self._new_units.heard(nodeid)
         elif op.detail == LEASED:
             self._maintenance.confirmed(nodeid, op, settled=self._settled)
 
@@ -689,6 +699,7 @@ class Amf(Service):
             self._greet()
         self.quorum_changed()
         self._keeping.tell_again()
+        self._new_units.synchronised()
         self._outbox.flush()
         self.look()
         self._maintenance_changed()

@@ -64,7 +64,10 @@ class LocalUnits:
         self.copies = Copies(context, self, self._copies_changed)
         self._told_gone: set[int] = set()
         """Instances of which all were told that nothing is left here."""
+        self.new: set[str] = set()
+        """Units that a reload has brought, and that do not begin yet: see aisexec.services.amf.new_units."""
         self.use(table)
+        self.new.clear()
         self.restarts = 0
         self.commands_failed = 0
 
@@ -85,6 +88,7 @@ class LocalUnits:
                 continue
             runner = before.pop(unit.name, None)
             if runner is None:
+                self.new.add(unit.name)
                 runner = UnitRunner(unit, self)
             else:
                 runner.change(unit)
@@ -109,6 +113,11 @@ class LocalUnits:
             if self._context.nodeid in nodes and instance not in self._told_gone:
                 self._told_gone.add(instance)
                 self._tell(Function.GONE, instance=instance)
+
+    @property
+    def ends_removed(self) -> bool:
+        """Something runs that is not in the file any more."""
+        return bool(self._leftovers) or any(runner.busy for runner in self._removed)
 
     @property
     def busy(self) -> bool:
@@ -251,11 +260,15 @@ class LocalUnits:
             if unit.group in groups[other.unit.group].needs:
                 other.look()
 
-    def ask(self, waiter: Waiter) -> int:
+    def number(self) -> int:
         # Programs that an executive before this one has started have lower numbers.
         self._number = max(self._number + 1, int(self._context.now * 1e6))
-        self._numbers[self._number] = waiter
         return self._number
+
+    def ask(self, waiter: Waiter) -> int:
+        number = self.number()
+        self._numbers[number] = waiter
+        return number
 
     def expect_end(self, number: int, waiter: Waiter) -> None:
         self._numbers[number] = waiter

@@ -46,23 +46,21 @@ class Agreement(NamedTuple):
 class Meeting:
     """One node's part."""
 
-    def __init__(self, context: Context, table: Callable[[], Table], look: Callable[[], None]) -> None:
-        """look: at what may be done now."""
-        self._look = look
+    def __init__(self, context: Context, table: Callable[[], Table]) -> None:
         self._context = context
         self._table = table
         self.quorate_ring = 0
         """Number of the newest ring with quorum that is known here."""
         self._disagreement: Alarm | None = None
         self._origin = Origin(0, context.nodeid)
-        self._unheard: set[int] = set()
-        """Nodes that have said nothing by the new file yet."""
-        self._patience: Alarm | None = None
+        self._differ = False
+        self.unheard: set[int] = set()
+        """Nodes that have said nothing by the file that this one has read last."""
         self._operations = 0
         """Delivered since nodes were in step, whatever file they are by."""
         self._reloads = 0
         """A checksum of the files since then, and of their places among the operations."""
-        self._counting: set[int] = set()
+        self.counting: set[int] = set()
         """Nodes that make one, too: to others it would look as if all knew different things."""
         self._last_ring = self._ring = 0
         self._all_came_along = False
@@ -80,30 +78,24 @@ class Meeting:
         """Nodes that come to the same file at different places have passed over different operations."""
         step = f"{self._operations} {self._table().cluster.digest}"
         self._reloads = zlib.crc32(step.encode(), self._reloads)
-        self._unheard = set(self._table().present) - {self._context.nodeid}
-        if self._patience is not None:
-            self._patience.cancel()
-        # Nodes before version 1.3.4 may say nothing; with another file they ask for a new ring before.
-        self._patience = self._context.call_later(2 * DISAGREEMENT_TIME, self._stop_waiting)
-
-    def _stop_waiting(self) -> None:
-        self._unheard.clear()
-        self._look()
+        self.unheard = set(self._table().present) - {self._context.nodeid}
 
     @property
-    def all_have_it(self) -> bool:
-        """The same file.  Else others could start what is new in it without knowing that this node has."""
-        return not self._unheard
+    def is_one_table(self) -> bool:
+        """All have heard the same.  Else each side may give out the same work."""
+        return not (self._differ or self.unheard)
 
     def is_by_our_file(self, nodeid: int, op: AmfOp) -> bool:
         """Of each operation that is delivered."""
         self._operations += 1
-        if is_continue(op, KNOWS_RETURN) and op.unit & Greeting.COUNTS_RELOADS:
-            self._counting.add(nodeid)
-        same = op.digest == self._table().cluster.digest
-        if same:
-            self._unheard.discard(nodeid)
-        return same
+        if is_continue(op, KNOWS_RETURN):
+            self.counting.discard(nodeid)
+            if op.unit & Greeting.COUNTS_RELOADS:
+                self.counting.add(nodeid)
+        if op.digest != self._table().cluster.digest:
+            return False
+        self.unheard.discard(nodeid)
+        return True
 
     def begin(self, ring_seq: int, trans: Sequence[int], members: Sequence[int]) -> None:
         """In a new ring; trans: those that come from the same one as this node."""
@@ -112,7 +104,7 @@ class Meeting:
         here = self._context.nodeid
         origin = Origin(0, here)
         if self._origin.ring_seq:  # nodes that have changed to different files know different things
-            files = self._table().cluster.digest ^ self._reloads * (self._table().present <= self._counting)
+            files = self._table().cluster.digest ^ self._reloads * (self._table().present <= self.counting)
             origin = Origin(self._origin.ring_seq ^ files, min({*trans, here}))
         self._exchange = self._new_exchange(ring_seq, origin)
 
@@ -138,8 +130,8 @@ class Meeting:
         """Who takes part knows from now on what all of this ring know."""
         self.quorate_ring = self._exchange.quorate_ring
         self._operations = self._reloads = 0
-        self._unheard.clear()
-        self._counting.clear()
+        self._differ, self.unheard = False, set()
+        self.counting &= set(self._context.members)
         self._origin = Origin(ring_seq, 0) if takes_part else Origin(0, self._context.nodeid)
 
     def is_latest(self, winner: Version[Entry]) -> bool:
@@ -161,6 +153,7 @@ class Meeting:
 
     def files_differ(self) -> None:
         """Or did, until a reload: who has which amf.conf is found out when a ring begins."""
+        self._differ = True
         if self._disagreement is None:
             self._disagreement = self._context.call_later(DISAGREEMENT_TIME, self._compare_again)
 

@@ -72,6 +72,8 @@ KNOWS_RETURN: Final = 1
 LEASED: Final = 2
 IDLE: Final = 3
 """Detail of CONTINUE: see aisexec.services.amf.strangers."""
+CLEARED: Final = 4
+"""Another one: see aisexec.services.amf.new_units."""
 RIVALS: Final = 1
 """Of units that claim the same, all are noted until they have stopped."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Set
 from typing import Any, NamedTuple, Protocol
 
 from aisexec.services.amf import duties, starting
@@ -38,6 +39,13 @@ class Surroundings(starting.Node, duties.Node, Protocol):
 
     @property
     def nodeid(self) -> int: ...
+    def number(self) -> int:
+        """For a question whose answer nobody waits for."""
+
+    @property
+    def new(self) -> Set[str]:
+        """Names of units that do not begin yet."""
+
     @property
     def acts(self) -> bool:
         """Orders count: all other nodes know of them.  Else all stays as it is, unless `must_end`."""

@@ -340,6 +340,8 @@ class UnitRunner:
             return False
         if not self._node.acts or self._node.table.is_held(self.unit.nodeid):
             return None
+        if self.unit.name in self._node.new:
+            return None
         return True
 
     def _wants(self, component: Component) -> bool:
@@ -527,6 +529,7 @@ class UnitRunner:
         """As far as it takes."""
         if not self._is_ours(fault.component):
             del self._faults[fault.component.name]
+            self.duties.call_off(self.unit, fault.component.name, self._node.number)
             self._node.participants.registered.pop(fault.component.name, None)
             self.unregistered(fault.component, fault.why)
             return
