@@ -151,11 +151,12 @@ class WatchedExecutive(Executive):
 
     def tell_maintenance(self) -> None:
         """To the simulated guard: then it writes down what is ended all the same."""
-        if self._failover is not None and (self._knew_orders or self._failover.table.ordered_at):
+        if self._failover is not None and not self._failover.takes_part:
+            self.node.programs_held.see_maintenance(set(), heard=False)
+        elif self._failover is not None and (self._knew_orders or self._failover.table.ordered_at):
             self._knew_orders = True
             heard = self._failover.table.decides and not self.sync.running
-            nodes = self._failover.table.maintenance if self._failover.takes_part else set()
-            self.node.programs_held.see_maintenance(nodes, heard=heard)
+            self.node.programs_held.see_maintenance(self._failover.table.maintenance, heard=heard)
 
     @property
     def will_compare_files(self) -> bool:

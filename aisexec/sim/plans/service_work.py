@@ -84,7 +84,7 @@ def company(seed: int, nodes: Sequence[int], times: Times, profile: str) -> list
 
 def _troubles(draw: random.Random, steps: Sequence[Step], times: Times) -> list[Step]:
     """Of the programs that these steps have."""
-    begun = [(*step.arguments[:2], step.at) for step in steps if step.verb == "use"]
+    begun = [(step.arguments[0], step.arguments[1], step.at) for step in steps if step.verb == "use"]
     return [step for node, pid, at in begun for step in draw_trouble(draw, node, pid, at, times.timeout)]
 
 

@@ -96,7 +96,7 @@ def _amf_lets_go() -> Patches:
 
 @mutation("amf-new-name-at-once", "a service that was renamed begins while it still ends", "one active")
 def _amf_new_name_at_once() -> Patches:
-    return [(renewal, "_wait_for_old", lambda old, new, instances: None)]
+    return [(renewal, "_wait_for_old", lambda old, new, instances: None), (LocalUnits, "ends_removed", False)]
 
 
 @mutation("amf-same-file-same-table", "nodes that have the same file now know the same", "failover agreement")

@@ -10,7 +10,7 @@ from collections import defaultdict
 
 from aisexec.services.lease_length import STOPPING
 from aisexec.sim.checkers.calls import programs
-from aisexec.sim.cluster.history import History, Violation
+from aisexec.sim.cluster.history import Called, Ended, Heard, History, Violation
 from aisexec.sim.services.lck.grants import Grant, grants
 
 PROPERTY = "lock exclusion"
@@ -35,16 +35,28 @@ def _check_pair(history: History, one: Grant, other: Grant) -> None:
     if not (one.alone or other.alone):
         return
     first, second = sorted((one, other), key=lambda grant: grant.since)
-    for use in first.uses:
-        at = use.called.at
-        too_late = second.since < at < min(first.until, second.until)
-        if too_late and not _stood_still(history, first, second, at):
+    uses: list[Called | Heard] = [use.called for use in first.uses if use.called.at < first.until]
+    uses += _work_of_command(history, first, second)
+    for use in uses:
+        at = use.at
+        if second.since < at < second.until and not _stood_still(history, first, second, at):
             raise Violation(
                 PROPERTY,
                 f"{first.program} uses its lock on {first.resource!r} at {at:.6f}, and"
                 f" {second.program} has had one since {second.since:.6f}",
-                (use.called, second.asked),
+                (use, second.asked),
             )
+
+
+def _work_of_command(history: History, first: Grant, second: Grant) -> list[Heard]:
+    """Not where its machine has stood still, nor where all nodes may have forgotten its lock."""
+    lock, node = first.asked.about[2], first.program.life[0]
+    work = [one for one in first.program.heard if (one.event, one.content) == ("works", (lock,))]
+    if not work or any(who == node and first.since < end for _, end, who in history.stood_still):
+        return []
+    ends = (one.at for one in history.records if isinstance(one, Ended) and one.life[0] != node)
+    is_known = second.program.life[0] != node and not any(first.since < at < second.since for at in ends)
+    return work if is_known else []
 
 
 def _stood_still(history: History, first: Grant, second: Grant, until: float) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aisexec.services import lease, lost_nodes
-from aisexec.services.lck import engine, outbox, relocks
+from aisexec.services.lck import contested, engine, outbox, relocks
 from aisexec.services.lck.contested import Contested
 from aisexec.services.lck.leaving import Leaving
 from aisexec.services.lck.numbers import Numbers
@@ -11,6 +11,7 @@ from aisexec.services.lck.requests import Requests
 from aisexec.services.lck.table import Table
 from aisexec.services.lost_nodes import Claim
 from aisexec.sim.plans.mutation import Mutations, Patches
+from aisexec.sim.services.lck.program import LckProgram
 
 MUTATIONS = Mutations("lck")
 mutation = MUTATIONS.add
@@ -49,6 +50,17 @@ def _lck_forgets_who_waits() -> Patches:
 @mutation("lck-orphans-untold", "a merge needs no help with what programs have left behind", "lock orphans")
 def _lck_orphans_untold() -> Patches:
     return [(engine.Lck, "_as_it_is_left", lambda self, lock: lock)]
+
+
+@mutation("lck-command-outlives", "a wrapper that is killed takes its lock along, and leaves its command",
+          "lock exclusion")  # fmt: skip
+def _lck_command_outlives() -> Patches:
+    return [(LckProgram, "want_kill", LckProgram.want_close)]
+
+
+@mutation("lck-nobody-stops", "what a merge drops nobody can use any more", "lock exclusion")
+def _lck_nobody_stops() -> Patches:
+    return [(contested, "STOPPING", 0.0)]
 
 
 @mutation("lck-never-in-doubt", "nodes that know nothing grant locks at once", "lock exclusion")

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, ClassVar
 
 from aisexec.sim.cluster.history import Life
+from aisexec.sim.cluster.programs import MOMENT
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
 from aisexec_ipc.errors import CsError
@@ -22,13 +23,20 @@ STOPPING_TIME = 0.1
 LAST_USES = 4
 """In that time."""
 
+WORK_TIME = 0.1
+"""Seconds between two things that a command does."""
+
+COMMAND_STOPS = 0.7
+"""Seconds that `aisexec-lck run` takes at most to end one that does not listen to SIGTERM."""
+
 
 class LckProgram(Caller):
     """Calls are about the program's number for the open resource and its name, and then
 
     lock, ask: its number for the lock, the mode; use, unlock, take_back: number of the lock.  The result of
     lock is what came of it (LckStatus) and the lock's number in the cluster.  It hears "granted" with its
-    number of a lock, and the same of what it has asked for; and "lost" with its number of a lock.
+    number of a lock, and the same of what it has asked for; and "lost" with its number of a lock.  What
+    its command does is "works" with that number, also when its connection is gone.
     """
 
     service: ClassVar[str] = lck.SERVICE_NAME
@@ -40,6 +48,8 @@ class LckProgram(Caller):
         "take_back": "NODE PID: what it has asked for last, or the lock if it has got it",
         "use": "NODE PID: it does what only holders of the lock may do",
         "unlock": "NODE PID",
+        "run": "NODE PID TIME: a command works under its lock for so long, as with `aisexec-lck run`",
+        "kill": "NODE PID: that wrapper is killed, or its guard; the other one ends the command",
         "close": "NODE PID",
         "purge": "NODE PID: what programs have left behind of its resource",
     }
@@ -58,6 +68,9 @@ class LckProgram(Caller):
         """That it waits for while it does other things."""
         self._stops_at = float("inf")
         """It was told to."""
+        self._command_until: float | None = None
+        """None: it has none."""
+        self._has_ended = False
 
     # What the plan wants of it.
 
@@ -112,6 +125,39 @@ class LckProgram(Caller):
     def want_unlock(self) -> None:
         """If it has one then."""
         self._with("unlock", b"", 0)
+
+    def want_run(self, time: str) -> None:
+        """If it has a lock now."""
+        if self._held and self._command_until is None and self._stops_at == float("inf"):
+            self._command_until = self.recorder.now + float(time)
+            self._work(self._held)
+
+    def want_kill(self) -> None:
+        """Both have the connection."""
+        self._end_command()
+
+    def _end_command(self) -> None:
+        if self._command_until is not None:
+            self._command_until = min(self._command_until, self.recorder.now + COMMAND_STOPS)
+
+    def _work(self, lock: int) -> None:
+        if self._command_until is None or self.recorder.programs(self.life[0]).is_off:
+            return
+        self.heard("works", lock)
+        left = self._command_until - self.recorder.now
+        if left > 0:
+            self.recorder.later(min(left + MOMENT, WORK_TIME), lambda: self._work(lock))
+        elif not self._has_ended:
+            self._command_until = None
+            self.want_close()
+
+    def ended(self, how: str) -> None:
+        """Its command outlives the executive; who dies otherwise is a program without a guard."""
+        super().ended(how)
+        self._has_ended = True
+        self._end_command()
+        if how != "node":
+            self._command_until = None
 
     def want_take_back(self) -> None:
         """Granted or not."""
@@ -191,6 +237,9 @@ class LckProgram(Caller):
         elif kind == LckNotice.LOST:
             number = lck.LCK_LOST_NOTICE.unpack(event).lock
             self.heard("lost", number)
+            if self._command_until is not None:
+                self._end_command()
+                return
             if number == self._held:
                 self._stops_at = self.recorder.now + STOPPING_TIME
             for use in range(1, LAST_USES):

@@ -157,12 +157,34 @@ def _leaves_it_behind(scene: _Scene) -> None:
         scene.do(other, "lck.try", draw.choice(("exclusive", "shared")), at=back)
 
 
+def _runs_a_command(scene: _Scene) -> None:
+    """Others wait, and its wrapper is killed, or its executive, or its node is stopped or cut off."""
+    holder, *others = scene.nodes
+    draw, timeout, trouble = scene.draw, scene.times.timeout, scene.at + 0.5
+    scene.do(holder, "lck.lock", "exclusive", 0.2, at=scene.at)
+    scene.do(holder, "lck.run", round(5 * timeout + 2, 4), at=scene.at + 0.25)
+    for other in others:
+        scene.do(other, "lck.lock", "exclusive", scene.patience, at=scene.at + 0.3)
+    match draw.choice(("kill", "crash", "stop", "partition")):
+        case "crash":
+            scene.happens("crash", holder, at=trouble)
+            scene.happens("start", holder, at=trouble + draw.choice((0.1, 0.3, timeout)))
+        case "stop":
+            scene.happens("stop", holder, draw.choice((0.0, 4.0)), at=trouble)
+        case "partition":
+            sides = f"{holder}/{','.join(map(str, others))}"
+            scene.happens("partition", sides, round(4 * timeout + 2, 4), at=trouble)
+        case _:
+            scene.do(holder, "lck.kill", at=trouble)
+
+
 SCENES: Sequence[Callable[[_Scene], None]] = (
     _stands_still,
     _is_cut_off,
     _is_stopped,
     _takes_back,
     _leaves_it_behind,
+    _runs_a_command,
 )
 
 
