@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import sys
 
 import pytest
@@ -92,6 +93,20 @@ def test_programs_wait_for_the_executive(new_cluster: NewCluster) -> None:
     node.start()
     answers = {name: program.communicate(timeout=PATIENCE)[0] for name, program in programs.items()}
     assert answers == dict.fromkeys(SERVICES, "connected\n")
+
+
+def test_systemd_is_told_when_a_node_has_found_the_others(new_cluster, tmp_path, monkeypatch):
+    cluster = new_cluster("aa")
+    cluster[1].start()
+    cluster.wait_formed([1])
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(str(tmp_path / "notify"))
+        systemd.settimeout(PATIENCE)
+        monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
+        cluster[2].start()
+        while "READY=1" not in (heard := systemd.recv(4096).decode()):
+            pass
+    assert "members 1 2" in heard
 
 
 @pytest.mark.parametrize("transport", ["udpu", "knet"])

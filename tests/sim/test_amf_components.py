@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.icmap import u32
 from aisexec.services.amf import admin, commands
 from aisexec.services.programs import Clean, Ended
 from aisexec.sim.cluster.run import run
@@ -271,12 +272,30 @@ def test_who_tracks_a_group_hears_what_becomes_of_it(pair):
     assert y.heard()[0] == [(X, "STANDBY", "REMOVED")]
 
 
+@pytest.mark.parametrize("removed", ["itself", "another"])
+def test_a_reload_gives_instances_other_numbers(removed):
+    first = RAID.replace("testamf {", "first {").replace("/opt/testamf1", "/opt/first")
+    both = first.rstrip().removesuffix("}") + RAID.partition("{")[2]
+    cluster = Failover(both, keys={"quorum.expected_votes": u32(3)}).start()
+    cluster.pass_time(1)
+    x, y = cluster.component(X, "alpha"), cluster.component(Y, "beta")
+    assert cluster.wait(lambda: "ACTIVE" in x.told and "STANDBY" in y.told, 60.0)
+    cluster.reload(first if removed == "itself" else RAID)
+    if removed == "another":
+        cluster.pass_time(1)
+        assert cluster.order(Operation.LOCK, "alpha") == "OK"
+        assert cluster.wait(lambda: "ACTIVE" in y.told, 5.0)
+    else:
+        assert cluster.wait(lambda: not cluster.running("testamf", "a"), 30.0)
+
+
+@pytest.mark.parametrize("order", [(Operation.LOCK, "alpha"), (Operation.SI_SWAP, "raid")])
 @pytest.mark.parametrize("how", ["hangs", "dies"])
-def test_who_fails_when_it_is_to_hand_over_is_not_waited_for(pair, how):
+def test_who_fails_when_it_is_to_hand_over_is_not_waited_for(pair, how, order):
     cluster, x, y = pair
     x.hangs = True
     ordered = cluster.now
-    assert cluster.order(Operation.LOCK, "alpha") == "OK"
+    assert cluster.order(*order) == "OK"
     assert cluster.wait(lambda: "QUIESCED" in x.told, 1.0)
     if how == "dies":
         cluster.node("alpha").programs_held.kill("testamf")
@@ -284,7 +303,8 @@ def test_who_fails_when_it_is_to_hand_over_is_not_waited_for(pair, how):
     assert cluster.now - ordered < (0.5 if how == "dies" else 10.5)
     again = cluster.component(X, "alpha")
     cluster.pass_time(1)
-    assert (again.error, again.heard()) == (CsError.OK, []), "it was never active"
+    assert again.error is CsError.OK
+    assert again.heard() in ([], ["STANDBY"]), "it was never active"
 
 
 def test_a_standby_that_has_failed_is_used_again(pair):

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from aisexec.icmap import u32
 from aisexec.sim.cluster.history import Called, Heard
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Operation
@@ -231,3 +232,13 @@ def test_of_two_nodes_a_replica_that_has_forgotten_its_partner_is_not_promoted()
     cluster.node(primary).power_off()
     assert cluster.order(Operation.GONE, primary, at=other) == "OK"
     assert cluster.wait(lambda: promoted(cluster) == [other], 20)
+
+
+def test_replicas_that_a_reload_removes_are_demoted_and_ended():
+    web = "service web {\n run = /usr/bin/web\n}\n"
+    cluster = Failover(web + DB, keys={"quorum.expected_votes": u32(3)}).start()
+    assert cluster.wait(lambda: promoted(cluster), 20)
+    cluster.reload(web)
+    assert cluster.wait(lambda: not cluster.running("db", "pgsql"), 20)
+    assert (promoted(cluster), cluster.running("db", "address")) == ([], [])
+    assert cluster.running("web") == ["alpha"]

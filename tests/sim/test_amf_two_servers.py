@@ -6,6 +6,7 @@ import pytest
 
 from aisexec.icmap import text, u8, u32
 from aisexec.services.amf.model import NOTHING
+from aisexec.services.lck.engine import Lck
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Heard
 from aisexec.sim.services.amf.holdings import hold
@@ -299,3 +300,24 @@ def test_a_node_that_was_lost_in_maintenance_is_waited_for_when_amf_conf_has_for
     cluster.node("gamma").power_off()
     assert cluster.order(Operation.GONE, "3") == "OK"
     assert cluster.runs("db", "alpha")
+
+
+def test_a_service_that_was_removed_is_added_again_when_it_has_ended():
+    cluster, web = on_beta(), DB.replace("service db", "service web")
+    cluster.node("beta").programs_held.trouble("stuck", "db", 3)
+    cluster.reload(DB + web)
+    cluster.reload(web)
+    cluster.reload(DB + web)
+    assert not cluster.wait(lambda: len(cluster.running("db")) > 1, 20.0)
+    assert cluster.running("db") == ["alpha"]
+
+
+def test_a_lock_stays_for_as_long_as_services_take_to_end():
+    """Its program does not listen, and may be one of them."""
+    cluster = on_beta()
+    assert asks_for_lock(cluster, "beta", 0) is lck.LckStatus.GRANTED
+    locks = cluster.node("alpha").executive.services[Lck.id].table.locks
+    cluster.node("beta").programs_held.trouble("stuck", "db", 4)
+    cluster.node("beta").leave()
+    assert cluster.wait(lambda: not locks, 20.0)
+    assert "beta" not in cluster.running("db")

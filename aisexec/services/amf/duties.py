@@ -7,7 +7,7 @@ from typing import Protocol
 
 from aisexec.services.amf.model import Component, Unit
 from aisexec.services.amf.participants import Participants
-from aisexec.services.amf.roles import Task, change, tasks
+from aisexec.services.amf.roles import NO_INSTANCE, Task, change, tasks
 from aisexec.services.amf.starting import Steps
 from aisexec.services.amf.table import Table
 from aisexec_ipc.errors import CsError
@@ -39,7 +39,7 @@ class Duties:
         self, node: Node, expect: Callable[[Component], int], blame: Callable[[Component, str], None]
     ) -> None:
         """expect: a number for what this component is asked next, and answers, or dies without an answer."""
-        self._node = node
+        self.node = node
         self._expect = expect
         self._blame = blame
         self._has: dict[Key, tuple[Task, HaState]] = {}
@@ -78,8 +78,19 @@ class Duties:
         """It does not answer, and nobody can end it: it is to find this when it goes on."""
         for (name, _), (task, role) in self._has.items():
             if name == component and role in WORKING:
-                what = change(self._node.table, unit, task, QUIESCED, is_new=False)
-                self._node.participants.set_role(task, QUIESCED, what, number())
+                what = change(self.node.table, unit, task, QUIESCED, is_new=False)
+                self.node.participants.set_role(task, QUIESCED, what, number())
+
+    def renumber(self) -> None:
+        """Instances have other numbers in another amf.conf, or none."""
+        instances = self.node.table.cluster.instances if self._has or self._ceasing else ()
+        numbers = {part.name: instance.number for instance in instances for part in instance.parts}
+
+        def anew(task: Task) -> Task:
+            return task._replace(instance=numbers.get(task.part.name, NO_INSTANCE))
+
+        self._has = {key: (anew(task), role) for key, (task, role) in self._has.items()}
+        self._ceasing = {key: anew(task) for key, task in self._ceasing.items()}
 
     def interrupted(self) -> None:
         """Nobody waits for answers any more: who was to stop is told again."""
@@ -123,7 +134,7 @@ class Duties:
     def next(self, unit: Unit, up: Collection[str], *, serves: bool) -> Steps | None:
         """What is to be told next when nobody has to stop anything; None: all know what they have to."""
         told = [one for one in unit.components if one.name in up and self._is_told_readiness(one)]
-        serving = bool(told) and serves and self._node.table.in_service(unit)
+        serving = bool(told) and serves and self.node.table.in_service(unit)
         for component in told:
             if serving is not (component.name in self._ready):
                 return self._set_readiness(component, serving)
@@ -137,7 +148,7 @@ class Duties:
         return None
 
     def _wanted(self, unit: Unit, up: Collection[str]) -> Iterator[tuple[Key, tuple[Task, HaState]]]:
-        table = self._node.table
+        table = self.node.table
         for instance, given in table.given_to[unit.number].items():
             for task in tasks(unit, table.cluster.instances[instance]):
                 rests = task.component.on_demand and given.role is not ACTIVE
@@ -145,25 +156,25 @@ class Duties:
                     yield _key(task), (task, given.role)
 
     def _is_told_readiness(self, component: Component) -> bool:
-        participant = self._node.participants.registered.get(component.name)
+        participant = self.node.participants.registered.get(component.name)
         return participant is not None and participant.is_told_readiness
 
     def _set(self, unit: Unit, task: Task, role: HaState) -> Steps:
         key = _key(task)
-        what = change(self._node.table, unit, task, role, is_new=key not in self._has)
+        what = change(self.node.table, unit, task, role, is_new=key not in self._has)
         times, number = task.component.times, self._expect(task.component)
         if role not in WORKING and key in self._has and self._has[key][1] in WORKING:
             self._ceasing[key] = task
         self._has[key] = task, role
-        sent = self._node.participants.set_role(task, role, what, number)
+        sent = self.node.participants.set_role(task, role, what, number)
         what_for = f"to be {role.name.lower()}"
         if not (yield from self._answer(task.component, number, times.set_role, what_for, sent=sent)):
             return
         self._ceasing.pop(key, None)
         if role is HaState.QUIESCING and self._has.get(key) == (task, role):
-            self._node.participants.finishing[number] = end = self._expect(task.component)
+            self.node.participants.finishing[number] = end = self._expect(task.component)
             yield from self._answer(task.component, end, times.quiesce, "to finish its work", sent=sent)
-            self._node.participants.finishing.pop(number, None)
+            self.node.participants.finishing.pop(number, None)
             if self._has.get(key) == (task, role):
                 self._has[key] = task, QUIESCED
 
@@ -181,7 +192,7 @@ class Duties:
         if self._is_told_readiness(task.component):
             return
         number = self._expect(task.component)
-        sent = self._node.participants.remove_role(task, number)
+        sent = self.node.participants.remove_role(task, number)
         seconds = task.component.times.remove_role
         if (yield from self._answer(task.component, number, seconds, "to stop", sent=sent)):
             self._ceasing.pop(key, None)
@@ -190,12 +201,12 @@ class Duties:
         (self._ready.add if serving else self._ready.discard)(component.name)
         state = Readiness.IN_SERVICE if serving else Readiness.OUT_OF_SERVICE
         number = self._expect(component)
-        sent = self._node.participants.ask(AmfNotice.READINESS_SET, component.name, number, state=state)
+        sent = self.node.participants.ask(AmfNotice.READINESS_SET, component.name, number, state=state)
         yield from self._answer(component, number, component.times.set_role, "about its readiness", sent=sent)
 
     def _answer(self, component: Component, number: int, seconds: float, what: str, *, sent: bool) -> Steps:
         """Wait for it: has it done so?  A component that does not answer has failed."""
-        self._node.expire(number, seconds if sent else 0.0)
+        self.node.expire(number, seconds if sent else 0.0)
         event = yield
         error = getattr(event, "error", None)
         if error is None and sent:

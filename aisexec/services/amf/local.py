@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from aisexec.services.amf.copies import Copies
+from aisexec.services.amf.former import Former
 from aisexec.services.amf.healthchecks import Waiter
 from aisexec.services.amf.leftovers import Leftover
 from aisexec.services.amf.messages import Claimed, Function
@@ -14,7 +15,7 @@ from aisexec.services.amf.notifying import Notice, Notifying
 from aisexec.services.amf.participants import Participants
 from aisexec.services.amf.recovery import Budget
 from aisexec.services.amf.steps import packed
-from aisexec.services.amf.surroundings import Answered, Passed
+from aisexec.services.amf.surroundings import Answered, Passed, Surroundings
 from aisexec.services.amf.table import Table
 from aisexec.services.amf.unit import UnitRunner
 from aisexec.services.base import Context
@@ -77,7 +78,7 @@ class LocalUnits:
         allowed = own.failovers if own is not None else None
         self._failovers = None if allowed is None else Budget(allowed)
         before = {runner.unit.name: runner for runner in self.runners.values()}
-        self.table, self.runners = table, {}
+        old, self.table, self.runners = self.table, table, {}
         self.places = {
             component.name: Place(unit, component)
             for unit in table.cluster.units
@@ -93,8 +94,9 @@ class LocalUnits:
             else:
                 runner.change(unit)
             self.runners[unit.number] = runner
+        former = cast("Surroundings", Former(self, old, list(before.values())))
         for runner in before.values():
-            runner.removed = True
+            runner.remove(former)
             self._removed.append(runner)
         self._told_gone.clear()
 

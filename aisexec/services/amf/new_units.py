@@ -54,8 +54,9 @@ class NewUnits:
         self._engine.look()
 
     def synchronised(self) -> None:
-        """What was said may have been passed over."""
-        self._awaited &= self._engine.table.present
+        """There may be other members, and what was said may have been passed over."""
+        if self._engine.local.new:
+            self.reloaded()
         self._owes = bool(self._engine.table.cluster.units)
 
     def say(self) -> None:

@@ -9,6 +9,10 @@ from aisexec.services.amf.table import Table
 from aisexec_ipc.layouts.amf import CsiFlag, HaState, Transition
 
 
+NO_INSTANCE = -1
+"""Of a task that a reload has removed."""
+
+
 class Task(NamedTuple):
     """A component service instance, given to a component."""
 
@@ -61,7 +65,7 @@ class Change(NamedTuple):
 
 def change(table: Table, unit: Unit, task: Task, role: HaState, *, is_new: bool) -> Change:
     """For an order that has not been carried out."""
-    cluster, given = table.cluster, table.given[task.instance]
+    cluster, given = table.cluster, {} if task.instance == NO_INSTANCE else table.given[task.instance]
     others = [number for number, one in given.items() if one.role is HaState.ACTIVE and number != unit.number]
     transition, active = 0, others[0] if others else None
     if role is HaState.ACTIVE:

@@ -72,7 +72,7 @@ class Starter:
         """expect: a number for the request whose outcome is waited for next.  fault_of: what has happened to
         a component meanwhile."""
         self.unit = unit
-        self._node = node
+        self.node = node
         self._programs = node.programs
         self._participants = node.participants
         self._forget = node.forget
@@ -113,8 +113,8 @@ class Starter:
             return ""
         command = self.command(component, component.prepare)
         if component.kind is Kind.AGENT:
-            active = " ".join(names(self._node.table, self.unit, HaState.ACTIVE, confirmed=False))
-            env = {**agents.environment(component, self.unit.node), **self._node.for_agents, **command.env}
+            active = " ".join(names(self.node.table, self.unit, HaState.ACTIVE, confirmed=False))
+            env = {**agents.environment(component, self.unit.node), **self.node.for_agents, **command.env}
             command = Command(component.prepare, {**env, "SA_AMF_ACTIVE_NODE": active}, keeps=False)
         self._programs.run(self._expect(), component.name, command, self.here(component).times.instantiate)
         event = yield
@@ -209,16 +209,16 @@ class Starter:
     def notify(self, component: Component, operation: str) -> Steps:
         """Tell the agents of all replicas what this one is about to do."""
         timeout = self._time_to_notify(component)
-        if timeout and component.promotes and self._node.acts:
+        if timeout and component.promotes and self.node.acts:
             number = self._expect()
-            self._node.expire(number, timeout + NOTICE_ON_ITS_WAY)
-            self._node.notifying.begin(Notice(operation, False, self.unit), number)
+            self.node.expire(number, timeout + NOTICE_ON_ITS_WAY)
+            self.node.notifying.begin(Notice(operation, False, self.unit), number)
             yield
 
     def told_after(self, component: Component, operation: str) -> None:
         """And what it has done: nobody waits for that."""
-        if self._time_to_notify(component) and component.promotes and self._node.acts:
-            self._node.notifying.begin(Notice(operation, True, self.unit), 0)
+        if self._time_to_notify(component) and component.promotes and self.node.acts:
+            self.node.notifying.begin(Notice(operation, True, self.unit), 0)
 
     def _time_to_notify(self, component: Component) -> float:
         """0: its agent does not want to be told."""
@@ -231,14 +231,14 @@ class Starter:
         if not timeout:
             return None
         told = {"type": "post" if notice.behind else "pre", "operation": notice.operation}
-        more = surroundings(self._node.table, self.unit, notice.operation, notice.actor)
+        more = surroundings(self.node.table, self.unit, notice.operation, notice.actor)
         more |= {f"OCF_RESKEY_CRM_meta_notify_{name}": value for name, value in told.items()}
         here = self._with_commands(component)
         return agents.command(here, self.unit.node, Action("notify", timeout), more, keeps=False), timeout
 
     def _with_commands(self, component: Component) -> Component:
-        here, clone = self.here(component), of_clone(self._node.table, self.unit)
-        return replace(here, env=(*self._node.for_agents.items(), *clone.items(), *here.env))
+        here, clone = self.here(component), of_clone(self.node.table, self.unit)
+        return replace(here, env=(*self.node.for_agents.items(), *clone.items(), *here.env))
 
     def _ask(self, component: Component, action: Action, *, keeps: bool = False) -> Steps:
         command = self._agents_command(component, action, keeps=keeps)
@@ -247,7 +247,7 @@ class Starter:
 
     def _agents_command(self, component: Component, action: Action, *, keeps: bool = False) -> Command:
         here = self._with_commands(component)
-        more = surroundings(self._node.table, self.unit, action.name, self.unit)
+        more = surroundings(self.node.table, self.unit, action.name, self.unit)
         return agents.command(here, self.unit.node, action, more, keeps=keeps)
 
     def action(self, component: Component, name: str) -> Command:
@@ -374,10 +374,10 @@ class Starter:
         check = component.check
         if check is None:
             return ""
-        until = self._node.now + component.times.instantiate
+        until = self.node.now + component.times.instantiate
         while not (fault := self._fault_of(component)):
             why = yield from self._run(component, check.argv, check.duration)
-            if not why or self._node.now >= until:
+            if not why or self.node.now >= until:
                 return why and f"its check fails: {why}"
             yield from self._pause(CHECK_AGAIN)
         return f"it {fault}"

@@ -66,8 +66,6 @@ class UnitRunner:
 
     def __init__(self, unit: Unit, node: Surroundings) -> None:
         self.unit = unit
-        self.removed = False
-        """It is not in amf.conf any more, and only has to end."""
         self._components = unit.components
         """Those that run; others come with another amf.conf."""
         self._node = node
@@ -273,6 +271,11 @@ class UnitRunner:
         if self.unit.group != unit.group or self.unit.components != unit.components:
             self._escalation = Escalation(self._node.table.cluster.groups[unit.group])
         self.unit = self._starter.unit = unit
+        self.duties.renumber()
+
+    def remove(self, node: Surroundings) -> None:
+        """amf.conf does not have it any more.  node: see aisexec.services.amf.former."""
+        self._node = self.duties.node = self._starter.node = node
 
     def restart(self) -> None:
         """An operator wants it."""
@@ -336,7 +339,7 @@ class UnitRunner:
 
     def _may(self) -> bool | None:
         """Does it do what the table says, or has it to end?  None: it stays as it is."""
-        if self._node.must_end or self.given_up or self.removed:
+        if self._node.must_end or self.given_up:
             return False
         if not self._node.acts or self._node.table.is_held(self.unit.nodeid):
             return None
@@ -474,7 +477,7 @@ class UnitRunner:
         self._slow = 0
         name = self._ending or (self._starting.name if self._starting else "")
         places = [place for place, one in enumerate(self.unit.components) if one.name == name]
-        if places and not self.removed:
+        if places:
             self._node.waits(self.unit, places[0], ending=bool(self._ending))
 
     def _expect_slowness(self) -> None:

@@ -107,7 +107,7 @@ def _amf_same_file_same_table() -> Patches:
 @mutation("amf-no-rest", "what has failed is started again while somebody works on the node", "maintenance")
 def _amf_no_rest() -> Patches:
     def may(self: UnitRunner) -> bool | None:
-        if self._node.must_end or self.given_up or self.removed:
+        if self._node.must_end or self.given_up:
             return False
         return self._node.acts or None
 
