@@ -128,6 +128,11 @@ class Reload(Service):
 
     # ------------------------------------------------------------- asked here
 
+    @property
+    def is_under_way(self) -> bool:
+        """One that was asked for here."""
+        return self._round is not None
+
     def request(self, answer: Answer) -> None:
         """Reload on all nodes; `answer` is called once, when it is done or refused."""
         if self._round is None:

@@ -8,7 +8,9 @@ from aisexec.icmap import text, u8, u32
 from aisexec.services.amf.model import NOTHING
 from aisexec.services.lck.engine import Lck
 from aisexec.services.votequorum.options import QuorumOptions
-from aisexec.sim.cluster.history import Heard
+from aisexec.sim.cluster.history import Heard, Regular
+from aisexec.sim.cluster.run import run
+from aisexec.sim.plans.plan import parse
 from aisexec.sim.services.amf.holdings import hold
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
@@ -321,3 +323,31 @@ def test_a_lock_stays_for_as_long_as_services_take_to_end():
     cluster.node("beta").leave()
     assert cluster.wait(lambda: not locks, 20.0)
     assert "beta" not in cluster.running("db")
+
+
+def test_files_are_compared_without_parting_the_nodes():
+    """Both ask for a new ring, one a moment after the other."""
+    plan = "seed 402509\nnodes 2 9\nquorum provider=1 two_node=1\nheal 4\n0 start 2\n0 start 9\n"
+    result = run(parse(plan + "1 edit 9 changed\n1 reload 9\n1 use 2 11 amf\n"))
+    rings = [one.members for one in result.history.records if isinstance(one, Regular) and one.at > 1]
+    assert rings == [(2, 9)] * 2
+
+
+def test_who_had_another_file_does_not_win_with_what_it_knew_before():
+    cluster = on_beta()
+    assert cluster.order(Operation.SI_SWAP, "db", "alpha") == "OK"
+    assert cluster.runs("db", "alpha")
+    cluster.pass_time(1)
+    parted(cluster)
+    cluster.node("beta").pause()  # so it has the newer ring, and its file counts
+    cluster.pass_time(2)
+    cluster.node("beta").resume()
+    cluster.reload(DB.replace("bin", "sbin"), "beta", at="beta")
+    met(cluster)
+    (active,) = cluster.running("db")
+    parted(cluster)
+    for name in ("alpha", "beta"):
+        cluster.reload(DB.replace("bin", "sbin"), name, at=name)
+    cluster.node(active).programs_held.trouble("stuck", "db", 30)
+    cluster.heal()
+    assert not cluster.wait(lambda: len(cluster.running("db")) > 1, 20.0)

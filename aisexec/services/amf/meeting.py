@@ -128,7 +128,7 @@ class Meeting:
 
     def end(self, ring_seq: int, *, takes_part: bool) -> None:
         """Who takes part knows from now on what all of this ring know."""
-        self.quorate_ring = self._exchange.quorate_ring
+        self.quorate_ring = self._exchange.quorate_ring if takes_part else 0
         self._operations = self._reloads = 0
         self._differ, self.unheard = False, set()
         self.counting &= set(self._context.members)
@@ -155,15 +155,24 @@ class Meeting:
         """Or did, until a reload: who has which amf.conf is found out when a ring begins."""
         self._differ = True
         if self._disagreement is None:
-            self._disagreement = self._context.call_later(DISAGREEMENT_TIME, self._compare_again)
+            self._disagreement = self._context.call_later(DISAGREEMENT_TIME, self._compare_soon)
 
     @property
     def will_compare(self) -> bool:
         """In a new ring."""
         return self._disagreement is not None
 
+    def _compare_soon(self) -> None:
+        """Not if another node has just begun with it: who is told so while he gathers gives all others up."""
+        if self._context.is_up_to_date:
+            self._compare_again()
+        else:
+            self._disagreement = self._context.call_later(DISAGREEMENT_TIME, self._compare_again)
+
     def _compare_again(self) -> None:
         self._disagreement = None
+        if not self._differ:
+            return
         self._context.log(LOG_NOTICE, "Nodes have different amf.conf files now: they compare them again")
         self._context.map.set(FORCE_GATHER, text("yes"))
 

@@ -1,7 +1,8 @@
 """Members of the ring with another amf.conf than the others.
 
 To those it counts as lost.  It ends what runs on it, and says so, which is as good as a goodbye: nobody waits
-for its lease or switches it off.  What it was told before counts no more, as others may have it by then.
+for its lease or switches it off.  It hears nothing of what they do, so it forgets all that it knew, as if it
+were started anew.
 """
 
 from __future__ import annotations
@@ -33,7 +34,8 @@ class Strangers:
         """The table says who they are."""
         table = self._table()
         if not takes_part:
-            table.kept = frozenset()
+            table.reset()
+            table.kept, table.ordered_at = frozenset(), 0
         for nodeid in table.strangers if takes_part else ():
             self._takeover.lost.returns(nodeid)
 

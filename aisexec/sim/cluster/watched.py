@@ -11,6 +11,7 @@ from aisexec.services.amf.engine import Amf
 from aisexec.services.links import Links
 from aisexec.services.options import Reconfiguration
 from aisexec.services.quorum import Quorum
+from aisexec.services.reload import Reload
 from aisexec.sim.cluster.history import (
     Delivered,
     Held,
@@ -160,8 +161,10 @@ class WatchedExecutive(Executive):
 
     @property
     def will_compare_files(self) -> bool:
-        """It is about to ask for a new ring, as nodes have had different ones."""
-        return self._failover is not None and self._failover.meeting.will_compare
+        """It is about to ask for a new ring, as nodes have had different ones, or may get some."""
+        reload = self.services.get(Reload.id)
+        reloads = isinstance(reload, Reload) and reload.is_under_way
+        return self._failover is not None and (reloads or self._failover.meeting.will_compare)
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
         node, world = self.node, self.node.world
