@@ -336,7 +336,7 @@ class Amf(Service):
             self._must_say_clean = False
             self._returning.begin()
             self._judge()
-        claims = self.local.copies.are_known and not self.local.must_end
+        claims = self.local.copies.are_known and not (self.local.must_end or self.local.has_leftovers)
         if claims and (units := self._returning.claim()) is not None:
             self._say(Function.HOLDS, detail=RIVALS * self._returning.all_know_rivals, rest=pack_units(units))
 

@@ -111,15 +111,20 @@ class LocalUnits:
         for runner in self._removed:
             runner.look()
         self._removed = [runner for runner in self._removed if runner.busy]
-        for instance, nodes in self.table.leftovers.items() if not self._removed else ():
+        for instance, nodes in self.table.leftovers.items() if not self.ends_removed else ():
             if self._context.nodeid in nodes and instance not in self._told_gone:
                 self._told_gone.add(instance)
                 self._tell(Function.GONE, instance=instance)
 
     @property
+    def has_leftovers(self) -> bool:
+        """An executive before this one has left something that is not in the file, and it has not ended."""
+        return bool(self._leftovers)
+
+    @property
     def ends_removed(self) -> bool:
         """Something runs that is not in the file any more."""
-        return bool(self._leftovers) or any(runner.busy for runner in self._removed)
+        return self.has_leftovers or any(runner.busy for runner in self._removed)
 
     @property
     def busy(self) -> bool:
