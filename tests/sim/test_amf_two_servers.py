@@ -325,12 +325,13 @@ def test_a_lock_stays_for_as_long_as_services_take_to_end():
     assert "beta" not in cluster.running("db")
 
 
-def test_files_are_compared_without_parting_the_nodes():
+@pytest.mark.parametrize("seed", [402500, 402509])
+def test_files_are_compared_without_parting_the_nodes(seed):
     """Both ask for a new ring, one a moment after the other."""
-    plan = "seed 402509\nnodes 2 9\nquorum provider=1 two_node=1\nheal 4\n0 start 2\n0 start 9\n"
-    result = run(parse(plan + "1 edit 9 changed\n1 reload 9\n1 use 2 11 amf\n"))
-    rings = [one.members for one in result.history.records if isinstance(one, Regular) and one.at > 1]
-    assert rings == [(2, 9)] * 2
+    plan = f"seed {seed}\nnodes 2 9\nnetwork tail=0.01\nquorum provider=1 two_node=1\nheal 9\n"
+    plan += "0 start 2\n0 start 9\n1 edit 9 changed\n1 reload 9\n4 edit 9 first\n4 use 2 11 amf\n7 reload 9\n"
+    records = run(parse(plan)).history.records
+    assert {one.members for one in records if isinstance(one, Regular) and one.at > 1} == {(2, 9)}
 
 
 def test_who_had_another_file_does_not_win_with_what_it_knew_before():

@@ -208,8 +208,11 @@ class Reading:
             return None
         return self._readers.get(opener.key.serial)
 
-    def begin(self, serial: int, queue: Queue, program: Program, notice: bytes) -> None:
+    def begin(self, serial: int, program: Program, notice: bytes) -> None:
         """It is open.  notice: what the program gets for each message, if it wants to hear of them."""
+        queue = self._opened(serial)  # nodes may have met while disks were waited for
+        if queue is None:
+            return
         reader = self._readers[serial] = Reader(queue, program, notice)
         self._announce(reader)
 

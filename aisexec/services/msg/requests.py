@@ -355,7 +355,7 @@ class Requests:
                 notice = MSG_RECEIVED_NOTICE.pack(
                     MsgReceivedNotice(MsgNotice.RECEIVED, size, CsError.OK, number)
                 )
-            self.reading.begin(serial, queue, program, notice)
+            self.reading.begin(serial, program, notice)
         self._go_on(pending)
 
     def _close(self, program: Program, message: bytes) -> None:
