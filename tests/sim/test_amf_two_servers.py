@@ -325,10 +325,10 @@ def test_a_lock_stays_for_as_long_as_services_take_to_end():
     assert "beta" not in cluster.running("db")
 
 
-@pytest.mark.parametrize("seed", [402500, 402509])
-def test_files_are_compared_without_parting_the_nodes(seed):
+@pytest.mark.parametrize("drawn", [402500, 402509])
+def test_files_are_compared_without_parting_the_nodes(drawn):
     """Both ask for a new ring, one a moment after the other."""
-    plan = f"seed {seed}\nnodes 2 9\nnetwork tail=0.01\nquorum provider=1 two_node=1\nheal 9\n"
+    plan = f"seed {drawn}\nnodes 2 9\nnetwork tail=0.01\nquorum provider=1 two_node=1\nheal 9\n"
     plan += "0 start 2\n0 start 9\n1 edit 9 changed\n1 reload 9\n4 edit 9 first\n4 use 2 11 amf\n7 reload 9\n"
     records = run(parse(plan)).history.records
     assert {one.members for one in records if isinstance(one, Regular) and one.at > 1} == {(2, 9)}

@@ -88,7 +88,22 @@ def _kills_guard(scene: _Scene) -> None:
     scene.says(at, scene.draw.choice(scene.nodes), "amf.guard")
 
 
-SCENES: Sequence[Callable[[_Scene], None]] = (_changes_files, _says_gone, _blames, _kills_guard)
+def _fails_at_a_move(scene: _Scene) -> None:
+    """Programs crash, or take their time, when they are told to hand over."""
+    at, service = scene.moment(0.6, 1.0), scene.draw.choice(TAKING_PART)
+    how = scene.draw.choice(("crash", "crash", "slow"))
+    for node in scene.nodes:
+        scene.says(at - 0.01, node, "amf.spoil", service, "quiesced", how, 1)
+    scene.says(at, scene.nodes[0], "amf.order", "si_swap", f"safSi={service},safApp={service}")
+
+
+SCENES: Sequence[Callable[[_Scene], None]] = (
+    _changes_files,
+    _says_gone,
+    _blames,
+    _kills_guard,
+    _fails_at_a_move,
+)
 
 SCENE_CHANCE = 0.2
 

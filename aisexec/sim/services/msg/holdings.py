@@ -41,6 +41,8 @@ class QueuesHeld(NamedTuple):
     """Names of the queues that programs of this node can read."""
     goes_on: bool = False
     """Durable ones may change, so the node has the newest state."""
+    waits: bool = False
+    """For quorum."""
 
 
 def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesHeld:
@@ -63,6 +65,7 @@ def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesHeld:
         },
         tuple(sorted(reader.queue.name.decode() for reader in readers if reader is not None)),
         engine._keeping is not None and engine._keeping.goes_on,
+        engine._waits,
     )
 
 

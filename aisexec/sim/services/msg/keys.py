@@ -6,7 +6,7 @@ import random
 from typing import Final
 
 from aisexec.icmap import Value, text
-from aisexec.sim.checkers.index import index
+from aisexec.sim.checkers.calls import held
 from aisexec.sim.cluster.history import History
 
 GUARANTEE: Final = "msg.guarantee"
@@ -40,7 +40,5 @@ def waits(history: History) -> bool:
 
 
 def waits_in_the_end(history: History) -> bool:
-    """Too few nodes are up."""
-    latest = {verdict.life: verdict for verdict in index(history).verdicts}
-    left = (verdict for verdict in latest.values() if verdict.life not in index(history).ended)
-    return waits(history) and not all(verdict.quorate for verdict in left)
+    """Too few nodes are up, or a quorum device has let the last one down."""
+    return waits(history) and any(one.content.waits for one in held(history, "msg", "end", "rest"))
