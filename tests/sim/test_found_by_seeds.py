@@ -1,0 +1,43 @@
+"""Faults that real nodes once showed are found in plans that nobody has written."""
+
+import pytest
+
+from aisexec.sim.cluster.run import run
+from aisexec.sim.plans.faults import make_plan
+from aisexec.sim.plans.mutations import MUTATIONS
+
+SEEDS = 1000
+"""Within which each has to show; the one that did last is tried first."""
+
+FOUND = [
+    ("short-ones-first", "load", 9),
+    ("sender-not-limited", "load", 56),
+    ("lck-command-outlives", "lck", 7),
+    ("lck-lease-from-now", "lck", 210),
+    ("lck-goodbye-at-once", "lck", 3),
+    ("lck-granted-after-goodbye", "lck", 3),
+    ("lck-own-numbers", "lck", 1),
+    ("lck-ghosts", "lck", 29),
+    ("lck-orphans-untold", "lck", 10),
+    ("lck-nobody-stops", "lck", 334),
+    ("amf-stopped-when-told", "amf", 2),
+    ("amf-standby-forgotten", "amf", 16),
+    ("amf-told-again", "amf", 2),
+    ("amf-waits-for-the-dead", "amf", 6),
+    ("amf-new-name-at-once", "amf", 29),
+    ("amf-same-file-same-table", "amf", 29),
+    ("msg-overtakes-itself", "reunions", 47),
+    ("newcomer-knows-nothing", "msg", 6),
+    ("begins-at-zero", "crashes", 2),
+]
+
+
+@pytest.mark.parametrize(("name", "profile", "last"), FOUND)
+def test_a_seed_shows_it(name, profile, last):
+    for seed in (last, *range(SEEDS)):
+        plan = make_plan(seed, profile=profile)
+        violation = run(plan, mutation=name).violation
+        if violation is not None and violation.property in MUTATIONS[name].caught_by:
+            assert not run(plan).failed
+            return
+    pytest.fail(f"{MUTATIONS[name].text}: not noticed in {SEEDS} seeds of profile {profile}")
