@@ -2,7 +2,7 @@
 
 from typing import Final
 
-VERSION: Final = "1.3.3"
+VERSION: Final = "1.3.4"
 
 STOCK_VERSION: Final = "3.1.7"
 """The corosync whose place we take: programs that manage clusters compare its version."""

@@ -8,7 +8,6 @@ from aisexec.services.amf.model import Component, Instance, Part, Unit
 from aisexec.services.amf.table import Table
 from aisexec_ipc.layouts.amf import CsiFlag, HaState, Transition
 
-
 NO_INSTANCE = -1
 """Of a task that a reload has removed."""
 
