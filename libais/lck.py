@@ -182,13 +182,6 @@ class Lock:
         if self.lost:
             raise NotExistError(f"lock {self.name!r} is lost: the node was cut off from the cluster")
 
-    def seconds_left(self) -> float:
-        """For so long from the call on no other node gets it, even if the executive stands still and cannot
-        tell of its loss.  Infinite where others never take over by themselves, and before version 1.3.4."""
-        request = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
-        left = LCK_LOCK_RESPONSE.unpack(self._handle._request("seconds_left", request)).ticket
-        return (left - 1) / 1000 if left else float("inf")
-
     def fileno(self) -> int:
         """Descriptor that is readable when it may be lost: for select and poll, never to be read."""
         return self._handle.fileno()
@@ -362,6 +355,16 @@ class Handle(WaitingHandle[Lost]):
         request = LckUnlockRequest(LckRequest.UNLOCK, LCK_UNLOCK_REQUEST.size, number, 0)
         with contextlib.suppress(NotExistError, LibraryError, BadHandleError):  # it is lost already
             self._request(what, LCK_UNLOCK_REQUEST.pack(request))
+
+    def lease_left(self) -> float:
+        """Seconds from the call on in which no other node takes over a lock that is not lost yet, even if the
+        executive stands still and cannot tell of it.
+
+        Infinite where others never take over by themselves, and with executives before version 1.3.4.
+        """
+        request = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
+        left = LCK_LOCK_RESPONSE.unpack(self._request("lease_left", request)).ticket
+        return (left - 1) / 1000 if left else float("inf")
 
     def forget(self, name: Name) -> None:
         """Keep nothing for the next lock on a name.  saLckResourceClose.

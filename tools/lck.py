@@ -19,6 +19,7 @@ from libais import lck
 from libais.errors import CsException, NotExistError, TryAgainError
 
 from .lck_done import Done
+from .lck_lease import LeaseWatch
 from .lck_run import Command, GuardKilledError, LostError, passing_on_signals
 from .running import advice
 from .tables import print_table, shown
@@ -102,11 +103,11 @@ def _run(locks: lck.Handle, parsed: argparse.Namespace) -> int:
         return TAKEN if done is not None and done.elsewhere() else _fail(str(error), TAKEN)
     with lock:
         if done is None:
-            return _run_command(parsed, lock, lambda: None)
+            return _run_command(parsed, locks, lock, lambda: None)
         if done.elsewhere():  # since we asked
             return _leave_to_others(f"another node has just run {parsed.command[0]}")
         done.note()
-        return _run_command(parsed, lock, done.forget)
+        return _run_command(parsed, locks, lock, done.forget)
 
 
 def _why_not_executable(program: str) -> int:
@@ -131,17 +132,20 @@ def _leave_to_others(text: str) -> int:
     return _fail(text, TAKEN) if sys.stderr.isatty() else TAKEN
 
 
-def _run_command(parsed: argparse.Namespace, lock: lck.Lock, not_started: Callable[[], None]) -> int:
+def _run_command(
+    parsed: argparse.Namespace, locks: lck.Handle, lock: lck.Lock, not_started: Callable[[], None]
+) -> int:
     program = parsed.command[0]
     environment = os.environ | {"AISEXEC_LOCK_NUMBER": str(lock.number)}
     try:
         with passing_on_signals() as commands:
-            commands.append(Command(parsed.command, environment, lock))
+            commands.append(Command(parsed.command, environment, lock, LeaseWatch(locks.lease_left)))
             status = commands[0].wait()
     except OSError as error:
         not_started()
         return _cannot_run(program, error.errno or errno.EIO)
     except LostError:
+        locks.close()  # giving it back would wait for an executive that may stand still
         return _fail(f"lock {parsed.name!r} is lost, {program} was ended: others may run it now")
     except GuardKilledError:
         return _fail(f"the guard of {program} was killed, so {program} was ended")

@@ -17,7 +17,9 @@ ASKED_MIN: Final = 0.02
 """... down to these."""
 
 ANSWER_TIME: Final = 0.2
-"""Seconds for a last answer when the time has passed: it may be this process that has stood still."""
+"""Seconds for a last answer when the time has passed, ..."""
+WAKING_TIME: Final = 2.0
+"""... and when it is this process that has stood still."""
 
 
 class LeaseWatch:
@@ -27,13 +29,14 @@ class LeaseWatch:
         self._seconds_left = seconds_left
         self._stops = threading.Event()
         self._until = math.inf
-        self._doubted_since = math.inf
-        self._ask()
+        self._answer_by = self._next_look = math.inf
 
-    def _ask(self) -> None:
+    def ask(self) -> bool:
+        """Was something left when it was answered?"""
         asked = time.monotonic()
         with contextlib.suppress(CsException):  # an executive that is gone is noticed anyway
             self._until = asked + self._seconds_left()
+        return self._until > asked
 
     def start(self) -> None:
         """When all processes are started."""
@@ -41,7 +44,7 @@ class LeaseWatch:
 
     def _watch(self) -> None:
         while not self._stops.wait(min(ASKED_EACH, max(ASKED_MIN, (self._until - time.monotonic()) / 2))):
-            self._ask()
+            self.ask()
 
     def stop(self) -> None:
         """No more questions."""
@@ -51,7 +54,11 @@ class LeaseWatch:
         """Seconds after which to look again; 0: the lease is over."""
         now = time.monotonic()
         if now < self._until:
-            self._doubted_since = math.inf
-            return min(self._until - now, 4 * ASKED_EACH)
-        self._doubted_since = min(self._doubted_since, now)
-        return max(0.0, self._doubted_since + ANSWER_TIME - now)
+            self._answer_by = math.inf
+        elif now > self._next_look + ANSWER_TIME:
+            self._answer_by = now + WAKING_TIME
+        elif self._answer_by == math.inf:
+            self._answer_by = now + ANSWER_TIME
+        end = self._until if now < self._until else self._answer_by
+        self._next_look = min(end, now + ASKED_EACH)
+        return max(0.0, self._next_look - now)

@@ -42,11 +42,16 @@ class GuardKilledError(Exception):
 class Command:
     """From its start until nothing is left of it."""
 
-    def __init__(self, argv: Sequence[str], environment: Mapping[str, str], lock: lck.Lock) -> None:
+    def __init__(
+        self, argv: Sequence[str], environment: Mapping[str, str], lock: lck.Lock, lease: LeaseWatch
+    ) -> None:
+        """Raises LostError if it is too late to begin."""
+        if not lease.ask() or lock.lost:
+            raise LostError
         self.refused = ""
         """Ids of processes that are still there, since other users' may not be ended."""
         self._lock = lock
-        self._lease = LeaseWatch(lock.seconds_left)
+        self._lease = lease
         self._status: int | None = None
         self._error = 0
         self._channel, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)

@@ -360,10 +360,10 @@ def test_a_command_has_ended_when_another_node_gets_the_lock(new_cluster: NewClu
         getattr(cluster[1], how)()
         with inside(cluster[2]), two.exclusive("k", timeout=PATIENCE):
             assert set(processes_with(hangs)) <= {job.pid}
-    if how == "pause":
-        cluster[1].resume()
     assert job.wait(PATIENCE) == 1
     job.communicate()
+    if how == "pause":
+        cluster[1].resume()
 
 
 def test_a_command_goes_on_when_only_its_wrapper_has_stood_still(ring: Cluster) -> None:

@@ -7,6 +7,7 @@ import os
 import select
 import sys
 
+from tools.lck_lease import LeaseWatch
 from tools.lck_run import Command, GuardKilledError, LostError, passing_on_signals
 
 
@@ -18,16 +19,13 @@ class Lock:
     def fileno(self):
         return self.fd
 
-    def seconds_left(self):
-        return float("inf")
-
     @property
     def lost(self):
         return bool(select.select([self.fd], [], [], 0)[0])
 
 
 with passing_on_signals() as commands:
-    commands.append(Command(sys.argv[2:], os.environ, Lock(int(sys.argv[1]))))
+    commands.append(Command(sys.argv[2:], os.environ, Lock(int(sys.argv[1])), LeaseWatch(lambda: 60.0)))
     try:
         status = commands[0].wait()
     except (LostError, GuardKilledError) as error:
