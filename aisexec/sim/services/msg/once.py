@@ -14,7 +14,7 @@ from aisexec.sim.checkers.index import index
 from aisexec.sim.cluster.history import History, Life, Started, Violation
 from aisexec.sim.services.msg.keys import is_safe, removes_first, waits
 from aisexec.sim.services.msg.power import is_durable
-from aisexec.sim.services.msg.reads import Read, Sent, read, sent
+from aisexec.sim.services.msg.reads import Read, Sent, gone_with_readers, read, sent
 
 PROPERTY = "messages once"
 
@@ -122,8 +122,7 @@ def _check_lost(history: History, messages: dict[int, Sent], reads: dict[int, li
     dropped |= {call.about[1] for call in calls if call.request == "msg.open" and not call.about[2]}
     stay = {queue.name for queue in ends[0].content.queues.values() if queue.persistent and queue.linked}
     waiting = {number for queue in ends[0].content.queues.values() for number in queue.messages}
-    excused = sum(call.request == "msg.get" and call.answer is None for call in calls)
-    excused *= removes_first(history)  # a message may be gone with who was about to get it
+    excused = gone_with_readers(history)
     for number, one in messages.items():
         if not one.call.done or one.call.request != "msg.send" or not _has_to_stay(history, one):
             continue

@@ -11,7 +11,7 @@ from aisexec.sim.checkers.calls import held, held_since, programs, serial
 from aisexec.sim.checkers.index import name
 from aisexec.sim.cluster.history import History, Started, Violation
 from aisexec.sim.services.msg.keys import removes_first
-from aisexec.sim.services.msg.reads import read, sent
+from aisexec.sim.services.msg.reads import gone_with_readers, read, sent
 
 PROPERTY = "durable messages"
 DURABLE: Final = "msg.durable"
@@ -35,9 +35,7 @@ def check(history: History) -> None:
     if history.disks_lost >= {record.life[0] for record in history.records if isinstance(record, Started)}:
         return  # nobody can know any more that there was something
     messages, reads = sent(history), read(history)
-    gets = [call for one in using for call in one.calls.values() if call.request == "msg.get"]
-    # A message may be gone with who was about to get it.
-    excused = sum(call.answer is None for call in gets) * removes_first(history)
+    excused = gone_with_readers(history)
     for record, since in held_since(history, "msg"):
         if not record.content.goes_on:
             continue

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from aisexec.sim.checkers.calls import Call, UsingProgram, programs
 from aisexec.sim.cluster.history import History
+from aisexec.sim.services.msg.keys import removes_first
 
 
 class Sent(NamedTuple):
@@ -56,3 +57,14 @@ def read(history: History) -> dict[int, list[Read]]:
     for reads in found.values():
         reads.sort(key=lambda one: one.at)
     return found
+
+
+def gone_with_readers(history: History) -> int:
+    """Messages that may be, as their program has died in the call; with `removal: first` also its node."""
+    ended = (one for one in programs(history, "msg") if removes_first(history) or _has_died(one))
+    calls = (call for program in ended for call in program.calls.values())
+    return sum(call.request == "msg.get" and call.answer is None for call in calls)
+
+
+def _has_died(program: UsingProgram) -> bool:
+    return program.ended is not None and program.ended.how == "exit"
