@@ -352,3 +352,13 @@ def test_who_had_another_file_does_not_win_with_what_it_knew_before():
     cluster.node(active).programs_held.trouble("stuck", "db", 30)
     cluster.heal()
     assert not cluster.wait(lambda: len(cluster.running("db")) > 1, 20.0)
+
+
+def test_one_of_two_copies_ends_when_parts_meet_though_another_service_comes_after_it():
+    shop = "service shop {\n run = /usr/bin/shop\n after = db\n copies = all\n}\n"
+    cluster = Failover(DB + shop, 2, quorum=None).start()
+    assert cluster.runs("shop", "alpha", "beta")
+    parted(cluster)
+    assert cluster.runs("db", "alpha", "beta")
+    met(cluster)
+    assert cluster.wait(lambda: len(cluster.running("db")) == 1, 20.0)

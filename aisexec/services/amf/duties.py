@@ -171,12 +171,12 @@ class Duties:
         if not (yield from self._answer(task.component, number, times.set_role, what_for, sent=sent)):
             return
         self._ceasing.pop(key, None)
-        if role is HaState.QUIESCING and self._has.get(key) == (task, role):
+        if role is HaState.QUIESCING and self._has.get(key, (task, NONE))[1] is role:
             self.node.participants.finishing[number] = end = self._expect(task.component)
             yield from self._answer(task.component, end, times.quiesce, "to finish its work", sent=sent)
             self.node.participants.finishing.pop(number, None)
-            if self._has.get(key) == (task, role):
-                self._has[key] = task, QUIESCED
+            if self._has.get(key, (task, NONE))[1] is role:
+                self._has[key] = self._has[key][0], QUIESCED
 
     def _remove(self, task: Task) -> Steps:
         key = _key(task)

@@ -36,7 +36,7 @@ from typing import ClassVar, cast
 from aisexec.services.amf.admin import carry_out
 from aisexec.services.amf.commands import Commands
 from aisexec.services.amf.facts import adopt
-from aisexec.services.amf.greetings import Greetings
+from aisexec.services.amf.greetings import RING_BITS, Greeting, Greetings
 from aisexec.services.amf.keeping import Keeping
 from aisexec.services.amf.limits import AMF_UNSENT_BYTES_MAX, AMF_UNSENT_MAX
 from aisexec.services.amf.local import LocalUnits
@@ -171,6 +171,7 @@ class Amf(Service):
             self.table = renewed(self.table, new.amf, waits=self._maintenance.all_confirm)
             self.meeting.reloaded()
             self._new_units.reloaded()
+            self._keeping.passed_over()
             self.local.use(self.table)
             self._said_clean = -1
             self._outages.forget()
@@ -336,7 +337,7 @@ class Amf(Service):
             self._must_say_clean = False
             self._returning.begin()
             self._judge()
-        claims = self.local.copies.are_known and not (self.local.must_end or self.local.has_leftovers)
+        claims = self.local.copies.are_known and not self.local.must_end
         if claims and (units := self._returning.claim()) is not None:
             self._say(Function.HOLDS, detail=RIVALS * self._returning.all_know_rivals, rest=pack_units(units))
 
@@ -436,8 +437,8 @@ class Amf(Service):
                 if nodeid in self.table.present:
                     self.meeting.files_differ()
                     self._judge()
-                else:
-                    self._strangers.heard(nodeid, op)
+                elif self._strangers.heard(nodeid, op):
+                    self._greetings.heard(nodeid, Greeting.OF_RING, op.number & RING_BITS)
                 return
             try:
                 handler(nodeid, op, message)
@@ -664,7 +665,7 @@ class Amf(Service):
                 self._lost.doubt(len(winner.members), learnt=here not in winner.members)
         self.meeting.end(self._ring_seq, takes_part=self.takes_part)
         may_be_stale = self.meeting.quorate_ring and table.cluster.units and (merged or not table.decides)
-        self._greetings.begin(self._ring_seq, table.present if may_be_stale else frozenset())
+        self._greetings.begin(self._ring_seq, table.present | table.strangers if may_be_stale else set())
         table.decides = False
         self.local.notifying.present_are(table.present)
         table.look_at_all()
@@ -673,6 +674,7 @@ class Amf(Service):
         self._strangers.known(takes_part=self.takes_part)
         if not self.takes_part:
             self._must_say_clean, self._why_clean = True, "its node had another amf.conf"
+            self._keeping.passed_over()
         known = {nodeid for nodeid, node in table.nodes.items() if node.ready}
         known |= {nodeid for nodes in table.leftovers.values() for nodeid in nodes}
         for nodeid in self._lost.compare(known, table.present, merged=merged):

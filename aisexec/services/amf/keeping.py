@@ -120,6 +120,12 @@ class Keeping:
                 self._tell(key, one.value, one.time, Flag.IF_NEWER)
         self._store(attributes)
 
+    def passed_over(self) -> None:
+        """What is on its way is by another amf.conf than counts when it comes."""
+        asking, self._asking = self._asking, {}
+        for client in asking.values():
+            self._answer(client, CsError.TRY_AGAIN)
+
     def forget_agents(self) -> None:
         """Nothing runs here any more."""
         self._own = Attributes(self._own.lasting())

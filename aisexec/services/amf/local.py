@@ -117,14 +117,9 @@ class LocalUnits:
                 self._tell(Function.GONE, instance=instance)
 
     @property
-    def has_leftovers(self) -> bool:
-        """An executive before this one has left something that is not in the file, and it has not ended."""
-        return bool(self._leftovers)
-
-    @property
     def ends_removed(self) -> bool:
         """Something runs that is not in the file any more."""
-        return self.has_leftovers or any(runner.busy for runner in self._removed)
+        return bool(self._leftovers) or any(runner.busy for runner in self._removed)
 
     @property
     def busy(self) -> bool:
@@ -152,6 +147,14 @@ class LocalUnits:
         """The ring, or what may be done."""
         self.look(list(self.runners))
         self._end_removed()
+
+    def has_left(self, component: str, why: str) -> None:
+        """A program is registered no more that a unit of a former amf.conf had."""
+        for runner in self._removed:
+            for one in (one for one in runner.unit.components if one.name == component):
+                runner.unregistered(one, why)
+        self._end_removed()
+        self.changed()
 
     def restart(self, units: Iterable[int]) -> None:
         """What runs of these is ended and started again."""
@@ -196,6 +199,8 @@ class LocalUnits:
                 self._leftovers.add(Leftover(one.component, self, self._leftovers.discard))
         for unit, components in by_unit.items():
             self.runners[unit].resume(components)
+        if self._leftovers:
+            self.new |= {runner.unit.name for unit, runner in self.runners.items() if unit not in by_unit}
 
     @property
     def units_up(self) -> list[Claimed]:
@@ -244,6 +249,11 @@ class LocalUnits:
 
     def use_copy(self, component: Component) -> None:
         self.copies.leave(component.name)
+
+    def has_followers(self, unit: Unit) -> bool:
+        groups = self.table.cluster.groups
+        users = (groups[one.unit.group] for one in self.runners.values() if one.is_active and one.busy)
+        return any(unit.group in user.needs and unit.group in user.beside for user in users)
 
     def is_needed(self, unit: Unit) -> bool:
         groups = self.table.cluster.groups

@@ -67,7 +67,8 @@ class Meeting:
         self._exchange = self._new_exchange(0, self._origin)
 
     def _new_exchange(self, ring_seq: int, origin: Origin) -> Exchange[Entry]:
-        state = State(ring_seq, self.quorate_ring, self._table().cluster.digest, origin)
+        self._told_digest = self._table().cluster.digest
+        state = State(ring_seq, self.quorate_ring, self._told_digest, origin)
         ident = exec_id(SERVICE, Function.STATE)
         return Exchange(self._context.nodeid, ident, state, self._packed, unpack_entries)
 
@@ -131,6 +132,8 @@ class Meeting:
         self.quorate_ring = self._exchange.quorate_ring if takes_part else 0
         self._operations = self._reloads = 0
         self._differ, self.unheard = False, set()
+        if self._told_digest != self._table().cluster.digest:  # a reload has come in between
+            self.files_differ()
         self.counting &= set(self._context.members)
         self._origin = Origin(ring_seq, 0) if takes_part else Origin(0, self._context.nodeid)
 

@@ -72,7 +72,7 @@ class NewUnits:
     def begin(self, lost: Set[int]) -> bool:
         """Let them, if they may; True if there were some.  lost: nodes that may still have something."""
         local = self._engine.local
-        if not local.new or self._awaited or self._engine.table.strangers & lost:
+        if not local.new or self._awaited or local.ends_removed or self._engine.table.strangers & lost:
             return False
         local.new.clear()
         return True

@@ -187,6 +187,8 @@ class Requests:
         if place is not None and place.unit.number in self._local.runners:
             self._local.runners[place.unit.number].unregistered(place.component, why)
             self._local.changed()
+        else:
+            self._local.has_left(name, why)
 
     # Answers to what they were asked.
 

@@ -45,10 +45,12 @@ class Strangers:
             self._said = True
             self._order(Function.CONTINUE, detail=IDLE, number=self._ring_seq)
 
-    def heard(self, nodeid: int, op: AmfOp) -> None:
-        """An operation by another file."""
-        if is_continue(op, IDLE) and op.number == self._ring_seq and nodeid in self._table().strangers:
-            self._idle.add(nodeid)
-            self._takeover.lost.gone.add(nodeid)
-            self._takeover.abandon_gone()
-            self._takeover.see_to_fences()
+    def heard(self, nodeid: int, op: AmfOp) -> bool:
+        """An operation by another file: does it say that nothing runs there?"""
+        if not (is_continue(op, IDLE) and op.number == self._ring_seq and nodeid in self._table().strangers):
+            return False
+        self._idle.add(nodeid)
+        self._takeover.lost.gone.add(nodeid)
+        self._takeover.abandon_gone()
+        self._takeover.see_to_fences()
+        return True

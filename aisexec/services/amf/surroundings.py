@@ -54,6 +54,9 @@ class Surroundings(starting.Node, duties.Node, Protocol):
     def must_end(self) -> bool:
         """The others count on nothing that runs here."""
 
+    def has_followers(self, unit: Unit) -> bool:
+        """Something runs here that needs it, and goes where it goes."""
+
     def is_needed(self, unit: Unit) -> bool:
         """By something that still runs here."""
 

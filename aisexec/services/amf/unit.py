@@ -407,7 +407,7 @@ class UnitRunner:
             return self._take_up(self._resumed.pop())
         if self._node.must_end and self._node.is_needed(self.unit):
             return None
-        if self.unit.waits and self.up and not self.is_active and self._node.is_needed(self.unit):
+        if may and self.up and not self.is_active and self._node.has_followers(self.unit):
             return self._pause(NEEDED_YET)  # the table sees to the order, unless it has a rival for this
         for component in reversed(self._components):
             if component.name in self.up and self._is_ours(component) and not self._wants(component):

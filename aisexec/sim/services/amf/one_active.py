@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from aisexec.sim.cluster.history import Heard, History, Violation
+from aisexec.sim.cluster.history import Heard, History, Started, Violation
 from aisexec.sim.services.amf.cluster import EDITED, ON_ONE
 
 PROPERTY = "one active"
@@ -25,7 +25,7 @@ def check(history: History) -> None:
             running.pop(what, None)
             continue
         other = running.get(what)
-        if other is not None:
+        if other is not None and not _is_renamed_by_a_restart(history, other, record):
             raise Violation(
                 PROPERTY,
                 f"{what} runs on node {record.life[0]} from {record.at:.6f} on, and on node {other.life[0]}"
@@ -33,3 +33,10 @@ def check(history: History) -> None:
                 (other, record),
             )
         running[what] = record
+
+
+def _is_renamed_by_a_restart(history: History, old: Heard, new: Heard) -> bool:
+    """Other nodes do not know then what it was called."""
+    names = {one.content[0].rpartition("=")[2] for one in (old, new)}
+    starts = (one.at for one in history.records if isinstance(one, Started) and one.life[0] == old.life[0])
+    return len(names) > 1 and old.life[0] != new.life[0] and any(old.at < at < new.at for at in starts)
