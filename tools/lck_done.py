@@ -1,30 +1,18 @@
-"""What has just been done under a lock, for lines of a crontab that all nodes have.
-
-Cron begins a job on each node when that node's clock shows the time.  If the clocks differ, or the job is
-short, the lock is free again when the next node comes.  So whoever runs it writes down what his clock showed,
-in a checkpoint that all nodes share: who comes at the same time by his own clock comes for the same job.
-"""
+"""What has just been done under a lock, for lines of a crontab that all nodes have: see aisexec_ipc.jobs."""
 
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import time
 from collections.abc import Iterator
 from typing import Final
 
+from aisexec_ipc.jobs import KEPT, Job
 from libais import ckpt, cpg
 from libais.errors import CsException, ExistError, NotExistError
 
 NAME: Final = "aisexec-lck"
-"""Of the checkpoint.  A section for each time that a job is begun: a node that is far behind comes for one of
-the times before.  And one for each job with the last time, which is all that versions before 1.3.3 know."""
-
-SAME_TIME: Final = 30.0
-"""Seconds between two moments that cron means by the same minute; the next one is 60 away."""
-
-KEPT: Final = 600.0
-"""Seconds: so far may the nodes' clocks be apart."""
+"""Of the checkpoint."""
 
 JOBS_MAX: Final = 16384
 
@@ -38,10 +26,7 @@ class Done:
     """A job, as this node sees it.  Where checkpoints cannot be had nothing is known, and it is run."""
 
     def __init__(self, lock: str, program: str, retry_for: float) -> None:
-        """program: others may use the same lock for something else."""
-        job = f"{lock}\0{program}".encode("utf-8", "surrogateescape")
-        self._section = hashlib.blake2b(job, digest_size=16).digest()
-        self._at = time.time()
+        self._job = Job(lock, program, time.time())
         self._retry_for = retry_for
         self._node = 0
 
@@ -55,34 +40,29 @@ class Done:
 
     def elsewhere(self) -> bool:
         """Another node has begun it at the same time."""
-        sections = (self._section, *(self._section_at(self._at + n * SAME_TIME) for n in (-1, 0, 1)))
         with contextlib.suppress(CsException), self._checkpoint() as checkpoint:
-            return any(self._is_of_another(checkpoint, section) for section in sections)
+            return any(self._is_of_another(checkpoint, section) for section in self._job.to_read)
         return False
-
-    def _section_at(self, at: float) -> bytes:
-        return b"%b%x" % (self._section, int(at // SAME_TIME))
 
     def _is_of_another(self, checkpoint: ckpt.Checkpoint, section: bytes) -> bool:
         try:
-            node, at = checkpoint.read(section).split()
-            return int(node) != self._node and abs(float(at) - self._at) < SAME_TIME
-        except (NotExistError, ValueError):
+            return self._job.is_of_another(checkpoint.read(section), self._node)
+        except NotExistError:
             return False
 
     def note(self) -> None:
         """This node begins it."""
         with contextlib.suppress(CsException), self._checkpoint() as checkpoint:
-            content = f"{self._node} {self._at:.3f}".encode()
-            for section in (self._section, self._section_at(self._at)):
+            content, until = self._job.note(self._node), self._job.at + KEPT
+            for section in self._job.to_write:
                 try:
-                    checkpoint.section_create(section, content, self._at + KEPT)
+                    checkpoint.section_create(section, content, until)
                 except ExistError:
                     checkpoint.section_overwrite(section, content)
-                    checkpoint.section_expiration_time_set(section, self._at + KEPT)
+                    checkpoint.section_expiration_time_set(section, until)
 
     def forget(self) -> None:
         """This node cannot do it; another one may."""
         with contextlib.suppress(CsException), self._checkpoint() as checkpoint:
-            checkpoint.section_delete(self._section)
-            checkpoint.section_delete(self._section_at(self._at))
+            for section in self._job.to_write:
+                checkpoint.section_delete(section)

@@ -18,6 +18,7 @@ FOUND = [
     ("lck-granted-after-goodbye", "lck", 3),
     ("lck-own-numbers", "lck", 1),
     ("lck-ghosts", "lck", 29),
+    ("lck-job-forgotten", "lck", 304),
     ("lck-orphans-untold", "lck", 10),
     ("lck-nobody-stops", "lck", 334),
     ("amf-stopped-when-told", "amf", 2),

@@ -33,6 +33,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec_guard",
         "aisexec_ipc.annotations",
         "aisexec_ipc.blackbox",
+        "aisexec_ipc.jobs",
         "aisexec_ipc.state_keys",
         "aisexec_ipc.structure",
         "aisexec_ipc.votes",
@@ -78,6 +79,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec.services": {"aisexec.durable", "aisexec.totem", "aisexec_guard.protocol", *SHARED, *BORDER},
     "aisexec.node": {"aisexec.durable", "aisexec.services", "aisexec.totem", *SHARED, *BORDER},
     "aisexec.sim": {
+        "aisexec_ipc.jobs",
         "aisexec.diagnostics._timing",
         "aisexec.durable",
         "aisexec.net._transport",

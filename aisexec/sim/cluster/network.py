@@ -18,6 +18,7 @@ from aisexec.sim.cluster.node import Node
 from aisexec.sim.cluster.outlets import Outlets
 from aisexec.sim.cluster.programs import SimulatedPrograms
 from aisexec.sim.plans.plan import NetworkProfile
+from aisexec.sim.programs.program import Program
 from aisexec.totem.limits import RING_SEQ_BEGIN_MAX
 from aisexec.totem.settings import Settings
 
@@ -134,6 +135,12 @@ class Network(Agenda):
         """What a node's clock on the wall shows, in nanoseconds."""
         node = self.nodes[nodeid]
         return node.machine.wall_time(node.local(self.now))
+
+    def connect(self, nodeid: int, pid: int, service: str, begin: Callable[[Program], None]) -> None:
+        """A program that no plan names does."""
+        clients = self.nodes[nodeid].clients
+        clients.use(pid, service)
+        clients.have_do(pid, service, begin)
 
     def programs(self, nodeid: int) -> SimulatedPrograms:
         """Those that a node's guard holds."""

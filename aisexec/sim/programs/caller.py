@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, NamedTuple
 
 from aisexec.sim.cluster.history import Answered, Called, Connected, Heard, Life
@@ -30,6 +30,8 @@ class Caller(Program):
         super().__init__(recorder, life, client, pid)
         self._calls = 0
         self._made: set[int] = set()
+        self.then: Callable[[tuple[Any, ...]], None] | None = None
+        """Who goes on with the result of each call."""
         recorder.record(Connected(recorder.now, life, pid, self.service))
 
     def call(
@@ -57,7 +59,10 @@ class Caller(Program):
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
         """A call has come back."""
-        self._record(pending.about.number, error, self.result(pending, error, answer))
+        result = self.result(pending, error, answer)
+        self._record(pending.about.number, error, result)
+        if (then := self.then) is not None:
+            self.recorder.later(0.0, lambda: then(result))
 
     def _record(self, number: int, error: int, result: tuple[Any, ...]) -> None:
         recorder = self.recorder

@@ -107,6 +107,14 @@ class CkptProgram(Caller):
         """A section that lasts for `time` from now on."""
         key = b"" if section == GENERATED else section.encode()
         data, expiration = self.recorder.new_message(int(size)), self._expiration(time)
+        request = self._creation(key, data, expiration)
+        self._with("create", request, key, self.recorder.intern(data), expiration)
+
+    def note(self, key: bytes, data: bytes) -> None:
+        """A section of which checkers of checkpoints know nothing."""
+        self._with("note", self._creation(key, data, TIME_END), key)
+
+    def _creation(self, key: bytes, data: bytes, expiration: int) -> bytes:
         layout = ckpt.CKPT_SECTION_CREATE_REQUEST
         whole = layout.size + len(key) + len(data)
         head = pack(
@@ -119,7 +127,7 @@ class CkptProgram(Caller):
             len(key),
             len(data),
         )
-        self._with("create", head + key + data, key, self.recorder.intern(data), expiration)
+        return head + key + data
 
     def want_delete(self, section: str) -> None:
         """A section."""
@@ -156,10 +164,12 @@ class CkptProgram(Caller):
 
     def want_read(self, section: str) -> None:
         """All of a section."""
-        key = section.encode()
+        self.look_up(section.encode(), "read")
+
+    def look_up(self, key: bytes, what: str = "look up") -> None:
+        """All of a section, or of a note."""
         vector = Vector(key, 0, SECTION_SIZE, SECTION_SIZE)
-        request = b"".join(ckpt.pack_vectors(CkptRequest.READ, self._number, [vector]))
-        self._with("read", request, key)
+        self._with(what, b"".join(ckpt.pack_vectors(CkptRequest.READ, self._number, [vector])), key)
 
     def _with(self, what: str, request: bytes, *about: Any) -> None:
         """A call with the open checkpoint."""
@@ -189,7 +199,7 @@ class CkptProgram(Caller):
         """See the class."""
         if error == CsError.OK and pending.what == "create":
             return (answer[ckpt.CKPT_SECTION_CREATE_RESPONSE.size :],)
-        if error == CsError.OK and pending.what == "read":
+        if error == CsError.OK and pending.what in ("read", "look up"):
             return (answer[ckpt.CKPT_READ_RESPONSE.size + ckpt.CKPT_READ_RESULT.size :],)
         return ()
 

@@ -1,6 +1,6 @@
 """The lock service in simulated clusters."""
 
-from aisexec.sim.services.lck import exclusion, holders, keeps, numbers, orphans, progress
+from aisexec.sim.services.lck import exclusion, holders, jobs_once, keeps, numbers, orphans, progress
 from aisexec.sim.services.lck.holdings import REFERENCES, hold, left_behind
 from aisexec.sim.services.lck.mutations import MUTATIONS
 from aisexec.sim.services.lck.program import LckProgram
@@ -15,7 +15,15 @@ LCK = SimulatedService(
     hold,
     left_behind,
     REFERENCES,
-    checkers=(exclusion.check, keeps.check, numbers.check, holders.check, orphans.check, progress.check),
+    checkers=(
+        exclusion.check,
+        keeps.check,
+        numbers.check,
+        holders.check,
+        orphans.check,
+        jobs_once.check,
+        progress.check,
+    ),
     mutations=MUTATIONS,
     draw_scenes=draw_scenes,
 )

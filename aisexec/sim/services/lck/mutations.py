@@ -12,6 +12,7 @@ from aisexec.services.lck.table import Table
 from aisexec.services.lost_nodes import Claim
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec.sim.services.lck.program import LckProgram
+from aisexec_ipc.jobs import Job
 
 MUTATIONS = Mutations("lck")
 mutation = MUTATIONS.add
@@ -56,6 +57,11 @@ def _lck_orphans_untold() -> Patches:
           "lock exclusion")  # fmt: skip
 def _lck_command_outlives() -> Patches:
     return [(LckProgram, "want_kill", LckProgram.want_close)]
+
+
+@mutation("lck-job-forgotten", "a job is done whenever its lock is free", "jobs once")
+def _lck_job_forgotten() -> Patches:
+    return [(Job, "is_of_another", lambda self, note, nodeid: False)]
 
 
 @mutation("lck-nobody-stops", "what a merge drops nobody can use any more", "lock exclusion")

@@ -9,6 +9,7 @@ from aisexec.sim.cluster.history import Life
 from aisexec.sim.cluster.programs import MOMENT
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
+from aisexec.sim.services.lck.cron import begin_job
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -50,6 +51,7 @@ class LckProgram(Caller):
         "unlock": "NODE PID",
         "run": "NODE PID TIME: a command works under its lock for so long, as with `aisexec-lck run`",
         "kill": "NODE PID: that wrapper is killed, or its guard; the other one ends the command",
+        "job": "NODE PID MINUTE: cron begins `aisexec-lck run --no-wait`, as its clock shows that minute",
         "close": "NODE PID",
         "purge": "NODE PID: what programs have left behind of its resource",
     }
@@ -131,6 +133,11 @@ class LckProgram(Caller):
         if self._held and self._command_until is None and self._stops_at == float("inf"):
             self._command_until = self.recorder.now + float(time)
             self._work(self._held)
+
+    def want_job(self, minute: str) -> None:
+        """When it has nothing else to do."""
+        if not (self.todo or self.awaited or self.then):
+            begin_job(self, int(minute))
 
     def want_kill(self) -> None:
         """Both have the connection."""

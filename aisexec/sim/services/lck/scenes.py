@@ -15,6 +15,9 @@ MOMENTS = (0.0, 0.0005, 0.001, 0.002, 0.005, 0.05)
 HOP = 0.02
 """Seconds that the token takes to reach a node, so that a fault can hit just then."""
 
+CRON_CHANCE = 0.15
+"""Of a plan to have a job, besides its other scenes."""
+
 USES = 12
 """Of a lock, while its node is in trouble."""
 
@@ -178,6 +181,13 @@ def _runs_a_command(scene: _Scene) -> None:
             scene.do(holder, "lck.kill", at=trouble)
 
 
+def _comes_by_cron(scene: _Scene) -> None:
+    """All nodes have the same short job, and their clocks agree or do not."""
+    apart = scene.draw.choice((0.0, 0.01, 1.0, 3.0))
+    for node in scene.nodes:
+        scene.do(node, "lck.job", 1, at=scene.at + apart * scene.draw.random())
+
+
 SCENES: Sequence[Callable[[_Scene], None]] = (
     _stands_still,
     _is_cut_off,
@@ -197,5 +207,9 @@ def draw_scenes(draw: random.Random, nodes: Sequence[int], times: Times) -> list
     for _ in range(draw.choice((0, 1, 1, 2))):
         scene = _Scene(draw, nodes, times, pids)
         draw.choice(SCENES)(scene)
+        steps += scene.steps
+    if draw.random() < CRON_CHANCE:
+        scene = _Scene(draw, nodes, times, pids)
+        _comes_by_cron(scene)
         steps += scene.steps
     return steps

@@ -1,0 +1,75 @@
+"""A line of a crontab: the calls of `aisexec-lck run --no-wait`, on a connection for each service."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from typing import Any, Protocol, cast
+
+from aisexec.sim.cluster.history import Life
+from aisexec.sim.programs.program import Program, Recorder
+from aisexec.sim.services.ckpt.program import FOREVER, CkptProgram
+from aisexec_ipc.jobs import Job
+from aisexec_ipc.layouts.lck import LckStatus
+
+Result = tuple[Any, ...]
+Calls = Generator[None, Result, bool]
+
+OTHER_CONNECTION = 100_000
+"""Its pid is so much higher."""
+
+
+class Locker(Protocol):
+    """What is needed of the program that has the lock."""
+
+    recorder: Recorder
+    life: Life
+    pid: int
+    then: Callable[[Result], None] | None
+
+    def want_try(self, mode: str) -> None: ...
+    def want_close(self) -> None: ...
+    def heard(self, event: str, *content: Any) -> None: ...
+
+
+def begin_job(locker: Locker, minute: int) -> None:
+    """When the clock of its node shows that minute.  It hears "job" with the minute if it is to do it."""
+
+    def begin(program: Program) -> None:
+        notes = cast("CkptProgram", program)
+        calls = _run(locker, notes, minute)
+
+        def go_on(result: Result) -> None:
+            try:
+                calls.send(result)
+            except StopIteration:
+                locker.then = notes.then = None
+                locker.want_close()
+
+        locker.then = notes.then = go_on
+        next(calls)
+
+    locker.recorder.connect(locker.life[0], locker.pid + OTHER_CONNECTION, CkptProgram.service, begin)
+
+
+def _run(locker: Locker, notes: CkptProgram, minute: int) -> Calls:
+    job, nodeid = Job("report", "/bin/report", 60.0 * minute + locker.life[0] % 10), locker.life[0]
+    notes.want_open("aisexec-lck", FOREVER)
+    yield
+    if (yield from _is_done(job, notes, nodeid)):
+        return False
+    locker.want_try("exclusive")
+    if (yield)[:1] != (LckStatus.GRANTED,) or (yield from _is_done(job, notes, nodeid)):
+        return False
+    for section in job.to_write:
+        notes.note(section, job.note(nodeid))
+        yield
+    locker.heard("job", minute)
+    return True
+
+
+def _is_done(job: Job, notes: CkptProgram, nodeid: int) -> Calls:
+    for section in job.to_read:
+        notes.look_up(section)
+        if any(job.is_of_another(note, nodeid) for note in (yield)):
+            return True
+    return False
