@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from libais.errors import TryAgainError
+from tests.cluster.test_stored_state import run
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.node import PATIENCE, Node
@@ -75,7 +76,7 @@ def test_who_went_on_alone_is_waited_for(new_cluster: NewCluster, tmp_path: Path
     partner.kill()
     alone.start()
     wait_until(lambda: state(alone)[0] == 1, PATIENCE, "it waits")
-    assert "may be old: it waits for node 2" in state(alone, "backup", str(tmp_path / "backup"))[1]
+    assert "may be old: it waits for node 2" in run(alone, "backup", tmp_path / "backup")
     assert state(alone, "go-on") == (0, "Durable state goes on without what node 2 may have.\n")
     assert check({"total": writer.acknowledged}, alone)
 

@@ -307,6 +307,13 @@ def left(name: str, content: Any) -> Spoil:
     return holding(Held(8.0, B, name, "rest", PAIR, NOTHING_LEFT[name]), content)
 
 
+def left_on_purpose(history: History) -> None:
+    """The first lock is to stay, all nodes know of it, and its program does not give it back."""
+    asked = Called(4.55, A, 90, 2, "lck.lock", LOCK)
+    instead(asked, asked._replace(about=(*LOCK[:3], "orphan")))(history)
+    instead(Called(4.7, A, 90, 4, "lck.unlock", LOCK[:3]), *sent(4.65, A, 1))(history)
+
+
 def later_first(history: History) -> None:
     """A program gets two messages the wrong way round."""
     instead(GOT, GOT._replace(result=GOT_NEXT.result))(history)
@@ -459,6 +466,9 @@ BAD: list[tuple[str, Checker, Spoil]] = [
     ("a holder that does not exist", lck.holders.check,
      holding(LCK_END, LCK_END.content._replace(relied_on=frozenset({(2, 9)})))),
     ("taken though nobody may have it", lck.keeps.check, lost_for_nobody),
+    ("left behind, and given away", lck.orphans.check, left_on_purpose),
+    ("a job twice", lck.jobs_once.check,
+     instead(USED, Heard(4.6, A, 90, "job", (1,)), Heard(4.6, B, 91, "job", (1,)))),
     ("free, and waited for", lck.progress.check,
      holding(LCK_END, LocksHeld({"job": ResourceHeld(frozenset({(2, 6)}), {(2, 8): 0})}, {}))),
     ("other locks", lck.progress.check, holding(LCK_END, LocksHeld({}, {}))),

@@ -34,7 +34,7 @@ class AmfHeld(NamedTuple):
     """The start of the cluster waits for nodes."""
     stranded: frozenset[str] = frozenset()
     """Services that may run on a node that was lost in maintenance, until an operator says that it is off."""
-    digest: int = 0
+    digest: int = 1
     """Of its amf.conf; 0: most others have another one, and it takes no part."""
 
 
