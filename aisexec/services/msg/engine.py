@@ -25,6 +25,7 @@ from aisexec.services.messages import exec_id
 from aisexec.services.msg.capacity import Capacity, Publisher
 from aisexec.services.msg.entries import (
     FOLLOWS_UNIONS,
+    SHARES_STORED,
     TELLS_LIVES,
     Entry,
     entries,
@@ -514,7 +515,7 @@ class Msg(Service):
         self._exchange = self._new_exchange(Origin(self._epoch.ring_seq, min(alike, default=here)))
 
     def _new_exchange(self, origin: Origin) -> Exchange[Entry]:
-        state = State(self._ring_seq, FOLLOWS_UNIONS, self.context.wall_time, origin)
+        state = State(self._ring_seq, SHARES_STORED, self.context.wall_time, origin)
         return Exchange(
             self.context.nodeid,
             exec_id(SERVICE, Function.STATE),
@@ -526,7 +527,7 @@ class Msg(Service):
     @property
     def _rules(self) -> int:
         """Those that all know, when they have said so; others than msg say there what they know of quorum."""
-        return min((state.quorate_ring for state in self._exchange.heard.values()), default=FOLLOWS_UNIONS)
+        return min((state.quorate_ring for state in self._exchange.heard.values()), default=SHARES_STORED)
 
     @property
     def _all_tell_lives(self) -> bool:
@@ -550,6 +551,7 @@ class Msg(Service):
             sources = frozenset[int]() if self._keeping is None else self._keeping.sources
             for side in sides:
                 side.counts = not sources or not sources.isdisjoint(side.members)
+                side.has_newest = bool(sources) and side.counts and self._rules >= SHARES_STORED
             self._merger = Merger(sides, self.table, self.context.nodeid, self.context.now, self._rules)
             self._steps = self._merger.steps()
         return all(next(self._steps, self) is self for _ in range(STEPS_PER_VISIT))

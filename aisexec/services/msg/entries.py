@@ -55,6 +55,9 @@ FOLLOWS_UNIONS: Final = 2
 """And those, from version 1.3.3, for which queues are the same that any part knows to have become one; and
 for which a durable one lasts as long as it was made for, whatever it becomes one with."""
 
+SHARES_STORED: Final = 3
+"""And those, from version 1.3.4, that know what Side.has_read does."""
+
 
 class EntryHead(NamedTuple):
     """Begins each; `size` counts what follows it."""

@@ -136,7 +136,8 @@ class Gathering:
                 serial, nodeid, size = HEAD.unpack(head)
                 ident = ident_of(head, size, name)
                 if ident in self._placed or any(
-                    one.dropped(nodeid, serial, ident) for one in rivals
+                    one.dropped(nodeid, serial, ident) or one.has_read(side, key, Key(nodeid, serial), ident)
+                    for one in rivals
                 ):
                     continue
                 self._placed.add(ident)

@@ -87,6 +87,8 @@ class Side:
         self.refused: dict[Key, None] = {}
         self.counts = True
         """What it has of durable state does."""
+        self.has_newest = False
+        """And it is known to be the same as that of others who have, but for what was done as rings broke."""
         self.silent_of: set[Key] = set()
         """Durable queues of which it does not."""
         self.last_dropped: list[Key] = []
@@ -158,6 +160,14 @@ class Side:
         """It had this message, or has told the sender that there is no room."""
         refused = Key(nodeid, serial) in self.refused and nodeid not in self.members
         return self.saw(nodeid, serial) and ident not in self.listed and not refused
+
+    def has_read(self, other: Side, queue: Key, message: Key, ident: bytes) -> bool:
+        """Another side has this message from its disks: so this one had it, too, though nobody remembers."""
+        both = self.has_newest and other.has_newest and self._is_durable(queue) and other._is_durable(queue)
+        return both and ident not in self.listed and not other.saw(*message)
+
+    def _is_durable(self, queue: Key) -> bool:
+        return queue in self.queues and bool(self.queues[queue][0].reached & DURABLE)
 
     def knew(self, queue: Key) -> bool:
         """What was in the queue is there yet, or was taken out, maybe in the one with which it is one now."""
