@@ -33,11 +33,11 @@ class TokenWatch:
         world, core = self._world, self._core
         if core.state in (State.GATHER, State.COMMIT):
             return  # it was that of a ring that is no more, and what is passed on now makes the next one
-        if waited > KEPT_NOTED:
-            world.record(TokenKept(world.now, self._life, waited))
         visit, self._visit = self._visit, (core.ring_id, core.my_token_seq)
         if visit == self._visit:
             return  # the same token, sent again
+        if waited > KEPT_NOTED:
+            world.record(TokenKept(world.now, self._life, waited))
         waits = core.send_queue or (core.staging is not None and core.staging.staged)
         # What others lack goes first.
         in_vain = waits and not core.flow.sent_last_visit and core.state is State.OPERATIONAL
