@@ -56,7 +56,7 @@ FOLLOWS_UNIONS: Final = 2
 for which a durable one lasts as long as it was made for, whatever it becomes one with."""
 
 SHARES_STORED: Final = 3
-"""And those, from version 1.3.4, that know what Side.has_read does."""
+"""And those, from version 1.3.4, that know what Side.has_read and Gathering._sort do."""
 
 
 class EntryHead(NamedTuple):

@@ -5,6 +5,7 @@ Step by step, so that the token is never held up.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 
@@ -36,8 +37,15 @@ class Gathering:
         here: int,
         before: Mapping[Key, Queue],
         known_as: Mapping[Key, Key],
+        *,
+        sorts: bool = False,
     ) -> None:
-        """before: this node's queues.  known_as: queues that were one with another for some."""
+        """before: this node's queues.  known_as: queues that were one with another for some.
+
+        sorts: all nodes do what `_sort` does.
+        """
+        self._sorts = sorts
+        self._unsorted: dict[tuple[Key, int], Area] = {}
         self._sides = sides
         self._own = own
         self._speaks = here == min(own.members)
@@ -65,6 +73,9 @@ class Gathering:
                     queue = queues.get(moved.get(key, key))
                     if queue is not None:
                         yield from self._choose(side, key, priority, chunks, queue)
+            for (key, priority), area in self._unsorted.items():
+                self._sort(key, priority, area)
+                yield
             return
         for side in speakers:
             self.lacking.update(index for index, other in enumerate(self._sides) if other is not side)
@@ -149,6 +160,8 @@ class Gathering:
                     self.lacking.update(set(range(len(self._sides))).difference(having))
                     if self._speaks and self._sides[having[0]] is self._own:
                         places.append(len(area.messages))
+                if size & ABSENT and self._sorts:
+                    self._unsorted[queue.key, priority] = area
                 content = self._contents.get(ident)
                 self.absent += content is None
                 area.messages.append(content or HEAD.pack(serial, nodeid, size & ~ABSENT))
@@ -156,3 +169,17 @@ class Gathering:
             yield
         if places:
             self.to_send.append(Lacked(queue.key, priority, places))
+
+    def _sort(self, queue: Key, priority: int, area: Area) -> None:
+        """A part does not know the places of messages that it lacked: those of each node get their order."""
+        items = list(area.messages)
+        by_node: dict[int, list[tuple[int, int]]] = {}
+        for place, item in enumerate(items):
+            serial, nodeid, _ = HEAD.unpack(head_of(item))
+            by_node.setdefault(nodeid, []).append((serial, place))
+        pairs = (pair for some in by_node.values() for pair in zip(sorted(some), some, strict=True))
+        moved = {old: new for (_, old), (_, new) in pairs}
+        area.messages = deque(items[old] for old in sorted(moved, key=moved.__getitem__))
+        for index, (key, its_priority, places) in enumerate(self.to_send):
+            if (key, its_priority) == (queue, priority):
+                self.to_send[index] = Lacked(queue, priority, sorted(moved[place] for place in places))

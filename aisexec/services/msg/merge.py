@@ -12,7 +12,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 
-from aisexec.services.msg.entries import DURABLE, FOLLOWS_UNIONS, TELLS_LIVES, Entry, QueueEntry
+from aisexec.services.msg.entries import (
+    DURABLE,
+    FOLLOWS_UNIONS,
+    SHARES_STORED,
+    TELLS_LIVES,
+    Entry,
+    QueueEntry,
+)
 from aisexec.services.msg.gathering import Gathering
 from aisexec.services.msg.groups import Group
 from aisexec.services.msg.queue import Opener, Queue
@@ -40,7 +47,8 @@ class Merger:
         """Durable state is what this node has."""
         self._queues, self._moved = _united(_queues(self._sides, now), rules)
         self._counting = [side for side in self._sides if side.counts]
-        self._gathering = Gathering(self._sides, own, here, table.queues, known_as)
+        sorts = rules >= SHARES_STORED
+        self._gathering = Gathering(self._sides, own, here, table.queues, known_as, sorts=sorts)
 
     @property
     def to_send(self) -> Sequence[Lacked]:
