@@ -11,14 +11,14 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from aisexec.config import load
-from aisexec.durable.backup import NUMBER, pack_backup, unpack_backup
-from aisexec.durable.records import FormatError, segment_header
-from aisexec.durable.recovery import DamageError, Recovered, recover
-from aisexec.durable.steps import NewSegment
 from aisexec.host.journal_files import JournalFiles
 from aisexec.host.lock import LockError, NodeLock
 from aisexec.host.state import StateError, enter_state_directory
 from aisexec.host.stored_files import StoredFiles
+from aisexec.journal.backup import NUMBER, pack_backup, unpack_backup
+from aisexec.journal.records import FormatError, segment_header
+from aisexec.journal.recovery import DamageError, Recovered, recover
+from aisexec.journal.steps import NewSegment
 from aisexec.services.amf.attributes import FILE as AMF_ATTRIBUTES
 from aisexec.services.amf.orders import FILE as AMF_ORDERS
 from aisexec.services.ckpt.records import PREFIX as CHECKPOINTS

@@ -7,10 +7,10 @@ import os
 from contextlib import suppress
 from typing import Final
 
-from aisexec.durable.records import FormatError, segment_header
-from aisexec.durable.steps import DropSegments, NewSegment, Stored
 from aisexec.exit_codes import ExitCode
 from aisexec.host.state import JOURNAL_FOLDER, StateError
+from aisexec.journal.records import FormatError, segment_header
+from aisexec.journal.steps import DropSegments, NewSegment, Stored
 
 SPARE: Final = "spare"
 """A segment that is not needed any more: to write over it is quicker than to fill a new one with zeros."""

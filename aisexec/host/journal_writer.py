@@ -7,9 +7,9 @@ import threading
 from collections.abc import Callable
 from typing import Protocol
 
-from aisexec.durable.steps import Commit, DropSegments, NewSegment, Step, Stored
 from aisexec.host._sync_thread import SyncThread
 from aisexec.host.journal_files import JournalFiles
+from aisexec.journal.steps import Commit, DropSegments, NewSegment, Step, Stored
 from aisexec.turn._environment import Environment
 
 

@@ -15,8 +15,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from aisexec.durable.steps import EMPTY, Stored
 from aisexec.host.stored_files import StoredFiles
+from aisexec.journal.steps import EMPTY, Stored
 from aisexec.services.machine import Memory, Watchdog
 from aisexec.services.programs import NoPrograms, Programs
 from aisexec.totem.types import LOG_ERR, LOG_INFO

@@ -12,9 +12,9 @@ import gevent.event
 
 from aisexec.diagnostics._timing import Timing
 from aisexec.diagnostics.counters import flatten
-from aisexec.durable.steps import Step
 from aisexec.exit_codes import ExitCode
 from aisexec.icmap import Icmap
+from aisexec.journal.steps import Step
 from aisexec.loop._kernel import Kernel
 from aisexec.loop.effects import HostEffects, LogLine
 from aisexec.loop.garbage import Garbage

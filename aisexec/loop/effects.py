@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from aisexec.durable.steps import Step
+from aisexec.journal.steps import Step
 from aisexec.loop.reconfiguring import Reconfiguring
 from aisexec.net.base import LinkChange, Transport
 from aisexec.node.effects import (

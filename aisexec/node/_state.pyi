@@ -1,6 +1,6 @@
 from collections.abc import Callable
 
-from aisexec.durable.steps import Step
+from aisexec.journal.steps import Step
 from aisexec.node.effects import ExecutiveEffect, WriteJournal
 from aisexec.node.sync import Sync
 from aisexec.services._multicasts import Multicasts

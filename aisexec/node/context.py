@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from aisexec.durable.steps import Step
 from aisexec.icmap import Icmap
+from aisexec.journal.steps import Step
 from aisexec.node.effects import (
     CloseClient,
     Event,

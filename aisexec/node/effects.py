@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from aisexec.durable.steps import Step
+from aisexec.journal.steps import Step
 from aisexec.totem.types import Effect
 from aisexec_ipc._event_batch import EventBatch
 from aisexec_ipc.layout import Buffer

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import cast
 
-from aisexec.durable.steps import Step
 from aisexec.icmap import Change, Icmap, TrackEvent, i32, u8
+from aisexec.journal.steps import Step
 from aisexec.limits import (
     ADMISSION_VISITS,
     HELD_EVENTS_MAX,

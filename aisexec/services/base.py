@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import ClassVar, NamedTuple, Protocol
 
-from aisexec.durable.steps import Step
 from aisexec.icmap import Icmap
+from aisexec.journal.steps import Step
 from aisexec.services.links import Links
 from aisexec.services.machine import Machine
 from aisexec.services.messages import ExecHeader, exec_id
@@ -184,7 +184,7 @@ class Context(Protocol):
         """Keep the number over restarts."""
 
     def write_journal(self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]) -> None:
-        """Carry out what aisexec.durable.journal wants next; `done` is called later, with what went wrong.
+        """Carry out what aisexec.journal.journal wants next; `done` is called later, with what went wrong.
 
         `next_step` is asked when all that has come has been delivered, so that it shares a commit; if there
         is none, `done` is not called.  One at a time.  What the files held at the start is in

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
-from aisexec.durable.steps import EMPTY, Stored
+from aisexec.journal.steps import EMPTY, Stored
 from aisexec.services.programs import NoPrograms, Programs
 
 

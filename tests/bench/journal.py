@@ -25,8 +25,8 @@ from typing import NamedTuple
 
 import gevent
 
-from aisexec.durable.journal import Journal
 from aisexec.host.journal_writer import JournalWriter
+from aisexec.journal.journal import Journal
 from aisexec.turn._environment import Environment
 
 CHANGE = 200

@@ -6,8 +6,8 @@ from itertools import count
 
 import pytest
 
-from aisexec.durable.journal import Journal
-from aisexec.durable.recovery import recover
+from aisexec.journal.journal import Journal
+from aisexec.journal.recovery import recover
 from aisexec.sim.cluster.disk import FULL, Disk
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse

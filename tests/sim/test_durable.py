@@ -8,9 +8,9 @@ from collections.abc import Callable
 
 import pytest
 
-from aisexec.durable.limits import COMMIT_BYTES_MAX
-from aisexec.durable.recovery import recover
-from aisexec.durable.steps import Commit, Step
+from aisexec.journal.limits import COMMIT_BYTES_MAX
+from aisexec.journal.recovery import recover
+from aisexec.journal.steps import Commit, Step
 from aisexec.services.ckpt import engine as ckpt
 from aisexec.services.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.engine import Durable
@@ -20,7 +20,7 @@ from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.plans.plan import Plan, parse
 from tests.conftest import variant
-from tests.unit.durable.disk import Disk as Files
+from tests.unit.journal.disk import Disk as Files
 
 PARTS = """
 seed 1

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from aisexec.durable.recovery import recover
+from aisexec.journal.recovery import recover
 from aisexec.services.ckpt import keeping
 from aisexec.services.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.engine import Durable

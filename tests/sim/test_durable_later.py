@@ -2,8 +2,8 @@
 
 import pytest
 
-from aisexec.durable.recovery import recover
 from aisexec.icmap import text
+from aisexec.journal.recovery import recover
 from aisexec.services.ckpt.engine import Ckpt
 from aisexec.services.ckpt.records import load_checkpoints
 from aisexec.services.msg.engine import Msg

@@ -41,7 +41,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     # It reads and writes what an executive has on its disk, also when none runs.
     "tools.stored": {
         "aisexec.config",
-        "aisexec.durable",
+        "aisexec.journal",
         "aisexec.host",
         "aisexec.services",
         "aisexec_ipc.layouts",
@@ -58,7 +58,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec.sorted_keys": set(),
     # The rooms, from the wire up to the process.
     "aisexec.totem": {"aisexec_ipc.layout"},
-    "aisexec.durable": {"aisexec_ipc.layout"},
+    "aisexec.journal": {"aisexec_ipc.layout"},
     "aisexec.config": {
         "aisexec.totem.settings",
         "aisexec.net._libcrypto",
@@ -76,12 +76,12 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.icmap",
     },
     "aisexec.net": {"aisexec.totem", "aisexec.exit_codes", "aisexec.ratelimit", "aisexec_ipc.layout"},
-    "aisexec.services": {"aisexec.durable", "aisexec.totem", "aisexec_guard.protocol", *SHARED, *BORDER},
-    "aisexec.node": {"aisexec.durable", "aisexec.services", "aisexec.totem", *SHARED, *BORDER},
+    "aisexec.services": {"aisexec.journal", "aisexec.totem", "aisexec_guard.protocol", *SHARED, *BORDER},
+    "aisexec.node": {"aisexec.journal", "aisexec.services", "aisexec.totem", *SHARED, *BORDER},
     "aisexec.sim": {
         "aisexec_ipc.jobs",
         "aisexec.diagnostics._timing",
-        "aisexec.durable",
+        "aisexec.journal",
         "aisexec.net._transport",
         "aisexec.net.crypto",
         "aisexec.net.crypto_models",
@@ -118,7 +118,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     },
     "aisexec.host": {
         "aisexec.turn._environment",
-        "aisexec.durable",
+        "aisexec.journal",
         "aisexec.services.machine",
         "aisexec.services.programs",
         "aisexec.totem.limits",
@@ -142,7 +142,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     },
     "aisexec.loop": {
         "aisexec.config",
-        "aisexec.durable",
+        "aisexec.journal",
         "aisexec.diagnostics",
         "aisexec.net",
         "aisexec.node",
@@ -166,7 +166,7 @@ MAY_IMPORT: dict[str, set[str]] = {
 }
 
 PURE = (
-    "aisexec.durable",
+    "aisexec.journal",
     "aisexec.totem",
     "aisexec.services",
     "aisexec.node",

@@ -1,7 +1,7 @@
 """Durable state: what outlives a power cut of all nodes, for all services that have any.
 
 A service tells here which of its changes are durable.  All nodes carry these out in the same order, so the
-n-th names the same change everywhere.  Each node writes them to its journal (aisexec.durable), many with one
+n-th names the same change everywhere.  Each node writes them to its journal (aisexec.journal), many with one
 sync, and tells the others how far its disk is.  Who waits for an answer gets it when nobody could go on
 without the change: aisexec.services.durable.succession.
 

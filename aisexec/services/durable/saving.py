@@ -6,9 +6,9 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from aisexec.durable.journal import Journal
-from aisexec.durable.recovery import recover
-from aisexec.durable.steps import Step
+from aisexec.journal.journal import Journal
+from aisexec.journal.recovery import recover
+from aisexec.journal.steps import Step
 from aisexec.services.base import Context
 from aisexec.services.durable.agreement import Saved
 from aisexec.services.durable.messages import pack_record, unpack_record

@@ -6,8 +6,8 @@ import random
 from collections.abc import Callable
 from typing import Protocol
 
-from aisexec.durable.records import SECTOR
-from aisexec.durable.steps import Commit, DropSegments, NewSegment, Step, Stored
+from aisexec.journal.records import SECTOR
+from aisexec.journal.steps import Commit, DropSegments, NewSegment, Step, Stored
 
 SYNC_TIME = 0.002
 """Seconds, at most, that a disk takes when nothing is wrong with it."""

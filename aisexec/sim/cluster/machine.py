@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from aisexec.durable.steps import Stored
+from aisexec.journal.steps import Stored
 from aisexec.services.machine import NoMachine
 from aisexec.sim.cluster.disk import Disk
 

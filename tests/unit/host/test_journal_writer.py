@@ -6,11 +6,11 @@ import stat
 import gevent
 import pytest
 
-from aisexec.durable.journal import Journal
-from aisexec.durable.records import FORMAT, MAGIC, SegmentHeader, pack_segment_header
-from aisexec.durable.recovery import recover
 from aisexec.host.journal_writer import JournalWriter
 from aisexec.host.state import JOURNAL_FOLDER, StateError
+from aisexec.journal.journal import Journal
+from aisexec.journal.records import FORMAT, MAGIC, SegmentHeader, pack_segment_header
+from aisexec.journal.recovery import recover
 from aisexec.turn._environment import Environment
 from tests.harness.wait import wait_until
 

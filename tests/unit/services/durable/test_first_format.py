@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from aisexec.durable.recovery import recover
-from aisexec.durable.steps import Stored
+from aisexec.journal.recovery import recover
+from aisexec.journal.steps import Stored
 from aisexec.services.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.messages import unpack_record
 from aisexec.services.durable.saving import VIEW

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from aisexec.durable.limits import COMMIT_BYTES_MAX
-from aisexec.durable.records import (
+from aisexec.journal.limits import COMMIT_BYTES_MAX
+from aisexec.journal.records import (
     FORMAT,
     MAGIC,
     NOWHERE,
@@ -20,8 +20,8 @@ from aisexec.durable.records import (
     pack_segment_header,
     segment_salt,
 )
-from aisexec.durable.recovery import DamageError, Segment, Value, recover
-from aisexec.durable.steps import Stored
+from aisexec.journal.recovery import DamageError, Segment, Value, recover
+from aisexec.journal.steps import Stored
 
 NUMBER: Final = 1
 """Of the segment."""

@@ -4,10 +4,10 @@ from contextlib import suppress
 
 import pytest
 
-from aisexec.durable import backup
-from aisexec.durable.backup import NUMBER, pack_backup, unpack_backup
-from aisexec.durable.recovery import DamageError
-from tests.unit.durable.disk import Disk, Owner
+from aisexec.journal import backup
+from aisexec.journal.backup import NUMBER, pack_backup, unpack_backup
+from aisexec.journal.recovery import DamageError
+from tests.unit.journal.disk import Disk, Owner
 
 ENTRIES = {b"a": b"one", b"b": b"two" * 500, b"": b"", b"c": b"x" * 3000}
 

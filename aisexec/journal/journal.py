@@ -1,6 +1,6 @@
 """Values by key as a log of changes, pure: it says what is to be written, and is told when that is done.
 
-    found = recover(stored)                       # aisexec.durable.recovery: what the files held
+    found = recover(stored)                       # aisexec.journal.recovery: what the files held
     journal = Journal(value_of, found.start)
     journal.put(b"ckpt/a", b"...")                # also patch() and delete(); number: journal.mark
     while step := journal.take():                 # one at a time: carry it out, then
@@ -21,8 +21,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
-from aisexec.durable.backlog import Backlog
-from aisexec.durable.limits import (
+from aisexec.journal.backlog import Backlog
+from aisexec.journal.limits import (
     BACKLOG_BYTES_MAX,
     COMMIT_BYTES_MAX,
     COPY_BYTES_MAX,
@@ -31,8 +31,8 @@ from aisexec.durable.limits import (
     SEGMENT_ROOM,
     VALUE_BYTES_MAX,
 )
-from aisexec.durable.living import Living
-from aisexec.durable.records import (
+from aisexec.journal.live_index import Living
+from aisexec.journal.records import (
     COMMIT_OVERHEAD,
     FORMAT,
     MAGIC,
@@ -48,7 +48,7 @@ from aisexec.durable.records import (
     padded,
     segment_salt,
 )
-from aisexec.durable.steps import Commit, DropSegments, NewSegment, Step
+from aisexec.journal.steps import Commit, DropSegments, NewSegment, Step
 from aisexec_ipc.layout import Buffer
 
 _PUT: Final = Kind.PUT

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from aisexec.durable.records import NOWHERE, RECORD_OVERHEAD, Kind, Record
+from aisexec.journal.records import NOWHERE, RECORD_OVERHEAD, Kind, Record
 
 _PUT, _DELETE = Kind.PUT, Kind.DELETE  # quicker than in their class
 

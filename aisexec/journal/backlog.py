@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from aisexec.durable.records import Record
+from aisexec.journal.records import Record
 
 
 class Backlog:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from aisexec.durable.journal import Start
-from aisexec.durable.living import Living
-from aisexec.durable.records import (
+from aisexec.journal.journal import Start
+from aisexec.journal.live_index import Living
+from aisexec.journal.records import (
     COMMIT_OVERHEAD,
     NOWHERE,
     SECTOR,
@@ -20,7 +20,7 @@ from aisexec.durable.records import (
     records,
     segment_header,
 )
-from aisexec.durable.steps import Stored
+from aisexec.journal.steps import Stored
 
 Value = bytes | bytearray
 

@@ -1,6 +1,6 @@
 """A journal on a disk that works."""
 
-from tests.unit.durable.disk import Owner
+from tests.unit.journal.disk import Owner
 
 
 def test_values_are_there_after_a_start():

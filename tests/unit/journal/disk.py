@@ -1,8 +1,8 @@
 """Files in memory, as a disk that does what it is told."""
 
-from aisexec.durable.journal import Journal
-from aisexec.durable.recovery import recover
-from aisexec.durable.steps import Commit, DropSegments, NewSegment, Stored
+from aisexec.journal.journal import Journal
+from aisexec.journal.recovery import recover
+from aisexec.journal.steps import Commit, DropSegments, NewSegment, Stored
 
 
 class Disk:

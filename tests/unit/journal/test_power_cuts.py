@@ -4,11 +4,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aisexec.durable import journal as module
-from aisexec.durable import limits
-from aisexec.durable.records import SECTOR
-from aisexec.durable.steps import Commit, DropSegments, NewSegment
-from tests.unit.durable.disk import Disk, Owner
+from aisexec.journal import journal as module
+from aisexec.journal import limits
+from aisexec.journal.records import SECTOR
+from aisexec.journal.steps import Commit, DropSegments, NewSegment
+from tests.unit.journal.disk import Disk, Owner
 
 
 @pytest.fixture(autouse=True)
