@@ -1,54 +1,62 @@
-"""Log lines that a peer can provoke: one per cause and interval, the rest counted."""
+"""Limits how often something may happen, such as a log line that a peer can provoke.
+
+The caller passes the time, so the protocol code and the simulator can use this module too.
+"""
 
 from __future__ import annotations
 
-import syslog
-from collections.abc import Callable
-from time import monotonic
+from collections.abc import Hashable
 
-from aisexec_ipc.limits import CAUSES_MAX, LOG_INTERVAL
+KEYS_MAX = 1024
+"""The number of keys that are tracked separately. Further keys share one entry, which bounds memory."""
 
-Log = Callable[[int, str], None]
-
-ERROR = syslog.LOG_ERR
-WARNING = syslog.LOG_WARNING
-NOTICE = syslog.LOG_NOTICE
-INFO = syslog.LOG_INFO
-DEBUG = syslog.LOG_DEBUG
+_OVERFLOW = object()
 
 
-OTHERS = "others"
-"""What further causes share when there are CAUSES_MAX of them at a time."""
+class RateLimit:
+    """Allows one event for each key and interval, and counts the events that it suppresses."""
+
+    def __init__(self, interval: float, keys_max: int = KEYS_MAX) -> None:
+        """`interval` is the minimum number of seconds between two allowed events of one key."""
+        self.interval = interval
+        self.keys_max = keys_max
+        self._entries: dict[tuple[str, Hashable], tuple[float, int]] = {}
+        """The time of each key's last allowed event and the count suppressed since, oldest first."""
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def allow(self, key: Hashable, now: float, kind: str = "") -> int | None:
+        """Return None to suppress the event, or else the number suppressed since the last allowed one.
+
+        Each `kind` has its own overflow entry, so a flood of one kind cannot hide another kind.
+        """
+        slot = kind, key
+        if slot not in self._entries and self._is_full(kind, now):
+            self._expire(now)
+            if self._is_full(kind, now):
+                slot = kind, _OVERFLOW
+        since, suppressed = self._entries.get(slot, (None, 0))
+        if since is not None and now - since < self.interval:
+            self._entries[slot] = (since, suppressed + 1)
+            return None
+        # Insert the entry again, so that the dictionary stays ordered by time.
+        self._entries.pop(slot, None)
+        self._entries[slot] = (now, 0)
+        return suppressed
+
+    def _is_full(self, kind: str, now: float) -> bool:
+        """True if a new key must use the overflow entry: there is no room, or it may just have used it."""
+        shared = self._entries.get((kind, _OVERFLOW))
+        return len(self._entries) >= self.keys_max or (shared is not None and now - shared[0] < self.interval)
+
+    def _expire(self, now: float) -> None:
+        for key, (since, _) in list(self._entries.items()):
+            if now - since < self.interval:
+                break
+            del self._entries[key]
 
 
-class LimitedLog:
-    """Forwards to `log(priority, text)`."""
-
-    def __init__(self, log: Log, interval: float = LOG_INTERVAL) -> None:
-        self._log = log
-        self._interval = interval
-        self._quiet_until: dict[str, float] = {}
-        self._suppressed: dict[str, int] = {}
-
-    def __call__(self, priority: int, text: str) -> None:
-        """Log always."""
-        self._log(priority, text)
-
-    def limited(self, cause: str, priority: int, text: str) -> None:
-        """Log unless the same cause was logged within the interval (seconds); say what was left out."""
-        now = monotonic()
-        if len(self._quiet_until) >= CAUSES_MAX and cause not in self._quiet_until:
-            self._forget(now)
-            if len(self._quiet_until) >= CAUSES_MAX:
-                cause = OTHERS  # a program can have as many processes as it likes
-        if now < self._quiet_until.get(cause, 0.0):
-            self._suppressed[cause] = self._suppressed.get(cause, 0) + 1
-            return
-        self._quiet_until[cause] = now + self._interval
-        missed = self._suppressed.pop(cause, 0)
-        self._log(priority, f"{text} ({missed} more like this before)" if missed else text)
-
-    def _forget(self, now: float) -> None:
-        """Causes that may speak again."""
-        self._quiet_until = {cause: until for cause, until in self._quiet_until.items() if until > now}
-        self._suppressed = {cause: n for cause, n in self._suppressed.items() if cause in self._quiet_until}
+def with_suppressed(text: str, suppressed: int) -> str:
+    """Append to a log line how many similar lines were suppressed before it."""
+    return f"{text} ({suppressed} similar messages suppressed)" if suppressed else text

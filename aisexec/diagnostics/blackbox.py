@@ -17,8 +17,8 @@ from aisexec.config.model import Logging
 from aisexec.diagnostics.log import Logger
 from aisexec.diagnostics.recorder import FlightRecorder, rescue
 from aisexec.icmap import Change, Icmap
-from aisexec.ratelimit import RateLimit
 from aisexec.totem.types import LOG_CRIT, LOG_ERR, LOG_NOTICE, LOG_WARNING
+from aisexec_ipc.ratelimit import RateLimit
 
 DUMP_KEY: Final = "runtime.blackbox.dump_flight_data"
 STATE_KEY: Final = "runtime.blackbox.dump_state"

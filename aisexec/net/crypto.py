@@ -48,7 +48,7 @@ from aisexec.net.sealed_frame import (
     Purpose,
     SealedHeader,
 )
-from aisexec.ratelimit import RateLimit
+from aisexec_ipc.ratelimit import RateLimit
 
 
 class Verdict(Enum):

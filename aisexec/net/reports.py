@@ -1,49 +1,24 @@
-"""Log lines about trouble that may repeat a thousand times a second: one per interval, peer and kind."""
+"""Logs network errors that can repeat a thousand times a second, at most once for each interval and peer."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
 
 from aisexec.net.base import Log
 from aisexec.net.limits import REPORT_INTERVAL, REPORT_SUBJECTS_MAX
-
-_OTHERS: Final = "others"
-
-
-class _Entry:
-    __slots__ = ("next_time", "suppressed")
-
-    def __init__(self) -> None:
-        self.next_time = 0.0
-        self.suppressed = 0
+from aisexec_ipc.ratelimit import RateLimit, with_suppressed
 
 
 class Reports:
-    """Rate limiter in front of the log.  `clock` gives monotonic seconds."""
+    """The rate-limited log of a transport. `clock` returns monotonic seconds."""
 
     def __init__(self, log: Log, clock: Callable[[], float]) -> None:
         self._log = log
         self._clock = clock
-        self._entries: dict[tuple[str, str], _Entry] = {}
+        self._limit = RateLimit(REPORT_INTERVAL, REPORT_SUBJECTS_MAX)
 
     def report(self, kind: str, subject: str, priority: int, text: str) -> None:
-        """Log `text` unless a line about (kind, subject) was written within the interval."""
-        entry = self._entry(kind, subject)
-        now = self._clock()
-        if now < entry.next_time:
-            entry.suppressed += 1
-            return
-        repeats = f" ({entry.suppressed} more of these since the last line)" if entry.suppressed else ""
-        entry.next_time = now + REPORT_INTERVAL
-        entry.suppressed = 0
-        self._log(priority, text + repeats)
-
-    def _entry(self, kind: str, subject: str) -> _Entry:
-        entry = self._entries.get((kind, subject))
-        if entry is None:
-            # A sender can invent as many source addresses as it likes.
-            if len(self._entries) >= REPORT_SUBJECTS_MAX:
-                subject = _OTHERS
-            entry = self._entries.setdefault((kind, subject), _Entry())
-        return entry
+        """Log `text`, unless a line of this kind about this subject was logged within the interval."""
+        suppressed = self._limit.allow(subject, self._clock(), kind)
+        if suppressed is not None:
+            self._log(priority, with_suppressed(text, suppressed))

@@ -38,7 +38,6 @@ from aisexec.node.effects import (
 )
 from aisexec.node.rights import Restricted, Rights, fewer, may_connect, rights_of
 from aisexec.node.sync import Sync
-from aisexec.ratelimit import RateLimit
 from aisexec.services._admission import MulticastAdmission
 from aisexec.services.base import Client, Message, Request, Service
 from aisexec.services.cmap import runtime_keys
@@ -70,6 +69,7 @@ from aisexec.totem.types import (
 from aisexec_ipc._event_batch import Batches
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, ResponseHeader
+from aisexec_ipc.ratelimit import RateLimit
 
 
 class Executive(NodeState):

@@ -11,11 +11,11 @@ from typing import ClassVar, Final
 
 from aisexec.icmap import Change, ValueType
 from aisexec.limits import LOG_INTERVAL
-from aisexec.ratelimit import RateLimit
 from aisexec.services.base import AnomalyError, Context, Message, Service
 from aisexec.services.messages import EXEC_HEADER, PLOAD_START, PloadStart
 from aisexec.totem.limits import MESSAGE_SIZE_MAX
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
+from aisexec_ipc.ratelimit import RateLimit
 
 START, MCAST = 0, 1
 PREFIX: Final = "pload."

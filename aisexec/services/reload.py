@@ -22,7 +22,6 @@ from aisexec.limits import (
     RELOAD_READ_INTERVAL,
     RELOAD_REQUESTS_MAX,
 )
-from aisexec.ratelimit import RateLimit
 from aisexec.services.base import AnomalyError, Context, Message, Service
 from aisexec.services.messages import (
     CFG_RELOAD_CONFIG,
@@ -40,6 +39,7 @@ from aisexec.services.options import Findings, Reconfiguration
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.ratelimit import RateLimit
 
 CHECK, VERDICT = range(2)
 CFG_ID = 1

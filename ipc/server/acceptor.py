@@ -26,9 +26,9 @@ from aisexec_ipc.limits import (
     LISTEN_BACKLOG,
     MESSAGE_SIZE_MAX,
 )
-from aisexec_ipc.ratelimit import DEBUG, ERROR, NOTICE, WARNING, LimitedLog
 from aisexec_ipc.ringset import Credentials
 from aisexec_ipc.server.connection import process_name
+from aisexec_ipc.server.log import DEBUG, ERROR, NOTICE, WARNING, LimitedLog
 from aisexec_ipc.server.stats import Refusal, ServerStats
 
 READ = select.EPOLLIN | select.EPOLLRDHUP

@@ -29,11 +29,11 @@ from aisexec_ipc.limits import (
     EVENT_RETRY_MIN,
     QUEUES_TOTAL_BYTES_MAX,
 )
-from aisexec_ipc.ratelimit import DEBUG, ERROR, WARNING, LimitedLog, Log
 from aisexec_ipc.ringset import Credentials, RingSet
 from aisexec_ipc.server._state import ServerState
 from aisexec_ipc.server.acceptor import READ, Acceptor, Poll
 from aisexec_ipc.server.connection import DISCONNECTED, Connection, process_name
+from aisexec_ipc.server.log import DEBUG, ERROR, WARNING, LimitedLog, Log
 from aisexec_ipc.server.requests import Requests
 from aisexec_ipc.server.stats import CutOff, Refusal, ServerStats
 from aisexec_ipc.zerocopy import BufferCount

@@ -14,8 +14,8 @@ import stat
 from contextlib import suppress
 
 from aisexec_ipc._ring import remove_stale_semaphore
-from aisexec_ipc.ratelimit import INFO, WARNING, Log
 from aisexec_ipc.ringset import HEADER_SUFFIX, remove_directory
+from aisexec_ipc.server.log import INFO, WARNING, Log
 
 RING_DIRECTORY = re.compile(r"qb-(\d{1,10})-(\d{1,10})-(\d{1,10})-[A-Za-z0-9_]{6,8}")
 RING_FILE_PREFIX = "qb-"

@@ -233,7 +233,7 @@ def check_bounds(net):
         assert len(core.q_retrans) <= RECOVERY_QUEUE_SIZE
         assert len(core.q_new) + len(core.q_trans) <= 2 * core.queue_slots
         assert len(core.own_frames) <= OWN_FRAMES_MAX
-        assert len(core.anomalies._logged) <= ANOMALY_SENDERS_MAX
+        assert len(core.anomalies.limit) <= ANOMALY_SENDERS_MAX
         for assembly in (totem._regular, totem._transitional):
             assert len(assembly.open_sizes) <= PROCESSOR_COUNT_MAX
             assert all(size <= ASSEMBLY_SIZE_MAX for size in assembly.open_sizes.values())

@@ -20,7 +20,7 @@ BORDER = {
 }
 """What both sides of the process border have to know of each other."""
 
-SHARED = {"aisexec.exit_codes", "aisexec.icmap", "aisexec.limits", "aisexec.ratelimit", "aisexec.version"}
+SHARED = {"aisexec.exit_codes", "aisexec.icmap", "aisexec.limits", "aisexec_ipc.ratelimit", "aisexec.version"}
 
 MAY_IMPORT: dict[str, set[str]] = {
     "aisexec_guard": set(),
@@ -52,12 +52,11 @@ MAY_IMPORT: dict[str, set[str]] = {
     "aisexec.exit_codes": set(),
     "aisexec.limits": set(),
     "aisexec.options": set(),
-    "aisexec.ratelimit": set(),
     "aisexec.version": set(),
     "aisexec.icmap": {"aisexec.limits", "aisexec.sorted_keys", *BORDER},
     "aisexec.sorted_keys": set(),
     # The rooms, from the wire up to the process.
-    "aisexec.totem": {"aisexec_ipc.layout"},
+    "aisexec.totem": {"aisexec_ipc.layout", "aisexec_ipc.ratelimit"},
     "aisexec.journal": {"aisexec_ipc.layout"},
     "aisexec.config": {
         "aisexec.totem.settings",
@@ -75,7 +74,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.exit_codes",
         "aisexec.icmap",
     },
-    "aisexec.net": {"aisexec.totem", "aisexec.exit_codes", "aisexec.ratelimit", "aisexec_ipc.layout"},
+    "aisexec.net": {"aisexec.totem", "aisexec.exit_codes", "aisexec_ipc.ratelimit", "aisexec_ipc.layout"},
     "aisexec.services": {"aisexec.journal", "aisexec.totem", "aisexec_guard.protocol", *SHARED, *BORDER},
     "aisexec.node": {"aisexec.journal", "aisexec.services", "aisexec.totem", *SHARED, *BORDER},
     "aisexec.sim": {

@@ -6,12 +6,12 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from aisexec.ratelimit import RateLimit
 from aisexec.totem.anomalies import Anomalies
 from aisexec.totem.limits import ANOMALY_LOG_INTERVAL, ANOMALY_SENDERS_MAX
 from aisexec.totem.stats import Stats
 from aisexec_ipc.limits import CAUSES_MAX
-from aisexec_ipc.ratelimit import WARNING, LimitedLog
+from aisexec_ipc.ratelimit import RateLimit
+from aisexec_ipc.server.log import WARNING, LimitedLog
 
 
 def test_speaks_once_per_interval_and_counts_silence() -> None:
@@ -49,23 +49,23 @@ def test_bad_frames_of_invented_senders_do_not_fill_the_log() -> None:
     count = 20 * ANOMALY_SENDERS_MAX
     lines = [anomalies.note("magic", f"sender {n}", "bad", 0.0) for n in range(count)]
     assert sum(line is not None for line in lines) <= ANOMALY_SENDERS_MAX
-    assert len(anomalies._logged) <= ANOMALY_SENDERS_MAX
+    assert len(anomalies.limit) <= ANOMALY_SENDERS_MAX
     assert stats.dropped == {"magic": count}
     late = anomalies.note("magic", "10.99.0.1", "bad", ANOMALY_LOG_INTERVAL)
     assert late is not None
-    assert len(anomalies._logged) <= ANOMALY_SENDERS_MAX
+    assert len(anomalies.limit) <= ANOMALY_SENDERS_MAX
 
 
 def test_causes_without_end_do_not_fill_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
     now = 0.0
-    monkeypatch.setattr("aisexec_ipc.ratelimit.monotonic", lambda: now)
+    monkeypatch.setattr("aisexec_ipc.server.log.monotonic", lambda: now)
     lines: list[str] = []
     log = LimitedLog(lambda _, text: lines.append(text))
     for pid in range(50 * CAUSES_MAX):
         log.limited(f"closed {pid}", WARNING, f"client {pid}")
     assert len(lines) == CAUSES_MAX + 1
-    assert len(log._quiet_until) <= CAUSES_MAX + 1
+    assert len(log._limit) <= CAUSES_MAX + 1
     now = 60.0
     log.limited("closed 1000000", WARNING, "later")
     assert lines[-1] == "later"
-    assert len(log._quiet_until) == 1
+    assert len(log._limit) == 1

@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping
 from typing import ClassVar, cast
 
 from aisexec.limits import CFG_OUTBOX_MAX, LOG_INTERVAL
-from aisexec.ratelimit import RateLimit
 from aisexec.services.base import Client, Context, Message, Request, Service
 from aisexec.services.calls import request_table
 from aisexec.services.cfg.links import node_status, ring_status
@@ -49,6 +48,7 @@ from aisexec_ipc.layouts.cfg import (
     pack_node_status_error,
     pack_ring_status,
 )
+from aisexec_ipc.ratelimit import RateLimit
 
 RING_REENABLE, KILL_NODE, SHUTDOWN, RELOAD_CONFIG, CRYPTO_RECONFIG = range(5)
 USE_KEY, RETIRE_KEY = 1, 2

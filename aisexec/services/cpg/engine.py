@@ -18,7 +18,6 @@ from aisexec.limits import (
     PENDING_LEAVES_MAX,
     PROCESSES_MAX,
 )
-from aisexec.ratelimit import RateLimit
 from aisexec.services._multicasts import Multicasts
 from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.calls import for_program, request_table
@@ -78,6 +77,7 @@ from aisexec_ipc.layouts.cpg import (
     pack_partial_deliver,
     pack_totem_confchg,
 )
+from aisexec_ipc.ratelimit import RateLimit
 
 Handler = Callable[[CpgClient, bytes], None]
 

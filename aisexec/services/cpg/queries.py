@@ -6,7 +6,6 @@ import itertools
 from typing import Any
 
 from aisexec.limits import ITERATION_ENTRIES_MAX, ITERATIONS_PER_CLIENT_MAX, LOG_INTERVAL
-from aisexec.ratelimit import RateLimit
 from aisexec.services.base import Context
 from aisexec.services.cpg.client import CpgClient
 from aisexec.services.cpg.iteration import Iteration, snapshot
@@ -32,6 +31,7 @@ from aisexec_ipc.layouts.cpg import (
     group_name,
     pack_membership,
 )
+from aisexec_ipc.ratelimit import RateLimit
 
 
 class CpgQueries:

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from aisexec.limits import LOG_INTERVAL
-from aisexec.ratelimit import RateLimit
 from aisexec.services.base import Client, Context, Request
 from aisexec.services.calls import for_program, request_table
 from aisexec.services.evt.channels import Channels
@@ -57,6 +56,7 @@ from aisexec_ipc.layouts.evt import (
     unpack_filters,
 )
 from aisexec_ipc.layouts.sa import SaName, name_of
+from aisexec_ipc.ratelimit import RateLimit
 
 Handler = Callable[[Program, bytes], None]
 

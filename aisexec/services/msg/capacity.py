@@ -10,13 +10,13 @@ from collections.abc import Iterable
 from typing import Final, Protocol
 
 from aisexec.limits import LOG_INTERVAL
-from aisexec.ratelimit import RateLimit
 from aisexec.services.base import Context
 from aisexec.services.msg.groups import Group
 from aisexec.services.msg.messages import SERVICE
 from aisexec.services.msg.queue import Queue
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 from aisexec_ipc.layouts.msg import MsgCapacity
+from aisexec_ipc.ratelimit import RateLimit
 
 CHANNEL: Final = b"msg"
 

@@ -7,11 +7,11 @@ from typing import Final
 
 from aisexec.icmap import u8, u32
 from aisexec.limits import LOG_INTERVAL
-from aisexec.ratelimit import RateLimit
 from aisexec.services.base import Context
 from aisexec.services.votequorum.state import VOTES_MAX, Ballot, Flag, signed
 from aisexec.services.votequorum.tie_breaker import breaks_tie, has_master
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE
+from aisexec_ipc.ratelimit import RateLimit
 from aisexec_ipc.votes import is_two_node, votes_needed
 
 WAITING_LINES_MAX: Final = 16

@@ -11,7 +11,6 @@ from typing import ClassVar, cast
 
 from aisexec.icmap import Change, u8
 from aisexec.limits import LOG_INTERVAL, VOTES_UNSENT_MAX
-from aisexec.ratelimit import RateLimit
 from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.messages import (
     VOTE_EXTRA_INFO,
@@ -37,6 +36,7 @@ from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.services.votequorum.state import ALL_FLAGS, NO_FLAGS, QDEVICE, Ballot, Flag, Voter
 from aisexec.totem.types import LOG_ERR, LOG_INFO, RingId
 from aisexec_ipc.layouts.votequorum import SERVICE_NAME, NodeState
+from aisexec_ipc.ratelimit import RateLimit
 
 NODEINFO, RECONFIGURE, QDEVICE_REG, QDEVICE_RECONFIGURE, EXTRA_INFO = range(5)
 PARAM_EXPECTED_VOTES, PARAM_NODE_VOTES, PARAM_CANCEL_WAIT_FOR_ALL = 1, 2, 3

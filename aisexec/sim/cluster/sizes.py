@@ -35,7 +35,7 @@ def sizes(executive: Executive) -> dict[str, int]:
         "failed": len(core.failed),
         "assembly": max((0, *open_sizes)),
         "assemblies": len(open_sizes),
-        "anomalies": len(core.anomalies._logged),
+        "anomalies": len(core.anomalies.limit),
         "processes": len(cpg.processes),
     }
 

@@ -172,7 +172,7 @@ def test_the_log_limit_lets_a_line_through_after_the_interval_and_counts_the_res
         node.wait(lambda count=count: node.transport.stats.rejected_unlisted == count)  # type: ignore[misc]
         now[0] += REPORT_INTERVAL
     assert len(node.warnings) == 2
-    assert node.warnings[1].endswith("(4 more of these since the last line)")
+    assert node.warnings[1].endswith("(4 similar messages suppressed)")
     node.transport.close()
 
 
