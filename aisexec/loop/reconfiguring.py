@@ -14,7 +14,7 @@ from gevent.event import AsyncResult
 from aisexec.icmap import Icmap
 from aisexec.node.effects import LoggingKeysChanged, ReadConfiguration, Reconfigured, TotemKeysChanged
 from aisexec.node.executive import Executive
-from aisexec.services.options import Findings
+from aisexec.services.options import ConfigResult
 from aisexec.services.reload import note_error
 from aisexec.totem.settings import Settings
 
@@ -36,7 +36,7 @@ ConfigurationEffect = ReadConfiguration | Reconfigured | TotemKeysChanged | Logg
 class Configuration(Protocol):
     """The configuration's files, and what outside the executive follows from them."""
 
-    def read(self) -> Findings:
+    def read(self) -> ConfigResult:
         """Called in a thread of its own."""
 
     def take_effect(self, world: object) -> list[str]:
@@ -52,9 +52,9 @@ class Configuration(Protocol):
 class NoConfiguration:
     """For executives that were not started from a file."""
 
-    def read(self) -> Findings:
+    def read(self) -> ConfigResult:
         """See Configuration."""
-        return Findings(("this executive has no configuration file",), None)
+        return ConfigResult(("this executive has no configuration file",), None)
 
     def take_effect(self, world: object) -> list[str]:
         """See Configuration."""
@@ -115,16 +115,16 @@ class Reconfiguring:
         interval = sys.getswitchinterval()
         sys.setswitchinterval(READING_SWITCH_INTERVAL)
 
-        def done(result: AsyncResult[Findings]) -> None:
+        def done(result: AsyncResult[ConfigResult]) -> None:
             sys.setswitchinterval(interval)
             findings = result.value
             if findings is None:
-                findings = Findings((f"reading the configuration failed: {result.exception!r}",), None)
+                findings = ConfigResult((f"reading the configuration failed: {result.exception!r}",), None)
             self._have_read(findings)
 
         gevent.get_hub().threadpool.spawn(self._configuration.read).rawlink(done)
 
-    def _have_read(self, findings: Findings) -> None:
+    def _have_read(self, findings: ConfigResult) -> None:
         serial = self._readings.popleft()
         if self._stopped:
             return

@@ -22,7 +22,7 @@ from aisexec.net._libcrypto import LibcryptoError, library
 from aisexec.net.base import Transport
 from aisexec.net.interfaces import interface_addresses
 from aisexec.net.knet.settings import KnetSettings
-from aisexec.services.options import ExecutiveOptions, Findings, Reconfiguration
+from aisexec.services.options import ConfigResult, ExecutiveOptions, Reconfiguration
 from aisexec.totem.settings import Settings
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 
@@ -82,22 +82,22 @@ class Reloader:
         self._logger = logger
         self._begin_programs = begin_programs
 
-    def read(self) -> Findings:
+    def read(self) -> ConfigResult:
         """Read the files and check them against this machine and what cannot change.  Never raises."""
         before = self._in_force
         loaded = load(before.path)
         config = effective(loaded, this_machine(interface_addresses()))
         if config is None:
-            return Findings(tuple(map(str, loaded.errors)), None)
+            return ConfigResult(tuple(map(str, loaded.errors)), None)
         if config.network.knet is not None and config.network.knet.crypto is not None:
             with suppress(LibcryptoError):
                 library()  # loaded here, should encryption begin now, and not while the token waits
         wrong = _moved(before, loaded, config)
         if wrong:
-            return Findings(tuple(wrong), None)
+            return ConfigResult(tuple(wrong), None)
         keys = _keys(before.keys, loaded, config)
         world = InForce(loaded, config, before.path, keys)
-        return Findings((), Reconfiguration(config.totem, self._options(config), keys, world))
+        return ConfigResult((), Reconfiguration(config.totem, self._options(config), keys, world))
 
     def take_effect(self, world: object) -> list[str]:
         """Network and log follow; then the log tells what has become of each change."""

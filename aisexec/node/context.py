@@ -22,7 +22,7 @@ from aisexec.services.base import Service
 from aisexec.services.links import Links
 from aisexec.services.machine import Machine
 from aisexec.services.newest_quorum import NewestQuorum
-from aisexec.services.options import ExecutiveOptions, Findings, Reconfiguration
+from aisexec.services.options import ConfigResult, ExecutiveOptions, Reconfiguration
 from aisexec.services.timers import Alarm
 from aisexec.totem.stack import Totem
 from aisexec.totem.types import Log
@@ -68,11 +68,11 @@ class Node(Protocol):
     @property
     def batches(self) -> Batches: ...
     def multicast(self, parts: Sequence[bytes], *, safe: bool, tentative: bool = ...) -> bool: ...
-    def take_back(self, parts: Sequence[bytes]) -> bool: ...
+    def cancel_multicast(self, parts: Sequence[bytes]) -> bool: ...
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm: ...
     def call_when_token_passed(self) -> None: ...
     def decide_quorum(self, quorate: bool) -> None: ...
-    def read_configuration(self, done: Callable[[Findings], None]) -> None: ...
+    def read_configuration(self, done: Callable[[ConfigResult], None]) -> None: ...
     def write_journal(
         self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]
     ) -> None: ...
@@ -114,11 +114,11 @@ class ServiceContext:
         return self._executive.totem.members
 
     @property
-    def companions(self) -> frozenset[int]:
-        return self._executive.sync.companions
+    def aisexec_members(self) -> frozenset[int]:
+        return self._executive.sync.aisexec_members
 
-    def partners(self, service: int) -> frozenset[int]:
-        return self._executive.sync.partners(service)
+    def members_with(self, service: int) -> frozenset[int]:
+        return self._executive.sync.members_with(service)
 
     @property
     def ring_ended_at(self) -> float:
@@ -149,9 +149,9 @@ class ServiceContext:
         return self._executive.totem.mtu
 
     @property
-    def others_end_programs(self) -> bool:
+    def others_are_stopping_processes(self) -> bool:
         services = self._executive.services.values()
-        return any(service.ends_programs for service in services if service.context is not self)
+        return any(service.is_stopping_processes for service in services if service.context is not self)
 
     @property
     def link_up(self) -> bool:
@@ -164,7 +164,7 @@ class ServiceContext:
     def reaches(self, nodeid: int) -> bool:
         return self._executive.totem.hears(nodeid)
 
-    def read_configuration(self, done: Callable[[Findings], None]) -> None:
+    def read_configuration(self, done: Callable[[ConfigResult], None]) -> None:
         self._executive.read_configuration(done)
 
     def reconfigure(self, reconfiguration: Reconfiguration) -> None:
@@ -179,8 +179,8 @@ class ServiceContext:
     def multicast_tentatively(self, parts: Sequence[bytes]) -> bool:
         return self._executive.multicast(parts, safe=False, tentative=True)
 
-    def take_back(self, parts: Sequence[bytes]) -> bool:
-        return self._executive.take_back(parts)
+    def cancel_multicast(self, parts: Sequence[bytes]) -> bool:
+        return self._executive.cancel_multicast(parts)
 
     def respond(self, client: int, message: bytes) -> None:
         if message[_ERROR_AT] == _NO_RESOURCES:
@@ -210,11 +210,11 @@ class ServiceContext:
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm:
         return self._executive.call_later(delay, callback)
 
-    def tell_off(self, nodeid: int) -> None:
+    def report_node_off(self, nodeid: int) -> None:
         for service in self._executive.services.values():
             service.node_off(nodeid)
 
-    def tell_device_vote(self, votes: bool) -> None:
+    def report_device_vote(self, votes: bool) -> None:
         for service in self._executive.services.values():
             service.device_voted(votes)
 
@@ -230,8 +230,8 @@ class ServiceContext:
     def write_journal(self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]) -> None:
         self._executive.write_journal(next_step, done)
 
-    def expect_end(self, nodeid: int, by: str) -> None:
-        self._executive.totem.expect_end(nodeid, by)
+    def expect_exit(self, nodeid: int, by: str) -> None:
+        self._executive.totem.expect_exit(nodeid, by)
 
     def shut_down(self, reason: str, exit_code: int, *, leave: bool) -> None:
         self._executive.emit(Shutdown(reason, exit_code, leave))

@@ -50,8 +50,8 @@ from aisexec.services.links import Links
 from aisexec.services.machine import Machine, NoMachine
 from aisexec.services.messages import EXEC_HEADER, GROUP_SERVICES, GROUP_SYNC, exec_id
 from aisexec.services.newest_quorum import NewestQuorum
+from aisexec.services.options import ConfigResult, Reconfiguration
 from aisexec.services.options import ExecutiveOptions as ExecutiveOptions
-from aisexec.services.options import Findings, Reconfiguration
 from aisexec.services.programs import ProgramEvent
 from aisexec.services.registry import make_services
 from aisexec.services.reload import forget_error
@@ -99,7 +99,7 @@ class Executive(NodeState):
         self.quorate = False
         """For services: see services.base.Context."""
         self.newest_quorum = NewestQuorum(lambda: self.now, lambda: self.options.quorum.device is not None)
-        self._readings: dict[int, Callable[[Findings], None]] = {}
+        self._readings: dict[int, Callable[[ConfigResult], None]] = {}
         self._reading = 0
         self._journal_written: Callable[[str | None], None] | None = None
         self.admission = MulticastAdmission(
@@ -132,7 +132,7 @@ class Executive(NodeState):
         self.dispatch = Dispatch(
             self, self.multicasts, self._requests, self._messages, self._traffic.received, self.admission
         )
-        self.totem.pour_into(self.dispatch)
+        self.totem.set_sink(self.dispatch)
         self.core.take_loopback = self.dispatch.take_loopback
         self._traffic.publish(
             self.map,
@@ -224,9 +224,9 @@ class Executive(NodeState):
         return any(sent)
 
     @property
-    def ends_programs(self) -> bool:
+    def is_stopping_processes(self) -> bool:
         """After prepare_leave(): others may start what runs here when it has ended."""
-        return any(service.ends_programs for service in self.services.values())
+        return any(service.is_stopping_processes for service in self.services.values())
 
     @property
     def has_unsent(self) -> bool:
@@ -296,13 +296,13 @@ class Executive(NodeState):
 
     # ------------------------------------------------------------- configuration at run time
 
-    def read_configuration(self, done: Callable[[Findings], None]) -> None:
+    def read_configuration(self, done: Callable[[ConfigResult], None]) -> None:
         """For services: see services.base.Context."""
         self._reading += 1
         self._readings[self._reading] = done
         self.emit(ReadConfiguration(self._reading))
 
-    def configuration_read(self, serial: int, findings: Findings, now: float) -> None:
+    def configuration_read(self, serial: int, findings: ConfigResult, now: float) -> None:
         """What came of effect ReadConfiguration."""
         self.now = self.core.now = now
         self._readings.pop(serial)(findings)
@@ -562,14 +562,14 @@ class Executive(NodeState):
         """
         if self._between_rings:
             return False
-        if self.sync.has_said_all:
+        if self.sync.last_barrier_sent:
             taken = self._behind_barrier.add(parts, safe=safe)
         else:
             taken = self.totem.submit(GROUP_SERVICES, parts, safe=safe, tentative=tentative)
         self._traffic.sent[_ident(parts[0])[0]] += taken
         return taken
 
-    def take_back(self, parts: Sequence[bytes]) -> bool:
+    def cancel_multicast(self, parts: Sequence[bytes]) -> bool:
         """For services: see services.base.Context."""
         if not self.totem.take_back(GROUP_SERVICES, parts):
             return False
@@ -595,11 +595,11 @@ class Executive(NodeState):
         """token_passed() is wanted."""
         self.totem.call_when_token_passed()
 
-    def synchronisation_done(self) -> None:
+    def on_synchronised(self) -> None:
         """All services are in step: serve the clients."""
         self._behind_barrier.submit()
         self.totem.synchronised()
-        self.core.widen(self.sync.all_are_companions)
+        self.core.widen(self.sync.all_run_aisexec)
         if not self.ready and self._has_arrived():
             self._arrive()
         for service in self.services.values():

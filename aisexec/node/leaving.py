@@ -30,7 +30,7 @@ class Leaving:
         executive = self._executive
         if not self._sends:
             return True
-        if executive.ends_programs and now < self._programs_until:
+        if executive.is_stopping_processes and now < self._programs_until:
             self._flush_until = now + LEAVE_FLUSH_TIMEOUT
             return False
         return not executive.has_unsent or now >= self._flush_until

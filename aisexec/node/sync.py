@@ -18,9 +18,9 @@ from aisexec.limits import SERVICES_COUNT_MAX, SYNC_SERVICES_MAX
 from aisexec.node._state import SyncState
 from aisexec.services.base import Service
 from aisexec.services.messages import (
+    AISEXEC_MARK,
     ARRIVING,
     BARRIER,
-    COMPANION,
     EXEC_HEADER,
     SERVICE_BUILD,
     Barrier,
@@ -51,7 +51,7 @@ class Surroundings(Protocol):
     def call_when_token_passed(self) -> None:
         """Sync.token_passed() is wanted after the next token."""
 
-    def synchronisation_done(self) -> None:
+    def on_synchronised(self) -> None:
         """All services are in step."""
 
     def anomaly(self, nodeid: int, text: str) -> None:
@@ -66,9 +66,9 @@ class Sync(SyncState):
         self._own = {service.id: service for service in sorted(services, key=lambda s: s.id) if service.syncs}
         assert all(0 <= number < SERVICES_COUNT_MAX for number in self._own)
         self.running = True
-        self.has_said_all = False
+        self.last_barrier_sent = False
         """Our last barrier is on its way."""
-        self.companions: frozenset[int] = frozenset()
+        self.aisexec_members: frozenset[int] = frozenset()
         """Members of the last service lists that are executives of our kind, not corosync."""
         self.serving: frozenset[int] = frozenset()
         """Those that had programs to serve before, corosync included: they know what there is."""
@@ -112,7 +112,7 @@ class Sync(SyncState):
         self._ring_id = change.ring_id
         self._members = change.members
         self._received = set()
-        self.companions = self.serving = frozenset()
+        self.aisexec_members = self.serving = frozenset()
         self._having = {}
         self._order = list(self._own)
         self._state = State.BUILDING
@@ -130,16 +130,16 @@ class Sync(SyncState):
         self._state = State.IDLE
         self._ring_id = None
         self._unsent = None
-        self.has_said_all = False
+        self.last_barrier_sent = False
 
     @property
-    def all_are_companions(self) -> bool:
+    def all_run_aisexec(self) -> bool:
         """No corosync is among the members."""
-        return self.companions.issuperset(self._members)
+        return self.aisexec_members.issuperset(self._members)
 
-    def partners(self, service: int) -> frozenset[int]:
+    def members_with(self, service: int) -> frozenset[int]:
         """Companions that have this service: not those of a version before it."""
-        return self.companions & self._having.get(service, frozenset())
+        return self.aisexec_members & self._having.get(service, frozenset())
 
     # Messages.
 
@@ -170,9 +170,9 @@ class Sync(SyncState):
             if number not in self._order:
                 self._order.append(number)
         arriving = False
-        if build.service_list[-len(COMPANION) :] == COMPANION:
-            self.companions |= {nodeid}
-            arriving = build.service_list[-len(COMPANION) - 1] == ARRIVING
+        if build.service_list[-len(AISEXEC_MARK) :] == AISEXEC_MARK:
+            self.aisexec_members |= {nodeid}
+            arriving = build.service_list[-len(AISEXEC_MARK) - 1] == ARRIVING
         if not arriving:
             self.serving |= {nodeid}
         if self._all_received(nodeid):
@@ -193,8 +193,8 @@ class Sync(SyncState):
             self._start(self._index + 1)
             return
         self._state = State.IDLE
-        self.running = self.has_said_all = False
-        self._out.synchronisation_done()
+        self.running = self.last_barrier_sent = False
+        self._out.on_synchronised()
 
     def _all_received(self, nodeid: int) -> bool:
         if nodeid in self._members:
@@ -226,8 +226,8 @@ class Sync(SyncState):
         assert self._ring_id is not None
         numbers = tuple(self._own)
         header = ExecHeader(SyncMessage.SERVICE_BUILD, SERVICE_BUILD.size)
-        unused = (0,) * (SYNC_SERVICES_MAX - len(numbers) - len(COMPANION) - 1)
-        about_us = 0 if self._out.ready else ARRIVING, *COMPANION
+        unused = (0,) * (SYNC_SERVICES_MAX - len(numbers) - len(AISEXEC_MARK) - 1)
+        about_us = 0 if self._out.ready else ARRIVING, *AISEXEC_MARK
         build = ServiceBuild(header, self._ring_id, len(numbers), (*numbers, *unused, *about_us))
         return self._out.multicast_sync(SERVICE_BUILD.pack(build))
 
@@ -245,5 +245,5 @@ class Sync(SyncState):
         assert self._ring_id is not None
         header = ExecHeader(SyncMessage.BARRIER, BARRIER.size)
         sent = self._out.multicast_sync(BARRIER.pack(Barrier(header, self._ring_id)))
-        self.has_said_all = sent and self._index + 1 == len(self._order)
+        self.last_barrier_sent = sent and self._index + 1 == len(self._order)
         return sent

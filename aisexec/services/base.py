@@ -14,7 +14,7 @@ from aisexec.services.links import Links
 from aisexec.services.machine import Machine
 from aisexec.services.messages import ExecHeader, exec_id
 from aisexec.services.newest_quorum import NewestQuorum
-from aisexec.services.options import ExecutiveOptions, Findings, Reconfiguration
+from aisexec.services.options import ConfigResult, ExecutiveOptions, Reconfiguration
 from aisexec.services.programs import ProgramEvent
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import Configuration, RingId
@@ -71,10 +71,10 @@ class Context(Protocol):
         """Nodeids of the installed ring."""
 
     @property
-    def companions(self) -> frozenset[int]:
+    def aisexec_members(self) -> frozenset[int]:
         """Those of the members that run this executive and not corosync, ourselves included."""
 
-    def partners(self, service: int) -> frozenset[int]:
+    def members_with(self, service: int) -> frozenset[int]:
         """Those of the companions that have this service, too, and take part in its synchronisation."""
 
     @property
@@ -109,7 +109,7 @@ class Context(Protocol):
         """Bytes of a frame's content, as corosync counts them."""
 
     @property
-    def others_end_programs(self) -> bool:
+    def others_are_stopping_processes(self) -> bool:
         """Another service does, as this node is about to leave: see Service.ends_programs."""
 
     @property
@@ -123,7 +123,7 @@ class Context(Protocol):
     def reaches(self, nodeid: int) -> bool:
         """Do we hear this node, member already or not?"""
 
-    def read_configuration(self, done: Callable[[Findings], None]) -> None:
+    def read_configuration(self, done: Callable[[ConfigResult], None]) -> None:
         """Read and check the configuration file beside the loop; `done` is called later."""
 
     def reconfigure(self, reconfiguration: Reconfiguration) -> None:
@@ -141,7 +141,7 @@ class Context(Protocol):
     def multicast_tentatively(self, parts: Sequence[bytes]) -> bool:
         """As `multicast`, of something that may be taken back in a moment."""
 
-    def take_back(self, parts: Sequence[bytes]) -> bool:
+    def cancel_multicast(self, parts: Sequence[bytes]) -> bool:
         """Unsay what was multicast last; False when it may be on its way, or something was said after it."""
 
     def respond(self, client: int, message: bytes) -> None:
@@ -168,10 +168,10 @@ class Context(Protocol):
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm:
         """Have `callback` called in `delay` seconds, unless the alarm is cancelled before."""
 
-    def tell_off(self, nodeid: int) -> None:
+    def report_node_off(self, nodeid: int) -> None:
         """It is certain that this node can do nothing any more: Service.node_off() of all."""
 
-    def tell_device_vote(self, votes: bool) -> None:
+    def report_device_vote(self, votes: bool) -> None:
         """The quorum device has said whether it votes for this node: Service.device_voted() of all."""
 
     def decide_quorum(self, quorate: bool) -> None:
@@ -191,7 +191,7 @@ class Context(Protocol):
         `machine.journal()`.
         """
 
-    def expect_end(self, nodeid: int, by: str) -> None:
+    def expect_exit(self, nodeid: int, by: str) -> None:
         """Another node has been ordered to end at once: the log tells it when it is missed."""
 
     def shut_down(self, reason: str, exit_code: int, *, leave: bool) -> None:
@@ -311,7 +311,7 @@ class Service:
         return False
 
     @property
-    def ends_programs(self) -> bool:
+    def is_stopping_processes(self) -> bool:
         """After leaving(): it still has to end some, and then to say so."""
         return False
 

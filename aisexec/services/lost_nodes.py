@@ -165,7 +165,7 @@ class LostNodes:
         if nodeid not in self.gone:
             self.gone.add(nodeid)
             self._unaware.discard(nodeid)
-            self._context.tell_off(nodeid)
+            self._context.report_node_off(nodeid)
 
     def suspect(self, nodes: Set[int]) -> None:
         """They may have something, as was not known."""

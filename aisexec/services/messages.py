@@ -85,7 +85,7 @@ class Barrier(NamedTuple):
 
 SERVICE_BUILD = Layout(ServiceBuild, align=8)
 
-COMPANION: Final = (0x58534941, 1)
+AISEXEC_MARK: Final = (0x58534941, 1)
 """Ends the array of a service list, behind all entries, where corosync has zeros and never looks: the
 sender is one of us ("AISX"), and what it can do: 1, check its configuration file before a reload."""
 ARRIVING: Final = 1

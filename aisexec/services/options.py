@@ -75,7 +75,7 @@ class Reconfiguration:
     """What concerns files, sockets and the log: handed back to the driver when it takes effect."""
 
 
-class Findings(NamedTuple):
+class ConfigResult(NamedTuple):
     """What came of reading the configuration file: a reconfiguration, or else what is wrong."""
 
     errors: tuple[str, ...]

@@ -35,7 +35,7 @@ from aisexec.services.messages import (
     Source,
     exec_id,
 )
-from aisexec.services.options import Findings, Reconfiguration
+from aisexec.services.options import ConfigResult, Reconfiguration
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE
 from aisexec_ipc.errors import CsError
@@ -73,7 +73,7 @@ class Round:
 
     number: int
     answers: list[Answer]
-    findings: Findings | None = None
+    findings: ConfigResult | None = None
     """Of our own file; the others are asked when it is good."""
     waiting: set[int] = field(default_factory=set)
     """Companions that have not said yet what they think of theirs."""
@@ -85,7 +85,7 @@ class Checked(NamedTuple):
     """Our file's state for a round of another node; None while it is being read."""
 
     round: int
-    findings: Findings | None
+    findings: ConfigResult | None
 
 
 class Reload(Service):
@@ -149,7 +149,7 @@ class Reload(Service):
         ours.alarm = self.context.call_later(RELOAD_CHECK_TIMEOUT, lambda: self._too_late(ours))
         self.context.read_configuration(lambda findings: self._own_file(ours, findings))
 
-    def _own_file(self, ours: Round, findings: Findings) -> None:
+    def _own_file(self, ours: Round, findings: ConfigResult) -> None:
         if self._round is not ours:
             return
         if findings.reconfiguration is None:
@@ -158,7 +158,7 @@ class Reload(Service):
             return
         ours.findings = findings
         self._expect_key(findings.reconfiguration)
-        ours.waiting = set(self.context.companions) - {self.context.nodeid}
+        ours.waiting = set(self.context.aisexec_members) - {self.context.nodeid}
         if ours.waiting:
             self._send_check(ours)
         else:
@@ -240,7 +240,7 @@ class Reload(Service):
     def _check(self, nodeid: int, message: bytes) -> None:
         if nodeid == self.context.nodeid:
             return
-        if nodeid not in self.context.companions:
+        if nodeid not in self.context.aisexec_members:
             raise AnomalyError("asks to check the configuration, and is not known to be one of our kind")
         number = RELOAD_CHECK.unpack(message).round
         known = self._checked.get(nodeid)
@@ -250,7 +250,7 @@ class Reload(Service):
             self._checked[nodeid] = Checked(number, None)
             self._look()
 
-    def _send_verdict(self, requester: int, number: int, findings: Findings) -> None:
+    def _send_verdict(self, requester: int, number: int, findings: ConfigResult) -> None:
         text = "\n".join(findings.errors).encode("utf-8", "backslashreplace")[: RELOAD_TEXT_MAX - 1]
         count = 0 if findings.reconfiguration is not None else max(1, len(findings.errors))
         header = self.header(VERDICT, RELOAD_VERDICT.size)
@@ -282,7 +282,7 @@ class Reload(Service):
         self._read_later = None
         self._look()
 
-    def _read(self, rounds: Mapping[int, int], follow: bool, findings: Findings) -> None:
+    def _read(self, rounds: Mapping[int, int], follow: bool, findings: ConfigResult) -> None:
         self._reading = False
         if findings.reconfiguration is None:
             self._log_broken(findings, limited=True)
@@ -330,7 +330,7 @@ class Reload(Service):
         self._follow = True
         self._look()
 
-    def _followed(self, findings: Findings) -> None:
+    def _followed(self, findings: ConfigResult) -> None:
         if findings.reconfiguration is None:
             self.context.map.set("config.reload_status", i32(CsError.INVALID_PARAM))
         else:
@@ -340,7 +340,7 @@ class Reload(Service):
         self._counts["reloads"] += 1
         self.context.reconfigure(reconfiguration)
 
-    def _log_broken(self, findings: Findings, *, limited: bool = False) -> None:
+    def _log_broken(self, findings: ConfigResult, *, limited: bool = False) -> None:
         """limited: for another node, which may ask again and again."""
         self._counts["reload_files_broken"] += 1
         note_error(self.context.map, findings.errors[:1])
@@ -365,7 +365,7 @@ class Reload(Service):
         ours = self._round
         if ours is None or ours.findings is None or ours.ordered:
             return
-        others = set(self.context.companions) - {self.context.nodeid}
+        others = set(self.context.aisexec_members) - {self.context.nodeid}
         # All once more: a node that was away in between has forgotten what it was asked.
         ours.waiting = others
         if others:

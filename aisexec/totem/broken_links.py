@@ -21,7 +21,7 @@ Direction = tuple[int, int]
 """Who speaks, and who does not hear it."""
 
 
-class Findings(NamedTuple):
+class ConfigResult(NamedTuple):
     """What one survey says about links."""
 
     broken: list[Direction]
@@ -29,7 +29,7 @@ class Findings(NamedTuple):
     """Directions of which it is known that they work: the others were not looked at."""
 
 
-def compare(rows: Mapping[int, Collection[int]], deaf_to: Iterable[Direction]) -> Findings:
+def compare(rows: Mapping[int, Collection[int]], deaf_to: Iterable[Direction]) -> ConfigResult:
     """From whom each node hears.
 
     `deaf_to` are directions known from elsewhere: a node that speaks and never answers. A node that
@@ -39,7 +39,7 @@ def compare(rows: Mapping[int, Collection[int]], deaf_to: Iterable[Direction]) -
     works = frozenset((speaker, listener) for listener, row in rows.items() for speaker in row)
     silent = {(speaker, listener) for listener in rows for speaker in talking if speaker != listener}
     broken = sorted((silent - works).union(deaf_to))
-    return Findings(broken[:BROKEN_PAIRS_FOUND_MAX], works)
+    return ConfigResult(broken[:BROKEN_PAIRS_FOUND_MAX], works)
 
 
 class BrokenLinks:
@@ -51,7 +51,7 @@ class BrokenLinks:
         self._before: frozenset[Direction] = frozenset()
         """Found by the last survey: what one survey finds may be a node that was slow."""
 
-    def report(self, findings: Findings, now: float) -> str | None:
+    def report(self, findings: ConfigResult, now: float) -> str | None:
         """Statistics; the text that names what was not named lately, or None."""
         found = [way for way in findings.broken if way in self._before]
         self._before = frozenset(findings.broken)

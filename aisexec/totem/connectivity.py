@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
-from aisexec.totem.broken_links import BrokenLinks, Findings, compare
+from aisexec.totem.broken_links import BrokenLinks, ConfigResult, compare
 from aisexec.totem.limits import (
     BACKOFF_LEVEL_MAX,
     LOST_ATTEMPTS_MAX,
@@ -375,7 +375,7 @@ class Connectivity:
             " Check the switch ports, firewall rules and cables of the nodes named."
         )
 
-    def _findings(self, survey: Survey, now: float) -> Findings:
+    def _findings(self, survey: Survey, now: float) -> ConfigResult:
         settled = now - self.listening
         rows = {n: survey.rows[n] for n, at in survey.told.items() if n in survey.rows and at <= settled}
         rows[self._me] = set(survey.alive) | {self._me}

@@ -52,7 +52,7 @@ class Totem:
 
     # Doors, see Ring.
 
-    def pour_into(self, sink: Sink) -> None:
+    def set_sink(self, sink: Sink) -> None:
         """Whole messages are offered to a compiled receiver first."""
         self._regular.sink = self._transitional.sink = sink
 
@@ -103,7 +103,7 @@ class Totem:
         """The current ring."""
         return self.core.ring_id
 
-    def expect_end(self, nodeid: int, by: str) -> None:
+    def expect_exit(self, nodeid: int, by: str) -> None:
         """This node has been ordered to end at once; said when it is missed."""
         self.core.story.killed(nodeid, by)
 

@@ -29,7 +29,7 @@ from aisexec.services.amf.model import NOTHING, Cluster
 from aisexec.services.cpg.engine import Cpg
 from aisexec.services.cpg.joinlist import PARTIAL_MCAST, PROCJOIN
 from aisexec.services.messages import (
-    COMPANION,
+    AISEXEC_MARK,
     CPG_PARTIAL_MCAST,
     CPG_PROC,
     EXEC_HEADER,
@@ -42,7 +42,7 @@ from aisexec.services.messages import (
     Source,
     exec_id,
 )
-from aisexec.services.options import Findings, Reconfiguration
+from aisexec.services.options import ConfigResult, Reconfiguration
 from aisexec.services.votequorum.engine import VoteQuorum
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.totem.assembly import split
@@ -60,7 +60,7 @@ from tests.harness.simulated import FAST
 
 MEMBERS: Final = (1, 2, 3)
 GROUP: Final = b"fuzzed"
-OURS: Final = struct.pack(f"<{len(COMPANION)}i", *COMPANION)
+OURS: Final = struct.pack(f"<{len(AISEXEC_MARK)}i", *AISEXEC_MARK)
 """Tells in a service list that its sender runs this executive: services would wait for what it has to say."""
 QUEUE_MAX: Final = 512
 """Messages of ours that may wait to be ordered."""
@@ -336,8 +336,8 @@ class Stage:
                 pass
             case ReadConfiguration(serial):
                 self.readings += 1
-                good = Findings((), Reconfiguration(Settings(), self.executive.options))
-                broken = Findings(("corosync.conf:1: broken",), None)
+                good = ConfigResult((), Reconfiguration(Settings(), self.executive.options))
+                broken = ConfigResult(("corosync.conf:1: broken",), None)
                 findings = good if self.readings % 3 else broken
                 self.executive.configuration_read(serial, findings, self.now)
             case Reconfigured():

@@ -729,7 +729,7 @@ class Amf(Service):
             self.leaving()
 
     @property
-    def ends_programs(self) -> bool:
+    def is_stopping_processes(self) -> bool:
         """Something still runs, or others do not know yet that nothing does."""
         can_tell = self._settled and self.takes_part
         return self._leaves and not self._has_left and (self.local.busy or can_tell)

@@ -65,7 +65,7 @@ class Greetings:
     def begin(self, ring_seq: int, members: Set[int]) -> None:
         """In a new ring.  members: who is to be waited for."""
         # Those that do not have that service are too old to greet, or there is no quorum to rely on.
-        self._awaited = set(members & self._context.partners(DURABLE))
+        self._awaited = set(members & self._context.members_with(DURABLE))
         self._ring, self._began, self.said_unsure = ring_seq & RING_BITS, self._context.now, False
         self._wait(lease(self._context) + STOPPING if self._awaited == members else WHILE_LEASES_RUN)
 

@@ -287,7 +287,7 @@ class LocalUnits:
         self._numbers[number] = waiter
         return number
 
-    def expect_end(self, number: int, waiter: Waiter) -> None:
+    def expect_exit(self, number: int, waiter: Waiter) -> None:
         self._numbers[number] = waiter
 
     def forget(self, number: int) -> None:

@@ -78,7 +78,7 @@ class Surroundings(starting.Node, duties.Node, Protocol):
     def ask(self, unit: Waiting) -> int:
         """A number for a request whose events go to the unit."""
 
-    def expect_end(self, number: int, unit: Waiting) -> None:
+    def expect_exit(self, number: int, unit: Waiting) -> None:
         """`Ended` with this number may come, of a program that runs already."""
 
     def later(self, unit: Waiting, seconds: float) -> int:

@@ -171,7 +171,7 @@ class UnitRunner:
                 if key.endswith(PROMOTED):
                     self._starter.promoted = component.name
                 self._starter.started[component.name] = number
-                self._node.expect_end(number, self)
+                self._node.expect_exit(number, self)
                 self._resumed.append(component)
             else:
                 self._strange.add(component.name)

@@ -180,7 +180,7 @@ class Cfg(Service):
             self.context.log(LOG_NOTICE, f"Killed by node {nodeid} : {reason}")
             self.context.shut_down(f"killed by node {nodeid}", EXIT_KILLED, leave=False)
         else:
-            self.context.expect_end(order.nodeid, f"node {nodeid}")
+            self.context.expect_exit(order.nodeid, f"node {nodeid}")
 
     # ------------------------------------------------------------- shutting down
 

@@ -14,7 +14,7 @@ from aisexec.services.ckpt.state import Checkpoint
 
 
 def adopt(
-    registry: Registry, merger: Merger, *, nodeid: int, companions: frozenset[int], mark: int, now: float
+    registry: Registry, merger: Merger, *, nodeid: int, aisexec_members: frozenset[int], mark: int, now: float
 ) -> None:
     """Have all checkpoints that there are from now on, some of them yet without content.
 
@@ -23,7 +23,7 @@ def adopt(
     if merger.agreed is not None:
         for known in registry.table:
             known.opens = dict(merger.agreed.get(known.id, ()))
-            _have_everywhere(known, companions)
+            _have_everywhere(known, aisexec_members)
             registry.settle(known, mark, now)
         return
     ours = _ours(registry.table)
@@ -38,7 +38,7 @@ def adopt(
             checkpoint = _new(kept, [*candidates, *replaced.get(kept.head.id, ())])
         elif nodeid in kept.nodes:
             checkpoint.incoming = checkpoint.previous = None
-        _bring_up_to_date(checkpoint, kept, companions, now)
+        _bring_up_to_date(checkpoint, kept, aisexec_members, now)
         registry.table.add(checkpoint)
     graves = sorted(merger.graves, key=lambda grave: (grave.time, grave.id))
     registry.graves = {grave.id: grave for grave in graves[-CKPT_TOMBSTONES_MAX:]}
@@ -47,11 +47,11 @@ def adopt(
         registry.settle(checkpoint, mark, now)
 
 
-def _have_everywhere(checkpoint: Checkpoint, companions: frozenset[int]) -> None:
+def _have_everywhere(checkpoint: Checkpoint, aisexec_members: frozenset[int]) -> None:
     checkpoint.incoming = checkpoint.previous = None
     checkpoint.lacking = frozenset()
     checkpoint.told = 0
-    if checkpoint.active not in companions:
+    if checkpoint.active not in aisexec_members:
         checkpoint.set_active(0)
 
 
@@ -91,7 +91,7 @@ def _new(kept: Kept, candidates: Iterable[Checkpoint]) -> Checkpoint:
     return checkpoint
 
 
-def _bring_up_to_date(checkpoint: Checkpoint, kept: Kept, companions: frozenset[int], now: float) -> None:
+def _bring_up_to_date(checkpoint: Checkpoint, kept: Kept, aisexec_members: frozenset[int], now: float) -> None:
     head = kept.head
     checkpoint.version = dict(kept.version)
     checkpoint.attributes = head.attributes
@@ -100,8 +100,8 @@ def _bring_up_to_date(checkpoint: Checkpoint, kept: Kept, companions: frozenset[
     checkpoint.unlinked = kept.unlinked
     checkpoint.durable = head.flags & DURABLE != 0
     checkpoint.opens = dict(kept.opens)
-    checkpoint.lacking = companions - kept.nodes
-    checkpoint.set_active(head.active if head.active in companions else 0)
+    checkpoint.lacking = aisexec_members - kept.nodes
+    checkpoint.set_active(head.active if head.active in aisexec_members else 0)
     checkpoint.idle_mark = head.idle_mark
     checkpoint.idle_since = None if head.idle < 0 else now - head.idle
     checkpoint.waiting = set()

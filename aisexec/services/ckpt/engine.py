@@ -440,7 +440,7 @@ class Ckpt(Service):
 
     def _answers(self, checkpoint: Checkpoint) -> bool:
         """Are we the one to answer questions about it?"""
-        return self.context.nodeid == min(self._expiry.companions - checkpoint.lacking, default=0)
+        return self.context.nodeid == min(self._expiry.aisexec_members - checkpoint.lacking, default=0)
 
     def _fetch_index(self, nodeid: int, message: bytes) -> None:
         checkpoint, tag = self._asked(nodeid, message)
@@ -546,7 +546,7 @@ class Ckpt(Service):
         here = self.context.nodeid
         opens = {one.id: one.opens[here] for one in self.registry.table if here in one.opens}
         standing = Standing(self.context.quorate, changes)
-        return Digest(hashed, self._outbox.next_serial(), self.context.partners(SERVICE), opens, standing)
+        return Digest(hashed, self._outbox.next_serial(), self.context.members_with(SERVICE), opens, standing)
 
     def _sync_part(self, nodeid: int, message: bytes) -> None:
         self._exchange.hear(nodeid, message)
@@ -557,7 +557,7 @@ class Ckpt(Service):
             if complaint is not None:
                 self.context.log(LOG_WARNING, complaint)
             yield False
-        merger, companions = self._exchange.decide(), self._exchange.companions
+        merger, aisexec_members = self._exchange.decide(), self._exchange.aisexec_members
         yield False
         here, table = self.context.nodeid, self.registry.table
         self._quorum.decide(self._exchange.quorate, understood=self._exchange.tells_quorate_changes)
@@ -566,11 +566,11 @@ class Ckpt(Service):
         if merger.agreed is None:
             self._outbox.decide({kept.head.id: kept.head.version for kept in merger.kept})
         mark = self._ring_seq
-        adopt(self.registry, merger, nodeid=here, companions=companions, mark=mark, now=self.context.now)
+        adopt(self.registry, merger, nodeid=here, aisexec_members=aisexec_members, mark=mark, now=self.context.now)
         self._tell(merger.stories)
         self._redirect(merger.moved)
         yield False
-        self._expiry.companions = companions
+        self._expiry.aisexec_members = aisexec_members
         for checkpoint in table:
             self._outbox.skip_serials(checkpoint.version.get(here, 0))
             if checkpoint.watched:

@@ -51,7 +51,7 @@ class Expiry:
         self._times: dict[Checkpoint, list[tuple[int, bytes]]] = {}
         """When which section expires, as heaps; some of the entries are out of date."""
         self._alarm: Alarm | None = None
-        self.companions: frozenset[int] = frozenset()
+        self.aisexec_members: frozenset[int] = frozenset()
         """Nodes that take part; set after each ring change."""
 
     def watch_section(self, checkpoint: Checkpoint, key: bytes, expiration: int) -> None:
@@ -138,7 +138,7 @@ class Expiry:
         return expired
 
     def _is_ours(self, checkpoint: Checkpoint) -> bool:
-        return self._context.nodeid == min(self.companions - checkpoint.lacking, default=0)
+        return self._context.nodeid == min(self.aisexec_members - checkpoint.lacking, default=0)
 
 
 def _idle_until(checkpoint: Checkpoint) -> float | None:

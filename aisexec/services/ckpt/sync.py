@@ -72,7 +72,7 @@ class Digest(NamedTuple):
     hash: bytes
     serial: int
     """No operation of the node bears this number."""
-    companions: frozenset[int]
+    aisexec_members: frozenset[int]
     """Who else will speak."""
     opens: Mapping[CheckpointId, int]
     standing: Standing | None = None
@@ -89,8 +89,8 @@ _STANDING = struct.Struct(f"<?{_HASH_SIZE}s")
 
 def pack_digest(digest: Digest) -> bytes:
     """Its bytes."""
-    head = _DIGEST.pack(digest.hash, digest.serial, len(digest.companions), len(digest.opens))
-    nodes = struct.pack(f"<{len(digest.companions)}I", *sorted(digest.companions))
+    head = _DIGEST.pack(digest.hash, digest.serial, len(digest.aisexec_members), len(digest.opens))
+    nodes = struct.pack(f"<{len(digest.aisexec_members)}I", *sorted(digest.aisexec_members))
     opens = b"".join(_OPEN.pack(*ident, count) for ident, count in digest.opens.items())
     rest = _STANDING.pack(*digest.standing) + bytes([digest.rules]) if digest.standing else b""
     return head + nodes + opens + rest
@@ -214,19 +214,19 @@ class Exchange:
     # Deciding.
 
     @property
-    def companions(self) -> frozenset[int]:
+    def aisexec_members(self) -> frozenset[int]:
         """Who takes part."""
-        return next((d.companions for d in self._digests.values() if d.companions), frozenset())
+        return next((d.aisexec_members for d in self._digests.values() if d.aisexec_members), frozenset())
 
     @property
     def tells_quorate_changes(self) -> bool:
         """All nodes know of them; to be asked when all digests are here."""
-        return all(self._digests[nodeid].standing is not None for nodeid in self.companions)
+        return all(self._digests[nodeid].standing is not None for nodeid in self.aisexec_members)
 
     @property
     def rules(self) -> Rules:
         """That all nodes know; to be asked when all digests are here."""
-        known = (self._digests[nodeid].rules for nodeid in self.companions)
+        known = (self._digests[nodeid].rules for nodeid in self.aisexec_members)
         return min(known, default=max(Rules)) if self.tells_quorate_changes else Rules.FIRST_RELEASE
 
     @property
@@ -236,12 +236,12 @@ class Exchange:
         return frozenset(nodeid for nodeid, standing in standings if standing and standing.quorate)
 
     def _digests_complete(self) -> bool:
-        return bool(self.companions) and self.companions <= self._digests.keys()
+        return bool(self.aisexec_members) and self.aisexec_members <= self._digests.keys()
 
     def _groups(self) -> list[list[int]]:
         groups: dict[tuple[bytes, bytes], list[int]] = {}
         told = self.tells_quorate_changes
-        for nodeid in sorted(self.companions):
+        for nodeid in sorted(self.aisexec_members):
             digest = self._digests[nodeid]
             changes = digest.standing.changes_hash if told and digest.standing else b""
             groups.setdefault((digest.hash, changes), []).append(nodeid)
@@ -277,7 +277,7 @@ class Exchange:
     def decide(self) -> Merger:
         """The same on all nodes."""
         opens: dict[CheckpointId, dict[int, int]] = {}
-        for nodeid in sorted(self.companions):
+        for nodeid in sorted(self.aisexec_members):
             for ident, count in self._digests[nodeid].opens.items():
                 opens.setdefault(ident, {})[nodeid] = count
         groups = self._groups()

@@ -215,7 +215,7 @@ class Clm(Service):
         node = facts.node
         if node.nodeid not in self._members:
             raise AnomalyError(f"facts about node {node.nodeid}, which is no member")
-        if node.nodeid != nodeid and node.nodeid in self.context.partners(self.id):
+        if node.nodeid != nodeid and node.nodeid in self.context.members_with(self.id):
             raise AnomalyError(f"facts about node {node.nodeid}, which speaks for itself")
         if node.address_length > ADDRESS_MAX or node.name.length > NAME_MAX:
             raise AnomalyError(f"address of {node.address_length} bytes, name of {node.name.length}")
@@ -259,7 +259,7 @@ class Clm(Service):
     def sync_process(self) -> bool:
         """About ourselves, and for those who came along and cannot speak, if nobody else does."""
         if self._untold is None:
-            here, partners = self.context.nodeid, self.context.partners(self.id)
+            here, partners = self.context.nodeid, self.context.members_with(self.id)
             self._origin = min(self._stayed & partners | {here})
             self._untold = [self._ourselves()]
             if self._origin == here:

@@ -401,7 +401,7 @@ class Durable(Service):
         """Services behind this one need to know whose state counts."""
         position = max((told.standing.position for told in self._heard.values()), default=0)
         present = frozenset(self.context.members)
-        mute = self.context.companions - self._heard.keys()
+        mute = self.context.aisexec_members - self._heard.keys()
         self._agreement = Agreement(self._ring_seq, present, self._heard, position, self._renewed, mute)
         verdict = self._agreement.judge()
         self._agreement.sources, self._agreement.awaited = verdict.sources, verdict.awaited

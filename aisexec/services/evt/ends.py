@@ -49,7 +49,7 @@ class Ends:
         if end is None or self._paused or self._said:
             return
         self._knows_more &= end <= context.now
-        if context.nodeid != min(context.companions, default=context.nodeid) and not self._knows_more:
+        if context.nodeid != min(context.aisexec_members, default=context.nodeid) and not self._knows_more:
             return
         if self._alarm is not None and self._alarm.pending:
             if self._alarm.due <= end:

@@ -253,7 +253,7 @@ class Evt(Service):
         """Say what we know."""
         context = self.context
         return self._exchange.send(
-            context.nodeid, context.companions, self.channels, self.retained.digest, context.multicast
+            context.nodeid, context.aisexec_members, self.channels, self.retained.digest, context.multicast
         )
 
     def _state(self, nodeid: int, message: bytes) -> None:

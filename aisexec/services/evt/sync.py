@@ -28,14 +28,14 @@ class StateExchange:
     def send(
         self,
         nodeid: int,
-        companions: frozenset[int],
+        aisexec_members: frozenset[int],
         channels: Channels,
         digest: int,
         multicast: Callable[[Sequence[bytes]], bool],
     ) -> bool:
         """Send the next part of what we, node `nodeid`, have to say; True when all is said."""
         if self._unsent is None:
-            speaks_for_all = nodeid == min({*self._came_along} & companions | {nodeid})
+            speaks_for_all = nodeid == min({*self._came_along} & aisexec_members | {nodeid})
             known = [
                 KnownChannel(key, channel.linked, nodeid in channel.users)
                 for key, channel in channels.items()

@@ -371,7 +371,7 @@ class Lck(Service):
         return False
 
     @property
-    def ends_programs(self) -> bool:
+    def is_stopping_processes(self) -> bool:
         """Some still have locks, or others do not know yet that none has."""
         return self._leaving is not None and self._leaving.goes_on(settled=self._settled)
 
@@ -395,7 +395,7 @@ class Lck(Service):
 
     def sync_process(self) -> bool:
         """Say what we know."""
-        return self._exchange.speak(self.context.partners(SERVICE), self.context.multicast)
+        return self._exchange.speak(self.context.members_with(SERVICE), self.context.multicast)
 
     def _packed(self) -> Iterator[bytes]:
         return map(pack_entry, self._entries())
@@ -438,7 +438,7 @@ class Lck(Service):
     def sync_activate(self) -> None:
         """Everybody has heard the same."""
         table = self.table
-        known, table.present = table.present, self.context.partners(SERVICE)
+        known, table.present = table.present, self.context.members_with(SERVICE)
         versions = self._exchange.versions()
         if len(versions) > 1:
             newest = with_newest(versions, lambda version: (version.quorate_ring,))

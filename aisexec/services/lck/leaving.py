@@ -45,7 +45,7 @@ class Leaving:
     @property
     def _must_wait(self) -> bool:
         """For who does not listen no longer than others wait for lost nodes, unless somebody ends him."""
-        has_time = self._context.now < self._until or self._context.others_end_programs
+        has_time = self._context.now < self._until or self._context.others_are_stopping_processes
         return bool(self._requests.holders) and has_time
 
     def goes_on(self, *, settled: bool) -> bool:

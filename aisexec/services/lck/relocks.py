@@ -47,5 +47,5 @@ class Relocks:
             and self._context.is_up_to_date
             and table.held(last.lock.key) is last.lock
             and self._may_have()
-            and self._context.take_back([last.order])
+            and self._context.cancel_multicast([last.order])
         )

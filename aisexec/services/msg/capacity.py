@@ -42,7 +42,7 @@ class Capacity:
     def tell(self, crossed: Iterable[Queue | Group]) -> None:
         """If this node is the one that speaks."""
         context = self._context
-        if context.nodeid != min(context.partners(SERVICE), default=context.nodeid):
+        if context.nodeid != min(context.members_with(SERVICE), default=context.nodeid):
             return
         for one in crossed:
             is_group = isinstance(one, Group)

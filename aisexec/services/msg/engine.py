@@ -540,7 +540,7 @@ class Msg(Service):
         if not self._said_taken:
             return False
         if self._steps is None:
-            if not self._exchange.speak(self.context.partners(SERVICE), self.context.multicast):
+            if not self._exchange.speak(self.context.members_with(SERVICE), self.context.multicast):
                 return False
             versions = self._exchange.versions()
             if len(versions) == 1:
@@ -557,7 +557,7 @@ class Msg(Service):
         return all(next(self._steps, self) is self for _ in range(STEPS_PER_VISIT))
 
     def _state(self, nodeid: int, message: bytes) -> None:
-        if nodeid not in self.context.partners(SERVICE):
+        if nodeid not in self.context.members_with(SERVICE):
             raise AnomalyError("queues of a node that takes no part")
         try:
             self._exchange.hear(nodeid, message)
@@ -581,7 +581,7 @@ class Msg(Service):
         elif self._lacking:
             table.give_up_absent()
             self._lacking = {}
-        present = context.partners(SERVICE)
+        present = context.members_with(SERVICE)
         table.keep(present, min(self._exchange.latest, TIME_END), context.now)
         self._epoch = self.calls.reading.epoch = Epoch(self._ring_seq, 0)
         self._agreed_anew = True

@@ -209,7 +209,7 @@ class Device:
 
     def _poll(self, client: Client, message: bytes) -> None:
         request = QDEVICE_POLL_REQUEST.unpack(message)
-        self._context.tell_device_vote(bool(request.cast_vote))  # whatever ring it means
+        self._context.report_device_vote(bool(request.cast_vote))  # whatever ring it means
         ring_id = self._ballot.ring_id
         error = self._check(_name(request.name))
         if not self.can_operate:
@@ -274,7 +274,7 @@ class Device:
         if not us.flags & Flag.QDEVICE_ALIVE:
             return
         us.flags &= ~(Flag.QDEVICE_ALIVE | Flag.QDEVICE_CAST_VOTE)
-        self._context.tell_device_vote(False)
+        self._context.report_device_vote(False)
         self._log(LOG_INFO, f"lost contact with quorum device {_text(self.name)}")
         self._messages.send_nodeinfo(self._context.nodeid)
 

@@ -12,7 +12,7 @@ from aisexec.node.effects import ReadConfiguration, Shutdown, WriteJournal
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.durable.engine import Durable
 from aisexec.services.links import Links
-from aisexec.services.options import Findings, Reconfiguration
+from aisexec.services.options import ConfigResult, Reconfiguration
 from aisexec.services.programs import ProgramEvent
 from aisexec.services.reload import Reload
 from aisexec.sim.cluster._process import Process
@@ -326,9 +326,9 @@ class Node:
         self.carry_out()
 
     def _have_read(self, serial: int) -> None:
-        findings = Findings(("corosync.conf:1: it is broken",), None)
+        findings = ConfigResult(("corosync.conf:1: it is broken",), None)
         if self.file is not None:
-            findings = Findings((), Reconfiguration(self.file, self.read_options(), self.options.keys))
+            findings = ConfigResult((), Reconfiguration(self.file, self.read_options(), self.options.keys))
         self.executive.configuration_read(serial, findings, self.process.now())
         self.runner.carry_out()
 

@@ -192,10 +192,10 @@ class WatchedExecutive(Executive):
         world.record(Reconfigured(world.now, self.node.life, new.settings.token))
         self.node.reconfigured()
 
-    def synchronisation_done(self) -> None:
+    def on_synchronised(self) -> None:
         self.node.world.record(Synchronised(self.node.world.now, self.node.life, self._installed))
         self.node.in_step_since = self.node.world.now
-        super().synchronisation_done()
+        super().on_synchronised()
         quorum = self.services.get(Quorum.id)
         if isinstance(quorum, Quorum):
             world, life = self.node.world, self.node.life
@@ -217,9 +217,9 @@ class WatchedExecutive(Executive):
         return super().prepare_leave(now) or self.node.programs_linger
 
     @property
-    def ends_programs(self) -> bool:
+    def is_stopping_processes(self) -> bool:
         """See Executive."""
-        return self.node.programs_linger or super().ends_programs
+        return self.node.programs_linger or super().is_stopping_processes
 
     def _reached(self, *, synchronised: bool) -> None:
         # In its place among the events.

@@ -12,7 +12,7 @@ from aisexec.icmap import Icmap, text
 from aisexec.loop.reconfiguring import TOTEM_KEYS_MAX, Reconfiguring
 from aisexec.node.effects import ReadConfiguration, Reconfigured, TotemKeysChanged
 from aisexec.node.executive import Executive
-from aisexec.services.options import Findings
+from aisexec.services.options import ConfigResult
 from aisexec.totem.settings import Settings
 
 PATIENCE = 10.0
@@ -28,7 +28,7 @@ class Slow:
         self.looks = 0
         self.fails = False
 
-    def read(self) -> Findings:
+    def read(self) -> ConfigResult:
         self.readings += 1
         self.at_once += 1
         self.go_on.wait(PATIENCE)
@@ -37,7 +37,7 @@ class Slow:
         self.at_once -= 1
         if self.fails:
             raise RuntimeError("a mistake of our own")
-        return Findings(("nothing to read",), None)
+        return ConfigResult(("nothing to read",), None)
 
     def take_effect(self, world: object) -> list[str]:
         raise AssertionError
@@ -55,9 +55,9 @@ class Stage:
 
     def __init__(self) -> None:
         self.map = Icmap()
-        self.read: list[tuple[int, Findings]] = []
+        self.read: list[tuple[int, ConfigResult]] = []
 
-    def configuration_read(self, serial: int, findings: Findings, now: float) -> None:
+    def configuration_read(self, serial: int, findings: ConfigResult, now: float) -> None:
         self.read.append((serial, findings))
 
 

@@ -174,7 +174,7 @@ def test_a_membership_change_is_told_in_the_map_however_long_it_is(monkeypatch: 
     node = Alone()
     for told, kept in (("3 left", "3 left"), ("3 " * VALUE_MAX, ("3 " * VALUE_MAX)[:VALUE_MAX])):
         monkeypatch.setattr(type(node.executive.totem), "explain_change", lambda _, told=told: told)
-        node.executive.synchronisation_done()
+        node.executive.on_synchronised()
         assert node.executive.map.text("runtime.aisexec.membership_change") == kept
 
 
@@ -349,6 +349,6 @@ def test_keys_are_heeded_after_a_reload_that_failed_half_way(monkeypatch: pytest
 def test_visits_may_grow_only_where_all_are_of_our_kind() -> None:
     executive = Alone().start().executive
     assert executive.core.wide
-    executive.sync.companions = frozenset()  # as beside corosync
-    executive.synchronisation_done()
+    executive.sync.aisexec_members = frozenset()  # as beside corosync
+    executive.on_synchronised()
     assert not executive.core.wide

@@ -66,7 +66,7 @@ class Stage:
     def call_when_token_passed(self) -> None:
         self.wanted = True
 
-    def synchronisation_done(self) -> None:
+    def on_synchronised(self) -> None:
         self.done += 1
 
     def anomaly(self, nodeid: int, text: str) -> None:
@@ -255,7 +255,7 @@ def test_our_service_list_says_what_we_are_and_corosync_sees_nothing_of_it() -> 
     stage.sync.deliver(1, ours)
     stage.sync.deliver(3, ours)
     stage.build(2, 0, 2)
-    assert stage.sync.companions == stage.sync.partners(2) == {1, 3}
-    assert stage.sync.partners(5) == frozenset()
+    assert stage.sync.aisexec_members == stage.sync.members_with(2) == {1, 3}
+    assert stage.sync.members_with(5) == frozenset()
     stage.ring((1, 2), (1,), NEXT)
-    assert stage.sync.companions == frozenset()
+    assert stage.sync.aisexec_members == frozenset()

@@ -38,7 +38,7 @@ class Alone:
         self.complaints: list[str] = []
         if not short:
             executive.dispatch = Dispatch(executive)  # type: ignore[assignment]
-            executive.totem.pour_into(executive.multicasts)
+            executive.totem.set_sink(executive.multicasts)
             executive.core.take_loopback = None
         executive.start(self.now)
         while not executive.ready:

@@ -8,7 +8,7 @@ from aisexec.icmap import Icmap
 from aisexec.services.links import Links
 from aisexec.services.machine import Machine, NoMachine
 from aisexec.services.newest_quorum import NewestQuorum
-from aisexec.services.options import ExecutiveOptions, Findings, Reconfiguration
+from aisexec.services.options import ConfigResult, ExecutiveOptions, Reconfiguration
 from aisexec.services.timers import Alarm, Alarms
 from aisexec_ipc._event_batch import Batches, EventBatch
 from aisexec_ipc.layout import Buffer
@@ -47,18 +47,18 @@ class StageContext:
         self.alarms = Alarms()
         self.options = ExecutiveOptions()
         self.members: tuple[int, ...] = (nodeid,)
-        self.companions = frozenset({nodeid})
+        self.aisexec_members = frozenset({nodeid})
         self.reached: set[int] = {nodeid}
         self.quorate = False
         self.ring_ended_at = self.last_rotation_at = 0.0
         self.away_since: float | None = None
         """The others do not hear us since then."""
         self.is_up_to_date = True
-        self.others_end_programs = False
+        self.others_are_stopping_processes = False
         self.mtu = 1410
         self.link_up = True
         self.links: Links | None = None
-        self.readings: list[Callable[[Findings], None]] = []
+        self.readings: list[Callable[[ConfigResult], None]] = []
         self.reconfigurations: list[Reconfiguration] = []
         self.reopened: list[tuple[int, bytes, bytes]] = []
         self.stored_votes: list[int] = []
@@ -84,19 +84,19 @@ class StageContext:
     def multicast_tentatively(self, parts: Sequence[bytes]) -> bool:
         return self.multicast(parts)
 
-    def take_back(self, parts: Sequence[bytes]) -> bool:
+    def cancel_multicast(self, parts: Sequence[bytes]) -> bool:
         if self.sent[-1:] != [b"".join(parts)]:
             return False
         self.sent.pop()
         return True
 
-    def partners(self, service: int) -> frozenset[int]:
-        return self.companions
+    def members_with(self, service: int) -> frozenset[int]:
+        return self.aisexec_members
 
     def reaches(self, nodeid: int) -> bool:
         return nodeid in self.reached
 
-    def read_configuration(self, done: Callable[[Findings], None]) -> None:
+    def read_configuration(self, done: Callable[[ConfigResult], None]) -> None:
         self.readings.append(done)
 
     def reconfigure(self, reconfiguration: Reconfiguration) -> None:
@@ -135,7 +135,7 @@ class StageContext:
             self.alarms.run(due)
         self.now = end
 
-    def tell_device_vote(self, votes: bool) -> None:
+    def report_device_vote(self, votes: bool) -> None:
         """Nobody here asks."""
 
     def decide_quorum(self, quorate: bool) -> None:
@@ -147,10 +147,10 @@ class StageContext:
     def store_expected_votes(self, votes: int) -> None:
         self.stored_votes.append(votes)
 
-    def expect_end(self, nodeid: int, by: str) -> None:
+    def expect_exit(self, nodeid: int, by: str) -> None:
         self.condemned.append((nodeid, by))
 
-    def tell_off(self, nodeid: int) -> None:
+    def report_node_off(self, nodeid: int) -> None:
         self.known_off.append(nodeid)
 
     def shut_down(self, reason: str, exit_code: int, *, leave: bool) -> None:

@@ -92,10 +92,10 @@ def meaning(group: bytes, body: bytes) -> tuple[object, ...]:
             head.service_list[: head.service_list_entries],
             head.service_list[head.service_list_entries :],
         )
-        mark = len(messages.COMPANION)
+        mark = len(messages.AISEXEC_MARK)
         assert not any(unused[: -mark - 1])
         assert unused[-mark - 1] in (0, messages.ARRIVING)
-        assert unused[-mark:] in ((0,) * mark, messages.COMPANION)
+        assert unused[-mark:] in ((0,) * mark, messages.AISEXEC_MARK)
         head = head._replace(service_list=entries)
     elif layout is messages.CPG_JOINLIST_HEAD:
         for offset in range(layout.size, len(body), messages.CPG_JOINLIST_ENTRY.size):

@@ -12,17 +12,17 @@ from aisexec.services.messages import (
     RELOAD_CHECK,
     ReloadCheck,
 )
-from aisexec.services.options import ExecutiveOptions, Findings, Reconfiguration
+from aisexec.services.options import ConfigResult, ExecutiveOptions, Reconfiguration
 from aisexec.services.reload import CHECK, Reload
 from aisexec.totem.settings import Settings
 from aisexec_ipc.errors import CsError
 from tests.unit.services.support import StageContext
 
-BROKEN = Findings(("/etc/corosync.conf:3: totem.token: no number; write 3000",), None)
+BROKEN = ConfigResult(("/etc/corosync.conf:3: totem.token: no number; write 3000",), None)
 
 
-def good(token: float = 2.0) -> Findings:
-    return Findings((), Reconfiguration(Settings(token=token), ExecutiveOptions()))
+def good(token: float = 2.0) -> ConfigResult:
+    return ConfigResult((), Reconfiguration(Settings(token=token), ExecutiveOptions()))
 
 
 class Ring:
@@ -34,13 +34,13 @@ class Ring:
         self.answers: list[CsError] = []
         for stage in self.stages.values():
             stage.members = tuple(sorted(ours + others))
-            stage.companions = frozenset(ours)
+            stage.aisexec_members = frozenset(ours)
             stage.now = 100.0
 
     def request(self, nodeid: int) -> None:
         self.services[nodeid].request(self.answers.append)
 
-    def read(self, nodeid: int, findings: Findings) -> None:
+    def read(self, nodeid: int, findings: ConfigResult) -> None:
         """The first reading under way at this node ends."""
         self.stages[nodeid].readings.pop(0)(findings)
 
@@ -211,7 +211,7 @@ def test_who_leaves_is_not_waited_for() -> None:
     ring.deliver()
     for nodeid in (1, 2):
         stage = ring.stages[nodeid]
-        stage.members, stage.companions = (1, 2), frozenset({1, 2})
+        stage.members, stage.aisexec_members = (1, 2), frozenset({1, 2})
         ring.services[nodeid].synchronised()
     del ring.services[3]
     ring.deliver()
@@ -227,7 +227,7 @@ def test_who_comes_meanwhile_is_asked() -> None:
     late = Ring((3,))
     ring.stages[3], ring.services[3] = late.stages[3], late.services[3]
     for stage in ring.stages.values():
-        stage.members, stage.companions = (1, 2, 3), frozenset({1, 2, 3})
+        stage.members, stage.aisexec_members = (1, 2, 3), frozenset({1, 2, 3})
     for service in ring.services.values():
         service.synchronised()
     ring.deliver()
@@ -291,7 +291,7 @@ def test_the_order_finds_its_place_whatever_others_repeat() -> None:
     ring.stages[2].room = 0
     for _ in range(200):
         check(ring, 3, 1)
-    ring.stages[2].companions = frozenset({2})  # as if node 3 had no say in our round
+    ring.stages[2].aisexec_members = frozenset({2})  # as if node 3 had no say in our round
     ring.request(2)
     ring.read(2, good())
     ring.stages[2].room = 1000
@@ -365,7 +365,7 @@ def test_a_long_list_of_errors_is_cut() -> None:
     ring.request(1)
     ring.read(1, good())
     ring.deliver()
-    ring.read(2, Findings(tuple(f"corosync.conf:{n}: wrong" for n in range(500)), None))
+    ring.read(2, ConfigResult(tuple(f"corosync.conf:{n}: wrong" for n in range(500)), None))
     ring.deliver()
     assert "node 2 has found 500 errors" in ring.log(1)
     assert len(ring.stages[1].lines) < 60

@@ -19,7 +19,7 @@ REPRESENTATIVE = 1
 class Ring:
     """Three executives on a network that takes no time; up and idle."""
 
-    def __init__(self, *, companions: bool = True) -> None:
+    def __init__(self, *, aisexec_members: bool = True) -> None:
         self.uppers = {node: Upper() for node in NODES}
         self.nodes = {node: Totem(Settings(), node, 0, self.uppers[node]) for node in NODES}
         self.flights: deque[tuple[int, bytes]] = deque()
@@ -31,7 +31,7 @@ class Ring:
             self.carry_out(node)
         self.go_on(lambda: all(node.core.memb == NODES for node in self.nodes.values()))
         for node in self.nodes.values():
-            node.core.widen(companions)
+            node.core.widen(aisexec_members)
         self.rest()
 
     def carry_out(self, node: int) -> None:
@@ -111,7 +111,7 @@ def test_who_has_it_not_asks_for_it() -> None:
 
 
 def test_beside_corosync_it_rests_with_the_representative() -> None:
-    ring = Ring(companions=False)
+    ring = Ring(aisexec_members=False)
     for number in range(3):
         ring.say(2, b"now and then %d" % number)
         ring.rest()

@@ -80,7 +80,7 @@ def _lck_kept_for_ever() -> Patches:
 
 
 def _is_free(self: relocks.Relocks, last: relocks.Unlocked) -> bool:
-    self._context.take_back([last.order])
+    self._context.cancel_multicast([last.order])
     return True
 
 
@@ -127,7 +127,7 @@ def _lck_nothing_reserved() -> Patches:
 def _lck_own_numbers() -> Patches:
     def is_free(self: relocks.Relocks, last: relocks.Unlocked) -> bool:
         free = self._table.held(last.lock.key) is last.lock and self._may_have()
-        return free and self._context.take_back([last.order])
+        return free and self._context.cancel_multicast([last.order])
 
     return [(relocks.Relocks, "is_free", is_free)]
 

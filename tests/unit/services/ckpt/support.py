@@ -108,7 +108,7 @@ class Ring:
         members = tuple(node.nodeid for node in self.nodes)
         for node in self.nodes:
             node.context.members = members
-            node.context.companions = frozenset(members)
+            node.context.aisexec_members = frozenset(members)
             node.context.synchronising = True
             node.ckpt.configuration(Configuration(True, members, (), (), RingId(min(members), self.seq)))
             node.context.quorate = self.quorate

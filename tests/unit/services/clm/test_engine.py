@@ -42,7 +42,7 @@ class Context(StageContext):
 
     speaking: frozenset[int] = frozenset()
 
-    def partners(self, service: int) -> frozenset[int]:
+    def members_with(self, service: int) -> frozenset[int]:
         return self.speaking
 
 

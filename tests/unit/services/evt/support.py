@@ -198,7 +198,7 @@ class Cluster:
             for node in nodes:
                 node.ring = tuple(ring)
                 node.context.members = tuple(ring)
-                node.context.companions = frozenset(ring)
+                node.context.aisexec_members = frozenset(ring)
                 node.evt.configuration(Configuration(False, tuple(ring), (), (), RingId(ring[0], self._seq)))
                 node.evt.sync_init(came_along[node], ring, RingId(ring[0], self._seq))
             unfinished = list(nodes)

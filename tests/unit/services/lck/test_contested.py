@@ -39,7 +39,7 @@ class Survivor(Node):
         self.lck.messages()[EXEC_HEADER.unpack(message).id & 0xFFFF].handler(2, message)
 
     def ring(self, seq, members):
-        self.context.members, self.context.companions = members, frozenset(members)
+        self.context.members, self.context.aisexec_members = members, frozenset(members)
         self.lck.configuration(Configuration(False, members, (), (), RingId(1, seq)))
         self.lck.sync_init((1,), members, RingId(1, seq))
         if 2 in members:

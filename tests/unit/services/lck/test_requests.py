@@ -179,22 +179,22 @@ class TestLeaving:
             (1, LckNotice.LOST)
         ]
         node.pass_time(0.5)
-        assert node.lck.ends_programs
+        assert node.lck.is_stopping_processes
         assert node.lck.table.locks, "nobody else gets it yet"
         holder.call(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
         assert not node.lck.table.locks, "nor does who has waited here"
         node.pass_time(0.1)
-        assert not node.lck.ends_programs
+        assert not node.lck.is_stopping_processes
         assert not node.lck.table.opens
 
     def test_who_does_not_listen_has_a_second(self) -> None:
         node = Node()
         Program(node, 1).lock(1)
         node.lck.leaving()
-        node.context.others_end_programs = True
+        node.context.others_are_stopping_processes = True
         node.pass_time(20)
         assert node.lck.table.locks, "somebody sees to his end"
-        node.context.others_end_programs = False
+        node.context.others_are_stopping_processes = False
         node.pass_time(0.1)
         assert not node.lck.table.locks
 

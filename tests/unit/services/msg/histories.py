@@ -169,7 +169,7 @@ class World:
         ring_id = RingId(min(ids), ring.seq)
         context = node.context
         context.between, context.synchronising = False, True
-        context.members, context.companions = ids, frozenset(ids)
+        context.members, context.aisexec_members = ids, frozenset(ids)
         context.quorate = 2 * len(ids) > self.count
         node.msg.configuration(Configuration(False, ids, (), (), ring_id))
         node.msg.sync_init(sorted(self.came[node] & set(ids)), ids, ring_id)

@@ -130,7 +130,7 @@ class Ring:
         for node in nodes:
             node.ring = self
             node.context.members = members
-            node.context.companions = frozenset(members)
+            node.context.aisexec_members = frozenset(members)
             node.context.synchronising = True
             trans = tuple(other.nodeid for other in nodes if other.origin is node.origin or other is node)
             node.msg.configuration(Configuration(True, trans, (), (), ring_id))
