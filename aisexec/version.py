@@ -1,8 +1,11 @@
-"""This package's version; everything that names it takes it from here."""
+"""The version of this package. Packages, commands and metrics all take it from here."""
 
 from typing import Final
 
-VERSION: Final = "1.3.4"
+VERSION: Final = "1.4.0"
+
+OLDEST_PEER: Final = "1.3.4"
+"""The previous release, which is the oldest one that may share a ring with this one."""
 
 STOCK_VERSION: Final = "3.1.7"
-"""The corosync whose place we take: programs that manage clusters compare its version."""
+"""The corosync version that aisexec replaces. Cluster management tools compare this number."""

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import cast
 
+from aisexec.exit_codes import ExitCode
 from aisexec.icmap import Change, Icmap, TrackEvent, i32, u8
 from aisexec.journal.steps import Step
 from aisexec.limits import (
@@ -21,6 +22,7 @@ from aisexec.limits import (
     QUEUE_CRITICAL_PERCENT,
     QUEUE_RELAXED_PERCENT,
 )
+from aisexec.node import outdated
 from aisexec.node._dispatch import Dispatch
 from aisexec.node._state import NodeState
 from aisexec.node.arrival import Arrival
@@ -34,6 +36,7 @@ from aisexec.node.effects import (
     ReadConfiguration,
     Reconfigured,
     Respond,
+    Shutdown,
     TotemKeysChanged,
 )
 from aisexec.node.rights import Restricted, Rights, fewer, may_connect, rights_of
@@ -637,6 +640,23 @@ class Executive(NodeState):
             what = f"Process {client.pid} got NO_RESOURCES from {engine.subsystem}"
             text = f"{what}: it, or all programs together, have as much open or waiting as there may be"
             self.emit(Log("MAIN", LOG_WARNING, text))
+
+    def refuse_outdated(self, nodeid: int) -> None:
+        """Implements `Context.refuse_outdated`."""
+        sync = self.sync
+        sync.halt()
+        expelled = outdated.stays(
+            peer_serves=nodeid in sync.serving,
+            we_serve=self.ready,
+            came_along=len(sync.came_along),
+            members=len(self.totem.members),
+        )
+        if self._complaints.allow(f"outdated {nodeid}", self.now) is not None:
+            self.emit(Log("MAIN", LOG_ERR, outdated.explanation(nodeid, expelled=expelled)))
+        if expelled:
+            self.totem.submit(GROUP_SERVICES, [outdated.kill_message(nodeid)])
+        else:
+            self.emit(Shutdown(f"node {nodeid} runs an outdated release", ExitCode.INIT_SERVICES, True))
 
     def anomaly(self, nodeid: int, text: str) -> None:
         """A node sent something that cannot be used: logged once per node and interval."""

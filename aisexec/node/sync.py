@@ -72,6 +72,9 @@ class Sync(SyncState):
         """Members of the last service lists that are executives of our kind, not corosync."""
         self.serving: frozenset[int] = frozenset()
         """Those that had programs to serve before, corosync included: they know what there is."""
+        self.came_along: frozenset[int] = frozenset()
+        """The members that were in our previous ring, this node included."""
+        self._transitional: frozenset[int] = frozenset()
         self._having: dict[int, frozenset[int]] = {}
         self._state = State.IDLE
         self._ring_id: RingId | None = None
@@ -92,6 +95,7 @@ class Sync(SyncState):
         if change.transitional:
             self.running = True
             self._abort()
+            self._transitional = frozenset(change.members)
             self._came_along(change.members)
         else:
             self._abort()
@@ -116,11 +120,16 @@ class Sync(SyncState):
         self._having = {}
         self._order = list(self._own)
         self._state = State.BUILDING
+        self.came_along = self._transitional & set(change.members)
         self._in_step -= self._ever_in_step
         self._send(self._send_service_build)
         for number, service in self._own.items():
             trans = [n for n in self._trans[number] if n in change.members]
             service.sync_init(trans, self._members, change.ring_id)
+
+    def halt(self) -> None:
+        """Stop synchronising this ring. No member completes it, because our next barrier is never sent."""
+        self._abort()
 
     def _abort(self) -> None:
         if self._state is State.PROCESSING and self._index < len(self._order):

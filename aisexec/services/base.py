@@ -194,6 +194,13 @@ class Context(Protocol):
     def expect_exit(self, nodeid: int, by: str) -> None:
         """Another node has been ordered to end at once: the log tells it when it is missed."""
 
+    def refuse_outdated(self, nodeid: int) -> None:
+        """Report that a member's synchronisation message has the encoding of a release before 1.3.4.
+
+        Synchronisation of this ring is aborted, and one side exits: see aisexec.node.outdated. The caller
+        drops the message.
+        """
+
     def shut_down(self, reason: str, exit_code: int, *, leave: bool) -> None:
         """End the executive, with or without saying goodbye to the ring."""
 

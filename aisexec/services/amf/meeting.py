@@ -123,7 +123,9 @@ class Meeting:
         versions, own = self._exchange.versions(), self._table().cluster.digest
         winner = min(versions, key=lambda version: _precedence(version, digests), default=None)
         agreed = digests[min(winner.members)] if winner is not None else own
-        present = frozenset(each for each in self._context.members_with(SERVICE) if digests.get(each) == agreed)
+        present = frozenset(
+            each for each in self._context.members_with(SERVICE) if digests.get(each) == agreed
+        )
         self._compare_files(digests, agreed)
         return Agreement(winner, len(versions) > 1, present, own == agreed)
 

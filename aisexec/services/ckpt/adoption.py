@@ -91,7 +91,9 @@ def _new(kept: Kept, candidates: Iterable[Checkpoint]) -> Checkpoint:
     return checkpoint
 
 
-def _bring_up_to_date(checkpoint: Checkpoint, kept: Kept, aisexec_members: frozenset[int], now: float) -> None:
+def _bring_up_to_date(
+    checkpoint: Checkpoint, kept: Kept, aisexec_members: frozenset[int], now: float
+) -> None:
     head = kept.head
     checkpoint.version = dict(kept.version)
     checkpoint.attributes = head.attributes

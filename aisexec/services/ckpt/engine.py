@@ -566,7 +566,14 @@ class Ckpt(Service):
         if merger.agreed is None:
             self._outbox.decide({kept.head.id: kept.head.version for kept in merger.kept})
         mark = self._ring_seq
-        adopt(self.registry, merger, nodeid=here, aisexec_members=aisexec_members, mark=mark, now=self.context.now)
+        adopt(
+            self.registry,
+            merger,
+            nodeid=here,
+            aisexec_members=aisexec_members,
+            mark=mark,
+            now=self.context.now,
+        )
         self._tell(merger.stories)
         self._redirect(merger.moved)
         yield False

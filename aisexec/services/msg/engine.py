@@ -20,7 +20,7 @@ from typing import ClassVar, Final, cast
 from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.durable.engine import Durable
 from aisexec.services.evt.engine import Evt
-from aisexec.services.exchange import STATE_HEAD, Exchange, Origin, State
+from aisexec.services.exchange import STATE_HEAD, Exchange, Origin, State, unpack_state
 from aisexec.services.messages import exec_id
 from aisexec.services.msg.capacity import Capacity, Publisher
 from aisexec.services.msg.entries import (
@@ -559,6 +559,9 @@ class Msg(Service):
     def _state(self, nodeid: int, message: bytes) -> None:
         if nodeid not in self.context.members_with(SERVICE):
             raise AnomalyError("queues of a node that takes no part")
+        if unpack_state(message)[0].quorate_ring < SHARES_STORED:
+            self.context.refuse_outdated(nodeid)
+            return
         try:
             self._exchange.hear(nodeid, message)
         except AnomalyError:

@@ -6,9 +6,6 @@ from itertools import product
 
 import pytest
 
-from aisexec.services.exchange import Exchange, Origin
-from aisexec.services.msg.engine import Msg
-from aisexec.services.msg.entries import Entry
 from tests.unit.services.msg.histories import World
 from tests.unit.services.msg.support import MsgContext
 
@@ -61,20 +58,3 @@ def test_a_message_that_is_overtaken_is_missed(monkeypatch: pytest.MonkeyPatch) 
     world.run(STEPS)
     with pytest.raises(AssertionError, match="lost"):
         world.judge()
-
-
-def test_nodes_agree_while_one_of_them_tells_no_lives(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is of version 0.1.0."""
-    begin = Msg._new_exchange
-
-    def modest(self: Msg, origin: Origin) -> Exchange[Entry]:
-        exchange = begin(self, origin)
-        if self.context.nodeid == 1:
-            exchange._own = exchange._own._replace(quorate_ring=0)
-        return exchange
-
-    monkeypatch.setattr(Msg, "_new_exchange", modest)
-    for seed in range(6):
-        world = World(seed, 3 + seed % 3, guarantee="safe", removal="later", partition="go")
-        world.run(STEPS, crashes=2)
-        world.agree()
