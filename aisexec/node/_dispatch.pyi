@@ -8,7 +8,7 @@ from aisexec.totem.assembly import Sink
 from aisexec.totem.stack import Totem
 
 class Node(Protocol):
-    """What is used of the executive."""
+    """The part of the executive that `Dispatch` uses."""
 
     totem: Totem
     sync: Sync
@@ -19,16 +19,15 @@ class Node(Protocol):
     def complain(self, nodeid: int, message: bytes) -> None: ...
 
 class Dispatch(Sink):
-    """Hands what clients ask, and what nodes say to each other, to the engine that it is for.
+    """The fast path that passes client requests and executive messages to their service.
 
-    Of requests and messages in which the executive finds nothing to object to, and for which there is room:
-    everything else is left to it.
+    It takes only those that are valid and can be handled at once, and leaves all others to the executive.
     """
 
     watch: Callable[[int, bytes], object] | None
-    """Told of each message before it is handed over: its sender, and the message."""
+    """An observer that is called with the sender and the message before each message is dispatched."""
     asked: Callable[[bytes], object] | None
-    """Told of each request before it is handed in."""
+    """An observer that is called with each request before it is dispatched."""
 
     def __init__(
         self,
@@ -39,13 +38,14 @@ class Dispatch(Sink):
         received: dict[int, int],
         admission: MulticastAdmission,
     ) -> None:
-        """multicasts: is offered each message first; requests, messages: by service, and number there.
+        """Each message is offered to `multicasts` first.
 
-        received: messages are counted there, by the id in their header.
+        `requests` and `messages` hold the handlers by service id and function number. `received` counts the
+        messages by the id in their header.
         """
     def request(self, known: tuple[Client, Service], message: bytes) -> bool:
-        """Hand in the request of a client; False: nothing was done."""
+        """Dispatch a client's request. Return False, having done nothing, if it needs the slow path."""
     def take_loopback(self) -> None:
-        """Deliver what is in Core.loopback_queue."""
+        """Deliver the messages in `Core.loopback_queue`."""
     def message(self, nodeid: int, message: bytes) -> bool:
-        """Hand over what a node has said; False: there is nobody to whom it could mean anything."""
+        """Dispatch an executive message. Return False if it has no handler or is too short."""

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Ordinary requests and messages to the engine they are for (see _dispatch.pyi)."""
+"""Dispatches valid requests and messages to their service. _dispatch.pyi documents the interface."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int32_t, uint32_t
@@ -65,7 +65,7 @@ cdef class Dispatch(Sink):
         cdef int32_t ident, announced
         cdef Py_ssize_t size
         cdef object entry
-        cdef tuple request  # a Request, whose fields are looked up by place
+        cdef tuple request  # A Request. Indexing is faster than attribute access.
         if not PyBytes_CheckExact(message):
             return False
         size = PyBytes_GET_SIZE(message)

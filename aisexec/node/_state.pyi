@@ -10,37 +10,38 @@ from aisexec_ipc._event_batch import Batches
 from aisexec_ipc.layout import Buffer
 
 class SyncState:
-    """The part of `sync.Sync` that others ask for."""
+    """The fields of `sync.Sync` that compiled code reads."""
 
     running: bool
-    """Services are not in step."""
+    """True while the services are being synchronised."""
 
 class NodeState(Batches):
-    """The part of `executive.Executive` that the loop's compiled turn reads and writes."""
+    """The fields of `executive.Executive` that the compiled event loop reads and writes."""
 
     now: float
     effects: list[ExecutiveEffect]
-    """Of services, and of the ring those that came before them; see Executive.take_effects()."""
+    """The pending effects of the services, and the earlier ones of Totem. See `Executive.take_effects`."""
     held: list[ExecutiveEffect] | None
-    """Events for programs, from a configuration change on until all services are in step."""
+    """Client events that are held back from a configuration change until synchronisation completes."""
     clients: dict[int, tuple[Client, Service]]
     alarm_at: float
-    """When a service's first timer is due."""
+    """The time at which the next timer of a service is due."""
     sync: Sync
     core: Core
     multicasts: Multicasts
     next_journal_step: Callable[[], Step | None] | None
-    """To be asked, once, when what has come has been delivered."""
+    """A callback that is called once, after all received messages have been delivered."""
 
     def next_timer(self) -> float | None:
-        """When handle_timer() is wanted."""
+        """Return the time at which `handle_timer` must be called next."""
     def respond(self, client: int, message: bytes) -> None:
-        """Effect Respond."""
+        """Emit a `Respond` effect."""
     def tell(self, client: int, parts: tuple[Buffer, ...]) -> None:
-        """Effect Event; a short one in a batch, which the compiled turn carries out by itself."""
+        """Emit an event for a client. A short one goes into a batch, which the compiled loop writes itself.
+        """
     def take_client_effects(self) -> list[ExecutiveEffect]:
-        """What services have left behind, for who has seen that it is all for clients."""
+        """Take the pending effects. The caller has checked that all of them are for clients."""
     def take_journal_step(self) -> WriteJournal | None:
-        """What `next_journal_step` wants."""
+        """Call `next_journal_step`, and return the write that it asks for."""
     def collect(self) -> None:
-        """Behind the effects so far, take over those that the ring has made."""
+        """Move Totem's new effects to the end of `effects`."""

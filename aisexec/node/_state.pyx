@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""What each turn of the loop looks at, side by side in memory (see _state.pyi)."""
+"""The node's fields that every turn of the loop reads. _state.pyi documents them."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_GET_SIZE
 from libc.math cimport INFINITY
@@ -8,7 +8,7 @@ from libc.string cimport memcpy
 from aisexec.node.effects import Event, Respond, WriteJournal
 
 cdef enum:
-    # Bytes of an event that are rather copied once more than left to the plain loop.
+    # Up to this size, copying an event into a batch is cheaper than leaving it to the Python loop.
     SHORT_MAX = 4096
 
 cdef object new_tuple = tuple.__new__
@@ -78,7 +78,7 @@ cdef class NodeState(Batches):
 
 
 cdef Py_ssize_t short_size(tuple parts) except -2:
-    """Bytes of an event; -1: it is long, or not made of bytes."""
+    """Return the size of an event, or -1 if it is too long for a batch or is not made of bytes objects."""
     cdef Py_ssize_t size = 0
     for part in parts:
         if not PyBytes_CheckExact(part):

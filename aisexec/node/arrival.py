@@ -1,7 +1,7 @@
-"""When a node that starts serves programs: as soon as it knows what the others know, or is sure to be alone.
+"""Decides when a starting node serves clients: once it has the cluster's state, or is sure to be alone.
 
-A node forms a ring of its own within a millisecond, and finds the others a little later.  To programs that it
-served in between, what the others have would not exist.
+A node forms a ring of its own within a millisecond, and finds the other nodes a little later. A client that
+it served in between would see none of the cluster's state.
 """
 
 from __future__ import annotations
@@ -12,15 +12,17 @@ from typing import Final
 from aisexec.services.options import ExecutiveOptions
 
 ALONE_TIMEOUT_MAX: Final = 3.0
-"""Seconds without a sign of other nodes after which there are none.  A shorter token timeout counts instead:
-it is how long a node may be silent before the others give it up."""
+"""The seconds without traffic after which a node assumes that it is alone.
+
+A shorter token timeout takes precedence, because that is how long a member may be silent.
+"""
 
 HEARD_TIMEOUTS: Final = 5
-"""So many times as long a node waits for others that it hears and is in no ring with."""
+"""A node waits this many timeouts for nodes that it hears but has not formed a ring with."""
 
 
 class Arrival:
-    """Of one node; it is over once and for all."""
+    """The startup wait of one node. Once it is over, it never begins again."""
 
     def __init__(self, nodeid: int, options: ExecutiveOptions, token_timeout: float) -> None:
         self._nodes = frozenset(options.addresses or {nodeid})
@@ -29,15 +31,16 @@ class Arrival:
         self._timeout = min(token_timeout, ALONE_TIMEOUT_MAX)
 
     def begin(self, now: float) -> None:
-        """The node looks for others."""
+        """Start the wait."""
         self._began = now
 
     def is_over(
         self, members: Iterable[int], serving: Set[int], heard_since: Callable[[float], Set[int]], now: float
     ) -> bool:
-        """Services are in step with `members`, and others that were `serving` programs before.
+        """Return True if the node may serve clients, now that it is synchronised with `members`.
 
-        heard_since: nodes that have given a sign since then.
+        `serving` holds the members that already served clients. `heard_since` returns the nodes that have
+        sent anything since a given time.
         """
         ring = set(members)
         if serving or (ring >= self._nodes and not self._may_be_more):
@@ -47,6 +50,6 @@ class Arrival:
             return False
         return heard_since(now - self._timeout) <= ring or waited >= HEARD_TIMEOUTS * self._timeout
 
-    def next_look(self, now: float) -> float:
-        """Seconds until the answer may be another one in the same ring."""
+    def next_check(self, now: float) -> float:
+        """Return the seconds until `is_over` may give another result for the same ring."""
         return max(self._timeout / 4, self._began + self._timeout - now)

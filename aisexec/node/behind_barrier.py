@@ -1,7 +1,7 @@
-"""What services say when this node's last barrier is on its way: it waits for the end of the synchronisation.
+"""Holds back the services' messages from this node's last barrier until synchronisation completes.
 
-Receivers put together apart what comes before and behind the last barrier of all, as corosync does.  A
-message with fragments on both sides would get nowhere.
+Like corosync, receivers reassemble messages before and after the final barrier in separate buffers. A message
+with fragments on both sides would be lost.
 """
 
 from __future__ import annotations
@@ -12,22 +12,22 @@ from aisexec.totem.stack import Totem
 
 
 class BehindBarrier:
-    """Messages of one group."""
+    """The held-back messages of one Totem group."""
 
     def __init__(self, totem: Totem, group: bytes) -> None:
         self._totem = totem
         self._group = group
         self._messages: list[tuple[Sequence[bytes], bool]] = []
         self._room = 0
-        """Bytes that they take in the send queue at most: each may begin a frame."""
+        """An upper bound of the send queue space that they need, assuming that each one starts a frame."""
 
     @property
     def waiting(self) -> bool:
-        """There are some."""
+        """True while any message is held back."""
         return bool(self._messages)
 
     def add(self, parts: Sequence[bytes], *, safe: bool) -> bool:
-        """False when the send queue would have no room for it."""
+        """Hold back a message. Return False if the send queue would have no room for it."""
         room = self._room + sum(map(len, parts)) + 2 * self._totem.mtu
         if not self._totem.core.has_room(room):
             return False
@@ -36,7 +36,7 @@ class BehindBarrier:
         return True
 
     def submit(self) -> None:
-        """The synchronisation is over, or cut short."""
+        """Send the held-back messages, because synchronisation has completed or was aborted."""
         messages, self._messages, self._room = self._messages, [], 0
         for parts, safe in messages:
             self._totem.submit(self._group, parts, safe=safe)

@@ -1,4 +1,4 @@
-"""The executive as one service sees it: see aisexec.services.base.Context."""
+"""Implements `aisexec.services.base.Context`, the interface through which a service uses the executive."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _NO_RESOURCES = int(CsError.NO_RESOURCES)
 
 
 class Buffers(Protocol):
-    """Zero-copy buffers of clients; see services.base.Context."""
+    """The zero-copy buffers of clients. `Context` documents the methods."""
 
     def open_buffer(self, client: int, path: str, size: int) -> None: ...
     def read_buffer(self, client: int, cookie: int, offset: int, size: int) -> bytes: ...
@@ -44,7 +44,7 @@ class Buffers(Protocol):
 
 
 class Node(Protocol):
-    """What a context uses of its executive."""
+    """The part of the executive that `ServiceContext` uses."""
 
     nodeid: int
     now: float
@@ -81,7 +81,7 @@ class Node(Protocol):
 
 
 class ServiceContext:
-    """The executive as one service sees it."""
+    """The context of one service. `Context` documents the methods."""
 
     def __init__(self, executive: Node, subsystem: str) -> None:
         self._executive = executive

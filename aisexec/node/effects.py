@@ -1,4 +1,4 @@
-"""What the executive wants done in the world, in the order in which it has to be carried out."""
+"""The effects that the executive asks its driver to carry out, in order."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ class Respond(NamedTuple):
 
 
 class Event(NamedTuple):
-    """Send an event, its parts joined, to a client."""
+    """Send an event to a client. The event is the concatenation of `parts`."""
 
     client: int
     parts: tuple[Buffer, ...]
 
 
 class Events(NamedTuple):
-    """The same event to several clients: one entry, however many they are."""
+    """Send the same event to several clients."""
 
     clients: tuple[int, ...]
     parts: tuple[Buffer, ...]
@@ -35,14 +35,14 @@ EventEffect = Event | Events | EventBatch
 
 
 class CloseClient(NamedTuple):
-    """Close a client that broke the rules."""
+    """Disconnect a client that violated the protocol."""
 
     client: int
     reason: str
 
 
 class Shutdown(NamedTuple):
-    """End the executive."""
+    """Exit the daemon. With `leave`, the node first leaves the ring cleanly."""
 
     reason: str
     exit_code: int
@@ -50,39 +50,39 @@ class Shutdown(NamedTuple):
 
 
 class WriteJournal(NamedTuple):
-    """Carry out a step of the journal beside the loop, then call journal_written()."""
+    """Carry out a journal step outside the event loop, then call `journal_written`."""
 
     step: Step
 
 
 class ReadConfiguration(NamedTuple):
-    """Read and check the configuration file beside the loop, then call configuration_read()."""
+    """Read and check the configuration file outside the event loop, then call `configuration_read`."""
 
     serial: int
 
 
 class StoreExpectedVotes(NamedTuple):
-    """Keep the most votes that were ever expected over restarts."""
+    """Persist the highest number of expected votes."""
 
     votes: int
 
 
 class Reconfigured(NamedTuple):
-    """A new configuration is in force here: network, log and files have to follow."""
+    """Apply a reloaded configuration to the network, the log and the files."""
 
     world: object
 
 
 class TotemKeysChanged(NamedTuple):
-    """A program has set keys of totem. in the map: call change_settings() with what follows from them."""
+    """A client has set `totem.*` keys in cmap. The driver must call `change_settings`."""
 
 
 class LoggingKeysChanged(NamedTuple):
-    """A program has set keys of logging. in the map: the log has to follow."""
+    """A client has set `logging.*` keys in cmap. The driver must reconfigure the log."""
 
 
 class ReopenLogs(NamedTuple):
-    """Open the log files anew, and answer the client with what came of it."""
+    """Reopen the log files, then answer the client with `done` or `failed`."""
 
     client: int
     done: bytes
@@ -106,4 +106,4 @@ ExecutiveEffect = (
 
 
 FOR_CLIENTS = (EventBatch, Event, Events, Respond, CloseClient)
-"""Carried out behind the frames that were made with them."""
+"""The effects for clients. The driver sends the frames of the same turn first."""

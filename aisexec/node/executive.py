@@ -1,7 +1,7 @@
-"""The executive without its input and output: Totem, synchronisation and the services put together.
+"""The executive without I/O: Totem, synchronisation and the services.
 
-Fed with frames, requests of clients and time; leaves effects behind in the order in which they have
-to be carried out.  The driver runs it on real sockets, the simulator on imagined ones.
+It is fed frames, client requests and the time, and returns effects in the order in which they must be carried
+out. The daemon drives it with real sockets, and the simulator with virtual ones.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from aisexec.node.effects import (
     Shutdown,
     TotemKeysChanged,
 )
-from aisexec.node.rights import Restricted, Rights, fewer, may_connect, rights_of
+from aisexec.node.rights import Restricted, Rights, may_connect, restrict, rights_of
 from aisexec.node.sync import Sync
 from aisexec.services._admission import MulticastAdmission
 from aisexec.services.base import Client, Message, Request, Service
@@ -76,7 +76,7 @@ from aisexec_ipc.ratelimit import RateLimit
 
 
 class Executive(NodeState):
-    """One node, pure."""
+    """The state machine of one node."""
 
     def __init__(
         self,
@@ -88,7 +88,7 @@ class Executive(NodeState):
         machine: Machine | None = None,
         links: Links | None = None,
     ) -> None:
-        """machine: None runs nowhere, as in the simulator.  links: of a transport that tells of them."""
+        """`machine` is None for a node that can start no processes. `links` is given by knet only."""
         self.nodeid = nodeid
         self.machine = machine or NoMachine()
         self.links = links
@@ -98,12 +98,12 @@ class Executive(NodeState):
         runtime_keys.begin(self.map, options)
         self.options = options
         self.link_up = True
-        """The network interface is there."""
+        """True while the network interface is up."""
         self.quorate = False
-        """For services: see services.base.Context."""
+        """Implements `Context.quorate`."""
         self.newest_quorum = NewestQuorum(lambda: self.now, lambda: self.options.quorum.device is not None)
-        self._readings: dict[int, Callable[[ConfigResult], None]] = {}
-        self._reading = 0
+        self._pending_reads: dict[int, Callable[[ConfigResult], None]] = {}
+        self._read_serial = 0
         self._journal_written: Callable[[str | None], None] | None = None
         self.admission = MulticastAdmission(
             GROUP_SERVICES, ADMISSION_VISITS * settings.max_messages, EXECUTIVE_OVERHEAD
@@ -111,20 +111,20 @@ class Executive(NodeState):
         self.held = None
         self.effects = []
         self.clients = {}
-        self._fewer: dict[tuple[int, Rights], int] = {}
-        """Tables of requests for those who may not ask everything, by engine and rights."""
-        self._complaints = RateLimit(LOG_INTERVAL)
+        self._restricted_tables: dict[tuple[int, Rights], int] = {}
+        """The ids of the request tables for users with limited rights, by service id and rights."""
+        self._log_limit = RateLimit(LOG_INTERVAL)
         self._alarms = Alarms()
         self.totem = Totem(settings, nodeid, ring_seq, self)
         self.core = self.totem.core
         self.services = make_services(lambda subsystem: ServiceContext(self, subsystem))
         self.statistics = cast("Cmap", self.services[Cmap.id]).stats
-        """As programs see them; the driver becomes their source."""
+        """The statistics map that clients read. The driver supplies its values."""
         self.multicasts = cast("Cpg", self.services[Cpg.id]).multicasts
         self.multicasts.evs_receivers = cast("Evs", self.services[Evs.id]).receivers
         services = self.services.values()
         self._senders = [s for s in services if type(s).token_passed is not Service.token_passed]
-        """Those to which it matters that the token has passed."""
+        """The services that override `token_passed`."""
         self._by_socket = {s.socket: s for s in self.services.values() if s.socket is not None}
         self._requests: dict[int, Mapping[int, Request]] = {n: s.requests() for n, s in self.services.items()}
         self._messages: dict[int, Mapping[int, Message]] = {n: s.messages() for n, s in self.services.items()}
@@ -147,48 +147,48 @@ class Executive(NodeState):
         runtime_keys.triggers(self.map, self._force_gather)
         self._behind_barrier = BehindBarrier(self.totem, GROUP_SERVICES)
         self._between_rings = False
-        """The transitional configuration has come, the regular one has not."""
+        """True between a transitional configuration and the following regular one."""
         self.ready = False
-        """Clients are served."""
+        """True once the node serves clients."""
         self._arrival = Arrival(nodeid, options, settings.token)
         self._has_quorum = False
         self._critical = False
 
     @property
     def served(self) -> list[str]:
-        """Names of the sockets that clients connect to."""
+        """The names of the sockets that clients connect to."""
         return list(self._by_socket)
 
     @property
     def batches(self) -> Batches:
-        """For services: see services.base.Context."""
+        """Implements `Context.batches`."""
         return self
 
-    # ------------------------------------------------------------- doors
+    # ------------------------------------------------------------- inputs from the driver
 
     def start(self, now: float) -> None:
-        """The network is up."""
+        """Start the services and Totem, once the network is up."""
         self.now = self.core.now = now
         for service in self.services.values():
             service.start()
         self._arrival.begin(now)
-        self.call_later(self._arrival.next_look(now), self._look_around)
+        self.call_later(self._arrival.next_check(now), self._check_arrival)
         self.totem.start(now)
 
     def receive(self, frames: Sequence[tuple[bytes, str]], now: float) -> None:
-        """Frames from the network and their senders' names, in order."""
+        """Process received frames in order. Each comes with the name of its sender."""
         self.now = self.core.now = now
         self.totem.receive(frames, now)
 
     def without_stale(
         self, frames: Sequence[tuple[bytes, str]], now: float
     ) -> Sequence[tuple[bytes, str]]:
-        """Of many frames those worth receiving, before they are received in parts."""
+        """Filter obsolete frames out of a backlog, before the backlog is processed in batches."""
         self.now = self.core.now = now
         return self.totem.without_stale(frames, now)
 
     def handle_timer(self, now: float) -> None:
-        """Run what is due."""
+        """Run the timers that are due."""
         self.now = self.core.now = now
         self.totem.handle_timer(now)
         if self.alarm_at <= now:
@@ -197,30 +197,30 @@ class Executive(NodeState):
             self._ask_for_token()
 
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm:
-        """A service's timer."""
+        """Implements `Context.call_later`."""
         alarm = self._alarms.start(self.now + delay, callback)
         self.alarm_at = self._alarms.next()
         return alarm
 
     def program_event(self, event: ProgramEvent, now: float) -> None:
-        """What came of something that was asked of `machine.programs`."""
+        """Pass on the result of a request to `machine.programs`."""
         self.now = self.core.now = now
         for service in self.services.values():
             service.program_event(event)
         self._ask_for_token()
 
     def interface_up(self, now: float) -> None:
-        """The network interface came back: look for the others at once."""
+        """Note that the network interface is up again, and look for the other nodes at once."""
         self.now = self.core.now = now
         self.link_up = True
         self.totem.interface_up(now)
 
     def interface_down(self) -> None:
-        """The network interface has gone."""
+        """Note that the network interface is down."""
         self.link_up = False
 
     def prepare_leave(self, now: float) -> bool:
-        """Before leave(): have services send what the others need of them; is there anything?"""
+        """Let the services send their final messages before `leave`. Return True if there are any."""
         self.now = self.core.now = now
         sent = [service.leaving() for service in self.services.values()]
         self._ask_for_token()
@@ -228,23 +228,23 @@ class Executive(NodeState):
 
     @property
     def is_stopping_processes(self) -> bool:
-        """After prepare_leave(): others may start what runs here when it has ended."""
+        """True after `prepare_leave` while a service is still stopping local processes."""
         return any(service.is_stopping_processes for service in self.services.values())
 
     @property
     def has_unsent(self) -> bool:
-        """Messages wait for the token."""
+        """True while messages wait for the token."""
         return self.totem.packer.staged or self.totem.frames_waiting() > 0 or self._behind_barrier.waiting
 
     def leave(self, now: float) -> None:
-        """Say goodbye to the ring."""
+        """Send the leave message to the ring."""
         self.now = self.core.now = now
         self.totem.leave(now)
 
     def take_effects(self) -> list[ExecutiveEffect]:
-        """Everything to be carried out, in order."""
+        """Return all pending effects, in order."""
         if self.core.loopback_queue:
-            self._hear_itself()
+            self._deliver_loopback()
         if (writing := self.take_journal_step()) is not None:
             self.emit(writing)
         self.multicasts.batch = None
@@ -258,29 +258,31 @@ class Executive(NodeState):
         effects += made
         return effects
 
-    def _hear_itself(self) -> None:
-        """In a ring of one.  A service that answers itself without end must not hold up all else."""
+    def _deliver_loopback(self) -> None:
+        """Deliver a single-node ring's own messages, with a bound in case a service answers itself for ever.
+        """
         core = self.core
         for _ in range(OWN_ANSWERS_MAX):
             self.dispatch.take_loopback()
             if not core.loopback_queue:
                 return
-        short_cut, core.take_loopback = core.take_loopback, None
+        fast_path, core.take_loopback = core.take_loopback, None
         try:
             self.dispatch.take_loopback()
         finally:
-            core.take_loopback = short_cut
+            core.take_loopback = fast_path
 
     def emit(self, effect: ExecutiveEffect) -> None:
-        """Append an effect behind those that the ring has made so far."""
+        """Append an effect after those that Totem has made so far."""
         self.collect()
-        self.multicasts.batch = None  # what comes next is behind this effect
+        self.multicasts.batch = None  # Later events must not join a batch that precedes this effect.
         self.effects.append(effect)
 
     def emit_event(self, event: EventEffect) -> None:
-        """For programs: they hear of a new membership when all services answer from the state after it.
+        """Emit a client event, or hold it back until synchronisation completes.
 
-        One place for all services, so that none of them has to know how far the others are.
+        A client thus learns of a new membership only when every service answers from the new state, and no
+        service needs to know how far the others are.
         """
         if self.held is None:
             self.emit(event)
@@ -300,30 +302,30 @@ class Executive(NodeState):
     # ------------------------------------------------------------- configuration at run time
 
     def read_configuration(self, done: Callable[[ConfigResult], None]) -> None:
-        """For services: see services.base.Context."""
-        self._reading += 1
-        self._readings[self._reading] = done
-        self.emit(ReadConfiguration(self._reading))
+        """Implements `Context.read_configuration`."""
+        self._read_serial += 1
+        self._pending_reads[self._read_serial] = done
+        self.emit(ReadConfiguration(self._read_serial))
 
-    def configuration_read(self, serial: int, findings: ConfigResult, now: float) -> None:
-        """What came of effect ReadConfiguration."""
+    def configuration_read(self, serial: int, result: ConfigResult, now: float) -> None:
+        """Pass on the result of a `ReadConfiguration` effect."""
         self.now = self.core.now = now
-        self._readings.pop(serial)(findings)
+        self._pending_reads.pop(serial)(result)
         self._ask_for_token()
 
     def write_journal(self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]) -> None:
-        """For services: see services.base.Context."""
+        """Implements `Context.write_journal`."""
         self.next_journal_step, self._journal_written = next_step, done
 
     def journal_written(self, error: str | None, now: float) -> None:
-        """What came of effect WriteJournal."""
+        """Pass on the result of a `WriteJournal` effect."""
         self.now = self.core.now = now
         done, self._journal_written = self._journal_written, None
         if done is not None:
             done(error)
 
     def reconfigure(self, new: Reconfiguration) -> None:
-        """For services: see services.base.Context."""
+        """Implements `Context.reconfigure`."""
         old, self.options = self.options, replace(new.options, votequorum=self.options.votequorum)
         try:
             self.map.set("config.totemconfig_reload_in_progress", u8(1))
@@ -338,7 +340,7 @@ class Executive(NodeState):
             self.map.set("config.reload_status", i32(CsError.LIBRARY))
             raise
         finally:
-            # As long as they are set, changes of keys are passed over, also those that programs make.
+            # While these keys are set, all key changes are ignored, including those of clients.
             try:
                 self.map.set("config.totemconfig_reload_in_progress", u8(0))
             finally:
@@ -346,7 +348,7 @@ class Executive(NodeState):
         self.emit(Reconfigured(new.world))
 
     def change_settings(self, settings: Settings, now: float) -> None:
-        """Keys of totem. in the map were changed by a program."""
+        """Apply the `totem.*` keys that a client has changed in cmap."""
         self.now = self.core.now = now
         self._take_settings(settings)
 
@@ -369,7 +371,7 @@ class Executive(NodeState):
     # ------------------------------------------------------------- clients
 
     def client_admit(self, service: str, pid: int, uid: int, gid: int) -> int:
-        """0, or the errno a client is refused with."""
+        """Return 0 to accept a client, or the errno with which to refuse it."""
         if not self.ready:
             return errno.EAGAIN
         if service not in self._by_socket:
@@ -380,32 +382,34 @@ class Executive(NodeState):
         if uid == 0 or gid == 0 or (not rights and runtime_keys.is_admitted(self.map, uid, gid)):
             return 0
         key = f"denied {uid}:{gid}"
-        if self._complaints.allow(key, self.now) is not None:
+        if self._log_limit.allow(key, self.now) is not None:
             advice = (
                 f"To allow it, add `uidgid {{ uid: {uid} }}` to corosync.conf or a file in uidgid.d and"
-                f" reload; until the next start `corosync-cmapctl -s uidgid.uid.{uid} u8 1` does."
+                f" reload, or run `corosync-cmapctl -s uidgid.uid.{uid} u8 1`, which lasts until a restart."
             )
             if rights:
-                advice = f"Section rights allows this user only to {', '.join(sorted(rights))}."
+                advice = f"The rights section grants this user only: {', '.join(sorted(rights))}."
             text = f"Denied connection attempt from {uid}:{gid} (process {pid}, service {service})."
             self.emit(Log("MAIN", LOG_ERR, f"{text} {advice}"))
         return errno.EACCES
 
     def _rights(self, uid: int, gid: int) -> Rights:
-        """None of somebody who may do everything, or nothing."""
+        """Return a user's limited rights. The set is empty if the user has full access or none."""
         return rights_of(self.options.rights, uid, gid) if uid != 0 and gid != 0 else frozenset()
 
     def _restricted(self, engine: Service, rights: Rights) -> Service:
         if not rights:
             return engine
-        number = self._fewer.setdefault((engine.id, rights), FIRST_RESTRICTED + len(self._fewer))
+        number = self._restricted_tables.setdefault(
+            (engine.id, rights), FIRST_RESTRICTED + len(self._restricted_tables)
+        )
         if number not in self._requests:
             refuse = lambda client: self._refuse(client.id, CsError.ACCESS)  # noqa: E731
-            self._requests[number] = fewer(self._requests[engine.id], rights, engine.socket or "", refuse)
+            self._requests[number] = restrict(self._requests[engine.id], rights, engine.socket or "", refuse)
         return cast("Service", Restricted(engine, number))
 
     def client_opened(self, client_id: int, service: str, pid: int, uid: int, gid: int) -> None:
-        """A client was let in."""
+        """Register a client that was accepted."""
         client = Client(client_id, pid, uid, gid)
         engine = self._by_socket[service]
         self.clients[client_id] = (client, self._restricted(engine, self._rights(uid, gid)))
@@ -413,7 +417,7 @@ class Executive(NodeState):
         self.statistics.connection_changed(client_id, TrackEvent.ADD)
 
     def client_closed(self, client_id: int, now: float) -> None:
-        """A client has gone."""
+        """Unregister a client that has disconnected."""
         self.now = self.core.now = now
         client, engine = self.clients.pop(client_id)
         engine.disconnected(client)
@@ -421,10 +425,10 @@ class Executive(NodeState):
         self._ask_for_token()
 
     def client_requests(self, client_id: int, messages: list[bytes], first: int, now: float) -> int:
-        """A client's requests from `messages[first]` on, in order; how many were taken.
+        """Handle a client's requests from `messages[first]` on, and return how many were taken.
 
-        Ordinary multicasts are taken together, any other request alone.  0: there is no room for the
-        next one.
+        Plain multicasts are taken as a batch, and any other request alone. Zero means that the next request
+        has to wait.
         """
         self.now = self.core.now = now
         known = self.clients.get(client_id)
@@ -442,15 +446,15 @@ class Executive(NodeState):
         return 1
 
     def take_multicasts(self, head: bytes, messages: list[bytes], first: int) -> int:
-        """The ordinary ones in front, as far as there is room by the rules of `has_room_for`."""
+        """Take the leading plain multicasts, as many as `has_room_for` would allow."""
         if self.sync.running:
             return 0
         return self.admission.take(self.totem, head, messages, first)
 
     def has_room_for(self, service: str, message: bytes) -> bool:
-        """May this request be handed in now?  Otherwise it waits in the client's ring, nothing is lost.
+        """Return True if a request can be handled now. Otherwise it stays in the client's ring.
 
-        One that would never fit has to come in, to be refused.
+        A request that would never fit is accepted here, so that it gets an error.
         """
         request = self._request(self._by_socket[service], message)
         if request is None or len(message) >= EXECUTIVE_MESSAGE_MAX:
@@ -460,7 +464,7 @@ class Executive(NodeState):
         return not self.sync.running and self.admission.has_room(self.totem.core, len(message))
 
     def client_request(self, client_id: int, message: bytes, now: float) -> None:
-        """One request, header included."""
+        """Validate and handle one request, which includes its header."""
         self.now = self.core.now = now
         known = self.clients.get(client_id)
         if known is None:
@@ -496,7 +500,7 @@ class Executive(NodeState):
         self.emit(Respond(client_id, RESPONSE_HEADER.pack(ResponseHeader(0, RESPONSE_HEADER.size, error))))
 
     def flow_level(self) -> int:
-        """For the clients of all services: 0 go, 2 stop multicasts (docs/protocol/ipc.md 3.6)."""
+        """Return the flow control level for all clients: 0 is go, 2 is stop (docs/protocol/ipc.md 3.6)."""
         fill = self.totem.queue_fill()
         if fill >= QUEUE_CRITICAL_PERCENT:
             self._critical = True
@@ -505,17 +509,17 @@ class Executive(NodeState):
         return 2 if self._critical or self.sync.running else 0
 
     def counters(self) -> Iterator[tuple[str, int]]:
-        """Statistics of the services and the links, as keys and numbers."""
+        """Yield the statistics of the links and the services as keys and values."""
         if self.links is not None:
             yield from self.links.counters()
         for service in self.services.values():
             for name, number in service.counters().items():
                 yield f"stats.{service.subsystem.lower()}.{name}", number
 
-    # ------------------------------------------------------------- Totem's upper layer
+    # ------------------------------------------------------------- called by Totem
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
-        """A message in total order."""
+        """Dispatch a message that Totem delivers in total order."""
         if group == GROUP_SERVICES:
             if not self.dispatch.message(nodeid, message):
                 self.complain(nodeid, message)
@@ -523,7 +527,7 @@ class Executive(NodeState):
             self.sync.deliver(nodeid, message)
 
     def configuration(self, change: Configuration) -> None:
-        """A configuration change in total order."""
+        """Pass on a configuration change that Totem delivers in total order."""
         self._between_rings = change.transitional
         self._behind_barrier.submit()
         if self.held is None:
@@ -535,7 +539,7 @@ class Executive(NodeState):
         self.sync.configuration(change)
 
     def token_passed(self) -> None:
-        """The token went by."""
+        """Let synchronisation and the services send, because the token has just visited this node."""
         self.sync.token_passed()
         for service in self._senders:
             service.token_passed()
@@ -548,7 +552,7 @@ class Executive(NodeState):
                 return
 
     def complain(self, nodeid: int, message: bytes) -> None:
-        """About an executive message that no service takes; of a service that we do not have it is none."""
+        """Log a message that has no handler, unless it belongs to a service that this node does not run."""
         if len(message) < EXEC_HEADER.size:
             self.anomaly(nodeid, f"executive message of {len(message)} bytes")
             return
@@ -558,10 +562,10 @@ class Executive(NodeState):
             self.anomaly(nodeid, f"message {function} of service {service} with {len(message)} bytes")
 
     def multicast(self, parts: Sequence[bytes], *, safe: bool, tentative: bool = False) -> bool:
-        """For services: see services.base.Context.
+        """Implements `Context.multicast`.
 
-        There is no room between two rings: what is sent then goes to the new one before its services agree,
-        and overtakes what this node had sent before and others have yet to get.
+        Sending is refused between two rings. Such a message would go to the new ring before its services are
+        synchronised, and would overtake earlier messages of this node that others have not received yet.
         """
         if self._between_rings:
             return False
@@ -573,14 +577,14 @@ class Executive(NodeState):
         return taken
 
     def cancel_multicast(self, parts: Sequence[bytes]) -> bool:
-        """For services: see services.base.Context."""
+        """Implements `Context.cancel_multicast`."""
         if not self.totem.take_back(GROUP_SERVICES, parts):
             return False
         self._traffic.sent[_ident(parts[0])[0]] -= 1
         return True
 
     def decide_quorum(self, quorate: bool) -> None:
-        """For services: see services.base.Context.  Who may yet find others has none, whatever it expects."""
+        """Implements `Context.decide_quorum`. A node that is still looking for its peers is never quorate."""
         self._has_quorum = quorate
         quorate = quorate and self.ready
         if quorate != self.quorate:
@@ -588,18 +592,18 @@ class Executive(NodeState):
             for service in self.services.values():
                 service.quorum_changed()
 
-    # ------------------------------------------------------------- surroundings of Sync
+    # ------------------------------------------------------------- called by Sync
 
     def multicast_sync(self, message: bytes) -> bool:
-        """To group "sync"."""
+        """Multicast a message to the Totem group "sync"."""
         return self.totem.submit(GROUP_SYNC, [message])
 
     def call_when_token_passed(self) -> None:
-        """token_passed() is wanted."""
+        """Ask Totem to call `token_passed` after the next token visit."""
         self.totem.call_when_token_passed()
 
     def on_synchronised(self) -> None:
-        """All services are in step: serve the clients."""
+        """Resume serving clients, because all services are synchronised."""
         self._behind_barrier.submit()
         self.totem.synchronised()
         self.core.widen(self.sync.all_run_aisexec)
@@ -623,22 +627,22 @@ class Executive(NodeState):
         self.ready = True
         self.decide_quorum(self._has_quorum)
 
-    def _look_around(self) -> None:
-        """Until programs are served."""
+    def _check_arrival(self) -> None:
+        """Poll until the startup wait is over."""
         if self.ready:
             return
         if not self.sync.running and self._has_arrived():
             self._arrive()
             self.emit(READY)
         else:
-            self.call_later(self._arrival.next_look(self.now), self._look_around)
+            self.call_later(self._arrival.next_check(self.now), self._check_arrival)
 
     def reached_limit(self, client_id: int) -> None:
-        """A program was told NO_RESOURCES, which looks here for the reason."""
+        """Log that a client got NO_RESOURCES. The client's error message refers to this log."""
         client, engine = self.clients[client_id]
-        if self._complaints.allow(f"limit {engine.id} {client.pid}", self.now) is not None:
-            what = f"Process {client.pid} got NO_RESOURCES from {engine.subsystem}"
-            text = f"{what}: it, or all programs together, have as much open or waiting as there may be"
+        if self._log_limit.allow(f"limit {engine.id} {client.pid}", self.now) is not None:
+            what = f"Process {client.pid} reached a limit of {engine.subsystem} and got NO_RESOURCES"
+            text = f"{what}: it has, or all clients together have, too many open objects or pending requests"
             self.emit(Log("MAIN", LOG_WARNING, text))
 
     def refuse_outdated(self, nodeid: int) -> None:
@@ -651,7 +655,7 @@ class Executive(NodeState):
             came_along=len(sync.came_along),
             members=len(self.totem.members),
         )
-        if self._complaints.allow(f"outdated {nodeid}", self.now) is not None:
+        if self._log_limit.allow(f"outdated {nodeid}", self.now) is not None:
             self.emit(Log("MAIN", LOG_ERR, outdated.explanation(nodeid, expelled=expelled)))
         if expelled:
             self.totem.submit(GROUP_SERVICES, [outdated.kill_message(nodeid)])
@@ -659,21 +663,21 @@ class Executive(NodeState):
             self.emit(Shutdown(f"node {nodeid} runs an outdated release", ExitCode.INIT_SERVICES, True))
 
     def anomaly(self, nodeid: int, text: str) -> None:
-        """A node sent something that cannot be used: logged once per node and interval."""
-        if self._complaints.allow(f"node {nodeid}", self.now) is not None:
+        """Log an invalid message, at most once for each node and interval."""
+        if self._log_limit.allow(f"node {nodeid}", self.now) is not None:
             self.emit(Log("MAIN", LOG_WARNING, f"Dropped from node {nodeid}: {text}"))
 
 
 FIRST_RESTRICTED = 1 << 16
-"""Number of the first table of requests that is no service's."""
+"""The id of the first restricted request table. It is above all service ids."""
 
 _ident = struct.Struct("<i").unpack_from
-"""Of an executive message; it begins with it."""
+"""Reads the id with which an executive message begins."""
 
 READY = Log("MAIN", LOG_NOTICE, "Completed service synchronization, ready to provide service.")
 
 CPG_MCAST_ID = exec_id(Cpg.id, MCAST)
 
 EXECUTIVE_OVERHEAD = 2048
-"""Bytes that an executive message may be longer than the request it comes from."""
+"""The number of bytes by which an executive message may exceed the request that it comes from."""
 

@@ -1,21 +1,21 @@
-"""What comes before a node's goodbye: services send what the others need, and programs end."""
+"""The steps before a node leaves the ring: the services send final messages and stop their processes."""
 
 from __future__ import annotations
 
 from aisexec.node.executive import Executive
 
 PROGRAMS_END_TIMEOUT = 60.0
-"""Seconds that programs of amf.conf have to end when the executive does; then the guard kills them."""
+"""The seconds that the services of amf.conf get to stop at shutdown. After that, the guard kills them."""
 
 LEAVE_FLUSH_TIMEOUT = 1.0
-"""Seconds that the token gets to fetch what services have to send before the node leaves."""
+"""The seconds to wait for the token to take the services' final messages."""
 
 LEAVE_POLL = 0.01
-"""Seconds between two looks at whether all that is done."""
+"""The seconds between two calls of `Leaving.over`."""
 
 
 class Leaving:
-    """Begun when the node is told to stop; executive.leave() may follow when it is `over`."""
+    """A shutdown in progress. The driver calls `Executive.leave` once it is over."""
 
     def __init__(
         self, executive: Executive, now: float, programs_end_timeout: float = PROGRAMS_END_TIMEOUT
@@ -26,7 +26,7 @@ class Leaving:
         self._flush_until = now + LEAVE_FLUSH_TIMEOUT
 
     def over(self, now: float) -> bool:
-        """Asked every LEAVE_POLL seconds; a ring that has no token just now does not keep us."""
+        """Return True if the node may leave. A missing token delays this by LEAVE_FLUSH_TIMEOUT at most."""
         executive = self._executive
         if not self._sends:
             return True

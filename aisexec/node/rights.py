@@ -1,4 +1,4 @@
-"""What programs of users may ask for that are named in section rights{}, and in no other way admitted."""
+"""Limits the requests of the users and groups that the `rights` section of corosync.conf names."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ LOOK: Final[Mapping[str, frozenset[int] | None]] = {
         {VotequorumRequest.GETINFO, VotequorumRequest.TRACKSTART, VotequorumRequest.TRACKSTOP}
     ),
 }  # fmt: skip
-"""By the service's socket."""
+"""The read-only requests, by the service's socket name."""
 
 ALLOWED: Final[Mapping[Right, Mapping[str, frozenset[int] | None]]] = {
     Right.LOOK: LOOK,
@@ -54,17 +54,17 @@ Rights = frozenset[Right]
 
 
 def rights_of(named: Mapping[Right, Named], uid: int, gid: int) -> Rights:
-    """None: he is not named."""
+    """Return the rights of a user and group. The set is empty if neither is named."""
     return frozenset(right for right, one in named.items() if uid in one.uids or gid in one.gids)
 
 
 def may_connect(rights: Rights, service: str) -> bool:
-    """Is there anything that he may ask there?"""
+    """Return True if these rights allow any request to the service."""
     return any(service in ALLOWED[right] for right in rights)
 
 
 class Restricted:
-    """An engine, for those who may not ask it everything: its id is that of a table with fewer requests."""
+    """Stands in for a service towards a client with limited rights. Its id selects a restricted table."""
 
     def __init__(self, engine: Service, number: int) -> None:
         self.id = number
@@ -74,17 +74,17 @@ class Restricted:
         self.disconnected = engine.disconnected
 
 
-def fewer(
+def restrict(
     requests: Mapping[int, Request], rights: Rights, service: str, refuse: Callable[[Client], Any]
 ) -> dict[int, Request]:
-    """Those that these rights do not allow are refused."""
+    """Return a copy of a request table that refuses the requests which these rights do not allow."""
     tables = [ALLOWED[right][service] for right in rights if service in ALLOWED[right]]
 
     def refused(client: Client, message: bytes) -> None:
         refuse(client)
 
     def silent(client: Client, message: bytes) -> None:
-        """Nobody waits for an answer."""
+        """Drop the request, because the client does not wait for an answer."""
 
     def allowed(number: int) -> bool:
         return any(table is EVERYTHING or number in table for table in tables)

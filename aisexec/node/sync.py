@@ -1,11 +1,9 @@
-"""Bringing the services of merged nodes to one state, one service after the other.
+"""Synchronises the services after a membership change, one service at a time (docs/protocol/totem.md 12).
 
-docs/protocol/totem.md 12.
-
-After each regular configuration every member multicasts the list of its services.  All members then
-run the union of the lists in order: a member that lacks a service only sends its barrier.  A barrier
-says that a member has sent all it has to say for the present service; when all barriers are in, that
-service is activated everywhere at the same place in the total order.
+After each regular configuration, every member multicasts the list of its services. All members then go
+through the union of the lists in order. A member sends a barrier when it has sent all its state for the
+current service, or at once if it lacks the service. When all barriers are delivered, the service is activated
+on every member at the same point in the total order.
 """
 
 from __future__ import annotations
@@ -32,57 +30,57 @@ from aisexec.totem.types import Configuration, RingId
 
 
 class State(Enum):
-    """Where a synchronisation stands."""
+    """The phase of synchronisation."""
 
     IDLE = "idle"
     BUILDING = "waiting for the members' service lists"
     PROCESSING = "processing a service"
 
 
-class Surroundings(Protocol):
-    """What synchronisation needs of the executive."""
+class SyncHost(Protocol):
+    """The part of the executive that synchronisation uses."""
 
     ready: bool
-    """Programs are served here."""
+    """True once this node serves clients."""
 
     def multicast_sync(self, message: bytes) -> bool:
-        """Send to group "sync"; False when there is no room."""
+        """Multicast to the Totem group "sync". Return False if the send queue is full."""
 
     def call_when_token_passed(self) -> None:
-        """Sync.token_passed() is wanted after the next token."""
+        """Arrange for `Sync.token_passed` to be called after the next token visit."""
 
     def on_synchronised(self) -> None:
-        """All services are in step."""
+        """Handle the completion of synchronisation."""
 
     def anomaly(self, nodeid: int, text: str) -> None:
-        """A member sent something that cannot be used."""
+        """Log an invalid message from a member."""
 
 
 class Sync(SyncState):
-    """One node's part in it."""
+    """The synchronisation state machine of one node."""
 
-    def __init__(self, surroundings: Surroundings, services: Sequence[Service]) -> None:
-        self._out = surroundings
+    def __init__(self, host: SyncHost, services: Sequence[Service]) -> None:
+        self._out = host
         self._own = {service.id: service for service in sorted(services, key=lambda s: s.id) if service.syncs}
         assert all(0 <= number < SERVICES_COUNT_MAX for number in self._own)
         self.running = True
         self.last_barrier_sent = False
-        """Our last barrier is on its way."""
+        """True from sending the barrier of the last service until synchronisation completes."""
         self.aisexec_members: frozenset[int] = frozenset()
-        """Members of the last service lists that are executives of our kind, not corosync."""
+        """The members that run aisexec and not corosync, according to their service lists."""
         self.serving: frozenset[int] = frozenset()
-        """Those that had programs to serve before, corosync included: they know what there is."""
+        """The members that already served clients, and so have the cluster's state. Corosync nodes count."""
         self.came_along: frozenset[int] = frozenset()
         """The members that were in our previous ring, this node included."""
         self._transitional: frozenset[int] = frozenset()
-        self._having: dict[int, frozenset[int]] = {}
+        self._members_by_service: dict[int, frozenset[int]] = {}
         self._state = State.IDLE
         self._ring_id: RingId | None = None
         self._members: tuple[int, ...] = ()
-        # By service: who came along from the ring in which it was last brought in step.
+        # For each service, the members that have been with us since it was last synchronised.
         self._trans: dict[int, tuple[int, ...]] = dict.fromkeys(self._own, ())
-        self._in_step = set(self._own)
-        self._ever_in_step: set[int] = set()
+        self._synchronised = set(self._own)
+        self._ever_synchronised: set[int] = set()
         self._received: set[int] = set()
         self._order: list[int] = []
         self._index = 0
@@ -91,24 +89,25 @@ class Sync(SyncState):
     # Configurations.
 
     def configuration(self, change: Configuration) -> None:
-        """In total order, transitional and regular."""
+        """Abort any synchronisation in progress. A regular configuration starts a new one."""
         if change.transitional:
             self.running = True
             self._abort()
             self._transitional = frozenset(change.members)
-            self._came_along(change.members)
+            self._narrow_transitional_sets(change.members)
         else:
             self._abort()
             self._begin(change)
 
-    def _came_along(self, members: tuple[int, ...]) -> None:
-        """Who was away since a service was last in step has missed something, even if back by now.
+    def _narrow_transitional_sets(self, members: tuple[int, ...]) -> None:
+        """Narrow each service's transitional set to the members that have never been away since it
+        synchronised.
 
-        corosync only looks at the last change, and so does not notice when that one's
-        synchronisation was cut short.
+        Corosync looks at the last change only, and so misses a member that was away while the previous
+        synchronisation was aborted.
         """
         for number, before in self._trans.items():
-            known = members if number in self._in_step else before
+            known = members if number in self._synchronised else before
             self._trans[number] = tuple(n for n in members if n in known)
 
     def _begin(self, change: Configuration) -> None:
@@ -117,11 +116,11 @@ class Sync(SyncState):
         self._members = change.members
         self._received = set()
         self.aisexec_members = self.serving = frozenset()
-        self._having = {}
+        self._members_by_service = {}
         self._order = list(self._own)
         self._state = State.BUILDING
         self.came_along = self._transitional & set(change.members)
-        self._in_step -= self._ever_in_step
+        self._synchronised -= self._ever_synchronised
         self._send(self._send_service_build)
         for number, service in self._own.items():
             trans = [n for n in self._trans[number] if n in change.members]
@@ -143,29 +142,29 @@ class Sync(SyncState):
 
     @property
     def all_run_aisexec(self) -> bool:
-        """No corosync is among the members."""
+        """True if no member runs corosync."""
         return self.aisexec_members.issuperset(self._members)
 
     def members_with(self, service: int) -> frozenset[int]:
-        """Companions that have this service: not those of a version before it."""
-        return self.aisexec_members & self._having.get(service, frozenset())
+        """Return the aisexec members whose service list includes this service."""
+        return self.aisexec_members & self._members_by_service.get(service, frozenset())
 
     # Messages.
 
     def deliver(self, nodeid: int, message: bytes) -> None:
-        """A message of group "sync", in total order."""
+        """Handle a message of the Totem group "sync"."""
         if len(message) < EXEC_HEADER.size:
             self._out.anomaly(nodeid, f"sync message of {len(message)} bytes")
             return
         kind = EXEC_HEADER.unpack(message).id
         if kind == SyncMessage.SERVICE_BUILD and len(message) >= SERVICE_BUILD.size:
-            self._service_build(nodeid, SERVICE_BUILD.unpack(message))
+            self._on_service_build(nodeid, SERVICE_BUILD.unpack(message))
         elif kind == SyncMessage.BARRIER and len(message) >= BARRIER.size:
             self._barrier(nodeid, BARRIER.unpack(message))
         else:
             self._out.anomaly(nodeid, f"sync message {kind} of {len(message)} bytes")
 
-    def _service_build(self, nodeid: int, build: ServiceBuild) -> None:
+    def _on_service_build(self, nodeid: int, build: ServiceBuild) -> None:
         if self._state is not State.BUILDING or build.ring_id != self._ring_id:
             return
         if not 0 <= build.service_list_entries <= SYNC_SERVICES_MAX:
@@ -175,7 +174,7 @@ class Sync(SyncState):
             if not 0 <= number < SERVICES_COUNT_MAX:
                 self._out.anomaly(nodeid, f"service {number} in a service list, limit {SERVICES_COUNT_MAX}")
                 continue
-            self._having[number] = self._having.get(number, frozenset()) | {nodeid}
+            self._members_by_service[number] = self._members_by_service.get(number, frozenset()) | {nodeid}
             if number not in self._order:
                 self._order.append(number)
         arriving = False
@@ -196,8 +195,8 @@ class Sync(SyncState):
         service = self._own.get(self._order[self._index])
         if service is not None:
             service.sync_activate()
-            self._in_step.add(service.id)
-            self._ever_in_step.add(service.id)
+            self._synchronised.add(service.id)
+            self._ever_synchronised.add(service.id)
         if self._index + 1 < len(self._order):
             self._start(self._index + 1)
             return
@@ -219,13 +218,13 @@ class Sync(SyncState):
         self._send(self._process)
 
     def token_passed(self) -> None:
-        """A step at a time, so that the token is never held up by a service."""
+        """Run one step for each token visit, so that no service holds up the token."""
         step, self._unsent = self._unsent, None
         if step is not None and not step():
             self._send(step)
 
     def _send(self, step: Callable[[], bool]) -> None:
-        """Try `step` after the next token, and again until it succeeds."""
+        """Run `step` after the next token visit, and again after each visit until it succeeds."""
         if step == self._send_service_build and step():
             return
         self._unsent = step

@@ -1,6 +1,6 @@
-"""What a service engine is: requests of local programs in, executive messages out, and back again.
+"""The interface of a service: it turns client requests into executive messages, and those into replies.
 
-Services are pure: what they do to the world goes through the `Context` they are given.
+Services do no I/O. They act only through the `Context` that they are given.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from aisexec_ipc.layout import Buffer
 
 
 class Client(NamedTuple):
-    """A connected program.  `id` is unique for the life of the executive."""
+    """A connected client process. Its `id` is never reused while the executive runs."""
 
     id: int
     pid: int
@@ -32,167 +32,169 @@ class Client(NamedTuple):
 
 
 class Context(Protocol):
-    """What a service may do.  Implemented by the executive."""
+    """Everything that a service can ask of the executive."""
 
     @property
     def nodeid(self) -> int:
-        """Our node."""
+        """The id of this node."""
 
     @property
     def now(self) -> float:
-        """Seconds on the monotonic clock."""
+        """The monotonic time in seconds."""
 
     @property
     def wall_time(self) -> int:
-        """Nanoseconds since 1970 by this computer's clock, which may jump."""
+        """The wall clock in nanoseconds since 1970. It may jump."""
 
     @property
     def boot_time(self) -> int:
-        """When this computer was started, in nanoseconds since 1970."""
+        """The time at which this machine booted, in nanoseconds since 1970."""
 
     @property
     def host_name(self) -> str:
-        """This computer's name."""
+        """The host name of this machine."""
 
     @property
     def machine(self) -> Machine:
-        """The computer."""
+        """The interface to this machine's processes, files and hardware."""
 
     @property
     def map(self) -> Icmap:
-        """The executive's configuration map."""
+        """The configuration map (cmap)."""
 
     @property
     def options(self) -> ExecutiveOptions:
-        """The configuration in force."""
+        """The configuration that is in effect."""
 
     @property
     def members(self) -> Sequence[int]:
-        """Nodeids of the installed ring."""
+        """The node ids of the current ring."""
 
     @property
     def aisexec_members(self) -> frozenset[int]:
-        """Those of the members that run this executive and not corosync, ourselves included."""
+        """The members that run aisexec and not corosync, this node included."""
 
     def members_with(self, service: int) -> frozenset[int]:
-        """Those of the companions that have this service, too, and take part in its synchronisation."""
+        """Return the aisexec members that run this service and take part in its synchronisation."""
 
     @property
     def ring_ended_at(self) -> float:
-        """When we had the token of the ring before this one for the last time, by `now`."""
+        """The time at which this node last held the token of the previous ring."""
 
     @property
     def rotation_began_at(self) -> float:
-        """When we had the token that all other members have had since, by `now`.
+        """The start of the last complete token rotation: every other member has held the token since.
 
-        What is counted from then on is no longer than what they count from their last token with us, also
-        if this node has stood still and now reads what had come before."""
+        A lease that is counted from this time ends no later than the other members assume, even if this node
+        was paused and is now reading old frames.
+        """
 
     @property
     def last_rotation_at(self) -> float:
-        """What that was when the ring before this one ended."""
+        """The value that `rotation_began_at` had when the previous ring ended."""
 
     @property
     def is_up_to_date(self) -> bool:
-        """No message that all members have got was delivered elsewhere and not here."""
+        """True if this node has delivered every safe message that another member may have delivered."""
 
     @property
     def quorate(self) -> bool:
-        """A quorum provider says that this partition may act; False without one."""
+        """True if the quorum provider reports quorum. It is False without a provider."""
 
     @property
     def newest_quorum(self) -> NewestQuorum:
-        """Which of two rings with quorum was the later one."""
+        """The counter that tells which of two quorate rings was the later one."""
 
     @property
     def mtu(self) -> int:
-        """Bytes of a frame's content, as corosync counts them."""
+        """The payload size of a frame in bytes, as corosync counts it."""
 
     @property
     def others_are_stopping_processes(self) -> bool:
-        """Another service does, as this node is about to leave: see Service.ends_programs."""
+        """True if this node is shutting down and another service is still stopping processes."""
 
     @property
     def link_up(self) -> bool:
-        """The network interface is there."""
+        """True while the network interface is up."""
 
     @property
     def links(self) -> Links | None:
-        """Redundant links to the other nodes, where the transport has them."""
+        """The redundant links to the other nodes, if the transport has any."""
 
     def reaches(self, nodeid: int) -> bool:
-        """Do we hear this node, member already or not?"""
+        """Return True if frames from this node arrive here, whether or not it is a member."""
 
     def read_configuration(self, done: Callable[[ConfigResult], None]) -> None:
-        """Read and check the configuration file beside the loop; `done` is called later."""
+        """Read and check the configuration file outside the event loop, and call `done` with the result."""
 
     def reconfigure(self, reconfiguration: Reconfiguration) -> None:
-        """Let it take effect: Totem's settings, the map's keys, all services, then the world outside."""
+        """Apply a configuration to Totem, cmap, all services and finally the driver."""
 
     def reopen_logs(self, client: int, done: bytes, failed: bytes) -> None:
-        """Open the log files anew and answer the client with one or the other."""
+        """Reopen the log files, and answer the client with `done` or `failed`."""
 
     def multicast(self, parts: Sequence[bytes], *, safe: bool = False) -> bool:
-        """Send an executive message, header first, to all nodes and ourselves, in total order.
+        """Send an executive message, header first, to all members in total order. This node gets it too.
 
-        False when the send queue has no room.
+        Return False if the send queue has no room.
         """
 
     def multicast_tentatively(self, parts: Sequence[bytes]) -> bool:
-        """As `multicast`, of something that may be taken back in a moment."""
+        """Like `multicast`, but delay the message briefly so that it can be cancelled."""
 
     def cancel_multicast(self, parts: Sequence[bytes]) -> bool:
-        """Unsay what was multicast last; False when it may be on its way, or something was said after it."""
+        """Cancel the last multicast. Return False if it may have been sent, or another one has followed it.
+        """
 
     def respond(self, client: int, message: bytes) -> None:
         """Answer a synchronous request."""
 
     def event(self, client: int, *parts: Buffer) -> None:
-        """Send an event; never blocks and never loses one.
+        """Send an event to a client. This never blocks and never drops the event.
 
-        After a ring change it leaves when all services are in step.
+        After a membership change, events are held back until synchronisation completes.
         """
 
     def event_at_once(self, client: int, *parts: Buffer) -> None:
-        """Send one that the synchronisation itself waits for to be heard."""
+        """Send an event without waiting for synchronisation to complete."""
 
     def event_to_all(self, clients: Sequence[int], *parts: Buffer) -> None:
-        """Send the same event to many."""
+        """Send the same event to several clients."""
 
     def close(self, client: int, reason: str) -> None:
-        """Close a client that broke the rules; logged."""
+        """Disconnect a client that violated the protocol, and log the reason."""
 
     def log(self, priority: int, text: str) -> None:
-        """A line under the service's subsystem."""
+        """Log a line under the service's subsystem tag."""
 
     def call_later(self, delay: float, callback: Callable[[], None]) -> Alarm:
-        """Have `callback` called in `delay` seconds, unless the alarm is cancelled before."""
+        """Call `callback` in `delay` seconds, unless the returned alarm is cancelled first."""
 
     def report_node_off(self, nodeid: int) -> None:
-        """It is certain that this node can do nothing any more: Service.node_off() of all."""
+        """Tell all services that a node is known to be powered off."""
 
     def report_device_vote(self, votes: bool) -> None:
-        """The quorum device has said whether it votes for this node: Service.device_voted() of all."""
+        """Tell all services whether the quorum device votes for this node."""
 
     def decide_quorum(self, quorate: bool) -> None:
-        """The quorum provider's verdict, for all services."""
+        """Publish the quorum provider's decision to all services."""
 
     def want_token(self) -> None:
-        """Have Service.token_passed() called after the next visit of the token."""
+        """Arrange for `Service.token_passed` to be called after the next token visit."""
 
     def store_expected_votes(self, votes: int) -> None:
-        """Keep the number over restarts."""
+        """Persist the number of expected votes."""
 
     def write_journal(self, next_step: Callable[[], Step | None], done: Callable[[str | None], None]) -> None:
-        """Carry out what aisexec.journal.journal wants next; `done` is called later, with what went wrong.
+        """Carry out the journal's next step, and later call `done` with the error text or None.
 
-        `next_step` is asked when all that has come has been delivered, so that it shares a commit; if there
-        is none, `done` is not called.  One at a time.  What the files held at the start is in
-        `machine.journal()`.
+        `next_step` is called after all received messages have been delivered, so that they share one commit.
+        If it returns None, `done` is not called. Only one step is in flight at a time. `machine.journal()`
+        returns what the files held at startup.
         """
 
     def expect_exit(self, nodeid: int, by: str) -> None:
-        """Another node has been ordered to end at once: the log tells it when it is missed."""
+        """Note that another node was told to exit, so that the log can explain its absence."""
 
     def refuse_outdated(self, nodeid: int) -> None:
         """Report that a member's synchronisation message has the encoding of a release before 1.3.4.
@@ -202,49 +204,49 @@ class Context(Protocol):
         """
 
     def shut_down(self, reason: str, exit_code: int, *, leave: bool) -> None:
-        """End the executive, with or without saying goodbye to the ring."""
+        """Exit the daemon. With `leave`, the node first leaves the ring cleanly."""
 
     @property
     def batches(self) -> Batches:
-        """Events for clients that are written in compiled code."""
+        """The event batches that compiled code writes for clients."""
 
     def open_buffer(self, client: int, path: str, size: int) -> None:
-        """Map a client's zero-copy buffer; raises OSError when it must not be mapped."""
+        """Map a client's zero-copy buffer. Raise OSError if the buffer is not acceptable."""
 
     def read_buffer(self, client: int, cookie: int, offset: int, size: int) -> bytes:
-        """Copy out of it; raises KeyError, ValueError or OSError."""
+        """Copy bytes out of a zero-copy buffer. May raise KeyError, ValueError or OSError."""
 
     def release_buffer(self, client: int, cookie: int) -> None:
-        """Unmap it; raises KeyError."""
+        """Unmap a zero-copy buffer. Raise KeyError if it is unknown."""
 
 
 class Request(NamedTuple):
-    """A library call: how it is handled, and what is checked before."""
+    """The handler of a client request, and the checks that come before it."""
 
     handler: Callable[[Client, bytes], None]
     size: int
-    """Bytes that the request must have at least."""
+    """The minimum size of the request in bytes."""
     flow_control: bool
-    """Not served while the ring is being synchronised or the send queue is full."""
+    """If True, the request waits during synchronisation and while the send queue is full."""
     answered: bool = True
-    """A request that is refused gets an error answer."""
+    """If True, a refused request gets an error response."""
     settled: bool = False
-    """The answer tells of the membership: not served while the services are synchronised."""
+    """If True, the request waits during synchronisation, because its answer depends on the membership."""
 
 
 class Message(NamedTuple):
-    """An executive message: how it is handled, and the bytes it must have at least."""
+    """The handler of an executive message, and the message's minimum size in bytes."""
 
     handler: Callable[[int, bytes], None]
     size: int
 
 
 class AnomalyError(ValueError):
-    """A member sent what cannot be used: dropped, and logged at most once per node and interval."""
+    """A member sent an invalid message. The executive drops it, and logs that with a rate limit."""
 
 
 class Service:
-    """Base of all engines.  Those with `syncs` take part in synchronisation after each ring change."""
+    """The base class of all services. Those that set `syncs` are synchronised after each ring change."""
 
     id: ClassVar[int]
     name: ClassVar[str]
@@ -255,91 +257,96 @@ class Service:
     def __init__(self, context: Context) -> None:
         self.context = context
         self.heads: dict[int, bytes] = {}
-        """What goes in front of a client's multicasts, sizes 0, by client: of those who may send some now.
-        Their requests are taken together (aisexec.services._admission)."""
+        """The message header for each client that may multicast now, with its size fields set to zero.
+
+        aisexec.services._admission uses it to take such a client's requests as a batch.
+        """
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service | None:
-        """A node's engine; None when its configuration does without.
+        """Create the service, or return None if the configuration does not use it.
 
-        others: by id, those before it in the registry.
+        `others` holds the services that precede it in the registry, by id.
         """
         return cls(context)
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
+        """Return the handlers of client requests, by request id."""
         return {}
 
     def messages(self) -> Mapping[int, Message]:
-        """Executive messages by function number."""
+        """Return the handlers of executive messages, by function number."""
         return {}
 
     def counters(self) -> Mapping[str, int]:
-        """Statistics by name."""
+        """Return the service's statistics, by name."""
         return {}
 
     def start(self) -> None:
-        """The network is about to come up; what is sent here is the node's first message."""
+        """Handle startup. A message that is multicast here precedes all others of this node."""
 
     def connected(self, client: Client) -> None:
-        """A program has connected to our socket."""
+        """Handle a new client."""
 
     def disconnected(self, client: Client) -> None:
-        """It has gone, for whatever reason."""
+        """Handle the disconnection of a client, whatever its cause."""
 
     @property
     def wants_token(self) -> bool:
-        """Something waits for room in the send queue: token_passed() is wanted."""
+        """True while messages wait for room in the send queue, so that `token_passed` is needed."""
         return False
 
     def token_passed(self) -> None:
-        """The token went by: there may be room in the send queue again."""
+        """Handle a token visit, which may have made room in the send queue."""
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """A changed configuration has taken effect; the map's keys are those of the new one already."""
+        """Handle a configuration reload. The keys in cmap have already been updated."""
 
     def configuration(self, change: Configuration) -> None:
-        """Totem's transitional and regular configurations, at their places in the order of messages."""
+        """Handle a transitional or regular configuration, at its place in the total order."""
 
     def quorum_changed(self) -> None:
-        """Context.quorate has another value."""
+        """Handle a change of `Context.quorate`."""
 
     def node_off(self, nodeid: int) -> None:
-        """A fence or an operator on this node says that it is off, see aisexec.services.lost_nodes."""
+        """Handle proof, from a fence device or an operator on this node, that a node is powered off."""
 
     def device_voted(self, votes: bool) -> None:
-        """The quorum device has polled; if it does not vote for this node, it may vote for others."""
+        """Handle a poll of the quorum device. If it does not vote for this node, it may vote for others."""
 
     def program_event(self, event: ProgramEvent) -> None:
-        """What came of something that a service has asked of `Context.machine.programs`."""
+        """Handle the result of a request to `Context.machine.programs`."""
 
     def leaving(self) -> bool:
-        """The node is about to leave the ring; True: last words were sent, which are waited for."""
+        """Prepare to leave the ring. Return True if final messages were sent, which the node must wait for.
+        """
         return False
 
     @property
     def is_stopping_processes(self) -> bool:
-        """After leaving(): it still has to end some, and then to say so."""
+        """True after `leaving` until the service has stopped its processes and announced that."""
         return False
 
-    # Synchronisation, see aisexec.node.sync.
+    # Synchronisation: see aisexec.node.sync.
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """A new ring was installed; `trans` came along from our old one through all changes since."""
+        """Begin to synchronise a new ring. `trans` holds the members that have not been away since the last
+        time.
+        """
 
     def sync_process(self) -> bool:
-        """Send what the others need; called at every token until it returns True."""
+        """Send this node's state. This is called at each token visit until it returns True."""
         return True
 
     def sync_activate(self) -> None:
-        """Everybody's messages are here: take over the new state."""
+        """Install the new state. The messages of all members have been delivered."""
 
     def sync_abort(self) -> None:
-        """The ring changed again before the end."""
+        """Discard an incomplete synchronisation."""
 
     def synchronised(self) -> None:
-        """All services are in step: normal traffic goes on."""
+        """Resume normal operation, because all services are synchronised."""
 
     def header(self, function: int, size: int) -> ExecHeader:
-        """Head of an executive message of ours of `size` bytes."""
+        """Return the header for an executive message of this service that is `size` bytes long in all."""
         return ExecHeader(exec_id(self.id, function), size)

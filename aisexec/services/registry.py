@@ -1,4 +1,4 @@
-"""All services of the executive.  A new one is made known here; everything else is asked of its class."""
+"""The list of all services. Adding a service needs no change outside this file and its own package."""
 
 from __future__ import annotations
 
@@ -42,11 +42,11 @@ SERVICES: tuple[type[Service], ...] = (
     Amf,
     VoteQuorum,
 )
-"""In the order in which they are told of everything; each behind those that it uses."""
+"""The services in the order in which they get each event. Each comes after those that it uses."""
 
 
 def make_services(context_for: Callable[[str], Context]) -> dict[int, Service]:
-    """The engines of one node by id.  context_for: makes the context for a subsystem."""
+    """Create the services of one node, by id. `context_for` returns the context for a subsystem tag."""
     made: dict[int, Service] = {}
     for kind in SERVICES:
         engine = kind.create(context_for(kind.subsystem), made)

@@ -1,4 +1,4 @@
-"""Imports run downward only, and the pure rooms stay pure: read from the sources, nothing is imported."""
+"""Checks, by parsing the sources, that imports run downward and that the pure packages do no I/O."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PACKAGES = ("aisexec", "aisexec_guard", "aisexec_ipc", "libais", "tools")
 BORDER = {
     f"aisexec_ipc.{name}" for name in ("_event_batch", "errors", "layout", "layouts", "state_keys", "votes")
 }
-"""What both sides of the process border have to know of each other."""
+"""The IPC modules that both the daemon's services and their clients need."""
 
 SHARED = {"aisexec.exit_codes", "aisexec.icmap", "aisexec.limits", "aisexec_ipc.ratelimit", "aisexec.version"}
 
@@ -38,7 +38,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec_ipc.structure",
         "aisexec_ipc.votes",
     },
-    # It reads and writes what an executive has on its disk, also when none runs.
+    # This command reads and writes the daemon's files, even when no daemon runs.
     "tools.stored": {
         "aisexec.config",
         "aisexec.journal",
@@ -48,14 +48,14 @@ MAY_IMPORT: dict[str, set[str]] = {
         "libais",
         "tools.tables",
     },
-    # Leaves that every room of aisexec may know.
+    # Leaf modules that any package of aisexec may import.
     "aisexec.exit_codes": set(),
     "aisexec.limits": set(),
     "aisexec.options": set(),
     "aisexec.version": set(),
     "aisexec.icmap": {"aisexec.limits", "aisexec.sorted_keys", *BORDER},
     "aisexec.sorted_keys": set(),
-    # The rooms, from the wire up to the process.
+    # The packages, from the wire up to the process.
     "aisexec.totem": {"aisexec_ipc.layout", "aisexec_ipc.ratelimit"},
     "aisexec.journal": {"aisexec_ipc.layout"},
     "aisexec.config": {
@@ -98,7 +98,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         *SHARED,
         *BORDER,
     },
-    # It reads the files of a user's cluster.
+    # The rehearsal reads the user's configuration files.
     "aisexec.sim.rehearsal": {
         "aisexec.config",
         "aisexec.node",
@@ -174,7 +174,7 @@ PURE = (
     "aisexec.net.crypto",
     "aisexec.net.knet.core",
 )
-WORLD = {
+IO_MODULES = {
     "asyncio",
     "datetime",
     "fcntl",
@@ -199,7 +199,7 @@ WORLD = {
     "threading",
     "time",
 }
-"""Clock, randomness, files, network, threads: what would make a pure room depend on more than its input."""
+"""Modules for the clock, randomness, files, network and threads, which pure packages must not import."""
 
 
 def module_name(path: Path) -> str:
@@ -218,7 +218,7 @@ COMPILED_IMPORT = re.compile(r"^\s*(?:from [\w.]+ )?c?import (?:\([^)]*\)|[^\n]+
 
 @cache
 def imported(module: str) -> tuple[str, ...]:
-    """Names of the modules that a module imports."""
+    """Return the names of the modules that a module imports."""
     path = SOURCES[module]
     package = module if path.name == "__init__.py" else module.rpartition(".")[0]
     source = path.read_text()
@@ -229,7 +229,7 @@ def imported(module: str) -> tuple[str, ...]:
 
 
 def statements(tree: ast.AST, at_run_time: bool) -> Iterator[ast.AST]:
-    """All of them, without what a type checker alone reads if they are those at run time."""
+    """Yield all statements. With `at_run_time`, skip the blocks under `if TYPE_CHECKING`."""
     if at_run_time and isinstance(tree, ast.If) and ast.unparse(tree.test) == "TYPE_CHECKING":
         return
     yield tree
@@ -239,7 +239,7 @@ def statements(tree: ast.AST, at_run_time: bool) -> Iterator[ast.AST]:
 
 
 def imports(source: ast.AST, package: str, at_run_time: bool = False) -> Iterator[str]:
-    """Names of the modules that a source in `package` imports, wherever in it."""
+    """Yield the names of the modules that a source file in `package` imports anywhere."""
     for node in statements(source, at_run_time):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
@@ -254,26 +254,26 @@ def imports(source: ast.AST, package: str, at_run_time: bool = False) -> Iterato
                 yield below if below in SOURCES else base
 
 
-def within(module: str, rooms: set[str] | tuple[str, ...]) -> bool:
-    """Is it one of the rooms, or in one?"""
-    return any(module == room or module.startswith(f"{room}.") for room in rooms)
+def within(module: str, entries: set[str] | tuple[str, ...]) -> bool:
+    """Return True if the module is one of these packages or lies inside one."""
+    return any(module == entry or module.startswith(f"{entry}.") for entry in entries)
 
 
-def room_of(module: str) -> str | None:
-    """The nearest entry of the table."""
+def entry_of(module: str) -> str | None:
+    """Return the nearest enclosing entry of MAY_IMPORT."""
     while module and module not in MAY_IMPORT:
         module = module.rpartition(".")[0]
     return module or None
 
 
-def upward(names: Iterable[str], room: str) -> list[str]:
-    """Those of the modules imported that the room must not know."""
-    allowed = {room, *MAY_IMPORT[room]}
+def upward(names: Iterable[str], entry: str) -> list[str]:
+    """Return the imported modules that the package must not import."""
+    allowed = {entry, *MAY_IMPORT[entry]}
     return [name for name in names if within(name, PACKAGES) and not within(name, allowed)]
 
 
 def reached(module: str) -> dict[str, str]:
-    """All modules of the project that importing this one imports, each with the one that does it."""
+    """Return the project modules that this one imports transitively, each with its importer."""
     found = {module: module}
     waiting = [module]
     while waiting:
@@ -287,20 +287,20 @@ def reached(module: str) -> dict[str, str]:
 
 @pytest.mark.parametrize("module", sorted(set(SOURCES) - {"aisexec", "tools"}))
 def test_imports_run_downward(module: str) -> None:
-    room = room_of(module)
-    assert room is not None, f"{module} is in no room: add it to MAY_IMPORT with what it may know"
-    assert upward(imported(module), room) == []
+    entry = entry_of(module)
+    assert entry is not None, f"{module} has no entry in MAY_IMPORT: add one that lists what it may import"
+    assert upward(imported(module), entry) == []
 
 
 @pytest.mark.parametrize("module", sorted(name for name in SOURCES if within(name, PURE)))
-def test_pure_rooms_do_not_reach_the_world(module: str) -> None:
-    worldly = {
+def test_pure_packages_do_no_io(module: str) -> None:
+    impure = {
         f"{name} imports {outside}"
         for name in reached(module)
         for outside in imported(name)
-        if outside.split(".")[0] in WORLD
+        if outside.split(".")[0] in IO_MODULES
     }
-    assert worldly == set()
+    assert impure == set()
 
 
 @pytest.mark.parametrize(
@@ -322,13 +322,13 @@ def test_an_upward_import_is_found(package: str, source: str) -> None:
 
 @pytest.mark.parametrize("module", sorted(name for name in SOURCES if within(name, ("aisexec.turn",))))
 def test_a_turn_gets_clock_and_sockets_from_outside(module: str) -> None:
-    """So that the simulator can drive it."""
-    assert {name.split(".")[0] for name in imported(module)} & WORLD == set()
+    """The simulator can drive a turn only if this holds."""
+    assert {name.split(".")[0] for name in imported(module)} & IO_MODULES == set()
 
 
 @pytest.mark.parametrize("module", sorted(one for one in SOURCES if within(one, ("aisexec_ipc", "libais"))))
-def test_programs_need_nothing_else_installed(module: str) -> None:
-    """A system's Python finds these two, and none of the libraries that came with them."""
+def test_client_library_needs_only_the_standard_library(module: str) -> None:
+    """The packages install these two for the system's Python, without their other dependencies."""
     compiled = {"cpython", "libc", "cython"}
     when_it_is_used = {"gevent", "posix_ipc"}
     outside = {name.split(".")[0] for name in imported(module)} - {"aisexec_ipc", "libais"}
@@ -354,17 +354,17 @@ COMMANDS_OF_SIM = (
     "module", sorted({name for name in SOURCES if within(name, ("aisexec.sim",))} - set(COMMANDS_OF_SIM))
 )
 def test_a_simulated_cluster_depends_on_its_plan_alone(module: str) -> None:
-    """Randomness comes from random.Random(seed); the rest of the world is the commands' affair."""
+    """Randomness comes from random.Random(seed), and only the commands do I/O."""
     outside = {name.split(".")[0] for name in imported(module)}
-    assert outside & (WORLD | {"concurrent", "multiprocessing", "uuid"}) <= {"random"}
+    assert outside & (IO_MODULES | {"concurrent", "multiprocessing", "uuid"}) <= {"random"}
 
 
-def test_packages_do_not_do_things_when_imported() -> None:
+def test_importing_a_package_has_no_side_effects() -> None:
     for package in ("aisexec", "tools"):
         assert SOURCES[package].read_text() == ""
 
 
-def test_modules_do_not_import_each_other_in_a_circle():
+def test_imports_have_no_cycle():
     graph = {}
     for module, path in SOURCES.items():
         if path.suffix == ".pyx":
@@ -373,5 +373,5 @@ def test_modules_do_not_import_each_other_in_a_circle():
             package = module if path.name == "__init__.py" else module.rpartition(".")[0]
             found = set(imports(ast.parse(path.read_text()), package, at_run_time=True))
         graph[module] = found & SOURCES.keys() - {module}
-    TopologicalSorter(graph).prepare()  # raises CycleError, which names the circle
+    TopologicalSorter(graph).prepare()  # This raises CycleError, which names the cycle.
     assert "aisexec.totem.ring" in graph["aisexec.totem.stack"]

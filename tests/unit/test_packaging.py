@@ -1,4 +1,4 @@
-"""What setup.cfg lists is what is there."""
+"""Checks that setup.cfg and setup.py package everything that is needed."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def setup() -> configparser.ConfigParser:
 
 
 def test_tools_find_each_other_when_installed() -> None:
-    """Their package has another name then."""
+    """The package is installed as aisexec_tools, so its modules must import each other relatively."""
     absolute = [
         str(path)
         for path in (ROOT / "tools").rglob("*.py")
@@ -72,7 +72,7 @@ def test_commands_exist(setup: configparser.ConfigParser) -> None:
         assert (ROOT / script).read_text().startswith("#!/usr/bin/env python3\n")
 
 
-def test_all_that_is_compiled_is_in_a_source_distribution(tmp_path: Path) -> None:
+def test_source_distribution_has_all_compiled_sources(tmp_path: Path) -> None:
     command = [sys.executable, "setup.py", "-q", "egg_info", "--egg-base", tmp_path]
     subprocess.run(command, cwd=ROOT, capture_output=True, timeout=110, check=True)
     listed = {ROOT / line for line in (tmp_path / "aisexec.egg-info/SOURCES.txt").read_text().splitlines()}
@@ -114,7 +114,7 @@ def test_a_missing_compiler_is_named_by_its_package(tmp_path: Path) -> None:
         ("struct.calcsize = lambda _: 4", "32-bit, little-endian"),
     ],
 )
-def test_machines_where_layouts_are_wrong_are_refused(machine: str, described: str, tmp_path: Path) -> None:
+def test_unsupported_architectures_are_refused(machine: str, described: str, tmp_path: Path) -> None:
     build = f"""
 import runpy, struct, sys
 {machine}
@@ -179,7 +179,7 @@ def test_programs_in_the_manual_compile(text: str, tmp_path: Path) -> None:
     subprocess.run(command, cwd=tmp_path, check=True)
 
 
-def test_scripts_in_a_checkout_may_name_the_folders() -> None:
+def test_folder_names_are_importable_in_a_checkout() -> None:
     script = (
         "from guard.protocol import Start; from ipc.waiting import GeventWaiter;"
         "from aisexec_guard import protocol; assert Start is protocol.Start"

@@ -1,4 +1,4 @@
-"""The version and what is said of it."""
+"""Checks the version number against CHANGES.md and the released interface."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_debian_reads_the_same_changes(tmp_path: Path) -> None:
 
 
 def test_a_change_that_users_see_raises_the_version() -> None:
-    """By the rule of docs/internals/contributing.md."""
+    """docs/internals/contributing.md states the rule."""
     released, before = recorded()
     now = surface()
     new, gone = sorted(now - before), sorted(before - now)

@@ -1,4 +1,4 @@
-"""The compiled modules under the sanitizers, in short, and that the sanitizers see what they should."""
+"""Runs the compiled modules briefly under the sanitizers, and checks that the sanitizers detect faults."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.sanitize.__main__ import main
 from tests.sanitize.build import FLAGS, STATUS, environment, missing
 
 FIRST_BUILD = 600
-"""Seconds; the next ones take none."""
+"""The timeout in seconds for the first build. Later builds are cached."""
 
 FAULTY = """
 #include <stddef.h>
@@ -38,7 +38,7 @@ def faulty(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_faults_are_seen(fault: str, faulty: Path, tmp_path: Path) -> None:
+def test_sanitizers_detect_planted_faults(fault: str, faulty: Path, tmp_path: Path) -> None:
     call, report = FAULTS[fault]
     program = f"import ctypes; library = ctypes.CDLL({str(faulty)!r}); {call}; print('went on')"
     done = subprocess.run(
@@ -55,7 +55,7 @@ def test_faults_are_seen(fault: str, faulty: Path, tmp_path: Path) -> None:
 
 @pytest.mark.more
 @pytest.mark.timeout(FIRST_BUILD)
-def test_compiled_modules_in_short(capfd: pytest.CaptureFixture[str]) -> None:
+def test_compiled_modules_pass_a_short_sanitized_run(capfd: pytest.CaptureFixture[str]) -> None:
     status = main(["--short"])
     output = "".join(capfd.readouterr())
     assert status == 0, output

@@ -1,4 +1,4 @@
-"""The executive's doors: who is let in, what is answered, when clients are stopped."""
+"""Tests the executive's admission of clients, validation of requests and flow control."""
 
 from __future__ import annotations
 
@@ -24,21 +24,21 @@ from tests.harness.requests import Memory, fragment_request, join_request, mcast
 from tests.harness.simulated import FAST
 
 
-class Alone:
-    """One executive in a ring of its own; frames to itself come back at once."""
+class SingleNode:
+    """One executive in a single-node ring. Frames that it sends to itself arrive at once."""
 
     def __init__(self, **options: object) -> None:
         self.executive = Executive(FAST, 1, 0, ExecutiveOptions(**options), Memory())  # type: ignore[arg-type]
         self.now = 0.0
         self.effects: list[ExecutiveEffect] = []
 
-    def start(self) -> Alone:
+    def start(self) -> SingleNode:
         self.executive.start(self.now)
         self.turn(until_ready=True)
         return self
 
     def turn(self, *, until_ready: bool = False) -> None:
-        """A few token rotations."""
+        """Run a few token rotations."""
         for _ in range(60):
             effects = self.executive.take_effects()
             self.effects += effects
@@ -77,11 +77,11 @@ class Alone:
         return [e.text for e in self.effects if isinstance(e, Log)]
 
 
-# Clients at the door.
+# Admission of clients.
 
 
-def test_nobody_is_let_in_before_the_first_synchronisation() -> None:
-    node = Alone()
+def test_clients_are_refused_before_the_first_synchronisation() -> None:
+    node = SingleNode()
     assert node.executive.client_admit("cpg", 1, 0, 0) == errno.EAGAIN
     node.start()
     assert node.executive.client_admit("cpg", 1, 0, 0) == 0
@@ -92,8 +92,8 @@ def test_nobody_is_let_in_before_the_first_synchronisation() -> None:
     ("uid", "gid", "answer"),
     [(0, 5, 0), (5, 0, 0), (77, 5, 0), (5, 88, 0), (5, 5, errno.EACCES), (88, 77, errno.EACCES)],
 )
-def test_root_and_uidgid_are_let_in(uid: int, gid: int, answer: int) -> None:
-    node = Alone(uids=frozenset({77}), gids=frozenset({88})).start()
+def test_root_and_uidgid_users_are_admitted(uid: int, gid: int, answer: int) -> None:
+    node = SingleNode(uids=frozenset({77}), gids=frozenset({88})).start()
     assert node.executive.client_admit("cpg", 4711, uid, gid) == answer
     denied = [line for line in node.lines() if "Denied connection" in line]
     assert len(denied) == (answer != 0)
@@ -104,12 +104,12 @@ def test_root_and_uidgid_are_let_in(uid: int, gid: int, answer: int) -> None:
 
 
 @pytest.mark.parametrize("key", ["uidgid.uid.5", "uidgid.gid.6", "uidgid.config.uid.5"])
-def test_a_key_lets_in_at_once(key: str) -> None:
-    node = Alone().start()
+def test_uidgid_key_takes_effect_at_once(key: str) -> None:
+    node = SingleNode().start()
     door = node.executive
     assert door.client_admit("cpg", 1, 5, 6) == errno.EACCES
     door.map.set(key, u32(1))
-    assert door.client_admit("cpg", 1, 5, 6) == errno.EACCES  # only u8 counts, as in stock
+    assert door.client_admit("cpg", 1, 5, 6) == errno.EACCES  # Only u8 counts, as in corosync.
     door.map.set(key, u8(1))
     assert door.client_admit("cpg", 1, 5, 6) == 0
     door.map.delete(key)
@@ -117,19 +117,19 @@ def test_a_key_lets_in_at_once(key: str) -> None:
 
 
 def test_a_refusal_says_what_to_add() -> None:
-    node = Alone().start()
+    node = SingleNode().start()
     node.executive.client_admit("cpg", 4711, 5, 6)
     (line,) = (line for line in node.lines() if "Denied" in line)
     assert "uidgid { uid: 5 }" in line
     assert "corosync-cmapctl -s uidgid.uid.5 u8 1" in line
 
 
-# The keys that the executive keeps.
+# The cmap keys that the executive maintains.
 
 
-def test_the_configuration_is_in_the_map_and_not_for_programs() -> None:
+def test_configuration_keys_are_in_cmap_and_read_only() -> None:
     keys = {"totem.cluster_name": text("lab"), "nodelist.node.0.nodeid": u32(1), "logging.debug": text("on")}
-    map = Alone(keys=keys).executive.map
+    map = SingleNode(keys=keys).executive.map
     assert map.text("totem.cluster_name") == "lab"
     assert map.is_read_only("totem.cluster_name")
     assert map.is_read_only("nodelist.node.0.nodeid")
@@ -137,14 +137,14 @@ def test_the_configuration_is_in_the_map_and_not_for_programs() -> None:
 
 
 def test_services_and_their_messages_are_in_the_map() -> None:
-    map = Alone().start().executive.map
+    map = SingleNode().start().executive.map
     assert map.text("internal_configuration.service.2.name") == "corosync_cpg"
     assert map.get("runtime.services.cmap.service_id") == u16(0)
     assert map.number("runtime.services.cmap.0.tx") == map.number("runtime.services.cmap.0.rx") >= 1
 
 
 def test_multicasts_that_the_loop_takes_are_counted() -> None:
-    node = Alone().start()
+    node = SingleNode().start()
     executive, client = node.executive, node.client()
     node.request(client, join_request(b"group", 7))
     head = executive.services[Cpg.id].heads[client]
@@ -154,8 +154,8 @@ def test_multicasts_that_the_loop_takes_are_counted() -> None:
     assert executive.map.number("runtime.services.cpg.3.tx") == sent + 2
 
 
-def test_members_come_go_and_come_again() -> None:
-    node = Alone(addresses={1: "10.0.0.1", 2: "10.0.0.2"})
+def test_member_keys_follow_joins_and_leaves() -> None:
+    node = SingleNode(addresses={1: "10.0.0.1", 2: "10.0.0.2"})
     map = node.executive.map
     node.executive.configuration(Configuration(False, (1, 2, 3), (), (2, 3), RingId(1, 8)))
     assert map.text("runtime.members.2.ip") == "r(0) ip(10.0.0.2) "
@@ -170,26 +170,28 @@ def test_members_come_go_and_come_again() -> None:
     assert map.number("runtime.members.3.join_count") == 1
 
 
-def test_a_membership_change_is_told_in_the_map_however_long_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
-    node = Alone()
-    for told, kept in (("3 left", "3 left"), ("3 " * VALUE_MAX, ("3 " * VALUE_MAX)[:VALUE_MAX])):
-        monkeypatch.setattr(type(node.executive.totem), "explain_change", lambda _, told=told: told)
+def test_membership_report_is_truncated_to_fit_cmap(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = SingleNode()
+    for received, kept in (("3 left", "3 left"), ("3 " * VALUE_MAX, ("3 " * VALUE_MAX)[:VALUE_MAX])):
+        monkeypatch.setattr(
+            type(node.executive.totem), "explain_change", lambda _, received=received: received
+        )
         node.executive.on_synchronised()
         assert node.executive.map.text("runtime.aisexec.membership_change") == kept
 
 
-def test_a_limit_that_is_reached_is_said_in_the_log() -> None:
-    node = Alone().start()
+def test_reached_limit_is_logged_once() -> None:
+    node = SingleNode().start()
     node.executive.client_opened(1, "cmap", 4711, 0, 0)
     begin = KEY_REQUEST.pack(KeyRequest(CmapRequest.ITER_INIT, KEY_REQUEST.size, 0, b""))
     for _ in range(CMAP_ITERATIONS_PER_CLIENT_MAX + 2):
         node.executive.client_requests(1, [begin], 0, node.now)
-    said = [effect.text for effect in node.executive.take_effects() if isinstance(effect, Log)]
-    assert sum("Process 4711 got NO_RESOURCES from CMAP" in text for text in said) == 1
+    sent_messages = [effect.text for effect in node.executive.take_effects() if isinstance(effect, Log)]
+    assert sum("Process 4711 reached a limit of CMAP" in text for text in sent_messages) == 1
 
 
 def test_gather_is_forced() -> None:
-    node = Alone().start()
+    node = SingleNode().start()
     before = node.executive.totem.stats.gather_entered
     node.executive.map.client_set("runtime.force_gather", text("yes"))
     assert node.executive.map.text("runtime.force_gather") == "no"
@@ -199,7 +201,7 @@ def test_gather_is_forced() -> None:
 
 
 def test_refusals_are_logged_once_per_interval() -> None:
-    node = Alone().start()
+    node = SingleNode().start()
     for _ in range(100):
         node.executive.client_admit("cpg", 1, 5, 5)
     assert sum("Denied" in line for line in node.lines()) == 1
@@ -213,7 +215,7 @@ def test_refusals_are_logged_once_per_interval() -> None:
 
 
 def test_unknown_request_is_answered_with_an_error() -> None:
-    node = Alone().start()
+    node = SingleNode().start()
     client = node.client()
     for number in (-1, 13, 99, 1 << 30):
         node.request(client, struct.pack("<i4xi4x", number, 16))
@@ -222,8 +224,8 @@ def test_unknown_request_is_answered_with_an_error() -> None:
     assert node.closings(client) == []
 
 
-def test_request_longer_than_any_message_is_refused_and_never_held_back() -> None:
-    node = Alone().start()
+def test_oversized_request_is_refused_at_once() -> None:
+    node = SingleNode().start()
     client = node.client()
     huge = fragment_request(1, bytes(EXECUTIVE_MESSAGE_MAX), EXECUTIVE_MESSAGE_MAX)
     node.executive.sync.running = True
@@ -236,7 +238,7 @@ def test_request_longer_than_any_message_is_refused_and_never_held_back() -> Non
 
 
 def test_short_request_closes_the_client() -> None:
-    node = Alone().start()
+    node = SingleNode().start()
     for number, call in cpg.CALLS.items():
         if call.request.size > 16:
             client = node.client(100 + number)
@@ -246,7 +248,7 @@ def test_short_request_closes_the_client() -> None:
 
 
 def test_requests_that_send_wait_for_synchronisation_and_room() -> None:
-    node = Alone().start()
+    node = SingleNode().start()
     client = node.client()
     join = join_request(b"g", 101)
     assert node.executive.has_room_for("cpg", join)
@@ -261,7 +263,7 @@ def test_requests_that_send_wait_for_synchronisation_and_room() -> None:
 
 
 def test_clients_are_stopped_while_synchronising_and_when_the_queue_is_full() -> None:
-    node = Alone()
+    node = SingleNode()
     assert node.executive.flow_level() == 2
     node.start()
     assert node.executive.flow_level() == 0
@@ -272,8 +274,8 @@ def test_clients_are_stopped_while_synchronising_and_when_the_queue_is_full() ->
     assert levels == [0, 0, 2, 2, 2, 2, 0, 0, 2]
 
 
-def test_events_come_behind_what_caused_them() -> None:
-    node = Alone().start()
+def test_event_follows_the_response_that_caused_it() -> None:
+    node = SingleNode().start()
     client = node.client()
     node.request(client, join_request(b"g", 101))
     node.turn()
@@ -281,8 +283,8 @@ def test_events_come_behind_what_caused_them() -> None:
     assert [type(e) for e in mine] == [Respond, Events]
 
 
-def test_requests_and_closing_of_unknown_clients_are_no_concern() -> None:
-    node = Alone().start()
+def test_request_of_an_unknown_client_is_ignored() -> None:
+    node = SingleNode().start()
     node.request(77, join_request(b"g", 1))
     assert node.errors(77) == []
 
@@ -291,7 +293,7 @@ def test_requests_and_closing_of_unknown_clients_are_no_concern() -> None:
 
 
 def test_bad_messages_are_logged_once_per_node_and_interval() -> None:
-    node = Alone().start()
+    node = SingleNode().start()
     for _ in range(50):
         for nodeid in (2, 3):
             node.executive.deliver(b"a", nodeid, b"\0\0")
@@ -303,8 +305,8 @@ def test_bad_messages_are_logged_once_per_node_and_interval() -> None:
 
 
 @pytest.mark.parametrize("ident", [0x280000, 0x3F0000, 0x400000, -1, -65536])
-def test_messages_for_services_we_lack_pass_in_silence(ident: int) -> None:
-    node = Alone().start()
+def test_messages_for_unknown_services_are_ignored_silently(ident: int) -> None:
+    node = SingleNode().start()
     before = len(node.lines())
     node.executive.deliver(b"a", 2, struct.pack("<i4xi4x", ident, 16))
     node.executive.deliver(b"nobody", 2, b"whatever")
@@ -312,15 +314,15 @@ def test_messages_for_services_we_lack_pass_in_silence(ident: int) -> None:
 
 
 def test_values_longer_than_their_message_are_dropped() -> None:
-    node = Alone().start()
+    node = SingleNode().start()
     item = struct.pack("<H6x256sB7xQ", 20, b"totem.config_version", 8, (1 << 64) - 1)
     head = struct.pack("<i4xi4xB7xB7x16x", 0, 328, 0, 32)
     node.executive.deliver(b"a", 2, head + item)
     assert any("announced" in line for line in node.lines())
 
 
-def test_order_to_kill_a_node_is_for_that_node_only() -> None:
-    node = Alone().start()
+def test_kill_message_stops_only_the_named_node() -> None:
+    node = SingleNode().start()
     for target in (2, 1):
         order = CfgKillNode(ExecHeader(exec_id(1, 1), CFG_KILL_NODE.size), target, Name(4, b"why?"))
         node.executive.deliver(b"a", 3, CFG_KILL_NODE.pack(order))
@@ -330,8 +332,8 @@ def test_order_to_kill_a_node_is_for_that_node_only() -> None:
     assert any("Killed by node 3 : why?" in line for line in node.lines())
 
 
-def test_keys_are_heeded_after_a_reload_that_failed_half_way(monkeypatch: pytest.MonkeyPatch) -> None:
-    executive = Alone().start().executive
+def test_key_changes_apply_after_a_failed_reload(monkeypatch: pytest.MonkeyPatch) -> None:
+    executive = SingleNode().start().executive
 
     def broken(keys: Icmap, new: object) -> None:
         raise ZeroDivisionError
@@ -346,9 +348,9 @@ def test_keys_are_heeded_after_a_reload_that_failed_half_way(monkeypatch: pytest
     assert LoggingKeysChanged() in executive.take_effects()
 
 
-def test_visits_may_grow_only_where_all_are_of_our_kind() -> None:
-    executive = Alone().start().executive
+def test_wide_token_visits_need_aisexec_on_all_members() -> None:
+    executive = SingleNode().start().executive
     assert executive.core.wide
-    executive.sync.aisexec_members = frozenset()  # as beside corosync
+    executive.sync.aisexec_members = frozenset()  # As if a corosync node were a member.
     executive.on_synchronised()
     assert not executive.core.wide

@@ -1,4 +1,4 @@
-"""On a ring of one long messages go past the packets, and stay in their place among those that do not."""
+"""In a single-node ring, long messages bypass packing. These tests check that the order is kept."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ ROUNDS = 300
 SIZES = (20, 500, 3000, 17_000, 60_000)
 
 
-class Alone:
-    """An executive in a ring of its own, whose token may come before its effects are carried out."""
+class SingleNode:
+    """An executive in a single-node ring. The token may arrive before its effects are carried out."""
 
     def __init__(self) -> None:
         self.memory = Memory()
@@ -44,7 +44,7 @@ class Alone:
         self.settle()
 
     def carry_out(self) -> bool:
-        """All effects but tokens, which wait; were there any?"""
+        """Carry out all effects, but only queue the tokens. Return True if there were any effects."""
         effects = self.executive.take_effects()
         for effect in effects:
             if isinstance(effect, Unicast):
@@ -59,12 +59,12 @@ class Alone:
         return bool(effects)
 
     def zero_copy_request(self, client: int, message: bytes) -> bytes:
-        """To send out of a buffer that is shared."""
+        """Return a request that multicasts from a shared buffer."""
         self.memory.buffers[client, 1] = bytes(cpg.ZC_MCAST_OFFSET) + mcast_request(message)
         return pack(cpg.ZC_EXECUTE_REQUEST, cpg.CpgRequest.ZC_EXECUTE, cpg.ZC_EXECUTE_REQUEST.size, 1)
 
     def token(self) -> None:
-        """As a turn that was called by the network, with what others have left behind not yet carried out."""
+        """Deliver the queued tokens without carrying out the pending effects of the services."""
         made = self.executive.totem.take_effects()
         self.tokens += [(effect.frame, "self") for effect in made if isinstance(effect, Unicast)]
         tokens, self.tokens = self.tokens, []
@@ -75,40 +75,40 @@ class Alone:
             self.token()
 
 
-def test_a_service_that_answers_itself_without_end_does_not_hold_up_the_node(monkeypatch) -> None:
+def test_service_that_answers_itself_for_ever_does_not_hang_the_node(monkeypatch) -> None:
     question = EXEC_HEADER.pack(ExecHeader(exec_id(Pload.id, 0), EXEC_HEADER.size))
-    heard = []
+    delivered = []
 
-    def say(number: int) -> None:
+    def send(number: int) -> None:
         assert side.executive.multicast([question, b"%d" % number], safe=False)
 
-    def hear(nodeid: int, message: bytes) -> None:
-        heard.append(int(message[len(question) :]))
-        assert len(heard) < 100_000, "the node hangs"
-        say(heard[-1] + 2)
+    def on_message(nodeid: int, message: bytes) -> None:
+        delivered.append(int(message[len(question) :]))
+        assert len(delivered) < 100_000, "the node hangs"
+        send(delivered[-1] + 2)
 
-    monkeypatch.setattr(Pload, "messages", lambda self: {0: Message(hear, len(question))})
-    side = Alone()
-    say(0)
-    say(1)
+    monkeypatch.setattr(Pload, "messages", lambda self: {0: Message(on_message, len(question))})
+    side = SingleNode()
+    send(0)
+    send(1)
     side.carry_out()
-    in_a_turn = len(heard)
+    in_a_turn = len(delivered)
     side.executive.client_requests(1, [mcast_request(b"1 0 ")], 0, side.now)
     for _ in range(5):
         side.token()
         side.carry_out()
     assert _numbers(side.events[2]) == [(1, 0)]
-    assert len(heard) > in_a_turn
-    assert heard == list(range(len(heard)))
+    assert len(delivered) > in_a_turn
+    assert delivered == list(range(len(delivered)))
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_each_sender_is_heard_in_his_order(seed: int) -> None:
+def test_messages_of_each_sender_arrive_in_order(seed: int) -> None:
     rng = random.Random(seed)
-    side = Alone()
+    side = SingleNode()
     sent: dict[int, int] = dict.fromkeys(PROGRAMS, 0)
     for _ in range(ROUNDS):
-        side.executive.admission.begin(rng.random() < 0.8)  # also while programs lag behind
+        side.executive.admission.begin(rng.random() < 0.8)  # Sometimes clients are lagging.
         client = rng.choice(PROGRAMS)
         if side.executive.admission.has_room(side.executive.core, SIZES[-1]) and rng.random() < 0.1:
             text = b"%d %d " % (client, sent[client])
@@ -120,7 +120,7 @@ def test_each_sender_is_heard_in_his_order(seed: int) -> None:
             text = b"%d %d " % (client, sent[client])
             sent[client] += 1
             size = rng.choice(SIZES)
-            if rng.random() < 0.2:  # in fragments, which are taken one by one
+            if rng.random() < 0.2:  # Fragments are taken one at a time.
                 requests.append(fragment_request(cpg.PartialType.FIRST, text.ljust(size, b"."), size))
             else:
                 guarantee = rng.choice((Guarantee.AGREED, Guarantee.SAFE))
@@ -128,15 +128,15 @@ def test_each_sender_is_heard_in_his_order(seed: int) -> None:
         taken = 0
         while taken < len(requests):
             taken += side.executive.client_requests(client, requests, taken, side.now)
-            if taken < len(requests):  # no room
+            if taken < len(requests):  # The send queue is full.
                 rng.choice((side.token, side.carry_out))()
         for _ in range(rng.randint(0, 2)):
             rng.choice((side.token, side.carry_out, side.settle))()
     side.settle()
-    heard = {client: _numbers(events) for client, events in side.events.items()}
-    assert heard[1] == heard[2] == heard[3]
+    delivered = {client: _numbers(events) for client, events in side.events.items()}
+    assert delivered[1] == delivered[2] == delivered[3]
     for client in PROGRAMS:
-        assert [number for sender, number in heard[1] if sender == client] == list(range(sent[client]))
+        assert [number for sender, number in delivered[1] if sender == client] == list(range(sent[client]))
 
 
 def _numbers(events: list[bytes]) -> list[tuple[int, int]]:
@@ -152,8 +152,8 @@ def _numbers(events: list[bytes]) -> list[tuple[int, int]]:
     return found
 
 
-def test_what_went_past_the_packets_comes_before_what_is_in_them() -> None:
-    side = Alone()
+def test_long_message_that_bypasses_packing_keeps_its_place() -> None:
+    side = SingleNode()
     side.executive.admission.begin(True)
     requests = [mcast_request(b"1 0 ".ljust(20_000)), mcast_request(b"1 1 ")]
     assert side.executive.client_requests(1, requests, 0, side.now) == 2

@@ -1,4 +1,4 @@
-"""Synchronisation: one service after the other, all members in step."""
+"""Tests that all members synchronise their services in the same order."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ class Recorder(Service):
         self.calls.append(("abort", self.number))
 
 
-class Stage:
-    """Surroundings of Sync for node 1."""
+class FakeHost:
+    """A fake executive for the `Sync` of node 1."""
 
     def __init__(self, *numbers: int, steps: int = 1) -> None:
         self.calls: list[tuple[object, ...]] = []
@@ -96,166 +96,166 @@ class Stage:
 
 
 def test_services_run_one_after_the_other_in_the_order_of_their_ids() -> None:
-    stage = Stage(2, 0)
-    stage.ring((1, 2), (1,))
-    assert SERVICE_BUILD.unpack(stage.sent[0]).service_list[:3] == (0, 2, 0)
-    assert [c[1] for c in stage.calls if c[0] == "init"] == [0, 2]
-    stage.build(1, 0, 2)
-    assert not stage.wanted  # node 2 has not spoken
-    stage.build(2, 0, 2)
-    stage.token()
-    assert stage.calls[-1] == ("process", 0)
-    assert stage.barriers_sent() == 1
-    stage.barrier(1)
-    assert ("activate", 0) not in stage.calls
-    stage.barrier(2)
-    assert stage.calls[-1] == ("activate", 0)
-    stage.token()
-    stage.barrier(2, 1)
-    assert stage.calls[-2:] == [("process", 2), ("activate", 2)]
-    assert stage.done == 1
-    assert not stage.sync.running
+    host = FakeHost(2, 0)
+    host.ring((1, 2), (1,))
+    assert SERVICE_BUILD.unpack(host.sent[0]).service_list[:3] == (0, 2, 0)
+    assert [c[1] for c in host.calls if c[0] == "init"] == [0, 2]
+    host.build(1, 0, 2)
+    assert not host.wanted  # Node 2 has not sent its list.
+    host.build(2, 0, 2)
+    host.token()
+    assert host.calls[-1] == ("process", 0)
+    assert host.barriers_sent() == 1
+    host.barrier(1)
+    assert ("activate", 0) not in host.calls
+    host.barrier(2)
+    assert host.calls[-1] == ("activate", 0)
+    host.token()
+    host.barrier(2, 1)
+    assert host.calls[-2:] == [("process", 2), ("activate", 2)]
+    assert host.done == 1
+    assert not host.sync.running
 
 
-def test_services_of_others_get_a_barrier_only() -> None:
-    stage = Stage(0)
-    stage.ring((1, 2), (1,))
-    stage.build(2, 0, 5, 40)
-    stage.build(1, 0)
+def test_service_that_this_node_lacks_gets_only_a_barrier() -> None:
+    host = FakeHost(0)
+    host.ring((1, 2), (1,))
+    host.build(2, 0, 5, 40)
+    host.build(1, 0)
     for _ in range(3):
-        assert stage.done == 0
-        stage.token()
-        stage.barrier(1, 2)
-    assert stage.done == 1
-    assert stage.barriers_sent() == 3
+        assert host.done == 0
+        host.token()
+        host.barrier(1, 2)
+    assert host.done == 1
+    assert host.barriers_sent() == 3
 
 
-def test_step_that_is_not_finished_goes_on_at_the_next_token() -> None:
-    stage = Stage(0, steps=3)
-    stage.ring((1,), ())
-    stage.build(1, 0)
+def test_unfinished_step_continues_at_the_next_token() -> None:
+    host = FakeHost(0, steps=3)
+    host.ring((1,), ())
+    host.build(1, 0)
     for _ in range(2):
-        stage.token()
-        assert stage.barriers_sent() == 0
-    stage.token()
-    assert stage.barriers_sent() == 1
+        host.token()
+        assert host.barriers_sent() == 0
+    host.token()
+    assert host.barriers_sent() == 1
 
 
 def test_full_queue_delays_list_and_barrier() -> None:
-    stage = Stage(0)
-    stage.room = False
-    stage.ring((1,), ())
-    stage.token()
-    assert stage.sent == []
-    stage.room = True
-    stage.token()
-    assert len(stage.sent) == 1
-    stage.build(1, 0)
-    stage.room = False
-    stage.token()
-    stage.token()
-    stage.room = True
-    stage.token()
-    assert stage.barriers_sent() == 1
-    assert stage.calls.count(("process", 0)) == 1
+    host = FakeHost(0)
+    host.room = False
+    host.ring((1,), ())
+    host.token()
+    assert host.sent == []
+    host.room = True
+    host.token()
+    assert len(host.sent) == 1
+    host.build(1, 0)
+    host.room = False
+    host.token()
+    host.token()
+    host.room = True
+    host.token()
+    assert host.barriers_sent() == 1
+    assert host.calls.count(("process", 0)) == 1
 
 
 def test_change_in_the_middle_aborts_the_service_and_starts_over() -> None:
-    stage = Stage(0, 2)
-    stage.ring((1, 2), (1,))
-    stage.build(1, 0, 2)
-    stage.build(2, 0, 2)
-    stage.token()
-    stage.ring((1,), (1,), NEXT)
-    assert ("abort", 0) in stage.calls
-    assert ("abort", 2) not in stage.calls
-    stage.barrier(1, 2)  # of the old ring
-    stage.build(1, 0, 2)
-    assert ("activate", 0) not in stage.calls
-    stage.build(1, 0, 2, ring=NEXT)
+    host = FakeHost(0, 2)
+    host.ring((1, 2), (1,))
+    host.build(1, 0, 2)
+    host.build(2, 0, 2)
+    host.token()
+    host.ring((1,), (1,), NEXT)
+    assert ("abort", 0) in host.calls
+    assert ("abort", 2) not in host.calls
+    host.barrier(1, 2)  # These barriers belong to the old ring.
+    host.build(1, 0, 2)
+    assert ("activate", 0) not in host.calls
+    host.build(1, 0, 2, ring=NEXT)
     for _ in range(2):
-        stage.token()
-        stage.barrier(1, ring=NEXT)
-    assert stage.done == 1
+        host.token()
+        host.barrier(1, ring=NEXT)
+    assert host.done == 1
 
 
 def test_nodes_outside_the_ring_do_not_count() -> None:
-    stage = Stage(0)
-    stage.ring((1, 2), (1,))
-    stage.build(1, 0)
-    stage.build(9, 0)
-    assert not stage.wanted
-    stage.build(2, 0)
-    stage.token()
-    stage.barrier(1, 9, 9)
-    assert stage.done == 0
-    stage.barrier(2)
-    assert stage.done == 1
+    host = FakeHost(0)
+    host.ring((1, 2), (1,))
+    host.build(1, 0)
+    host.build(9, 0)
+    assert not host.wanted
+    host.build(2, 0)
+    host.token()
+    host.barrier(1, 9, 9)
+    assert host.done == 0
+    host.barrier(2)
+    assert host.done == 1
 
 
 @pytest.mark.parametrize("entries", [-1, 129, 1 << 30])
 def test_list_of_impossible_length_is_dropped(entries: int) -> None:
-    stage = Stage(0)
-    stage.ring((1,), ())
-    stage.build(1, 0, entries=entries)
-    assert stage.anomalies
-    assert not stage.wanted
+    host = FakeHost(0)
+    host.ring((1,), ())
+    host.build(1, 0, entries=entries)
+    assert host.anomalies
+    assert not host.wanted
 
 
 def test_impossible_services_and_short_messages_are_dropped() -> None:
-    stage = Stage(0)
-    stage.ring((1,), ())
+    host = FakeHost(0)
+    host.ring((1,), ())
     for message in (b"", bytes(7), bytes(15), bytes(16), b"\1" + bytes(100), b"\7" + bytes(600)):
-        stage.sync.deliver(1, message)
-    assert len(stage.anomalies) == 6
-    stage.build(1, 0, 64, -5, 1 << 30)
-    stage.token()
-    stage.barrier(1)
-    assert stage.done == 1
+        host.sync.deliver(1, message)
+    assert len(host.anomalies) == 6
+    host.build(1, 0, 64, -5, 1 << 30)
+    host.token()
+    host.barrier(1)
+    assert host.done == 1
 
 
-def test_who_was_away_since_a_service_was_in_step_has_not_come_along() -> None:
-    """Service 0 gets in step in the middle ring, service 2 does not."""
-    stage = Stage(0, 2)
-    stage.ring((1, 2), ())
-    stage.build(1, 0, 2)
-    stage.build(2, 0, 2)
+def test_member_that_was_away_is_not_in_the_transitional_set() -> None:
+    """Service 0 completes its synchronisation in the middle ring, and service 2 does not."""
+    host = FakeHost(0, 2)
+    host.ring((1, 2), ())
+    host.build(1, 0, 2)
+    host.build(2, 0, 2)
     for _ in range(2):
-        stage.token()
-        stage.barrier(1, 2)
-    assert stage.done == 1
+        host.token()
+        host.barrier(1, 2)
+    assert host.done == 1
     middle = RingId(1, 9)
-    stage.ring((1,), (1,), middle)
-    stage.build(1, 0, 2, ring=middle)
-    stage.token()
-    stage.barrier(1, ring=middle)
-    stage.ring((1, 2), (1,), RingId(1, 13))
-    stage.ring((1, 2), (1, 2), RingId(1, 17))
-    inits = [call[1:3] for call in stage.calls if call[0] == "init"]
+    host.ring((1,), (1,), middle)
+    host.build(1, 0, 2, ring=middle)
+    host.token()
+    host.barrier(1, ring=middle)
+    host.ring((1, 2), (1,), RingId(1, 13))
+    host.ring((1, 2), (1, 2), RingId(1, 17))
+    inits = [call[1:3] for call in host.calls if call[0] == "init"]
     assert inits[-2:] == [(0, (1,)), (2, (1,))]
-    stage.ring((1, 2, 3), (1, 2), RingId(1, 21))
-    inits = [call[1:3] for call in stage.calls if call[0] == "init"]
+    host.ring((1, 2, 3), (1, 2), RingId(1, 21))
+    inits = [call[1:3] for call in host.calls if call[0] == "init"]
     assert inits[-2:] == [(0, (1,)), (2, (1,))]
     last = RingId(1, 25)
-    stage.ring((1, 2), (1, 2), last)
-    stage.build(1, 0, 2, ring=last)
-    stage.build(2, 0, 2, ring=last)
-    stage.token()
-    stage.barrier(1, 2, ring=last)
-    stage.ring((1, 2), (1, 2), RingId(1, 29))
-    inits = [call[1:3] for call in stage.calls if call[0] == "init"]
+    host.ring((1, 2), (1, 2), last)
+    host.build(1, 0, 2, ring=last)
+    host.build(2, 0, 2, ring=last)
+    host.token()
+    host.barrier(1, 2, ring=last)
+    host.ring((1, 2), (1, 2), RingId(1, 29))
+    inits = [call[1:3] for call in host.calls if call[0] == "init"]
     assert inits[-2:] == [(0, (1, 2)), (2, (1,))]
 
 
-def test_our_service_list_says_what_we_are_and_corosync_sees_nothing_of_it() -> None:
-    stage = Stage(0, 2)
-    stage.ring((1, 2, 3), (1,))
-    ours = stage.sent[0]
+def test_service_list_marks_aisexec_nodes_in_unused_entries() -> None:
+    host = FakeHost(0, 2)
+    host.ring((1, 2, 3), (1,))
+    ours = host.sent[0]
     assert SERVICE_BUILD.unpack(ours).service_list_entries == 2
-    stage.sync.deliver(1, ours)
-    stage.sync.deliver(3, ours)
-    stage.build(2, 0, 2)
-    assert stage.sync.aisexec_members == stage.sync.members_with(2) == {1, 3}
-    assert stage.sync.members_with(5) == frozenset()
-    stage.ring((1, 2), (1,), NEXT)
-    assert stage.sync.aisexec_members == frozenset()
+    host.sync.deliver(1, ours)
+    host.sync.deliver(3, ours)
+    host.build(2, 0, 2)
+    assert host.sync.aisexec_members == host.sync.members_with(2) == {1, 3}
+    assert host.sync.members_with(5) == frozenset()
+    host.ring((1, 2), (1,), NEXT)
+    assert host.sync.aisexec_members == frozenset()

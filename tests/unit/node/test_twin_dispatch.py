@@ -1,5 +1,7 @@
-"""Requests and messages on their short way against the executive's own, and messages of a ring of one that
-nobody has to wait for against those that the token fetches: programs are told the same."""
+"""Checks that clients get the same answers from the compiled fast paths as from the plain ones.
+
+The fast paths are `Dispatch` and the loopback delivery of a single-node ring.
+"""
 
 from __future__ import annotations
 
@@ -28,13 +30,13 @@ CLIENTS = dict(enumerate((*SERVICES, "cpg", "quorum"), start=1))
 CKPT = next(client for client, service in CLIENTS.items() if service == Ckpt.socket)
 
 
-class Alone:
-    """An executive in a ring of its own with a program of each service."""
+class SingleNode:
+    """An executive in a single-node ring, with one client of each service."""
 
     def __init__(self, *, short: bool) -> None:
         self.executive = executive = Executive(FAST, 1, 0, ExecutiveOptions(), Memory())
         self.now = 0.0
-        self.told: list[object] = []
+        self.received: list[object] = []
         self.complaints: list[str] = []
         if not short:
             executive.dispatch = Dispatch(executive)  # type: ignore[assignment]
@@ -50,7 +52,7 @@ class Alone:
             executive.client_opened(client, service, 100 + client, 0, 0)
 
     def settle(self) -> None:
-        """Until the ring is idle."""
+        """Run until the ring is idle."""
         while effects := self.executive.take_effects():
             for effect in effects:
                 self._note(effect)
@@ -60,33 +62,35 @@ class Alone:
 
     def _note(self, effect: ExecutiveEffect) -> None:
         if isinstance(effect, EventBatch):
-            self.told += [(clients, effect.event(n)) for clients, a, b in effect.runs() for n in range(a, b)]
+            self.received += [
+                (clients, effect.event(n)) for clients, a, b in effect.runs() for n in range(a, b)
+            ]
         elif isinstance(effect, Event):
-            self.told.append(((effect.client,), b"".join(effect.parts)))
+            self.received.append(((effect.client,), b"".join(effect.parts)))
         elif isinstance(effect, Events):
-            self.told.append((effect.clients, b"".join(effect.parts)))
+            self.received.append((effect.clients, b"".join(effect.parts)))
         elif isinstance(effect, Respond | CloseClient):
-            self.told.append(effect)
+            self.received.append(effect)
         elif isinstance(effect, Log) and effect.priority <= LOG_WARNING:
             self.complaints.append(effect.text)
 
     def ask(self, client: int, message: bytes) -> list[object]:
-        """What programs are told of it, and how much was taken."""
-        self.told = []
+        """Return how many requests were taken, followed by what the clients received."""
+        self.received = []
         taken = self.executive.client_requests(client, [message], 0, self.now)
         self.settle()
-        return [taken, *self.told]
+        return [taken, *self.received]
 
 
-def anything(draw: random.Random, side: Alone, client: int) -> bytes:
-    """A request that the service knows, mostly, full of chance."""
+def anything(draw: random.Random, side: SingleNode, client: int) -> bytes:
+    """Return a request with a random body, usually of a type that the service knows."""
     known = side.executive._requests[side.executive.clients[client][1].id]
     ident = draw.choice([*known, 99])
     size = known[ident].size if ident in known else 16
     size += draw.choice((0, 0, 0, 40, -8))
     body = bytes(draw.choice((0, 0, 0, 1, 2, 255)) for _ in range(max(0, size - 16)))
-    said = size + (draw.random() < 0.05)
-    return (REQUEST_HEADER.pack(RequestHeader(ident, said)) + body)[: max(0, size)]
+    sent_messages = size + (draw.random() < 0.05)
+    return (REQUEST_HEADER.pack(RequestHeader(ident, sent_messages)) + body)[: max(0, size)]
 
 
 def overwrite(data: bytes) -> bytes:
@@ -115,9 +119,9 @@ def open_checkpoint() -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_programs_are_told_the_same(seed: int) -> None:
+def test_clients_get_the_same_answers(seed: int) -> None:
     draw = random.Random(seed)
-    short, long = Alone(short=True), Alone(short=False)
+    short, long = SingleNode(short=True), SingleNode(short=False)
     assert short.ask(CKPT, open_checkpoint()) == long.ask(CKPT, open_checkpoint())
     answers = 0
     for number in range(150):
@@ -126,9 +130,9 @@ def test_programs_are_told_the_same(seed: int) -> None:
             message = overwrite(bytes(draw.choice((0, 10, 5000))) + b"%d" % number)
         else:
             message = anything(draw, short, client)
-        told = short.ask(client, message)
-        assert told == long.ask(client, message), f"request {number} of {CLIENTS[client]}"
-        answers += len(told) > 1
+        received = short.ask(client, message)
+        assert received == long.ask(client, message), f"request {number} of {CLIENTS[client]}"
+        answers += len(received) > 1
     assert answers > 50
 
 
@@ -143,12 +147,12 @@ def test_programs_are_told_the_same(seed: int) -> None:
         EXEC_HEADER.pack(ExecHeader(exec_id(63, 1), 16)),
     ],
 )
-def test_messages_that_cannot_be_used_are_complained_about_the_same(message: bytes) -> None:
+def test_invalid_messages_are_logged_alike(message: bytes) -> None:
     lines: list[list[str]] = []
     for short in (True, False):
-        side = Alone(short=short)
+        side = SingleNode(short=short)
         side.executive.core.take_loopback = None
-        side.told = []
+        side.received = []
         assert side.executive.totem.submit(GROUP_SERVICES, [message])
         side.settle()
         lines.append(side.complaints)
@@ -156,8 +160,8 @@ def test_messages_that_cannot_be_used_are_complained_about_the_same(message: byt
     assert bool(lines[0]) == (EXEC_HEADER.size > len(message) or message[2] != 63)
 
 
-def test_a_ring_of_one_answers_without_its_token() -> None:
-    side = Alone(short=True)
+def test_single_node_ring_answers_without_the_token() -> None:
+    side = SingleNode(short=True)
     side.ask(CKPT, open_checkpoint())
     tokens = side.executive.totem.stats.orf_token_rx
     assert side.executive.client_requests(CKPT, [overwrite(b"quick")], 0, side.now) == 1
@@ -167,13 +171,13 @@ def test_a_ring_of_one_answers_without_its_token() -> None:
     assert side.executive.totem.stats.orf_token_rx == tokens
 
 
-def test_messages_of_a_ring_of_one_keep_their_order() -> None:
-    """Also when there are more of them than are delivered at once."""
-    side = Alone(short=True)
-    heard: list[bytes] = []
-    side.executive.deliver = lambda group, nodeid, message: heard.append(message)  # type: ignore[method-assign]
-    said = [b"%d" % number for number in range(200)]
-    for message in said:
+def test_single_node_ring_keeps_the_order() -> None:
+    """The test sends more messages than one turn delivers."""
+    side = SingleNode(short=True)
+    delivered: list[bytes] = []
+    side.executive.deliver = lambda group, nodeid, message: delivered.append(message)  # type: ignore[method-assign]
+    sent_messages = [b"%d" % number for number in range(200)]
+    for message in sent_messages:
         assert side.executive.totem.submit(b"nobody", [message])
     side.settle()
-    assert heard == said
+    assert delivered == sent_messages
