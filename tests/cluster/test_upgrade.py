@@ -1,8 +1,9 @@
-"""A cluster of version 0.1.0 is upgraded, one node after the other, and works all the time."""
+"""Upgrades a running cluster from the previous release, and checks that older releases are refused."""
 
 from __future__ import annotations
 
 import itertools
+import signal
 import subprocess
 import sys
 import threading
@@ -14,18 +15,19 @@ from typing import cast
 
 import pytest
 
+from aisexec.exit_codes import ExitCode
 from libais import ckpt, cpg, errors, lck, msg
 from tests.conftest import NewCluster, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.node import PATIENCE, AisexecNode, Node, python_of
-from tests.harness.released import BUILD_TIMEOUT, released
+from tests.harness.released import BUILD_TIMEOUT, FIRST, released
 from tests.harness.wait import wait_until
 
 ACTIVE = Path(__file__).parents[1] / "harness" / "active.py"
 MESSAGES = 10
-"""That each node sends to a process group."""
+"""The number of CPG messages that each node sends."""
 
 OLD_PROGRAM = """
 from libais import ckpt, cpg, lck, msg
@@ -44,7 +46,7 @@ with msg.Handle(retry_for=20) as handle, handle.open("old", create=True) as queu
 
 
 class Jobs:
-    """All nodes put jobs into a queue, each under a lock; one reads them."""
+    """The record of a workload in which every node sends jobs to a durable queue under one lock."""
 
     def __init__(self) -> None:
         self.turn = threading.Lock()
@@ -54,11 +56,11 @@ class Jobs:
 
 
 class Worker(threading.Thread):
-    """Of one node; ends before its executive, as systemd has it."""
+    """Sends jobs from one node. It is stopped before its daemon, as systemd would do."""
 
-    def __init__(self, node: Node, jobs: Jobs, life: int) -> None:
+    def __init__(self, node: Node, jobs: Jobs, incarnation: int) -> None:
         super().__init__(daemon=True)
-        self._node, self._jobs, self._life = node, jobs, life
+        self._node, self._jobs, self._incarnation = node, jobs, incarnation
         self._ending = threading.Event()
         self.start()
 
@@ -71,7 +73,7 @@ class Worker(threading.Thread):
             ):
                 self._work(locks, messages)
         except Exception as error:
-            self._jobs.wrong.append((self._node, self._life, error))
+            self._jobs.wrong.append((self._node, self._incarnation, error))
 
     def _work(self, locks: lck.Handle, messages: msg.Handle) -> None:
         for number in itertools.count():
@@ -79,9 +81,9 @@ class Worker(threading.Thread):
                 return
             with locks.exclusive("turn", PATIENCE):
                 if not self._jobs.turn.acquire(blocking=False):
-                    self._jobs.wrong.append(f"{self._node} gets a lock that another has")
+                    self._jobs.wrong.append(f"{self._node} was granted a lock that another node holds")
                     return
-                job = b"%d %d %d" % (self._node.nodeid, self._life, number)
+                job = b"%d %d %d" % (self._node.nodeid, self._incarnation, number)
                 messages.send("jobs", job)
                 self._jobs.sent.add(job)
                 self._jobs.turn.release()
@@ -93,7 +95,7 @@ class Worker(threading.Thread):
 
 
 class Reader(threading.Thread):
-    """Of all jobs, on one node."""
+    """Reads all jobs on one node."""
 
     def __init__(self, node: Node, jobs: Jobs) -> None:
         super().__init__(daemon=True)
@@ -128,8 +130,8 @@ class Reader(threading.Thread):
         assert not self.is_alive(), f"the reader on {self._node} hangs"
 
 
-def hear_the_same(cluster: Cluster) -> None:
-    """Process groups: what all nodes send comes in one order everywhere."""
+def check_total_order(cluster: Cluster) -> None:
+    """Check that the CPG messages of all nodes arrive in the same order everywhere."""
     with ExitStack() as stack:
         handles = []
         for node in cluster.nodes.values():
@@ -148,8 +150,8 @@ def messages(handle: cpg.Handle) -> Iterator[tuple[int, bytes]]:
             yield event.nodeid, event.message
 
 
-def read_the_same(cluster: Cluster, step: bytes) -> None:
-    """Checkpoints: what one node writes others read, and what was there before."""
+def check_checkpoint(cluster: Cluster, step: bytes) -> None:
+    """Check that every node reads what any node writes to a durable checkpoint, and the older contents."""
     with ExitStack() as stack:
         mappings = []
         for node in cluster.nodes.values():
@@ -165,8 +167,8 @@ def all_are(mappings: Sequence[ckpt.Mapping], expected: Mapping[str, bytes]) -> 
     return all(dict(mapping) == expected for mapping in mappings)
 
 
-def do_once(cluster: Cluster, done: Path) -> None:
-    """A short job that all nodes have in their crontab, one after the other."""
+def check_cron_job(cluster: Cluster, done: Path) -> None:
+    """Check that a cron job which is started on all nodes runs exactly once."""
     job = ["run", "--no-wait", done.name, "--", "sh", "-c", f"echo done >>{done}"]
     nodes = [node.popen([sys.executable, "-m", "tools.lck", *job]) for node in cluster.nodes.values()]
     assert sorted(node.wait(PATIENCE) for node in nodes) == [0, 75, 75]
@@ -174,10 +176,11 @@ def do_once(cluster: Cluster, done: Path) -> None:
 
 
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
-@pytest.mark.parametrize("transport", ["knet", variant("udpu")])
-def test_nodes_are_upgraded_one_after_the_other(
-    new_cluster: NewCluster, tmp_path: Path, transport: str
+@pytest.mark.parametrize(("transport", "restart"), [("knet", True), variant("udpu", False)])
+def test_rolling_upgrade_keeps_services_locks_and_durable_state(
+    new_cluster: NewCluster, tmp_path: Path, transport: str, restart: bool
 ) -> None:
+    """With `restart`, each daemon is restarted as the package does it, and the service never stops."""
     old = released()
     totem = {"token": 1000, "token_coefficient": 0}
     settings = Settings(transport, totem, quorum={"provider": "corosync_votequorum"}, checkout=old)
@@ -190,28 +193,30 @@ def test_nodes_are_upgraded_one_after_the_other(
     cluster.start()
     assert all(str(old) in Path(f"/proc/{node.pid}/maps").read_text() for node in cluster.nodes.values())
     with inside(cluster[1]), ckpt.Handle(retry_for=PATIENCE) as handle:
-        handle.mapping("state")["kept"] = b"from the beginning"
+        handle.mapping("state", durable=True)["kept"] = b"from the beginning"
 
+    wait_until(notes.read_text, PATIENCE, "the service starts")
     jobs = Jobs()
     with inside(cluster[2]), msg.Handle(retry_for=PATIENCE) as service:
-        service.open("jobs", create=True, persistent=True).close()
+        service.open("jobs", create=True, persistent=True, durable=True).close()
     reader = Reader(cluster[3], jobs)
     workers = {nodeid: Worker(node, jobs, 0) for nodeid, node in cluster.nodes.items()}
-    for life, nodeid in enumerate(cluster.nodes, 1):
-        hear_the_same(cluster)
-        read_the_same(cluster, b"%d" % nodeid)
-        do_once(cluster, tmp_path / f"job-{nodeid}")
+    for incarnation, nodeid in enumerate(cluster.nodes, 1):
+        check_total_order(cluster)
+        check_checkpoint(cluster, b"%d" % nodeid)
+        check_cron_job(cluster, tmp_path / f"job-{nodeid}")
         workers[nodeid].end()
         if nodeid == 3:
             reader.end()
             reader = Reader(cluster[1], jobs)
-        cluster[nodeid].stop()
+        cluster[nodeid].signal(signal.SIGRTMIN if restart else signal.SIGTERM)
+        cluster[nodeid].wait()
         cast(AisexecNode, cluster[nodeid]).install(None)
         cluster.start()
-        workers[nodeid] = Worker(cluster[nodeid], jobs, life)
+        workers[nodeid] = Worker(cluster[nodeid], jobs, incarnation)
         assert not jobs.wrong
-    hear_the_same(cluster)
-    read_the_same(cluster, b"end")
+    check_total_order(cluster)
+    check_checkpoint(cluster, b"end")
     for worker in workers.values():
         worker.end()
     reader.end(drain=True)
@@ -222,3 +227,50 @@ def test_nodes_are_upgraded_one_after_the_other(
         assert (done.communicate(timeout=PATIENCE)[0], done.returncode) == ("", 0)
     wait_until(lambda: not notes.read_text().splitlines()[-1].startswith("ends"), PATIENCE, notes.read_text)
     assert "twice" not in notes.read_text()
+    if restart:
+        assert len(notes.read_text().splitlines()) == 1
+
+    for node in cluster.nodes.values():
+        node.kill()
+    cluster.start()
+    check_checkpoint(cluster, b"after a crash of all nodes")
+
+
+def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) -> Cluster:
+    totem = {"token": 1000, "token_coefficient": 0}
+    cluster = new_cluster("aaa", Settings("knet", totem, quorum={"provider": "corosync_votequorum"}))
+    for nodeid in old_nodes:
+        cast(AisexecNode, cluster[nodeid]).install(old)
+    for nodeid in (1, 2):
+        cluster[nodeid].start()
+    cluster.wait_formed((1, 2))
+    return cluster
+
+
+@pytest.mark.more
+@pytest.mark.timeout(BUILD_TIMEOUT + 120)
+def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster) -> None:
+    old = released(FIRST)
+    cluster = mixed_cluster(new_cluster, old, [3])
+    with inside(cluster[1]), ckpt.Handle(retry_for=PATIENCE) as handle:
+        handle.mapping("state")["kept"] = b"from the beginning"
+    cluster[3].launch()
+    assert cluster[3].wait() != 0
+    assert "this node is too old to join aisexec" in cluster[3].log.text()
+    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.3\.4", PATIENCE)
+    cluster.wait_formed((1, 2))
+    # The client library of that release still works.
+    done = cluster[1].popen([python_of(old), "-P", "-c", OLD_PROGRAM], stderr=subprocess.STDOUT)
+    assert (done.communicate(timeout=PATIENCE)[0], done.returncode) == ("", 0)
+
+
+@pytest.mark.more
+@pytest.mark.timeout(BUILD_TIMEOUT + 120)
+def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewCluster) -> None:
+    cluster = mixed_cluster(new_cluster, released(FIRST), [1, 2])
+    cluster[3].launch()
+    assert cluster[3].wait() == ExitCode.INIT_SERVICES
+    assert "upgrade it to 1.3.4 first" in cluster[3].log.text()
+    cluster.wait_formed((1, 2))
+    with inside(cluster[1]), lck.Handle(retry_for=PATIENCE) as locks, locks.exclusive("l", PATIENCE) as lock:
+        assert lock.number > 0

@@ -1,4 +1,4 @@
-"""Checkouts of what was released, built from the history of this one: today's nodes join theirs."""
+"""Builds earlier releases from this repository's history, so that tests can run them beside today's code."""
 
 from __future__ import annotations
 
@@ -15,14 +15,17 @@ import pytest
 from tests.harness.node import ROOT
 
 FIRST = "d3b7395"
-"""The commit that the first users have."""
+"""Release 0.1.0."""
+
+PREVIOUS = "1fd51e7"
+"""Release 1.3.4, from which a rolling upgrade is supported."""
 
 BUILD_TIMEOUT = 1500.0
-"""Seconds, on a machine with much else to do."""
+"""The timeout in seconds for one build on a busy machine."""
 
 
-def released(commit: str = FIRST) -> Path:
-    """Where it is, for `Settings.checkout`; kept in build/released.  Skips where there is no such history."""
+def released(commit: str = PREVIOUS) -> Path:
+    """Return the checkout for `Settings.checkout`, cached in build/released. Skip if the history lacks it."""
     place = ROOT / "build" / "released"
     place.mkdir(parents=True, exist_ok=True)
     checkout, done = place / commit, place / f"{commit}.built"
@@ -37,11 +40,11 @@ def released(commit: str = FIRST) -> Path:
 def _build(commit: str, checkout: Path) -> None:
     archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
-        pytest.skip(f"the history of this checkout has no {commit}, which users have: git fetch --unshallow")
+        pytest.skip(f"needs commit {commit}, which this shallow clone lacks: git fetch --unshallow")
     checkout.mkdir(exist_ok=True)
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=checkout, check=True)
     _make_environment(checkout)
-    # Quick to compile is what counts; two at a time, as this machine may have no more.
+    # These builds only have to work, so they are not optimised.
     subprocess.run(
         [sys.executable, "setup.py", "-q", "build_ext", "--inplace", "-j", "2"],
         cwd=checkout,
@@ -52,7 +55,7 @@ def _build(commit: str, checkout: Path) -> None:
 
 
 def _make_environment(checkout: Path) -> None:
-    """Its modules, with the libraries of ours."""
+    """Make a virtual environment with the release's modules and this environment's libraries."""
     environment = checkout / ".venv"
     venv.create(environment, symlinks=True)
     names = {"base": str(environment), "platbase": str(environment)}
