@@ -1,4 +1,4 @@
-"""The event service on a real ring, with Python's client."""
+"""The event service on a real ring, through the Python library."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def connect(node: Node) -> evt.Handle:
 
 @pytest.fixture
 def handles(ring: Cluster) -> Iterator[list[evt.Handle]]:
-    """One on each node."""
+    """Connect to each node."""
     connected = [connect(ring[nodeid]) for nodeid in (1, 2, 3)]
     yield connected
     for handle in connected:
@@ -37,7 +37,7 @@ def handles(ring: Cluster) -> Iterator[list[evt.Handle]]:
 
 
 def datas(handle: evt.Handle, count: int) -> list[bytes]:
-    """Of the next events, which have to come."""
+    """Wait for the next `count` events, and return their data."""
     found = []
     for event in handle.events(PATIENCE):
         assert isinstance(event, evt.Event)
@@ -47,7 +47,7 @@ def datas(handle: evt.Handle, count: int) -> list[bytes]:
     return found
 
 
-def test_in_one_line_each(ring: Cluster) -> None:
+def test_module_level_publish_and_subscribe(ring: Cluster) -> None:
     with inside(ring[1]):
         events = evt.subscribe("weather", "europe/*", timeout=PATIENCE)
     with inside(ring[2]):
@@ -59,7 +59,7 @@ def test_in_one_line_each(ring: Cluster) -> None:
     events.close()  # type: ignore[attr-defined]
 
 
-def test_large_events_and_many(handles: list[evt.Handle]) -> None:
+def test_events_of_many_sizes_reach_all_nodes_in_order(handles: list[evt.Handle]) -> None:
     receivers = [handle.open("many") for handle in handles]
     for receiver in receivers:
         receiver.subscribe()
@@ -74,8 +74,8 @@ def readable(handle: evt.Handle) -> bool:
     return bool(select.select([handle], [], [], 0)[0])
 
 
-def test_a_program_may_leave_events_for_later(handles: list[evt.Handle]) -> None:
-    """Its descriptor is readable as long as there are some, and who unsubscribes has none."""
+def test_client_can_leave_events_queued(handles: list[evt.Handle]) -> None:
+    """The descriptor is readable while events are queued, and unsubscribing drops them."""
     handle = handles[0]
     channel = handle.open("later")
     subscription = channel.subscribe()
@@ -89,8 +89,8 @@ def test_a_program_may_leave_events_for_later(handles: list[evt.Handle]) -> None
     assert not readable(handle)
 
 
-def test_what_was_opened_does_not_hide_events(handles: list[evt.Handle]) -> None:
-    """They came first, but are fetched last."""
+def test_open_notification_does_not_hide_queued_events(handles: list[evt.Handle]) -> None:
+    """The events arrive before the notification, but are fetched after it."""
     handle = handles[0]
     sent = publish_some(handle, "before")
     handle.open_async(1, "behind")
@@ -103,7 +103,7 @@ def test_what_was_opened_does_not_hide_events(handles: list[evt.Handle]) -> None
 
 
 def test_several_threads_share_the_events(handles: list[evt.Handle]) -> None:
-    """One of them takes only a few each time, and sleeps in between."""
+    """Some threads take only a few events at a time."""
     handle = handles[0]
     channel = handle.open("shared")
     channel.subscribe()
@@ -126,10 +126,10 @@ def test_several_threads_share_the_events(handles: list[evt.Handle]) -> None:
     assert sorted(taken) == sorted(sent)
 
 
-def test_an_interrupted_program_misses_nothing(
+def test_interrupted_client_misses_no_event(
     handles: list[evt.Handle], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As by a signal's handler or gevent.Timeout, while the executive's answer is under way."""
+    """The interruption comes while the response is in flight, as from a signal handler or gevent.Timeout."""
     handle = handles[0]
     sent = publish_some(handle, "interrupted")
 
@@ -144,8 +144,8 @@ def test_an_interrupted_program_misses_nothing(
     assert datas(handle, len(sent)) == sent
 
 
-def test_a_cancelled_task_misses_nothing(handles: list[evt.Handle], monkeypatch: pytest.MonkeyPatch) -> None:
-    """While events are being fetched for it."""
+def test_cancelled_task_misses_no_event(handles: list[evt.Handle], monkeypatch: pytest.MonkeyPatch) -> None:
+    """The task is cancelled while events are being fetched for it."""
     handle = handles[0]
     sent = publish_some(handle, "cancelled")
     fetch, began, goes_on = handle._fetch, threading.Event(), threading.Event()
@@ -179,7 +179,7 @@ def test_a_cancelled_task_misses_nothing(handles: list[evt.Handle], monkeypatch:
 
 
 def publish_some(handle: evt.Handle, name: str) -> list[bytes]:
-    """On a channel to which it subscribes."""
+    """Subscribe to a channel, publish ten events on it, and return their data."""
     channel = handle.open(name)
     channel.subscribe()
     sent = [b"%d" % number for number in range(10)]
@@ -188,7 +188,7 @@ def publish_some(handle: evt.Handle, name: str) -> list[bytes]:
     return sent
 
 
-def test_callbacks_decide_about_the_events_behind_theirs(ring: Cluster) -> None:
+def test_unsubscribe_or_close_in_a_callback_applies_to_the_following_events(ring: Cluster) -> None:
     assert ring[1].run([compiled("evt_dispatch")]).splitlines() == [
         "all: 0 1 2 3 4 5 6 7 8 9",
         "unsubscribed: 0 1 2 3",
@@ -247,7 +247,7 @@ def test_callbacks_and_asynchronous_open(ring: Cluster) -> None:
         assert sorted(event.data for event in delivered) == [b"1", b"3"]
 
 
-def test_asyncio(ring: Cluster) -> None:
+def test_asyncio_client_publishes_and_receives(ring: Cluster) -> None:
     with inside(ring[1]):
         handle = evt.Handle(retry_for=PATIENCE)
 
@@ -296,7 +296,7 @@ def test_retained_events_survive_their_node_and_merge(new_cluster: NewCluster) -
         handle.close()
 
 
-def test_a_thread_that_waits_comes_back_when_the_handle_is_closed(handles: list[evt.Handle]) -> None:
+def test_closing_the_handle_wakes_a_blocked_thread(handles: list[evt.Handle]) -> None:
     handles[0].open("threads").subscribe()
     thread = threading.Thread(target=handles[0].dispatch, args=(evt.Dispatch.BLOCKING,))
     thread.start()

@@ -2,34 +2,38 @@ from collections.abc import Callable
 
 from aisexec.services.base import Client, Context
 from aisexec.services.evt.channels import Channels
-from aisexec.services.evt.programs import Programs
+from aisexec.services.evt.connections import Connections
 
 class EventRequests:
-    """Handler of EvtRequest.PUBLISH and PUBLISH_SILENTLY: events with a reserved id that are not retained."""
+    """Fast path for PUBLISH and PUBLISH_SILENTLY requests: events with a reserved id and no retention."""
 
-    def __init__(self, context: Context, programs: Programs, others: Callable[[Client, bytes], None]) -> None:
-        """others: gets all other requests, with nothing done."""
+    def __init__(
+        self, context: Context, connections: Connections, fallback: Callable[[Client, bytes], None]
+    ) -> None:
+        """`fallback` is called with each request that the fast path does not handle."""
     def __call__(self, client: Client, message: bytes) -> None: ...
 
 class EventMessages:
-    """Handler of PUBLISH among the executive messages: events that are not retained, to their subscribers.
+    """Fast path for delivered PUBLISH messages: queues events without retention for their subscribers.
 
-    In one go what `Evt._publish`, `Programs.offer` and `Queue.add` do.
+    It combines `Evt._on_publish`, `Connections.offer` and `Queue.add`.
     """
 
     def __init__(
         self,
         context: Context,
         channels: Channels,
-        programs: Programs,
-        others: Callable[[int, bytes], None],
+        connections: Connections,
+        fallback: Callable[[int, bytes], None],
     ) -> None:
-        """others: gets all other messages, with nothing done."""
+        """`fallback` is called with each message that the fast path does not handle."""
     def __call__(self, nodeid: int, message: bytes) -> None: ...
 
 class EventTaking:
-    """Handler of EvtRequest.EVENTS_TAKE, as `Programs.take`."""
+    """Fast path for EVENTS_TAKE requests, equivalent to `Connections.take`."""
 
-    def __init__(self, context: Context, programs: Programs, others: Callable[[Client, bytes], None]) -> None:
-        """others: gets requests that make no sense."""
+    def __init__(
+        self, context: Context, connections: Connections, fallback: Callable[[Client, bytes], None]
+    ) -> None:
+        """`fallback` is called with malformed requests."""
     def __call__(self, client: Client, message: bytes) -> None: ...

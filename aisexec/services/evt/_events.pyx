@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Ordinary events, from the publisher to the subscribers of this node (see _events.pyi)."""
+"""The compiled fast path of events without retention, from publisher to subscriber (see _events.pyi)."""
 
 from cpython.bytes cimport (
     PyBytes_AS_STRING,
@@ -11,8 +11,9 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
 from aisexec.services.evt.events import Event
-from aisexec.services.evt.messages import EVT_PUBLISH, PUBLISH, SERVICE
-from aisexec.services.evt.programs import AVAILABLE, TAKEN_BYTES_MAX
+from aisexec.services.evt.codec import Function
+from aisexec.services.evt.messages import SERVICE
+from aisexec.services.evt.connections import AVAILABLE, TAKEN_BYTES_MAX
 from aisexec.services.evt.queue import ENTRY_SIZE, Waiting
 from aisexec.services.messages import exec_id
 from aisexec_ipc.errors import CsError
@@ -45,7 +46,7 @@ cdef packed struct Response:  # aisexec_ipc.layouts.evt.EVT_PUBLISH_RESPONSE
     uint32_t reserved
     uint32_t pad
 
-cdef packed struct Publish:  # aisexec.services.evt.messages.EVT_PUBLISH
+cdef packed struct Publish:  # aisexec.services.evt.codec.EVT_PUBLISH
     int32_t id
     int32_t pad1
     int32_t size
@@ -76,7 +77,7 @@ cdef packed struct Delivery:  # aisexec_ipc.layouts.evt.EVT_DELIVERY
 cdef enum:
     LANES = 8
 
-cdef int32_t PUBLISH_ID = exec_id(SERVICE, PUBLISH)
+cdef int32_t PUBLISH_ID = exec_id(SERVICE, Function.PUBLISH)
 cdef int32_t ANSWERED = int(evt_layouts.EvtRequest.PUBLISH)
 cdef int32_t EVENTS_TAKE = int(evt_layouts.EvtRequest.EVENTS_TAKE)
 cdef int32_t OK = int(CsError.OK)
@@ -100,8 +101,8 @@ cdef object new_tuple = tuple.__new__
 assert LANES == 2 * (LOWEST + 1)
 
 
-cdef bint is_sound(const Head *head, const char *tail, size_t size) noexcept:
-    """Is it within all limits, and do its sizes fit together?"""
+cdef bint is_valid(const Head *head, const char *tail, size_t size) noexcept:
+    """Return whether an event is within all limits and its size fields are consistent."""
     cdef uint64_t together = 0
     cdef uint32_t pattern
     cdef uint32_t number
@@ -117,28 +118,28 @@ cdef bint is_sound(const Head *head, const char *tail, size_t size) noexcept:
 
 
 cdef class EventRequests:
-    """Publishing."""
+    """Handles publish requests of local clients."""
     cdef object context
-    cdef object programs
-    cdef object others
+    cdef object connections
+    cdef object fallback
 
-    def __init__(self, context, programs, others):
+    def __init__(self, context, connections, fallback):
         self.context = context
-        self.programs = programs
-        self.others = others
+        self.connections = connections
+        self.fallback = fallback
 
     def __call__(self, client, message):
         if not self.publish(client[0], message):
-            self.others(client, message)
+            self.fallback(client, message)
 
     cdef bint publish(self, client, message) except -1:
         cdef const Request *request
         cdef const char *tail
         cdef size_t size
-        cdef object program = self.programs.by_client.get(client)
+        cdef object conn = self.connections.by_client.get(client)
         cdef object channel
         cdef bint sent
-        if program is None or not PyBytes_CheckExact(message):
+        if conn is None or not PyBytes_CheckExact(message):
             return False
         if PyBytes_GET_SIZE(message) < <Py_ssize_t>sizeof(Request):
             return False
@@ -147,10 +148,10 @@ cdef class EventRequests:
         size = PyBytes_GET_SIZE(message) - sizeof(Request)
         if request.event.retention_time != 0 or request.event.priority > LOWEST or not request.event.event_id:
             return False
-        channel = program.opens.get(request.channel)
-        if channel is None or not <long>channel.flags & PUBLISHER or not is_sound(&request.event, tail, size):
+        channel = conn.opens.get(request.channel)
+        if channel is None or not <long>channel.flags & PUBLISHER or not is_valid(&request.event, tail, size):
             return False
-        if not program.ids.use(request.event.event_id):
+        if not conn.ids.use(request.event.event_id):
             return False
         sent = self.context.multicast((self.packed(<tuple>channel.channel, &request.event, tail, size),))
         if request.id == ANSWERED:
@@ -158,7 +159,7 @@ cdef class EventRequests:
         return True
 
     cdef bytes packed(self, tuple key, const Head *event, const char *tail, size_t size):
-        """As pack_publish."""
+        """Encode a PUBLISH message, like `codec.pack_publish`."""
         cdef bytes name = key[0]
         cdef size_t length = sizeof(Publish) + size + PyBytes_GET_SIZE(name)
         cdef bytes message = PyBytes_FromStringAndSize(NULL, length)
@@ -189,24 +190,24 @@ cdef class EventRequests:
 
 
 cdef class EventMessages:
-    """Delivery."""
+    """Queues delivered events for local subscribers."""
     cdef object context
     cdef object channels
-    cdef object programs
-    cdef object others
-    # The channel of the last event: mostly also that of the next one.
+    cdef object connections
+    cdef object fallback
+    # Caches the key of the last event's channel, which the next event usually shares.
     cdef tuple last
 
-    def __init__(self, context, channels, programs, others):
+    def __init__(self, context, channels, connections, fallback):
         self.context = context
         self.channels = channels
-        self.programs = programs
-        self.others = others
+        self.connections = connections
+        self.fallback = fallback
         self.last = (b"", 0)
 
     def __call__(self, nodeid, message):
         if not self.deliver(message):
-            self.others(nodeid, message)
+            self.fallback(nodeid, message)
 
     cdef bint deliver(self, bytes message) except -1:
         cdef const Publish *publish = <const Publish *>PyBytes_AS_STRING(message)
@@ -221,12 +222,12 @@ cdef class EventMessages:
             return False
         size -= sizeof(Publish) + publish.name_size
         key = self.key(tail + size, publish.name_size, publish.generation)
-        listening = self.programs.listening.get(key)
+        listening = self.connections.listening.get(key)
         if listening is None or key not in self.channels.table:
             return True
-        if not is_sound(&publish.event, tail, size):
+        if not is_valid(&publish.event, tail, size):
             return False
-        event = made(&publish.event, tail, size)
+        event = make_event(&publish.event, tail, size)
         for channel in <dict>listening:
             self.offer(channel, event)
         return True
@@ -239,9 +240,9 @@ cdef class EventMessages:
         return self.last
 
     cdef int offer(self, channel, event) except -1:
-        """As Programs.offer, with what Program.offer and Queue.add do while there is room."""
-        cdef object program = channel.program
-        cdef object queue = program.queue
+        """Queue an event like `Connections.offer`, and fall back to that method when a limit is near."""
+        cdef object conn = channel.conn
+        cdef object queue = conn.queue
         cdef object budget = queue.budget
         cdef object subscription
         cdef Py_ssize_t size = PyBytes_GET_SIZE(<bytes>event.body)
@@ -250,7 +251,7 @@ cdef class EventMessages:
         cdef Py_ssize_t cost = budget.used + ENTRY + (0 if waiting else size)
         if (channel.seen or events >= <Py_ssize_t>queue.events_max or cost > <Py_ssize_t>budget.limit
                 or (events and <Py_ssize_t>queue.bytes + size > <Py_ssize_t>queue.bytes_max)):
-            self.programs.offer(channel, event, retained=False, late=False)
+            self.connections.offer(channel, event, retained=False, late=False)
             return 0
         subscription = matching(<dict>channel.subscriptions, <list>event.patterns)
         if subscription is None:
@@ -261,14 +262,14 @@ cdef class EventMessages:
         event.waiting = waiting + 1
         queue.events = events + 1
         queue.bytes += size
-        if not program.told:
-            program.told = True
-            self.context.event(program.client[0], NOTICE)
+        if not conn.notified:
+            conn.notified = True
+            self.context.event(conn.client[0], NOTICE)
         return 0
 
 
-cdef object made(const Head *head, const char *tail, size_t size):
-    """An Event."""
+cdef object make_event(const Head *head, const char *tail, size_t size):
+    """Build an Event without running its constructor."""
     cdef object event = new_event(Event)
     cdef list patterns = []
     cdef const char *pattern = tail + 4 * <size_t>head.patterns + head.publisher_size
@@ -287,7 +288,7 @@ cdef object made(const Head *head, const char *tail, size_t size):
 
 
 cdef object matching(dict subscriptions, list patterns):
-    """As OpenChannel.match."""
+    """Return the first matching subscription, like `OpenChannel.match`."""
     for subscription, filters in subscriptions.items():
         if matches(filters, patterns):
             return subscription
@@ -295,7 +296,7 @@ cdef object matching(dict subscriptions, list patterns):
 
 
 cdef bint matches(filters, list patterns) except -1:
-    """As events.matches."""
+    """Return whether all filters match, like `events.matches`."""
     cdef Py_ssize_t place = 0
     cdef bytes pattern
     cdef bytes wanted
@@ -315,39 +316,39 @@ cdef bint matches(filters, list patterns) except -1:
 
 
 cdef class EventTaking:
-    """Answers to programs that ask for events."""
+    """Answers the requests of clients for their queued events."""
     cdef object context
-    cdef object programs
-    cdef object others
+    cdef object connections
+    cdef object fallback
 
-    def __init__(self, context, programs, others):
+    def __init__(self, context, connections, fallback):
         self.context = context
-        self.programs = programs
-        self.others = others
+        self.connections = connections
+        self.fallback = fallback
 
     def __call__(self, client, message):
         cdef const Take *request
-        cdef object program = self.programs.by_client.get(client[0])
+        cdef object conn = self.connections.by_client.get(client[0])
         cdef list taken
-        if program is None or len(<bytes?>message) < <Py_ssize_t>sizeof(Take):
-            self.others(client, message)
+        if conn is None or len(<bytes?>message) < <Py_ssize_t>sizeof(Take):
+            self.fallback(client, message)
             return
         request = <const Take *>PyBytes_AS_STRING(message)
-        taken = take(program.queue, request.events, min(<Py_ssize_t>request.bytes, TAKEN_MAX))
-        program.told = False
-        self.programs.tell(program)
+        taken = take(conn.queue, request.events, min(<Py_ssize_t>request.bytes, TAKEN_MAX))
+        conn.notified = False
+        self.connections.notify(conn)
         self.context.respond(client[0], packed(taken))
 
 
 cdef list take(queue, Py_ssize_t events, Py_ssize_t size):
-    """As Program.take and Queue.take."""
+    """Dequeue events, like `Connection.take` and `Queue.take`."""
     cdef list taken = []
     cdef object budget = queue.budget
     cdef object lane
     cdef object event
     cdef tuple waiting
     cdef Py_ssize_t length
-    cdef Py_ssize_t others
+    cdef Py_ssize_t remaining
     cdef int number
     for number in range(LANES):
         lane = (<tuple>queue.lanes)[number]
@@ -356,12 +357,12 @@ cdef list take(queue, Py_ssize_t events, Py_ssize_t size):
             event = waiting[2]
             length = PyBytes_GET_SIZE(<bytes>event.body)
             size -= length
-            if taken and (size < 0 or waiting[0].may_want_back(event)):
+            if taken and (size < 0 or waiting[0].may_reassign(event)):
                 return taken
             lane.popleft()
-            others = event.waiting - 1
-            event.waiting = others
-            budget.used -= ENTRY + (0 if others else length)
+            remaining = event.waiting - 1
+            event.waiting = remaining
+            budget.used -= ENTRY + (0 if remaining else length)
             if number % 2:
                 queue.events -= 1
                 queue.bytes -= length
@@ -372,7 +373,7 @@ cdef list take(queue, Py_ssize_t events, Py_ssize_t size):
 
 
 cdef bytes packed(list taken):
-    """EVT_TAKE_RESPONSE with all that follows."""
+    """Encode the EVENTS_TAKE response with these events."""
     cdef size_t size = sizeof(Taken)
     cdef tuple waiting
     cdef object one

@@ -1,4 +1,4 @@
-"""The channels of the cluster, the same on all nodes, and which nodes use them."""
+"""The replicated table of event channels, and the rules that merge it after a membership change."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from aisexec.services.base import AnomalyError
-from aisexec.services.evt.limits import EVT_CHANNELS_MAX, EVT_ENDED_MAX
+from aisexec.services.evt.limits import EVT_CHANNEL_TOMBSTONES_MAX, EVT_CHANNELS_MAX
 from aisexec.services.evt.messages import ChannelKey, KnownChannel
 from aisexec.services.precedence import with_newest
 
 
 class Channel:
-    """`linked`: it can be found by its name.  `users`: nodes whose programs have it open."""
+    """An event channel. It can be opened by name while `linked`; `users` are the nodes that have it open."""
 
     __slots__ = ("linked", "users")
 
@@ -21,23 +21,21 @@ class Channel:
         self.users = set(users)
 
     @property
-    def gone(self) -> bool:
-        """Nobody can reach it any more."""
+    def is_deletable(self) -> bool:
+        """True if the channel is unlinked and closed everywhere, so that it can be deleted."""
         return not self.linked and not self.users
 
 
 class Channels(Mapping[ChannelKey, Channel]):
-    """All of them.  Who changes them has to look whether a channel is gone: see `drop`."""
+    """All channels of the cluster. After unlinking a channel or removing a user, call `drop`."""
 
     def __init__(self) -> None:
         self.table: dict[ChannelKey, Channel] = {}
         self._linked: dict[bytes, ChannelKey] = {}
         self.ended: dict[ChannelKey, None] = {}
-        """The last ones that are gone, the oldest first."""
+        """Tombstones of the most recently deleted channels, oldest first."""
         self.quorate_ring = 0
-        """Number of the newest ring with quorum in which what is here was known."""
-        self._remembers = True
-        """Not with nodes of version 0.1.0, which give such channels' keys away again."""
+        """The sequence number of the newest quorate ring that this table was part of."""
 
     def __getitem__(self, key: ChannelKey) -> Channel:
         return self.table[key]
@@ -49,11 +47,12 @@ class Channels(Mapping[ChannelKey, Channel]):
         return len(self.table)
 
     def linked(self, name: bytes) -> ChannelKey | None:
-        """The channel that programs find by this name."""
+        """Return the key of the linked channel with this name, if there is one."""
         return self._linked.get(name)
 
     def create(self, name: bytes) -> ChannelKey:
-        """A linked one; there must be none of that name."""
+        """Create a linked channel with the next generation of its name."""
+        assert name not in self._linked, "a name has at most one linked channel"
         used = (key.generation for key in (*self.table, *self.ended) if key.name == name)
         key = ChannelKey(name, 1 + max(used, default=-1))
         self.table[key] = Channel()
@@ -61,98 +60,86 @@ class Channels(Mapping[ChannelKey, Channel]):
         return key
 
     def unlink(self, name: bytes) -> ChannelKey:
-        """Who has it open keeps it; KeyError when there is none."""
+        """Free a channel's name; clients that have it open keep it. Raises KeyError for an unknown name."""
         key = self._linked.pop(name)
         self.table[key].linked = False
         return key
 
     def drop(self, key: ChannelKey) -> bool:
-        """Forget it if it is gone."""
-        if not self.table[key].gone:
+        """Delete a channel if it is unlinked and unused, and return whether it was deleted."""
+        if not self.table[key].is_deletable:
             return False
         del self.table[key]
-        if self._remembers:
-            self.ended[key] = None
-            if len(self.ended) > EVT_ENDED_MAX:
-                del self.ended[next(iter(self.ended))]
+        self.ended[key] = None
+        if len(self.ended) > EVT_CHANNEL_TOMBSTONES_MAX:
+            del self.ended[next(iter(self.ended))]
         return True
 
-    def replace(self, merged: Merged) -> list[ChannelKey]:
-        """Take over what the members have agreed on; returns the channels that are no more."""
+    def replace(self, merged: ChannelMerge) -> list[ChannelKey]:
+        """Replace the table with the result of a merge, and return the channels that no longer exist."""
         before = self.table
         self.table = merged.decide()
         self._linked = {key.name: key for key, channel in self.table.items() if channel.linked}
-        self._remembers, self.quorate_ring = merged.remembers, merged.quorate_ring
+        self.quorate_ring = merged.quorate_ring
         self.ended = dict.fromkeys(merged.ended())
         for key in list(self.table):
             self.drop(key)
         return [key for key in before if key not in self.table]
 
 
-class Word(NamedTuple):
-    """What a member says of a channel."""
+class Report(NamedTuple):
+    """One member's report on an existing channel."""
 
     quorate_ring: int
-    """See Channels."""
+    """The newest quorate ring that the member's table was part of."""
     linked: bool
 
 
-class Merged:
-    """What the members of a new ring say of the channels they know, put together.
+class ChannelMerge:
+    """Merges the members' reports on channels.
 
-    Whether a channel is linked, and whether it has ended, those say who know the newest ring with quorum
-    (aisexec.services.precedence).  Among equals an unlinked one stays so, whoever has not heard of it, and
-    one that is still there anywhere stays.
+    The reports with the newest quorate ring decide whether a channel is linked or deleted (see
+    aisexec.services.precedence). Among equally new reports, unlinked wins over linked, and an existing
+    channel wins over a tombstone.
     """
 
     def __init__(self) -> None:
-        self._there: dict[ChannelKey, list[Word]] = {}
+        self._reports: dict[ChannelKey, list[Report]] = {}
         self._users: dict[ChannelKey, set[int]] = {}
         self._ended: dict[ChannelKey, int] = {}
-        """The newest ring with quorum that somebody knows who says so."""
-        self.remembers = True
-        """All members know of quorum, and of channels that have ended."""
+        """For each tombstone, the newest quorate ring among the members that report it."""
         self.quorate_ring = 0
-        """The newest that a member knows of."""
-
-    def heard(self, quorate_ring: int | None) -> None:
-        """How much a member knows of quorum; None: nothing at all."""
-        self.remembers &= quorate_ring is not None
-        self.quorate_ring = max(self.quorate_ring, quorate_ring or 0)
+        """The newest quorate ring that any member has reported."""
 
     def add(self, nodeid: int, known: KnownChannel, quorate_ring: int) -> None:
-        """A member's word on a channel; AnomalyError when there is no room for it."""
+        """Add a member's report on a channel. Raises AnomalyError if there are too many channels."""
         key = known.key
-        place = self._ended if known.ended else self._there
+        place = self._ended if known.ended else self._reports
         if key not in place and len(place) >= EVT_CHANNELS_MAX:
-            raise AnomalyError(f"more than {EVT_CHANNELS_MAX} channels: {key.name!r} is forgotten")
+            raise AnomalyError(f"channel {key.name!r} ignored: more than {EVT_CHANNELS_MAX} channels")
         if known.ended:
             self._ended[key] = max(quorate_ring, self._ended.get(key, 0))
             return
-        self._there.setdefault(key, []).append(Word(quorate_ring, known.linked))
+        self._reports.setdefault(key, []).append(Report(quorate_ring, known.linked))
         if known.used:
             self._users.setdefault(key, set()).add(nodeid)
 
     def decide(self) -> dict[ChannelKey, Channel]:
-        """All that there are from now on, one linked channel a name; some may be gone."""
+        """Return the merged channels, at most one linked for each name. Some may be ready to delete."""
         channels: dict[ChannelKey, Channel] = {}
         ranks: dict[bytes, tuple[int, int]] = {}
-        for key, words in self._there.items():
-            if self.remembers:
-                words = with_newest(words, lambda word: (word.quorate_ring,))
-            quorate_ring = words[0].quorate_ring if self.remembers else 0
-            linked = all(word.linked for word in words) and self._ended_at(key) <= quorate_ring
+        for key, reports in self._reports.items():
+            reports = with_newest(reports, lambda report: (report.quorate_ring,))
+            quorate_ring = reports[0].quorate_ring
+            linked = all(report.linked for report in reports) and self._ended.get(key, 0) <= quorate_ring
             channels[key] = Channel(self._users.get(key, ()), linked=linked)
             if linked:
-                # Of two, the later one was created where the other had been unlinked.
+                # The name goes to the channel with the newest quorate ring, then the highest generation.
                 ranks[key.name] = max(ranks.get(key.name, (0, 0)), (quorate_ring, key.generation))
         for key, channel in channels.items():
             channel.linked = channel.linked and ranks[key.name][1] == key.generation
         return channels
 
-    def _ended_at(self, key: ChannelKey) -> int:
-        return self._ended.get(key, 0) if self.remembers else 0
-
     def ended(self) -> Iterator[ChannelKey]:
-        """Those that nobody has any more, in the order in which they were told."""
-        return (key for key in self._ended if key not in self._there) if self.remembers else iter(())
+        """Return the tombstones of channels that no member has, in the order in which they were reported."""
+        return (key for key in self._ended if key not in self._reports)

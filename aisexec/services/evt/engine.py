@@ -1,8 +1,8 @@
-"""The event service: channels on which programs publish events for all who subscribe (SA Forum B.01.01).
+"""The event service (SA Forum B.01.01): publish and subscribe on named channels.
 
-Channels and retained events are the same on all nodes: what changes them is multicast, and every node, ours
-included, changes its own when the message is delivered.  Subscriptions are known to the program's node alone.
-While the ring is synchronised no such message is sent, so none is delivered then.
+Channels and retained events are replicated: a change is multicast, and every node, including the sender,
+applies it on delivery. Subscriptions are local to the client's node. No change is sent or delivered during
+synchronisation. docs/protocol/services.md describes the protocol.
 """
 
 from __future__ import annotations
@@ -10,40 +10,22 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import ClassVar
 
-from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
+from aisexec.services.base import Client, Context, Message, Request, Service
+from aisexec.services.evt import codec
 from aisexec.services.evt._events import EventMessages, EventRequests, EventTaking
 from aisexec.services.evt.channels import Channels
-from aisexec.services.evt.ends import Ends
+from aisexec.services.evt.codec import EVT_IDS, EVT_NAMED, EVT_PART, EVT_PUBLISH, EVT_STATE, Function
+from aisexec.services.evt.connections import Connections
 from aisexec.services.evt.events import Event, seconds_left
+from aisexec.services.evt.expiry import Expiry
 from aisexec.services.evt.limits import (
     EVT_CHANNELS_MAX,
-    EVT_FORGOTTEN_MAX,
     EVT_RETAINED_BYTES_MAX,
     EVT_RETAINED_EVENTS_MAX,
+    EVT_TOMBSTONES_MAX,
     read_limits,
 )
-from aisexec.services.evt.messages import (
-    CLEAR,
-    EVT_IDS,
-    EVT_NAMED,
-    EVT_PART,
-    EVT_PUBLISH,
-    EVT_STATE,
-    EXPIRE,
-    FORGOTTEN,
-    OPEN,
-    PUBLISH,
-    RELEASE,
-    RETAINED,
-    SERVICE,
-    STATE,
-    UNLINK,
-    ChannelKey,
-    check_event,
-    unpack_ids,
-    unpack_retained,
-)
-from aisexec.services.evt.programs import Programs
+from aisexec.services.evt.messages import SERVICE, ChannelKey
 from aisexec.services.evt.requests import EvtRequests
 from aisexec.services.evt.retained import Retained, RetainedEvents
 from aisexec.services.evt.sync import StateExchange
@@ -52,13 +34,10 @@ from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.evt import EVT_EVENT, SERVICE_NAME, EvtRequest
-from aisexec_ipc.layouts.sa import SaName, name_of
-
-EVENT_AT = EVT_PUBLISH.offset_of("event")
 
 
 class Evt(Service):
-    """The engine of one node."""
+    """The event service on one node."""
 
     id: ClassVar[int] = SERVICE
     name: ClassVar[str] = "aisexec event service B.01.01"
@@ -69,111 +48,109 @@ class Evt(Service):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self.channels = Channels()
-        self.retained = RetainedEvents(EVT_FORGOTTEN_MAX)
-        self.programs = Programs(context, read_limits(context.map), self.retained)
-        self._calls = EvtRequests(context, self.channels, self.retained, self.programs)
-        self._ends = Ends(context, self.retained)
+        self.retained = RetainedEvents(EVT_TOMBSTONES_MAX)
+        self.connections = Connections(context, read_limits(context.map), self.retained)
+        self._calls = EvtRequests(context, self.channels, self.retained, self.connections)
+        self._expiry = Expiry(context, self.retained)
         self._transfer = Transfer(context, self.retained)
         self._exchange = StateExchange(())
         self._donors: list[int] = []
-        """Who will send its retained events to all."""
+        """The nodes that send their retained events to all members after the last synchronisation."""
         self._ring_seq = 0
-        self._breaking = True
-        """From here on other members may get other messages."""
+        self._synchronised = False
+        """False from a transitional configuration until synchronisation ends."""
 
     def counters(self) -> Mapping[str, int]:
-        """Statistics by name."""
+        """Return the service's statistics by name."""
         return {
             "channels": len(self.channels),
             "retained_events": len(self.retained),
             "retained_bytes": self.retained.bytes,
-            "waiting_events": sum(len(program.queue) for program in self.programs),
-            "lost_events": self.programs.lost + sum(program.lost for program in self.programs),
-            "clients_bytes": self.programs.budget.used,
+            "waiting_events": sum(len(conn.queue) for conn in self.connections),
+            "lost_events": self.connections.lost + sum(conn.lost for conn in self.connections),
+            "clients_bytes": self.connections.budget.used,
         }
 
     def announce(self, channel: bytes, patterns: Sequence[bytes], data: bytes) -> None:
-        """Publish an event for another service, if there is such a channel."""
+        """Publish an event on behalf of another service, if the channel exists."""
         self._calls.announce(channel, patterns, data)
 
     def start(self) -> None:
-        """The configuration is in the map."""
-        self.programs.set_limits(read_limits(self.context.map))
+        """Read the limits from cmap."""
+        self.connections.set_limits(read_limits(self.context.map))
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """Programs that are connected keep the limits of their queues."""
-        self.programs.set_limits(read_limits(self.context.map))
+        """Read the limits again. Connected clients keep their old queue limits."""
+        self.connections.set_limits(read_limits(self.context.map))
 
     # ------------------------------------------------------------- clients
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
+        """Return the request handlers by request id, with the compiled fast paths in front."""
         table = dict(self._calls.handlers())
-        for number, quick in (
+        for number, fast_path in (
             (EvtRequest.PUBLISH, EventRequests),
             (EvtRequest.PUBLISH_SILENTLY, EventRequests),
             (EvtRequest.EVENTS_TAKE, EventTaking),
         ):
             plain = table[number]
-            table[number] = plain._replace(handler=quick(self.context, self.programs, plain.handler))
+            table[number] = plain._replace(handler=fast_path(self.context, self.connections, plain.handler))
         return table
 
     def connected(self, client: Client) -> None:
-        """A program has connected."""
-        self.programs.connect(client)
+        """Create the state of a new connection."""
+        self.connections.connect(client)
 
     def disconnected(self, client: Client) -> None:
-        """A program has gone."""
+        """Close a departed client's channels."""
         self._calls.disconnected(client)
 
     # ------------------------------------------------------------- executive messages
 
     def messages(self) -> Mapping[int, Message]:
-        """By function number."""
-        publish = EventMessages(self.context, self.channels, self.programs, self._publish)
+        """Return the message handlers by function number."""
+        publish = EventMessages(self.context, self.channels, self.connections, self._on_publish)
         return {
-            PUBLISH: Message(publish, EVT_PUBLISH.size),
-            OPEN: Message(self._open, EVT_NAMED.size),
-            RELEASE: Message(self._release, EVT_NAMED.size),
-            UNLINK: Message(self._unlink, EVT_NAMED.size),
-            CLEAR: Message(self._clear, EVT_NAMED.size),
-            EXPIRE: Message(self._expire, EVT_IDS.size),
-            STATE: Message(self._state, EVT_STATE.size),
-            RETAINED: Message(self._add_retained, EVT_PART.size),
-            FORGOTTEN: Message(self._forget, EVT_IDS.size),
+            Function.PUBLISH: Message(publish, EVT_PUBLISH.size),
+            Function.OPEN: Message(self._on_open, EVT_NAMED.size),
+            Function.RELEASE: Message(self._on_release, EVT_NAMED.size),
+            Function.UNLINK: Message(self._on_unlink, EVT_NAMED.size),
+            Function.CLEAR: Message(self._on_clear, EVT_NAMED.size),
+            Function.EXPIRE: Message(self._on_expire, EVT_IDS.size),
+            Function.STATE: Message(self._on_state, EVT_STATE.size),
+            Function.RETAINED: Message(self._on_retained, EVT_PART.size),
+            Function.FORGET: Message(self._on_forget, EVT_IDS.size),
         }
 
-    def _publish(self, nodeid: int, message: bytes) -> None:
-        head = EVT_PUBLISH.unpack(message)
-        end = len(message) - head.name_size
-        key = ChannelKey(message[end:], head.generation)
-        retained = head.event.retention_time > 0
-        if key not in self.channels or not (retained or self.programs.listen_to(key)):
+    def _on_publish(self, nodeid: int, message: bytes) -> None:
+        key, head, body = codec.unpack_publish(message)
+        retained = head.retention_time > 0
+        if key not in self.channels or not (retained or self.connections.has_subscribers(key)):
             return
-        check_event(head.event, end - EVENT_AT)
-        event = Event(head.event, message[EVENT_AT:end])
+        codec.check_event(head, len(body))
+        event = Event(head, body)
         if retained:
-            retained = self._retain(key, event, head.event.retention_time)
-        self.programs.deliver(key, event, retained=retained, late=False)
+            retained = self._retain(key, event, head.retention_time)
+        self.connections.deliver(key, event, retained=retained, late=False)
 
     def _retain(self, key: ChannelKey, event: Event, left: int) -> bool:
-        """Keep it for `left` nanoseconds; False when there is no room, which is then so on all nodes."""
+        """Retain an event for `left` nanoseconds. If the store is full, return False, as all nodes do."""
         self._calls.ids.seen(event.id)
         events, size = len(self.retained), self.retained.bytes + len(event.body)
         if events >= EVT_RETAINED_EVENTS_MAX or size > EVT_RETAINED_BYTES_MAX:
-            self.retained.forgotten.add(event.id)
-            self._calls.complain("retained", f"{events} retained events in the cluster")
+            self.retained.tombstones.add(event.id)
+            limit = f"of {EVT_RETAINED_EVENTS_MAX} events or {EVT_RETAINED_BYTES_MAX} bytes"
+            self._calls.warn_of_limit(limit, f"Event delivered but not retained ({events} retained)")
             return False
         self.retained.add(Retained(event, key, self.context.now + seconds_left(left)))
-        self._ends.watch()
+        self._expiry.watch()
         return True
 
-    def _open(self, nodeid: int, message: bytes) -> None:
-        wanted = EVT_NAMED.unpack(message)
-        name = _name(wanted.name)
+    def _on_open(self, nodeid: int, message: bytes) -> None:
+        token, name, create = codec.unpack_open(message)
         key, error = self.channels.linked(name), CsError.OK
         if key is None:
-            if not wanted.create:
+            if not create:
                 error = CsError.NOT_EXIST
             elif len(self.channels) >= EVT_CHANNELS_MAX:
                 error = CsError.NO_RESOURCES
@@ -182,114 +159,118 @@ class Evt(Service):
         if key is not None:
             self.channels[key].users.add(nodeid)
         if nodeid == self.context.nodeid:
-            self._calls.opened(wanted.token, key, error)
+            self._calls.opened(token, key, error)
 
-    def _release(self, nodeid: int, message: bytes) -> None:
-        named = EVT_NAMED.unpack(message)
-        key = ChannelKey(_name(named.name), named.generation)
+    def _on_release(self, nodeid: int, message: bytes) -> None:
+        key = codec.unpack_release(message).channel
         if key in self.channels:
             self.channels[key].users.discard(nodeid)
             self._drop_if_gone(key)
 
-    def _unlink(self, nodeid: int, message: bytes) -> None:
-        named = EVT_NAMED.unpack(message)
-        key = self.channels.linked(_name(named.name))
+    def _on_unlink(self, nodeid: int, message: bytes) -> None:
+        token, channel = codec.unpack_unlink(message)
+        key = self.channels.linked(channel.name)
         if key is not None:
             self._drop_if_gone(self.channels.unlink(key.name))
         if nodeid != self.context.nodeid:
             return
-        if key is not None and self._breaking:
-            self._calls.undecided[named.token] = key
+        if key is not None and not self._synchronised:
+            self._calls.undecided[token] = key
         else:
-            self._calls.done(named.token, CsError.NOT_EXIST if key is None else CsError.OK)
+            self._calls.done(token, CsError.NOT_EXIST if key is None else CsError.OK)
 
     def _drop_if_gone(self, key: ChannelKey) -> None:
         if self.channels.drop(key):
             self.retained.drop_channel(key)
 
-    def _clear(self, nodeid: int, message: bytes) -> None:
-        named = EVT_NAMED.unpack(message)
-        kept = self.retained.get(named.event_id)
-        exists = kept is not None and kept.channel == (_name(named.name), named.generation)
+    def _on_clear(self, nodeid: int, message: bytes) -> None:
+        token, channel, event_id = codec.unpack_clear(message)
+        kept = self.retained.get(event_id)
+        exists = kept is not None and kept.channel == channel
         if exists:
-            self._end([named.event_id])
-            self._transfer.forget(named.event_id)
+            self._remove_events([event_id])
+            self._transfer.forget(event_id)
         if nodeid == self.context.nodeid:
-            self._calls.done(named.token, CsError.OK if exists else CsError.NOT_EXIST)
+            self._calls.done(token, CsError.OK if exists else CsError.NOT_EXIST)
 
-    def _expire(self, nodeid: int, message: bytes) -> None:
-        self._end(unpack_ids(message))
+    def _on_expire(self, nodeid: int, message: bytes) -> None:
+        self._remove_events(codec.unpack_ids(message))
         if nodeid == self.context.nodeid:
-            self._ends.said()
+            self._expiry.on_delivered()
 
-    def _end(self, event_ids: Iterable[int]) -> None:
+    def _remove_events(self, event_ids: Iterable[int]) -> None:
         for event_id in event_ids:
             kept = self.retained.remove(event_id)
             if kept is not None:
-                self.programs.forget(kept.channel, event_id)
+                self.connections.forget(kept.channel, event_id)
 
     # ------------------------------------------------------------- synchronisation
 
     def configuration(self, change: Configuration) -> None:
-        """The ring breaks, or a new one begins."""
+        """Note that the membership is changing, and record whether the old ring was quorate."""
         if self.channels.quorate_ring == self._ring_seq:
             self.channels.quorate_ring = self.context.newest_quorum.of(self._ring_seq)
-        self._breaking = True
+        self._synchronised = False
 
     def quorum_changed(self) -> None:
-        """All that is known in a ring with quorum counts more than what others know."""
-        if self.context.quorate and not self._breaking:
+        """Record a quorate ring: its channel table takes precedence in a later merge."""
+        if self.context.quorate and self._synchronised:
             self.channels.quorate_ring = self._ring_seq
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """A new ring; `trans` know the same channels as we do."""
+        """Stop sending and start the state exchange. The nodes in `trans` have the same channels."""
         self._ring_seq = ring_id.seq
         self._calls.paused = True
-        self._ends.pause()
+        self._expiry.pause()
         self._transfer.stop()
         self._exchange = StateExchange(trans)
 
     def sync_process(self) -> bool:
-        """Say what we know."""
+        """Send the next part of this node's state, and return True when all is sent."""
         context = self.context
         return self._exchange.send(
             context.nodeid, context.aisexec_members, self.channels, self.retained.digest, context.multicast
         )
 
-    def _state(self, nodeid: int, message: bytes) -> None:
-        self._exchange.receive(nodeid, message)
+    def _on_state(self, nodeid: int, message: bytes) -> None:
+        state = codec.unpack_state(message)
+        if state is None:
+            self.context.refuse_outdated(nodeid)
+        else:
+            self._exchange.receive(nodeid, state)
 
     def sync_activate(self) -> None:
-        """Everybody has spoken: from here on all know the same channels."""
+        """Install the merged channel table, which is the same on all members."""
         for key in self.channels.replace(self._exchange.merged):
             self.retained.drop_channel(key)
         self._donors = self._exchange.donors()
 
     def synchronised(self) -> None:
-        """Go on, and bring those up to date who lack events."""
-        self._breaking = False
+        """Resume service, and start sending retained events if this node is a donor."""
+        self._synchronised = True
         self.quorum_changed()
         self._calls.resume()
-        self._ends.resume()
+        self._expiry.resume()
         if self.context.nodeid in self._donors:
             self._transfer.start()
 
-    def _add_retained(self, nodeid: int, message: bytes) -> None:
-        """Events of another partition, or which this node has missed."""
-        for copy in unpack_retained(message):
+    def _on_retained(self, nodeid: int, message: bytes) -> None:
+        """Add the transferred retained events that this node does not have."""
+        for copy in codec.unpack_retained(message):
             head = EVT_EVENT.unpack(copy.event)
             if copy.key in self.channels and self.retained.is_new(head.event_id):
                 event = Event(head, copy.event)
                 if self.retained.has_ended(event.id):
-                    self._retain(copy.key, event, 0)  # as all nodes do, until they hear of its end
-                    self._ends.knows_more()
+                    # Already ended here. Retain it as all nodes do, and then multicast its expiry.
+                    self._retain(copy.key, event, 0)
+                    self._expiry.on_ended_event_returned()
                 elif self._retain(copy.key, event, copy.left):
-                    self.programs.deliver(copy.key, event, retained=True, late=True)
+                    self.connections.deliver(copy.key, event, retained=True, late=True)
         self._part_delivered(nodeid)
 
-    def _forget(self, nodeid: int, message: bytes) -> None:
-        """Events that were over elsewhere before we were together."""
-        self._end(unpack_ids(message))
+    def _on_forget(self, nodeid: int, message: bytes) -> None:
+        """Remove events that were cleared or expired in another partition."""
+        self._remove_events(codec.unpack_ids(message))
         self._part_delivered(nodeid)
 
     def _part_delivered(self, nodeid: int) -> None:
@@ -300,19 +281,12 @@ class Evt(Service):
 
     @property
     def wants_token(self) -> bool:
-        """Something waits for room in the send queue."""
-        return self._calls.wants_token or self._transfer.waits_for_room or self._ends.wants_token
+        """True while a message waits for room in the send queue."""
+        return self._calls.wants_token or self._transfer.waits_for_room or self._expiry.wants_token
 
     def token_passed(self) -> None:
-        """Try again."""
+        """Retry the messages that found no room in the send queue."""
         if self.wants_token:
             self._calls.release_unused()
             self._transfer.go_on()
-            self._ends.say()
-
-
-def _name(name: SaName) -> bytes:
-    try:
-        return name_of(name)
-    except ValueError as error:
-        raise AnomalyError(str(error)) from None
+            self._expiry.expire_due()

@@ -1,4 +1,4 @@
-"""Events as nodes keep them, and the filters that subscribers choose them by."""
+"""Events, their ids, and the filters that subscriptions select them by."""
 
 from __future__ import annotations
 
@@ -19,31 +19,31 @@ from aisexec_ipc.layouts.evt import (
 from aisexec_ipc.layouts.sa import TIME_END
 
 Filters = Sequence[tuple[int, bytes]]
-"""Types and bytes; the first is for an event's first pattern, and so on."""
+"""A subscription's filters as (type, bytes). The n-th filter applies to an event's n-th pattern."""
 
 SERIAL_BITS: Final = 48
 SERIAL_MASK: Final = 2**SERIAL_BITS - 1
 SERIAL_UNIT: Final = 16_000
-"""Nanoseconds of the wall clock that make one serial number when a node starts counting."""
+"""A node's first serial number is the wall clock in units of this many nanoseconds."""
 
 
 class Event:
-    """A published event; its bytes are shared by all who wait for it."""
+    """A published event. All clients that have it queued share this object."""
 
     __slots__ = ("body", "id", "patterns", "priority", "waiting")
 
     def __init__(self, head: EvtEvent, body: bytes) -> None:
-        """body: `head` and all that follows it; raises BadMessageError when its patterns contradict it."""
+        """`body` is the encoded event, including `head`. Raises BadMessageError for bad pattern sizes."""
         self.id = head.event_id
         self.priority = min(head.priority, EvtPriority.LOWEST)
         self.body = body
         self.waiting = 0
-        """Queues of clients that it is in."""
+        """The number of client queues that contain the event."""
         self.patterns = unpack_patterns(body, head)
 
 
 def lost_notice(nodeid: int, publish_time: int) -> Event:
-    """The event that tells a subscriber that others were lost, in front of all that are still there."""
+    """Return the highest-priority event that tells a subscriber that events were lost."""
     head = EvtEvent(
         event_id=EVENT_ID_LOST,
         publish_time=publish_time,
@@ -59,7 +59,7 @@ def lost_notice(nodeid: int, publish_time: int) -> Event:
 
 
 def matches(filters: Filters, patterns: Sequence[bytes]) -> bool:
-    """Does each filter match the pattern in its place?  Where an event has none, it is empty."""
+    """Return whether each filter matches its pattern. A missing pattern counts as empty."""
     for place, (kind, wanted) in enumerate(filters):
         pattern = patterns[place] if place < len(patterns) else b""
         if kind == EvtFilterType.PREFIX:
@@ -76,10 +76,10 @@ def matches(filters: Filters, patterns: Sequence[bytes]) -> bool:
 
 
 class EventIds:
-    """Ids of the events that one node publishes: unique in the cluster, also over its restarts.
+    """Generates one node's event ids, which are unique in the cluster and across restarts.
 
-    16 bits made of the node id, and a serial number that begins at the wall clock: it falls behind the
-    clock by itself as long as the node publishes less than 62,500 events a second in the long run.
+    An id is 16 bits derived from the node id, and a serial number that starts at the wall clock. The serial
+    number stays behind the clock as long as the node averages fewer than 62,500 events a second.
     """
 
     def __init__(self, nodeid: int) -> None:
@@ -87,7 +87,7 @@ class EventIds:
         self._serial = 0
 
     def next(self, wall_time: int, count: int = 1) -> int:
-        """The first of `count` new ones; wall_time: nanoseconds since 1970."""
+        """Allocate `count` ids and return the first. `wall_time` is in nanoseconds since 1970."""
         if not self._serial:
             self._serial = max(wall_time // SERIAL_UNIT, EVENT_ID_RESERVED_MAX)
         first = (self._serial + 1) & SERIAL_MASK
@@ -95,21 +95,21 @@ class EventIds:
         return self._node << SERIAL_BITS | first
 
     def give_back(self, ids: range) -> None:
-        """These were not used: if nobody got later ones, the next event has the first of them."""
+        """Return unused ids for reuse, provided that no later ones have been allocated."""
         if ids and ids.stop - 1 & SERIAL_MASK == self._serial:
             self._serial = ids.start - 1 & SERIAL_MASK
 
     def seen(self, event_id: int) -> None:
-        """One that is in use: after a restart with a clock set back it may be ahead of us."""
+        """Skip past an id that is in use, which can be ahead after a restart with the clock set back."""
         if event_id >> SERIAL_BITS == self._node:
             self._serial = max(self._serial, event_id & SERIAL_MASK)
 
 
 def seconds_left(nanoseconds: int) -> float:
-    """A retention time as seconds; infinite for SA_TIME_END."""
+    """Convert a retention time to seconds. SA_TIME_END becomes infinity."""
     return float("inf") if nanoseconds >= TIME_END else nanoseconds / 1e9
 
 
 def nanoseconds_left(seconds: float) -> int:
-    """The same the other way round; never negative."""
+    """Convert seconds to a retention time that is never negative. Infinity becomes SA_TIME_END."""
     return TIME_END if seconds == float("inf") else max(0, int(seconds * 1e9))

@@ -1,7 +1,7 @@
-"""Limits of the event service that section evt of corosync.conf sets, and their defaults.
+"""Limits of the event service: constants, and the settings in section evt of corosync.conf.
 
-They are those of this node for its own programs.  What the nodes keep together must not depend on them, so
-the limits for that are constants.
+Settings apply to the local clients only. Replicated state must not depend on them, so its limits are
+constants.
 """
 
 from __future__ import annotations
@@ -11,43 +11,43 @@ from typing import Final, NamedTuple
 from aisexec.icmap import Icmap
 
 EVT_CHANNELS_MAX: Final = 65_536
-"""Event channels that nodes keep together; what programs may create is in section evt of corosync.conf."""
+"""Maximum number of channels in the cluster. The setting evt.channels limits what clients may create."""
 
 EVT_RETAINED_EVENTS_MAX: Final = 262_144
-"""Retained events that nodes keep together ..."""
+"""Maximum number of retained events in the cluster. Further events are delivered but not retained."""
 
 EVT_RETAINED_BYTES_MAX: Final = 1024 * 1024 * 1024
-"""... and their bytes: what comes beyond them is delivered, but not retained."""
+"""Maximum bytes of retained events in the cluster. Further events are delivered but not retained."""
 
-EVT_FORGOTTEN_MAX: Final = 16_384
-"""Ids of cleared and expired events, which a merge must not bring back."""
+EVT_TOMBSTONES_MAX: Final = 16_384
+"""Number of tombstones kept for cleared and expired events, so that a merge does not bring them back."""
 
-EVT_ENDED_MAX: Final = 256
-"""Channels that were unlinked and closed, which a merge must not bring back."""
+EVT_CHANNEL_TOMBSTONES_MAX: Final = 256
+"""Number of tombstones kept for deleted channels, so that a merge does not bring them back."""
 
 EVT_PART_BYTES: Final = 32 * 1024
-"""Bytes of a message in which nodes tell each other what they know, or one event."""
+"""Target size in bytes of a STATE or RETAINED message. The last entry may exceed it."""
 
 
 class EvtLimits(NamedTuple):
-    """By the names of their keys."""
+    """The configurable limits. Each field is named after its key in section evt."""
 
     channels: int = 4096
-    """Channels in the cluster, from which on programs here create no more."""
+    """Local clients cannot create a channel when the cluster has this many."""
     opens: int = 1024
-    """Channels that one connection may have open."""
+    """Maximum number of channels that one connection may have open."""
     retained_events: int = 16_384
-    """Events retained in the cluster, from which on programs here publish no more of them ..."""
+    """Local clients cannot publish a retained event when the cluster retains this many."""
     retained_bytes: int = 64 * 1024 * 1024
-    """... and their bytes."""
+    """Local clients cannot publish a retained event that would take the store above this size."""
     queue_events: int = 16_384
-    """Events that wait for one connection, from which on the least urgent are lost ..."""
+    """Maximum number of events queued for one connection. Beyond it, the least urgent are lost."""
     queue_bytes: int = 16 * 1024 * 1024
-    """... and their bytes."""
+    """Maximum bytes of events queued for one connection. Beyond it, the least urgent are lost."""
     clients_bytes: int = 256 * 1024 * 1024
-    """Bytes that are kept for all connections together: waiting events, subscriptions."""
+    """Maximum bytes of queued events and subscriptions for all connections together."""
 
 
 def read_limits(map: Icmap) -> EvtLimits:
-    """Those in force, from keys evt.* of the map."""
+    """Return the limits in force, from the cmap keys evt.*."""
     return EvtLimits(*(map.number(f"evt.{name}", value) for name, value in EvtLimits()._asdict().items()))

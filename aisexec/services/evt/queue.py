@@ -1,4 +1,4 @@
-"""Events that wait for one program, the most urgent first, and the memory that programs may make us use."""
+"""The priority queue of events for one client, and the memory budget that all clients share."""
 
 from __future__ import annotations
 
@@ -10,33 +10,33 @@ from aisexec.services.evt.events import Event
 from aisexec_ipc.layouts.evt import EvtPriority
 
 if TYPE_CHECKING:
-    from aisexec.services.evt.client import OpenChannel
+    from aisexec.services.evt.connection import OpenChannel
 
 ENTRY_SIZE: Final = 160
-"""Bytes that are counted for an event's place in a queue, or for remembering that it was there."""
+"""Bytes charged to the budget for one queue entry, or for remembering a delivered retained event."""
 
 
 class Budget:
-    """Bytes that are kept for programs, of all together."""
+    """Accounts for the memory that this node uses for all its clients (evt.clients_bytes)."""
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
         self.used = 0
 
     def take(self, size: int) -> bool:
-        """False when there are not so many left."""
+        """Charge `size` bytes, or return False if that would exceed the limit."""
         if self.used + size > self.limit:
             return False
         self.used += size
         return True
 
-    def give(self, size: int) -> None:
-        """They are no longer used."""
+    def release(self, size: int) -> None:
+        """Release `size` bytes."""
         self.used -= size
 
 
 class Waiting(NamedTuple):
-    """An event's place in a queue."""
+    """A queue entry: an event, and the channel handle and subscription that it is for."""
 
     open: OpenChannel
     subscription: int
@@ -44,17 +44,17 @@ class Waiting(NamedTuple):
 
 
 class Queue:
-    """Of one connection.
+    """The events that wait for one connection, most urgent first.
 
-    What comes from the store of retained events is kept there anyway, so it does not count for the limits
-    of the queue, and is not dropped for newer ones.
+    Events replayed from the retention store are in memory anyway. They do not count towards the queue's
+    limits, and are never dropped for newer ones.
     """
 
     def __init__(self, budget: Budget, events_max: int, bytes_max: int) -> None:
         self.budget = budget
         self.events_max = events_max
         self.bytes_max = bytes_max
-        # For each priority first what was retained, then what is new.
+        # Two lanes for each priority: replayed events, then live ones.
         self.lanes: tuple[deque[Waiting], ...] = tuple(deque() for _ in range(2 * (EvtPriority.LOWEST + 1)))
         self.events = 0
         self.bytes = 0
@@ -63,10 +63,10 @@ class Queue:
         return sum(map(len, self.lanes))
 
     def add(self, waiting: Waiting, *, retained: bool) -> list[Waiting]:
-        """Put it behind all that are as urgent; returns what was lost for want of room, perhaps itself.
+        """Append an entry to its priority, and return the entries lost for lack of room.
 
-        What is least urgent goes first, the latest before the older ones; the new one if nothing is less
-        urgent than that.
+        The newest of the least urgent entries is dropped first. If none is less urgent than the new entry,
+        the new entry itself is lost.
         """
         event = waiting.event
         size = len(event.body)
@@ -84,20 +84,21 @@ class Queue:
         return lost
 
     def add_notice(self, waiting: Waiting) -> None:
-        """Put it in front of all that is new; there is always room for it."""
+        """Queue a lost-event notice ahead of all live events, regardless of the limits."""
         self.budget.used += self._cost(waiting.event)
         self._append(waiting, 0)
 
     def take(self, events: int, size: int) -> list[Waiting]:
-        """The most urgent ones: at most so many, and so many bytes but for the first.
+        """Dequeue at most `events` entries and `size` bytes, most urgent first. The first may exceed `size`.
 
-        Behind the first come only such that the program may drop when it unsubscribes before their turn.
+        The client drops fetched events when it unsubscribes, so a batch stops before any further event that
+        another subscription could still want.
         """
         taken: list[Waiting] = []
         for number, lane in enumerate(self.lanes):
             while lane and len(taken) < events:
                 size -= len(lane[0].event.body)
-                if taken and (size < 0 or lane[0].open.may_want_back(lane[0].event)):
+                if taken and (size < 0 or lane[0].open.may_reassign(lane[0].event)):
                     return taken
                 waiting = lane.popleft()
                 self._forget(waiting, number)
@@ -105,7 +106,7 @@ class Queue:
         return taken
 
     def change(self, fate: Callable[[Waiting], Waiting | None]) -> list[Waiting]:
-        """Put what `fate` says in the place of each event; returns those it has nothing for."""
+        """Replace each entry with `fate(entry)`. Drop and return the entries for which that is None."""
         dropped = []
         for number, lane in enumerate(self.lanes):
             for _ in range(len(lane)):
@@ -138,7 +139,7 @@ class Queue:
 
     def _forget(self, waiting: Waiting, lane: int) -> None:
         waiting.event.waiting -= 1
-        self.budget.give(self._cost(waiting.event))
+        self.budget.release(self._cost(waiting.event))
         if lane % 2:
             self.events -= 1
             self.bytes -= len(waiting.event.body)

@@ -1,7 +1,7 @@
-"""Events that are kept for subscribers that come later, the same on all nodes.
+"""The replicated store of retained events, which later subscribers still get.
 
-They never change and are known by their ids, so two partitions merge by adding up what they have, without
-what one of them has dropped on purpose: that is remembered for a while.
+Events are immutable and have unique ids. A merge therefore takes the union of the partitions' events, less
+those for which any partition has a tombstone.
 """
 
 from __future__ import annotations
@@ -17,22 +17,22 @@ from aisexec.services.evt.messages import ChannelKey
 MASK: Final = 2**64 - 1
 
 SPARE: Final = 1024
-"""Deadlines of events that were cleared before, which are kept without looking."""
+"""Number of stale deadlines tolerated, beyond twice the number of events, before the heap is rebuilt."""
 
 
 class Retained(NamedTuple):
-    """`until`: seconds on this node's monotonic clock, infinite for ever."""
+    """A retained event. `until` is its expiry in seconds on the local monotonic clock, or infinity."""
 
     event: Event
     channel: ChannelKey
     until: float
 
 
-class Forgotten:
-    """Ids of events that were cleared or have expired, the latest ones."""
+class Tombstones:
+    """The ids of the youngest events that were cleared or have expired."""
 
     def __init__(self, size: int) -> None:
-        """size: ids kept."""
+        """`size` is the maximum number of ids kept."""
         self._size = size
         self._ids: set[int] = set()
         self._oldest: list[tuple[int, int]] = []
@@ -45,7 +45,7 @@ class Forgotten:
         return iter(sorted(self._ids))
 
     def add(self, event_id: int) -> None:
-        """Which ones are kept depends on what was added alone, not on the order: nodes agree on it."""
+        """Add an id. The ids kept do not depend on the order of insertion, so all nodes keep the same."""
         if event_id in self._ids:
             return
         self._ids.add(event_id)
@@ -58,51 +58,51 @@ class Forgotten:
 
 
 class RetainedEvents:
-    """All of them, the oldest first."""
+    """All retained events, oldest first, and the tombstones of former ones."""
 
-    def __init__(self, forgotten: int) -> None:
-        """forgotten: how many ids of former events are remembered."""
+    def __init__(self, tombstones: int) -> None:
+        """`tombstones` is the maximum number of tombstones kept."""
         self._events: dict[int, Retained] = {}
         self._by_channel: defaultdict[ChannelKey, dict[int, Retained]] = defaultdict(dict)
         self._due: list[tuple[float, int]] = []
         self._digest = 0
         self.bytes = 0
-        self.forgotten = Forgotten(forgotten)
+        self.tombstones = Tombstones(tombstones)
         self._ended: OrderedDict[int, None] = OrderedDict()
-        """As many ids, of those that have ended last here: `forgotten` has no room for one that is old."""
-        self._ended_max = forgotten
+        """Ids of the events that ended most recently on this node, even if too old for a tombstone."""
+        self._ended_max = tombstones
 
     def __len__(self) -> int:
         return len(self._events)
 
     def get(self, event_id: int) -> Retained | None:
-        """None when there is no such event, or no more."""
+        """Return the retained event with this id, or None."""
         return self._events.get(event_id)
 
     def of(self, channel: ChannelKey) -> list[Retained]:
-        """Those of one channel."""
+        """Return the retained events of a channel, oldest first."""
         return list(self._by_channel[channel].values()) if channel in self._by_channel else []
 
     @property
     def ids(self) -> Iterable[int]:
-        """Of all."""
+        """The ids of all retained events, oldest first."""
         return self._events
 
     @property
     def digest(self) -> int:
-        """Equal on nodes that have, and remember, the same."""
-        return self._digest ^ self.forgotten.digest
+        """A hash that is equal on nodes with the same events and tombstones."""
+        return self._digest ^ self.tombstones.digest
 
     def is_new(self, event_id: int) -> bool:
-        """Neither here nor forgotten."""
-        return event_id not in self._events and event_id not in self.forgotten
+        """Return whether an event is neither retained nor has a tombstone."""
+        return event_id not in self._events and event_id not in self.tombstones
 
     def has_ended(self, event_id: int) -> bool:
-        """As far as this node knows; others may not."""
+        """Return whether the event ended recently on this node. Other nodes may not know that."""
         return event_id in self._ended
 
     def add(self, kept: Retained) -> None:
-        """A new one."""
+        """Add an event to the store."""
         event = kept.event
         self._events[event.id] = self._by_channel[kept.channel][event.id] = kept
         self._digest ^= _mixed(event.id)
@@ -114,8 +114,8 @@ class RetainedEvents:
                 heapq.heapify(self._due)
 
     def remove(self, event_id: int) -> Retained | None:
-        """It is over, and is not to come back."""
-        self.forgotten.add(event_id)
+        """Remove an event and leave a tombstone. Return the event if it was retained."""
+        self.tombstones.add(event_id)
         kept = self._take_out(event_id)
         if kept is not None:
             self._ended[event_id] = None
@@ -124,7 +124,7 @@ class RetainedEvents:
         return kept
 
     def drop_channel(self, channel: ChannelKey) -> None:
-        """Its events go with it."""
+        """Remove all events of a deleted channel, without tombstones."""
         for kept in self.of(channel):
             self._take_out(kept.event.id)
 
@@ -140,13 +140,13 @@ class RetainedEvents:
         return kept
 
     def next_end(self) -> float | None:
-        """When the first one ends."""
+        """Return the earliest expiry time, or None if no event expires."""
         while self._due and self._due[0][1] not in self._events:
             heapq.heappop(self._due)
         return self._due[0][0] if self._due else None
 
     def ended(self, now: float, limit: int) -> list[int]:
-        """Ids of those that are over, at most so many; they stay until they are removed."""
+        """Return the ids of at most `limit` expired events, without removing them."""
         found: list[int] = []
         while len(found) < limit and (end := self.next_end()) is not None and end <= now:
             found.append(heapq.heappop(self._due)[1])
@@ -156,7 +156,7 @@ class RetainedEvents:
 
 
 def _mixed(number: int) -> int:
-    """Spread over 64 bits (the finaliser of SplitMix64), so that neighbours do not cancel each other out."""
+    """Hash an id with the SplitMix64 finaliser, so that consecutive ids do not cancel out under XOR."""
     number = (number ^ number >> 30) * 0xBF58476D1CE4E5B9 & MASK
     number = (number ^ number >> 27) * 0x94D049BB133111EB & MASK
     return number ^ number >> 31

@@ -1,27 +1,28 @@
-"""What event services tell each other when the ring has changed: channels, who uses them, and a digest.
+"""The state exchange of the event service after a membership change.
 
-All who came along from the same ring know the same channels, so one of them lists all, and the others only
-those that their own programs have open: with these alone they decide, and what dead nodes and programs had
-open is gone by itself.
+Nodes from the same old ring have the same channels. The lowest of them lists all channels, and the others
+list only those that they use. The table is rebuilt from these reports alone, so departed nodes drop out as
+users.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from aisexec.services.evt.channels import Channels, Merged
+from aisexec.services.evt.channels import ChannelMerge, Channels
+from aisexec.services.evt.codec import pack_state
 from aisexec.services.evt.limits import EVT_PART_BYTES
-from aisexec.services.evt.messages import KnownChannel, State, pack_state, unpack_state
+from aisexec.services.evt.messages import KnownChannel, State
 
 
 class StateExchange:
-    """One synchronisation."""
+    """The state exchange of one synchronisation."""
 
     def __init__(self, came_along: Sequence[int]) -> None:
-        """came_along: nodes that know what we know."""
-        self.merged = Merged()
+        """`came_along` are the members from this node's old ring, which have the same channels."""
+        self.merged = ChannelMerge()
         self.digests: dict[int, int] = {}
-        """What each member says of its retained events."""
+        """Each member's digest of its retained events."""
         self._came_along = came_along
         self._unsent: list[bytes] | None = None
 
@@ -33,15 +34,15 @@ class StateExchange:
         digest: int,
         multicast: Callable[[Sequence[bytes]], bool],
     ) -> bool:
-        """Send the next part of what we, node `nodeid`, have to say; True when all is said."""
+        """Send the next part of this node's state, and return True when all parts are sent."""
         if self._unsent is None:
-            speaks_for_all = nodeid == min({*self._came_along} & aisexec_members | {nodeid})
+            lists_all = nodeid == min({*self._came_along} & aisexec_members | {nodeid})
             known = [
                 KnownChannel(key, channel.linked, nodeid in channel.users)
                 for key, channel in channels.items()
-                if speaks_for_all or nodeid in channel.users
+                if lists_all or nodeid in channel.users
             ]
-            if speaks_for_all:
+            if lists_all:
                 known += [KnownChannel(key, linked=False, used=False, ended=True) for key in channels.ended]
             states = [State(digest, part, channels.quorate_ring) for part in _parts(known)]
             self._unsent = [pack_state(state) for state in states]
@@ -49,22 +50,22 @@ class StateExchange:
             del self._unsent[0]
         return not self._unsent
 
-    def receive(self, nodeid: int, message: bytes) -> None:
-        """What a member has said."""
-        state = unpack_state(message)
+    def receive(self, nodeid: int, state: State) -> None:
+        """Add one part of a member's state to the merge."""
         self.digests[nodeid] = state.digest
-        self.merged.heard(state.quorate_ring)
+        self.merged.quorate_ring = max(self.merged.quorate_ring, state.quorate_ring)
         for known in state.channels:
-            self.merged.add(nodeid, known, state.quorate_ring or 0)
+            self.merged.add(nodeid, known, state.quorate_ring)
 
     def donors(self) -> list[int]:
-        """Who sends its retained events to all: the lowest node of those that have the same."""
+        """Return the nodes that must send their retained events: the lowest for each digest, if they differ.
+        """
         lowest = {digest: nodeid for nodeid, digest in sorted(self.digests.items(), reverse=True)}
         return sorted(lowest.values()) if len(lowest) > 1 else []
 
 
 def _parts(known: Sequence[KnownChannel]) -> list[list[KnownChannel]]:
-    """In messages of bounded size; one at least."""
+    """Split the reports into at least one part of bounded size."""
     parts: list[list[KnownChannel]] = [[]]
     size = 0
     for channel in known:

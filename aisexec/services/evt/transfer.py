@@ -1,4 +1,4 @@
-"""Retained events on their way to nodes that may lack them, while the service is in use."""
+"""Background transfer of retained events and tombstones after a merge, while the service is in use."""
 
 from __future__ import annotations
 
@@ -6,42 +6,43 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 
 from aisexec.services.base import Context
+from aisexec.services.evt.codec import IDS_PER_MESSAGE, pack_ids, pack_retained
 from aisexec.services.evt.events import nanoseconds_left
 from aisexec.services.evt.limits import EVT_PART_BYTES
-from aisexec.services.evt.messages import FORGOTTEN, IDS_PER_MESSAGE, Copy, pack_ids, pack_retained
+from aisexec.services.evt.messages import Copy, Forget
 from aisexec.services.evt.retained import RetainedEvents
 from aisexec.services.part_sender import PartSender
 
 
 class Transfer(PartSender):
-    """From this node to all others."""
+    """Multicasts this node's retained events and tombstones, one part at a time."""
 
     def __init__(self, context: Context, retained: RetainedEvents) -> None:
         super().__init__(context)
         self._retained = retained
         self._ids: deque[int] = deque()
-        self._forgotten: deque[int] = deque()
+        self._tombstones: deque[int] = deque()
 
     def start(self) -> None:
-        """Send all that there is now."""
+        """Start sending all current tombstones and events."""
         self.stop()
         self._ids = deque(self._retained.ids)
-        self._forgotten = deque(self._retained.forgotten)
+        self._tombstones = deque(self._retained.tombstones)
         self.tell(self._parts())
 
     def forget(self, event_id: int) -> None:
-        """It has been cleared while we are sending; a node may get it only now."""
+        """Also send the tombstone of an event cleared during the transfer, which a node may just have got."""
         if self.unfinished:
-            self._forgotten.append(event_id)
+            self._tombstones.append(event_id)
 
     def _parts(self) -> Iterator[Sequence[bytes]]:
         while (part := self._next_part()) is not None:
             yield [part]
 
     def _next_part(self) -> bytes | None:
-        if self._forgotten:
-            ids = [self._forgotten.popleft() for _ in range(min(len(self._forgotten), IDS_PER_MESSAGE))]
-            return pack_ids(FORGOTTEN, ids)
+        if self._tombstones:
+            ids = [self._tombstones.popleft() for _ in range(min(len(self._tombstones), IDS_PER_MESSAGE))]
+            return pack_ids(Forget(ids))
         now = self._context.now
         copies: list[Copy] = []
         size = 0
@@ -52,8 +53,8 @@ class Transfer(PartSender):
             if kept.until > now:
                 copies.append(Copy(kept.channel, nanoseconds_left(kept.until - now), kept.event.body))
                 size += len(kept.event.body)
-            else:  # the node that says what is over may never have had it
-                self._forgotten.append(kept.event.id)
+            else:  # expired, but the coordinator may never have had it
+                self._tombstones.append(kept.event.id)
         if copies:
             return pack_retained(copies)
-        return self._next_part() if self._forgotten else None
+        return self._next_part() if self._tombstones else None

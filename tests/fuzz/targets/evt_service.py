@@ -1,4 +1,4 @@
-"""The event service: requests of programs, and what other nodes say of channels and events."""
+"""Fuzz target for the event service: client requests and messages from other nodes."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from aisexec.services.evt import messages
+from aisexec.services.evt import codec, messages
+from aisexec.services.evt.codec import Function
 from aisexec.services.evt.engine import Evt
 from aisexec.services.evt.messages import ChannelKey, Copy, KnownChannel
 from aisexec.services.messages import EXEC_HEADER, exec_id
@@ -28,21 +29,21 @@ if TYPE_CHECKING:
 SECONDS = 5.0
 
 LAYOUTS: Final[dict[int, tuple[Layout[Any], ...]]] = {
-    messages.PUBLISH: (messages.EVT_PUBLISH,),
-    messages.OPEN: (messages.EVT_NAMED,),
-    messages.RELEASE: (messages.EVT_NAMED,),
-    messages.UNLINK: (messages.EVT_NAMED,),
-    messages.CLEAR: (messages.EVT_NAMED,),
-    messages.EXPIRE: (messages.EVT_IDS,),
-    messages.STATE: (messages.EVT_STATE, messages.EVT_CHANNEL, messages.EVT_PAST),
-    messages.RETAINED: (messages.EVT_PART, messages.EVT_RETAINED, evt.EVT_EVENT),
-    messages.FORGOTTEN: (messages.EVT_IDS,),
+    Function.PUBLISH: (codec.EVT_PUBLISH,),
+    Function.OPEN: (codec.EVT_NAMED,),
+    Function.RELEASE: (codec.EVT_NAMED,),
+    Function.UNLINK: (codec.EVT_NAMED,),
+    Function.CLEAR: (codec.EVT_NAMED,),
+    Function.EXPIRE: (codec.EVT_IDS,),
+    Function.STATE: (codec.EVT_STATE, codec.EVT_CHANNEL, codec.EVT_PAST),
+    Function.RETAINED: (codec.EVT_PART, codec.EVT_RETAINED, evt.EVT_EVENT),
+    Function.FORGET: (codec.EVT_IDS,),
 }
-"""What the messages of nodes begin with."""
+"""The layouts that each message starts with, by function number."""
 
 
 class EvtLibrary(LibraryModel):
-    """What libais does with a notice."""
+    """Checks notifications as libais parses them."""
 
     def event(self, message: bytes) -> None:
         head = RESPONSE_HEADER.unpack(message)
@@ -53,19 +54,19 @@ class EvtLibrary(LibraryModel):
 
 
 def fuzz(data: bytes) -> None:
-    """What Stage promises; and what programs made us keep is given back when they go."""
+    """Check the Stage's invariants, and that departed clients leave no memory or channel in use."""
     stage = Stage()
     stage.settle()
     SESSION.play(stage, data)
     service = stage.executive.services[Evt.id]
     assert isinstance(service, Evt)
-    assert service.programs.budget.used == 0
+    assert service.connections.budget.used == 0
     stage.check()
     assert not any(1 in channel.users for channel in service.channels.values())
 
 
 def _requests() -> list[bytes]:
-    """A program's life with one channel."""
+    """Return a client session that uses one channel."""
     filters = [(evt.EvtFilterType.PREFIX, b"a"), (evt.EvtFilterType.PASS_ALL, b"")]
     subscribe = calls.pack(
         evt.EVT_SUBSCRIBE_REQUEST, EvtRequest.SUBSCRIBE, 1, 2, len(filters), tail=evt.pack_filters(filters)
@@ -86,24 +87,24 @@ def _requests() -> list[bytes]:
 
 
 def _messages() -> list[bytes]:
-    """What another node says."""
+    """Return one valid message of each type from another node."""
     key, other = ChannelKey(b"news", 0), ChannelKey(b"x", 3)
     tail = evt.pack_event_tail([b"abc"], b"me", b"data")
     event = EvtEvent(1 << 50, 1, calls.SECOND, 2, 1, 3, 4, 2, 3)
     copy = Copy(key, calls.SECOND, evt.EVT_EVENT.pack(event._replace(event_id=1 << 51)) + tail)
     return [
-        messages.pack_named(messages.OPEN, key, token=1, create=True),
-        b"".join(messages.pack_publish(key, event, tail)),
-        messages.pack_retained([copy]),
-        messages.pack_named(messages.CLEAR, key, event_id=1 << 50),
-        messages.pack_ids(messages.EXPIRE, [1 << 50, 1 << 51]),
-        messages.pack_ids(messages.FORGOTTEN, [7]),
-        messages.pack_state(messages.State(5, [KnownChannel(key, True, True)], None)),
-        messages.pack_state(
+        codec.pack_channel_message(messages.Open(1, key.name, create=True)),
+        b"".join(codec.pack_publish(key, event, tail)),
+        codec.pack_retained([copy]),
+        codec.pack_channel_message(messages.Clear(0, key, 1 << 50)),
+        codec.pack_ids(messages.Expire([1 << 50, 1 << 51])),
+        codec.pack_ids(messages.Forget([7])),
+        codec.pack_state(messages.State(5, [KnownChannel(key, True, True)], 0)),
+        codec.pack_state(
             messages.State(5, [KnownChannel(key, True, True), KnownChannel(other, False, False, True)], 9)
         ),
-        messages.pack_named(messages.UNLINK, key),
-        messages.pack_named(messages.RELEASE, key),
+        codec.pack_channel_message(messages.Unlink(0, key)),
+        codec.pack_channel_message(messages.Release(key)),
     ]
 
 
@@ -112,27 +113,27 @@ SESSION: Final = Session("evt", EvtLibrary, evt.CALLS, lambda function: LAYOUTS.
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Both, one after the other and mixed, with rings that change."""
+    """Return sessions of requests and messages, in sequence and mixed, with membership changes."""
     requests = [Step(PROPER, 0, request) for request in _requests()]
-    said = [Step(MESSAGE, 1, message) for message in _messages()]
+    remote = [Step(MESSAGE, 1, message) for message in _messages()]
     assert all(header_of(message).id >> 16 == exec_id(Evt.id, 0) >> 16 for message in _messages())
     time, ring = Step(TIME, 0, b""), Step(RING, 6, b"")
     sessions = [
         [step for request in requests for step in (request, time)],
-        [*requests[:4], time, *said],
-        [*said[:3], *requests[:5], ring, said[6], time, *requests[5:]],
-        [*requests[:2], ring, said[6], time, *said[:4], Step(HANG_UP, 0, b""), time],
+        [*requests[:4], time, *remote],
+        [*remote[:3], *requests[:5], ring, remote[6], time, *requests[5:]],
+        [*requests[:2], ring, remote[6], time, *remote[:4], Step(HANG_UP, 0, b""), time],
     ]
     return [join(session) for session in sessions]
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """Fields of a request or message, or their order."""
+    """Mutate a field of a request or message, or the order of the steps."""
     return mutation_of(SESSION.fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Requests and messages from the layouts, and spoilt sessions."""
+    """Generate requests and messages from their layouts, and corrupted seed sessions."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, damaged, followed, mixed, step, step_lists, structure
@@ -141,6 +142,6 @@ def inputs() -> SearchStrategy[bytes]:
         *(followed(structure(call.request), st.binary(max_size=60)) for call in evt.CALLS.values())
     )
     heads = [structure(layouts[0]) for layouts in LAYOUTS.values()]
-    said = st.one_of(*(followed(head, st.binary(max_size=60)) for head in heads))
-    one = step(st.integers(0, 1), cut(requests)) | step(st.just(MESSAGE), cut(said))
+    remote = st.one_of(*(followed(head, st.binary(max_size=60)) for head in heads))
+    one = step(st.integers(0, 1), cut(requests)) | step(st.just(MESSAGE), cut(remote))
     return mixed(step_lists(one), damaged(seeds(), mutate))

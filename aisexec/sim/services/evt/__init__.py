@@ -1,9 +1,9 @@
 """The event service in simulated clusters."""
 
 from aisexec.sim.services.evt import delivery, retention, subscribers
-from aisexec.sim.services.evt.holdings import REFERENCES, hold, left_behind
 from aisexec.sim.services.evt.mutations import MUTATIONS
 from aisexec.sim.services.evt.program import EvtProgram
+from aisexec.sim.services.evt.snapshot import REFERENCES, hold, left_behind
 from aisexec.sim.services.evt.work import draw_work
 from aisexec.sim.services.simulated import SimulatedService
 

@@ -1,6 +1,6 @@
-"""No event comes twice to a program, and those of one publisher come in his order, as he published them.
+"""Checker: a client gets no event twice, and gets each publisher's events in the order of publication.
 
-Retained events may come later than others, when partitions merge.
+Retained events are exempt from the order, because a merge can deliver them late.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ PROPERTY = "event delivery"
 
 
 class Taken(NamedTuple):
-    """An event that a program got."""
+    """One delivery of an event to a client."""
 
     answer: Answered
     channel: int
-    """The program's number for it."""
+    """The client's handle number for the channel."""
     event: int
     node: int
     message: int
 
 
 def taken(program: UsingProgram) -> Iterator[Taken]:
-    """All that it got."""
+    """Yield all events that a client received."""
     for call in program.calls.values():
         if call.request == "evt.take" and call.answer is not None:
             for channel, _, event, node, message in call.answer.result:
@@ -34,7 +34,7 @@ def taken(program: UsingProgram) -> Iterator[Taken]:
 
 
 def check(history: History) -> None:
-    """Program by program."""
+    """Check each client's events for fabrication, duplication and order."""
     using = programs(history, "evt")
     if history.corrupted or not using:
         return
@@ -53,7 +53,7 @@ def check(history: History) -> None:
         for got in taken(program):
             sent = published.get(got.message)
             if sent is None:
-                raise _wrong(program, got, "which nobody published")
+                raise _wrong(program, got, "which was never published")
             publisher, call = sent
             if call.about[1] != names[got.channel] or publisher.life[0] != got.node:
                 raise _wrong(program, got, f"that {publisher} published on {call.about[1]!r}")

@@ -1,13 +1,13 @@
-"""Deliberate faults: see aisexec.sim.plans.mutations."""
+"""Planted faults in the event service, which the checkers must find: see aisexec.sim.plans.mutations."""
 
 from __future__ import annotations
 
 from typing import Any
 
 from aisexec.services.evt import engine
+from aisexec.services.evt.codec import unpack_clear
+from aisexec.services.evt.connections import Connections
 from aisexec.services.evt.engine import Evt
-from aisexec.services.evt.messages import EVT_NAMED
-from aisexec.services.evt.programs import Programs
 from aisexec.services.evt.queue import Queue, Waiting
 from aisexec.services.evt.requests import EvtRequests
 from aisexec.services.evt.transfer import Transfer
@@ -18,7 +18,7 @@ MUTATIONS = Mutations("evt")
 mutation = MUTATIONS.add
 
 PLAIN_DELIVERY = (engine, "EventMessages", lambda *parts: parts[-1])
-"""All events take the way that is changed."""
+"""A patch that disables the compiled fast path, so that all events pass through the mutated code."""
 
 
 @mutation("evt-twice", "subscribers get events twice", "event delivery")
@@ -32,7 +32,7 @@ def _evt_twice() -> Patches:
     return [PLAIN_DELIVERY, (Queue, "_append", again)]
 
 
-@mutation("evt-last-first", "the latest events come first", "event delivery")
+@mutation("evt-last-first", "the newest events are delivered first", "event delivery")
 def _evt_last_first() -> Patches:
     append = Queue._append
 
@@ -43,18 +43,18 @@ def _evt_last_first() -> Patches:
     return [PLAIN_DELIVERY, (Queue, "_append", jump)]
 
 
-@mutation("evt-deaf", "nodes with odd numbers pass no events on to their programs", "event subscribers")
+@mutation("evt-deaf", "nodes with odd ids deliver no events to their clients", "event subscribers")
 def _evt_deaf() -> Patches:
-    deliver = Programs.deliver
+    deliver = Connections.deliver
 
-    def drop(self: Programs, *what: Any, **how: Any) -> None:
+    def drop(self: Connections, *what: Any, **how: Any) -> None:
         if self._context.nodeid % 2 == 0:
             deliver(self, *what, **how)
 
-    return [PLAIN_DELIVERY, (Programs, "deliver", drop)]
+    return [PLAIN_DELIVERY, (Connections, "deliver", drop)]
 
 
-@mutation("evt-no-transfer", "nodes that meet do not exchange their retained events", "event retention")
+@mutation("evt-no-transfer", "merging partitions do not exchange their retained events", "event retention")
 def _evt_no_transfer() -> Patches:
     return [(Transfer, "start", lambda self: None)]
 
@@ -62,25 +62,25 @@ def _evt_no_transfer() -> Patches:
 @mutation("evt-late-for-nothing", "late subscribers do not get retained events", "event subscribers",
           "event retention")  # fmt: skip
 def _evt_late_for_nothing() -> Patches:
-    offer = Programs.offer
+    offer = Connections.offer
 
-    def refuse(self: Programs, channel: Any, event: Any, *, retained: bool, late: bool) -> None:
+    def refuse(self: Connections, channel: Any, event: Any, *, retained: bool, late: bool) -> None:
         if not late:
             offer(self, channel, event, retained=retained, late=late)
 
-    return [(Programs, "offer", refuse)]
+    return [(Connections, "offer", refuse)]
 
 
-@mutation("evt-not-cleared", "clearing a retention time is answered and not done", "event retention")
+@mutation("evt-not-cleared", "clearing a retention time is acknowledged but not applied", "event retention")
 def _evt_not_cleared() -> Patches:
     def answer(self: Evt, nodeid: int, message: bytes) -> None:
         if nodeid == self.context.nodeid:
-            self._calls.done(EVT_NAMED.unpack(message).token, CsError.OK)
+            self._calls.done(unpack_clear(message).token, CsError.OK)
 
-    return [(Evt, "_clear", answer)]
+    return [(Evt, "_on_clear", answer)]
 
 
-@mutation("evt-in-use-for-ever", "others are not told of channels that are no longer used", "references",
+@mutation("evt-in-use-for-ever", "nodes never release channels that they no longer use", "references",
           "left behind")  # fmt: skip
 def _evt_in_use_for_ever() -> Patches:
     return [(EvtRequests, "release_unused", lambda self: self._unused.clear())]

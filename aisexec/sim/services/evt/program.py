@@ -1,4 +1,4 @@
-"""A program that uses the event service: one channel at a time, and one subscription to all of its events."""
+"""A simulated client of the event service. It opens one channel at a time and subscribes to everything."""
 
 from __future__ import annotations
 
@@ -15,29 +15,31 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.sa import pack_name
 
 EVENTS_AT_ONCE = 16
-"""Events that it takes with one call ..."""
+"""Maximum number of events that the client fetches with one call."""
 
 BYTES_AT_ONCE = 100_000
-"""... and their bytes."""
+"""Maximum bytes of events that the client fetches with one call."""
 
 
 class EvtProgram(Caller):
-    """Calls are about the program's number for the open channel and its name, and then
+    """A simulated client that records its calls for the checkers.
 
-    publish: message, retention time, with the event's id for a result; clear: event id;
-    subscribe, unsubscribe: number of the subscription.  unlink is about the name alone.
-    take has what it took for a result: channel's number, subscription, event's id, publishing node and
-    message of each.
+    The `about` of unlink is the channel's name. For other calls it is the handle number and name, then:
+    * publish: the message and retention time; the result is the event id
+    * clear: the event id
+    * subscribe, unsubscribe: the subscription number
+
+    The result of take is, for each event: handle number, subscription, event id, publishing node, message.
     """
 
     service: ClassVar[str] = evt.SERVICE_NAME
     verbs: ClassVar[Mapping[str, str]] = {
-        "open": "NODE PID NAME: a channel",
+        "open": "NODE PID NAME: open a channel, creating it if necessary",
         "close": "NODE PID",
         "unlink": "NODE PID NAME",
-        "publish": "NODE PID COUNT SIZE TIME: events that are retained for TIME seconds",
-        "clear": "NODE PID: the oldest event that it has published to be retained",
-        "subscribe": "NODE PID: to all events of its channel",
+        "publish": "NODE PID COUNT SIZE TIME: publish COUNT events that are retained for TIME seconds",
+        "clear": "NODE PID: clear the retention time of the client's oldest retained event",
+        "subscribe": "NODE PID: subscribe to all events of the open channel",
         "unsubscribe": "NODE PID",
     }
 
@@ -45,18 +47,18 @@ class EvtProgram(Caller):
         super().__init__(recorder, life, client, pid)
         self._number = 0
         self._name = ""
-        """Of the channel that will be open when all that is to do is done."""
+        """Name of the channel that will be open once all queued calls have finished."""
         self._refused = 0
-        """Number of the last channel that could not be opened."""
+        """Handle number of the last channel that could not be opened."""
         self._subscription = 0
         self._subscribed = False
         self._retained: list[tuple[int, int]] = []
-        """Channel's number and id of events that it has published to be retained."""
+        """The handle number and event id of each retained event that this client has published."""
 
-    # What the plan wants of it.
+    # Plan verbs.
 
     def want_open(self, name: str) -> None:
-        """To publish and to subscribe, created if it is not there."""
+        """Open a channel for publishing and subscribing, creating it if necessary."""
         if self._name:
             return
         self._number += 1
@@ -67,19 +69,19 @@ class EvtProgram(Caller):
         self._with("open", request)
 
     def want_close(self) -> None:
-        """The channel, not the connection."""
+        """Close the open channel, and keep the connection."""
         layout = evt.EVT_CHANNEL_REQUEST
         self._with("close", pack(layout, EvtRequest.CHANNEL_CLOSE, layout.size, self._number))
         self._name, self._subscribed = "", False
 
     def want_unlink(self, name: str) -> None:
-        """Whether or not it has it open."""
+        """Unlink a channel, whether or not this client has it open."""
         layout = evt.EVT_UNLINK_REQUEST
         request = pack(layout, EvtRequest.CHANNEL_UNLINK, layout.size, pack_name(name.encode()))
         self.call("unlink", request, name)
 
     def want_publish(self, count: str, size: str, time: str) -> None:
-        """Events that are retained for `time`; 0: not at all."""
+        """Publish `count` events that are retained for `time` seconds."""
         layout, retention = evt.EVT_PUBLISH_REQUEST, int(float(time) * 1e9)
         for _ in range(int(count)):
             data = self.recorder.new_message(int(size))
@@ -89,11 +91,11 @@ class EvtProgram(Caller):
             self._with("publish", head + tail, self.recorder.intern(data), retention)
 
     def want_clear(self) -> None:
-        """The oldest of the events that it has published to be retained."""
+        """Clear the retention time of the oldest retained event that this client has published."""
         self._with("clear", b"", 0)
 
     def want_subscribe(self) -> None:
-        """To everything."""
+        """Subscribe to all events of the open channel."""
         if self._subscribed or not self._name:
             return
         self._subscription += 1
@@ -104,7 +106,7 @@ class EvtProgram(Caller):
         self._with("subscribe", head + filters, self._subscription)
 
     def want_unsubscribe(self) -> None:
-        """Hear no more."""
+        """Cancel the subscription, if there is one."""
         if self._subscribed:
             self._subscribed = False
             layout, what = evt.EVT_UNSUBSCRIBE_REQUEST, EvtRequest.UNSUBSCRIBE
@@ -112,14 +114,14 @@ class EvtProgram(Caller):
             self._with("unsubscribe", request, self._subscription)
 
     def _with(self, what: str, request: bytes, *about: Any) -> None:
-        """A call with the open channel."""
+        """Queue a call on the open channel, if there is one."""
         if self._name:
             self.call(what, request, self._number, self._name, *about)
 
-    # Between it and the executive.
+    # Interaction with the executive.
 
     def ready(self, pending: Pending) -> Pending | None:
-        """Nothing can be done with what could not be opened, and cleared only what has an id."""
+        """Skip calls on a channel that could not be opened, and fill in the event id of a clear."""
         about = pending.about.about
         if about and about[0] == self._refused:
             return None
@@ -135,7 +137,7 @@ class EvtProgram(Caller):
         return pending._replace(request=request, about=pending.about._replace(about=about))
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
-        """A call has come back."""
+        """Handle a response: note a failed open, or the id of a retained event."""
         super().answered(pending, error, answer)
         about = pending.about.about
         if pending.what == "open" and error != CsError.OK:
@@ -146,7 +148,7 @@ class EvtProgram(Caller):
             self._retained.append((about[0], evt.EVT_PUBLISH_RESPONSE.unpack(answer).event_id))
 
     def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
-        """See the class."""
+        """Return the event id of a publish, or the events of a take."""
         if error == CsError.OK and pending.what == "publish":
             return (evt.EVT_PUBLISH_RESPONSE.unpack(answer).event_id,)
         if error == CsError.OK and pending.what == "take":
@@ -164,7 +166,7 @@ class EvtProgram(Caller):
         return taken
 
     def event(self, event: bytes) -> None:
-        """Events wait: take them next, as a program in its dispatch function does."""
+        """Fetch the queued events when notified, as a client's dispatch function does."""
         if RESPONSE_HEADER.unpack(event).id == EvtNotice.AVAILABLE:
             layout = evt.EVT_TAKE_REQUEST
             request = pack(layout, EvtRequest.EVENTS_TAKE, layout.size, EVENTS_AT_ONCE, BYTES_AT_ONCE)

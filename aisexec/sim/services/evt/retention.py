@@ -1,6 +1,6 @@
-"""Retained events are the same on all nodes, last as long as asked for, and late subscribers get each.
+"""Checker: retained events are the same on all nodes, last as long as requested, and reach late subscribers.
 
-What was cleared does not come back.
+A cleared event never comes back.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from aisexec.sim.services.evt.delivery import taken
 
 PROPERTY = "event retention"
 
-HASTE = 0.12
-"""Clocks differ by up to a twentieth each, so much of a time may be missing."""
+CLOCK_TOLERANCE = 0.12
+"""The share of a retention time that may be cut short, since each simulated clock drifts by up to 5 %."""
 
 
 def check(history: History) -> None:
-    """What nodes held, against what programs asked for and got."""
+    """Compare the nodes' snapshots with what clients requested and received."""
     using = programs(history, "evt")
     if history.corrupted or not using:
         return
@@ -37,7 +37,7 @@ def check(history: History) -> None:
 
 
 def _check_cleared(history: History, using: list[UsingProgram]) -> None:
-    """At the node of who cleared it from then on, and at all nodes in the end."""
+    """Check that a cleared event is gone from the clearing node at once, and from all nodes at the end."""
     cleared = {
         call.about[2]: call
         for program in using
@@ -57,7 +57,7 @@ def _check_cleared(history: History, using: list[UsingProgram]) -> None:
 
 
 def _check_times(history: History, using: list[UsingProgram]) -> None:
-    """At the publisher's node, in the ring in which it was published."""
+    """Check that the publisher's node keeps an event for its retention time, within the same ring."""
     ended = {
         call.about[-1] if call.request == "evt.clear" else call.about[0]
         for program in using
@@ -65,7 +65,7 @@ def _check_times(history: History, using: list[UsingProgram]) -> None:
         if call.request in ("evt.clear", "evt.unlink")
     }
     seen: dict[tuple[Life, int], float] = {}
-    """When a program of a node first got an event: so the node had delivered it by then."""
+    """When a client on a node first got an event, which proves that the node had delivered it."""
     for program in using:
         for got in taken(program):
             key = program.life, got.event
@@ -78,7 +78,7 @@ def _check_times(history: History, using: list[UsingProgram]) -> None:
                 continue
             assert call.answer is not None
             event = call.answer.result[0]
-            lasts = call.about[3] / 1e9 * (1 - HASTE)
+            lasts = call.about[3] / 1e9 * (1 - CLOCK_TOLERANCE)
             if not seen.get((stay.life, event), float("inf")) < stay.end.at < call.called.at + lasts:
                 continue
             if event not in stay.end.content.retained and not {event, call.about[1]} & ended:
@@ -91,7 +91,7 @@ def _check_times(history: History, using: list[UsingProgram]) -> None:
 
 
 def _check_subscriber(program: UsingProgram, end: Held) -> None:
-    """It has got all events that are retained."""
+    """Check that a subscriber has received every event that its channel retains at the end."""
     if program.ended is not None and program.ended.at < end.at:
         return
     subscribed: set[int] = set()

@@ -1,7 +1,7 @@
-"""Who has subscribed to a channel gets what is published there: every event that his node delivers.
+"""Checker: a subscriber gets every event of its channel that its node delivers.
 
-From the time on when the subscription was answered, and those before that are still retained then; as long as
-the channel is not unlinked.
+This covers events delivered after the subscription was acknowledged, and earlier ones that are still retained
+then. Channels that are ever unlinked are exempt.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ from collections.abc import Container
 from aisexec.sim.checkers.calls import Call, UsingProgram, held, programs, serial
 from aisexec.sim.cluster.history import Answered, Delivered, History, Life, Submitted, Violation
 from aisexec.sim.services.evt.delivery import taken
-from aisexec.sim.services.evt.retention import HASTE
+from aisexec.sim.services.evt.retention import CLOCK_TOLERANCE
 
 PROPERTY = "event subscribers"
 
 
 def check(history: History) -> None:
-    """Those that are there in the end and have subscribed all the time."""
+    """Check the clients whose subscription lasts until the end of the run."""
     using = programs(history, "evt")
     if history.corrupted or history.settled_at is None or not using:
         return
@@ -39,7 +39,7 @@ def check(history: History) -> None:
                 continue
             assert call.answer is not None
             late = place < delivered.answers[id(answer)]
-            lasts = delivered.first[record.message] + call.about[3] / 1e9 * (1 - HASTE) > answer.at
+            lasts = delivered.first[record.message] + call.about[3] / 1e9 * (1 - CLOCK_TOLERANCE) > answer.at
             if not late or (lasts and call.answer.result[0] not in cleared):
                 raise Violation(
                     PROPERTY,
@@ -51,15 +51,15 @@ def check(history: History) -> None:
 
 
 class _Deliveries:
-    """Where and when events were delivered."""
+    """An index of where and when events were delivered."""
 
     def __init__(self, history: History, messages: Container[int]) -> None:
         self.at: dict[Life, list[tuple[int, Delivered]]] = defaultdict(list)
-        """With their places among all records."""
+        """Each incarnation's deliveries, with their indexes in the history."""
         self.first: dict[int, float] = {}
-        """When an event was first delivered anywhere: from then on its retention time counts."""
+        """When each event was first delivered on any node, which starts its retention time."""
         self.answers: dict[int, int] = {}
-        """Places of answers, by their identities."""
+        """The index of each response in the history, by the record's `id()`."""
         for place, record in enumerate(history.records):
             if isinstance(record, Answered):
                 self.answers[id(record)] = place
@@ -69,7 +69,7 @@ class _Deliveries:
 
 
 def _published(history: History, using: list[UsingProgram]) -> dict[int, Call]:
-    """By Totem's message."""
+    """Return the successful publish calls, by the number of their Totem message."""
     calls = {
         (program.life, serial(history, call.about[2])): call
         for program in using
@@ -88,7 +88,7 @@ def _published(history: History, using: list[UsingProgram]) -> dict[int, Call]:
 
 
 def _subscribed(program: UsingProgram, end: float) -> tuple[int, str, Answered] | None:
-    """To which open channel, and since when, if that lasts until the end."""
+    """Return the handle, channel name and response of a subscription that lasts until `end`, or None."""
     if (program.ended is not None and program.ended.at < end) or not end:
         return None
     found = None

@@ -1,4 +1,4 @@
-"""What is drawn for a program to do."""
+"""The random workload for simulated clients of the event service."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from aisexec.sim.plans.step import Step, Worker
 
 
 def draw_work(worker: Worker) -> list[Step]:
-    """See SimulatedService."""
+    """Draw one client's steps: it opens a channel, publishes, and may subscribe, clear, unlink or reopen."""
     draw = worker.random
     at = worker.begin
     steps = [worker.step("evt.open", worker.name(), at=at)]

@@ -1,4 +1,4 @@
-"""Event service engines on a small total order in memory, and programs that talk to them in real bytes."""
+"""Test fixtures: event engines on an in-memory total order, and clients that send them encoded requests."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from typing import Any
 
 from aisexec.services.base import Client
 from aisexec.services.evt.engine import Evt
-from aisexec.services.evt.messages import STATE, pack_state, unpack_state
 from aisexec.services.messages import EXEC_HEADER
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.errors import CsError
@@ -44,8 +43,8 @@ def publish_request(
     return pack(evt.EVT_PUBLISH_REQUEST, call, channel, event, tail=tail)
 
 
-class Program:
-    """A client of one node; `channel` numbers are its own."""
+class FakeClient:
+    """A client connected to one node. `channel` arguments are its own handle numbers."""
 
     def __init__(self, node: Node, id: int) -> None:
         self.node = node
@@ -53,7 +52,7 @@ class Program:
         node.evt.connected(self.client)
 
     def call(self, request: bytes) -> bytes:
-        """The answer, for which the total order moves on."""
+        """Send a request, deliver all messages, and return the response."""
         answers = self.node.context.answers
         before = len(answers)
         self.send(request)
@@ -101,14 +100,14 @@ class Program:
         )
 
     def take_all(self) -> list[tuple[int, int, int, bytes]]:
-        """As `take`, until no more events wait."""
+        """Repeat `take` until no event is queued."""
         taken = []
         while some := self.take():
             taken += some
         return taken
 
     def take(self, events: int = 1000, size: int = 2**20) -> list[tuple[int, int, int, bytes]]:
-        """(channel, subscription, event id, data) of each event that comes in one answer."""
+        """Fetch one batch, and return (channel, subscription, event id, data) for each event."""
         answer = self.call(pack(evt.EVT_TAKE_REQUEST, EvtRequest.EVENTS_TAKE, events, size))
         return [
             (delivery.channel, delivery.subscription, head.event_id, evt.unpack_data(event, head))
@@ -117,7 +116,7 @@ class Program:
         ]
 
     def data(self) -> list[bytes]:
-        """Of all events that wait."""
+        """Fetch all queued events, and return their data."""
         return [event[3] for event in self.take_all()]
 
     def notices(self, kind: EvtNotice) -> list[bytes]:
@@ -140,7 +139,7 @@ def unlink_request(name: bytes = b"news") -> bytes:
 
 
 class Node:
-    """One engine."""
+    """One event engine with its context."""
 
     def __init__(self, cluster: Cluster, nodeid: int, limits: dict[str, Any]) -> None:
         self.cluster = cluster
@@ -152,23 +151,21 @@ class Node:
         self.evt.start()
         self.ring: tuple[int, ...] = ()
         self.read = 0
-        self.first_release = False
-        """It says nothing of quorum."""
         self._programs = 0
 
-    def program(self) -> Program:
+    def client(self) -> FakeClient:
         self._programs += 1
-        return Program(self, self._programs)
+        return FakeClient(self, self._programs)
 
     def deliver(self, nodeid: int, message: bytes) -> None:
         self.evt.messages()[EXEC_HEADER.unpack(message).id & 0xFFFF].handler(nodeid, message)
 
 
 class Cluster:
-    """Nodes in one ring, or in several."""
+    """A set of nodes that form one ring or several."""
 
     def __init__(self, *nodeids: int, **limits: Any) -> None:
-        """limits: values of the keys evt.*"""
+        """`limits` are values for the cmap keys evt.*."""
         self.now = 1000.0
         self._limits = limits
         self._seq = 0
@@ -183,13 +180,13 @@ class Cluster:
         return self.nodes[nodeid]
 
     def restart(self, nodeid: int) -> Node:
-        """With nothing in memory; alone until the next rings()."""
+        """Replace a node with an empty one, which stays alone until the next call of `rings`."""
         self.nodes[nodeid] = self._node(nodeid)
         self.rings((nodeid,))
         return self.nodes[nodeid]
 
     def rings(self, *rings: Sequence[int]) -> None:
-        """New rings, synchronised; messages that were sent before are delivered after that."""
+        """Form and synchronise new rings. Messages sent earlier are delivered afterwards."""
         for ring in rings:
             self._seq += 4
             nodes = [self.nodes[nodeid] for nodeid in ring]
@@ -214,14 +211,14 @@ class Cluster:
         self.run()
 
     def break_off(self, nodeid: int) -> None:
-        """It gets what it has sent last, and nobody else does."""
+        """Isolate a node so that it alone delivers the messages that it sent last."""
         node = self.nodes[nodeid]
         node.evt.configuration(Configuration(True, (nodeid,), (), (), RingId(nodeid, self._seq + 4)))
         for message in self._taken(node):
             node.deliver(nodeid, message)
 
     def run(self) -> None:
-        """Deliver until nobody has anything to say."""
+        """Deliver messages until none is in flight."""
         for ring in {node.ring for node in self.nodes.values()}:
             nodes = [self.nodes[nodeid] for nodeid in ring]
             while self._deliver(nodes):
@@ -238,7 +235,7 @@ class Cluster:
     def _taken(self, node: Node) -> list[bytes]:
         new = node.context.sent[node.read :]
         node.read = len(node.context.sent)
-        return [_as_first_release(message) for message in new] if node.first_release else new
+        return new
 
     def pass_time(self, seconds: float) -> None:
         self.now += seconds
@@ -247,13 +244,7 @@ class Cluster:
         self.run()
 
     def agreed(self, what: Callable[[Evt], Any]) -> Any:
-        """The same on all nodes."""
+        """Assert that `what` returns the same on all nodes, and return that value."""
         values = [what(node.evt) for node in self.nodes.values()]
         assert all(value == values[0] for value in values)
         return values[0]
-
-
-def _as_first_release(message: bytes) -> bytes:
-    if EXEC_HEADER.unpack(message).id & 0xFFFF != STATE:
-        return message
-    return pack_state(unpack_state(message)._replace(quorate_ring=None))

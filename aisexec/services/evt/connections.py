@@ -1,4 +1,4 @@
-"""The programs of this node that use the event service, and events on their way to them."""
+"""The local clients of the event service, and the delivery of events to them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from aisexec.services.base import Client, Context
-from aisexec.services.evt.client import OpenChannel, Program
+from aisexec.services.evt.connection import Connection, OpenChannel
 from aisexec.services.evt.events import Event, Filters, lost_notice
 from aisexec.services.evt.limits import EvtLimits
 from aisexec.services.evt.messages import ChannelKey
@@ -25,69 +25,70 @@ from aisexec_ipc.layouts.evt import (
 )
 
 TAKEN_BYTES_MAX: Final = 512 * 1024
-"""Bytes of events in one answer, which has to fit into the program's ring."""
+"""Maximum bytes of events in one response, which must fit into the client's ring buffer."""
 
 AVAILABLE: Final = pack_response(EvtNotice.AVAILABLE, CsError.OK)
 
 
-class Programs:
-    """All of them."""
+class Connections:
+    """All client connections of this node, indexed by the channels that they subscribe to."""
 
     def __init__(self, context: Context, limits: EvtLimits, retained: RetainedEvents) -> None:
         self._context = context
         self._retained = retained
-        self.by_client: dict[int, Program] = {}
+        self.by_client: dict[int, Connection] = {}
         self._opens: Counter[ChannelKey] = Counter()
         self.listening: defaultdict[ChannelKey, dict[OpenChannel, None]] = defaultdict(dict)
-        """Open channels with subscriptions."""
+        """For each channel, the handles that have at least one subscription."""
         self.budget = Budget(limits.clients_bytes)
         self.limits = limits
         self.lost = 0
-        """Events that programs which have gone did not take in time."""
+        """The number of events lost by clients that have since disconnected."""
 
     def set_limits(self, limits: EvtLimits) -> None:
-        """For programs that connect from now on."""
+        """Apply new limits. Queue limits affect only connections made from now on."""
         self.limits = limits
         self.budget.limit = limits.clients_bytes
 
-    def __getitem__(self, client: int) -> Program:
+    def __getitem__(self, client: int) -> Connection:
         return self.by_client[client]
 
-    def __iter__(self) -> Iterator[Program]:
+    def __iter__(self) -> Iterator[Connection]:
         return iter(self.by_client.values())
 
     def connect(self, client: Client) -> None:
-        """A new one."""
-        self.by_client[client.id] = Program(client, self.budget, self.limits, self._lost_notice)
+        """Create the state of a new connection."""
+        self.by_client[client.id] = Connection(client, self.budget, self.limits, self._lost_notice)
 
     def disconnect(self, client: Client) -> list[ChannelKey]:
-        """It has gone; returns the channels that it had open."""
-        program = self.by_client.pop(client.id)
-        self.lost += program.lost
-        return [self.close(channel) for channel in list(program.opens.values())]
+        """Remove a connection, and return the channels that it had open."""
+        conn = self.by_client.pop(client.id)
+        self.lost += conn.lost
+        return [self.close(channel) for channel in list(conn.opens.values())]
 
     def has_open(self, key: ChannelKey) -> bool:
-        """Does any program here?"""
+        """Return whether any local client has the channel open."""
         return self._opens[key] > 0
 
-    def open(self, program: Program, number: int, key: ChannelKey, flags: int) -> None:
-        """The program knows the channel by this number from now on."""
-        program.opens[number] = OpenChannel(program, number, key, flags)
+    def open(self, conn: Connection, number: int, key: ChannelKey, flags: int) -> None:
+        """Give a client a handle with this number for the channel."""
+        conn.opens[number] = OpenChannel(conn, number, key, flags)
         self._opens[key] += 1
 
     def close(self, channel: OpenChannel) -> ChannelKey:
-        """Returns which channel it was."""
+        """Close a channel handle, and return the channel's key."""
         self.listening[channel.channel].pop(channel, None)
-        self._tidy(channel.channel)
-        channel.program.close(channel)
+        self._prune(channel.channel)
+        channel.conn.close(channel)
         self._opens[channel.channel] -= 1
+        assert self._opens[channel.channel] >= 0, "a channel handle was closed twice"
         if not self._opens[channel.channel]:
             del self._opens[channel.channel]
         return channel.channel
 
     def subscribe(self, channel: OpenChannel, subscription: int, filters: Filters) -> bool:
-        """Events from now on, and those that are retained; False when there is no room."""
-        if not channel.program.subscribe(channel, subscription, filters):
+        """Add a subscription and offer it the retained events. Return False if memory is exhausted."""
+        if not channel.conn.subscribe(channel, subscription, filters):
             return False
         self.listening[channel.channel][channel] = None
         for kept in self._retained.of(channel.channel):
@@ -96,49 +97,49 @@ class Programs:
         return True
 
     def unsubscribe(self, channel: OpenChannel, subscription: int) -> None:
-        """The program must have this subscription."""
-        channel.program.unsubscribe(channel, subscription)
+        """Remove a subscription, which must exist."""
+        channel.conn.unsubscribe(channel, subscription)
         if not channel.subscriptions:
             self.listening[channel.channel].pop(channel, None)
-            self._tidy(channel.channel)
+            self._prune(channel.channel)
 
-    def listen_to(self, key: ChannelKey) -> bool:
-        """Has anybody here subscribed to something on this channel?"""
+    def has_subscribers(self, key: ChannelKey) -> bool:
+        """Return whether any local client subscribes to the channel."""
         return key in self.listening
 
     def deliver(self, key: ChannelKey, event: Event, *, retained: bool, late: bool) -> None:
-        """To all whose subscriptions match; see Program.offer."""
+        """Offer an event to all local subscribers of its channel: see `Connection.offer`."""
         for channel in self.listening.get(key, ()):
             self.offer(channel, event, retained=retained, late=late)
 
     def forget(self, key: ChannelKey, event_id: int) -> None:
-        """A retained event is over."""
+        """Forget which subscribers got a retained event that has ended."""
         for channel in self.listening.get(key, ()):
-            channel.program.forget(channel, event_id)
+            channel.conn.forget(channel, event_id)
 
-    def take(self, program: Program, events: int, size: int) -> None:
-        """Answer a program that asks for events."""
-        taken = program.take(events, min(size, TAKEN_BYTES_MAX))
-        program.told = False
-        self.tell(program)
+    def take(self, conn: Connection, events: int, size: int) -> None:
+        """Answer a client's request for queued events."""
+        taken = conn.take(events, min(size, TAKEN_BYTES_MAX))
+        conn.notified = False
+        self.notify(conn)
         parts = [part for waiting in taken for part in _delivery(waiting)]
         length = EVT_TAKE_RESPONSE.size + sum(map(len, parts))
         head = EvtTakeResponse(EvtRequest.EVENTS_TAKE, length, CsError.OK, len(taken))
-        self._context.respond(program.client.id, b"".join((EVT_TAKE_RESPONSE.pack(head), *parts)))
+        self._context.respond(conn.client.id, b"".join((EVT_TAKE_RESPONSE.pack(head), *parts)))
 
     def offer(self, channel: OpenChannel, event: Event, *, retained: bool, late: bool) -> None:
-        channel.program.offer(channel, event, retained=retained, late=late)
-        self.tell(channel.program)
+        channel.conn.offer(channel, event, retained=retained, late=late)
+        self.notify(channel.conn)
 
-    def tell(self, program: Program) -> None:
-        if not program.told and program.queue:
-            program.told = True
-            self._context.event(program.client.id, AVAILABLE)
+    def notify(self, conn: Connection) -> None:
+        if not conn.notified and conn.queue:
+            conn.notified = True
+            self._context.event(conn.client.id, AVAILABLE)
 
     def _lost_notice(self) -> Event:
         return lost_notice(self._context.nodeid, self._context.wall_time)
 
-    def _tidy(self, key: ChannelKey) -> None:
+    def _prune(self, key: ChannelKey) -> None:
         if not self.listening[key]:
             del self.listening[key]
 

@@ -1,4 +1,4 @@
-"""A program that uses the event service: its open channels, subscriptions, and what waits for it."""
+"""One client of the event service: its open channels, subscriptions and queued events."""
 
 from __future__ import annotations
 
@@ -15,87 +15,88 @@ from aisexec_ipc.layouts.evt import EVENT_ID_LOST
 RESERVE_FIRST: Final = 16
 RESERVE_GROWTH: Final = 16
 RESERVE_MAX: Final = 16_384
-"""Event ids reserved for a program that publishes a second time, a third time ..., and at most."""
+"""A client's reserve of event ids starts at RESERVE_FIRST and grows by RESERVE_GROWTH up to this size."""
 
 
 class OpenChannel:
-    """A channel that a program has open, and what it wants to hear there."""
+    """A channel that a client has open, with the client's subscriptions on it."""
 
-    __slots__ = ("channel", "flags", "number", "program", "seen", "subscriptions", "warned")
+    __slots__ = ("channel", "conn", "flags", "number", "seen", "subscriptions", "warned")
 
-    def __init__(self, program: Program, number: int, channel: ChannelKey, flags: int) -> None:
-        """number: by which the program knows it."""
-        self.program = program
+    def __init__(self, conn: Connection, number: int, channel: ChannelKey, flags: int) -> None:
+        """`number` is the client's handle for the channel."""
+        self.conn = conn
         self.number = number
         self.channel = channel
         self.flags = flags
         self.subscriptions: dict[int, Filters] = {}
         self.seen: set[int] = set()
-        """Retained events that were delivered here, or are about to be: none comes twice."""
+        """Ids of retained events that were queued for this handle, so that none is delivered twice."""
         self.warned = False
-        """A notice that events were lost waits for the program."""
+        """True while a lost-event notice for this handle is queued."""
 
     def match(self, event: Event) -> int | None:
-        """The first subscription that wants it."""
+        """Return the first subscription whose filters match the event, or None."""
         for subscription, filters in self.subscriptions.items():
             if matches(filters, event.patterns):
                 return subscription
         return None
 
-    def may_want_back(self, event: Event) -> bool:
-        """Could another subscription, a later one included, get an event that is not delivered after all?"""
+    def may_reassign(self, event: Event) -> bool:
+        """Return whether another subscription, present or future, could get the event after an unsubscribe.
+        """
         return len(self.subscriptions) > 1 or event.id in self.seen
 
 
 class IdReserve:
-    """Ids that a program may give to its events without asking: the more it has used, the more it gets."""
+    """Event ids that a client may use without a round trip. The reserve grows with each renewal."""
 
     def __init__(self) -> None:
         self.left = range(0)
         self._size = 0
 
     def use(self, event_id: int) -> bool:
-        """False when it is none of them, or an earlier one."""
+        """Use up the reserve through `event_id`. Return False if that id is not in the reserve."""
         if event_id not in self.left:
             return False
         self.left = range(event_id + 1, self.left.stop)
         return True
 
     def renew(self, ids: EventIds, wall_time: int) -> tuple[int, int]:
-        """A new id, and how many behind it are the program's from now on."""
+        """Return a new event id, and the number of following ids that are now reserved for the client."""
         first = ids.next(wall_time, 1 + self._size)
         self.left = range(first + 1, first + 1 + self._size)
         self._size = min(max(RESERVE_FIRST, self._size * RESERVE_GROWTH), RESERVE_MAX)
         return first, len(self.left)
 
 
-class Program:
-    """One connection."""
+class Connection:
+    """The state of one client connection."""
 
     def __init__(
         self, client: Client, budget: Budget, limits: EvtLimits, notice: Callable[[], Event]
     ) -> None:
-        """notice: makes the event that says that others were lost."""
+        """`notice` creates the event that reports lost events."""
         self.client = client
         self.opens: dict[int, OpenChannel] = {}
         self.queue = Queue(budget, limits.queue_events, limits.queue_bytes)
-        self.told = False
-        """It knows that events wait, and will ask for them."""
+        self.notified = False
+        """True if the client was notified of queued events and has not fetched them yet."""
         self.lost = 0
         self.ids = IdReserve()
         self._budget = budget
         self._notice = notice
 
     def subscribe(self, channel: OpenChannel, subscription: int, filters: Filters) -> bool:
-        """False when there is no room for it."""
+        """Add a subscription. Return False if it would exceed evt.clients_bytes."""
         if not self._budget.take(_size(filters)):
             return False
         channel.subscriptions[subscription] = filters
         return True
 
     def unsubscribe(self, channel: OpenChannel, subscription: int) -> None:
-        """What waits and no other subscription of this open channel wants is taken back."""
-        self._budget.give(_size(channel.subscriptions.pop(subscription)))
+        """Remove a subscription. Its queued events go to another matching subscription or are dropped."""
+        self._budget.release(_size(channel.subscriptions.pop(subscription)))
 
         def reassigned(waiting: Waiting) -> Waiting | None:
             if waiting.open is not channel or waiting.subscription != subscription:
@@ -106,21 +107,21 @@ class Program:
                 other = channel.match(waiting.event)
             return None if other is None else waiting._replace(subscription=other)
 
-        self._take_back(self.queue.change(reassigned))
+        self._mark_undelivered(self.queue.change(reassigned))
 
     def close(self, channel: OpenChannel) -> None:
-        """Forget it with all that belongs to it."""
+        """Close a channel handle, dropping its subscriptions and queued events."""
         del self.opens[channel.number]
         self.queue.change(lambda waiting: None if waiting.open is channel else waiting)
-        self._budget.give(sum(map(_size, channel.subscriptions.values())))
-        self._budget.give(ENTRY_SIZE * len(channel.seen))
+        self._budget.release(sum(map(_size, channel.subscriptions.values())))
+        self._budget.release(ENTRY_SIZE * len(channel.seen))
         channel.subscriptions.clear()
         channel.seen.clear()
 
     def offer(self, channel: OpenChannel, event: Event, *, retained: bool, late: bool) -> None:
-        """Let it wait for the program if a subscription wants it.
+        """Queue an event if a subscription matches it.
 
-        retained: it is among the events that are kept for later subscribers; late: it comes from there.
+        `retained` means that the event is in the retention store; `late`, that it is replayed from there.
         """
         if event.id in channel.seen:
             return
@@ -135,7 +136,7 @@ class Program:
             self._lose(lost)
 
     def take(self, events: int, size: int) -> list[Waiting]:
-        """See Queue.take."""
+        """Dequeue events as `Queue.take` does, and note which lost-event notices were among them."""
         taken = self.queue.take(events, size)
         for waiting in taken:
             if waiting.event.id == EVENT_ID_LOST:
@@ -143,23 +144,23 @@ class Program:
         return taken
 
     def forget(self, channel: OpenChannel, event_id: int) -> None:
-        """A retained event is over."""
+        """Forget that a retained event was queued for a channel handle."""
         if event_id in channel.seen:
             channel.seen.remove(event_id)
-            self._budget.give(ENTRY_SIZE)
+            self._budget.release(ENTRY_SIZE)
 
     def _lose(self, lost: Iterable[Waiting]) -> None:
-        """One notice at a time for each open channel."""
+        """Count lost events, and queue a notice for each affected handle that has none yet."""
         for waiting in lost:
             self.lost += 1
             channel = waiting.open
             if not channel.warned:
                 channel.warned = True
                 self.queue.add_notice(Waiting(channel, waiting.subscription, self._notice()))
-        self._take_back(lost)
+        self._mark_undelivered(lost)
 
-    def _take_back(self, dropped: Iterable[Waiting]) -> None:
-        """They were not delivered after all: a later subscription may get those that are retained."""
+    def _mark_undelivered(self, dropped: Iterable[Waiting]) -> None:
+        """Mark dropped events as undelivered, so that a later subscription can get the retained ones."""
         for waiting in dropped:
             self.forget(waiting.open, waiting.event.id)
             if waiting.event.id == EVENT_ID_LOST:
