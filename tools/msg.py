@@ -1,4 +1,4 @@
-"""Message queues of the whole cluster on the command line: who reads them, and what waits in them.
+"""List, inspect, purge and remove the message queues of the cluster.
 
     aisexec-msg
     aisexec-msg show orders
@@ -21,33 +21,33 @@ from .tables import print_table, shown
 
 OK, FAILED = 0, 1
 
-CONNECT_PATIENCE = 10.0
-"""Seconds to wait for an executive that starts."""
+CONNECT_TIMEOUT = 10.0
+"""Seconds to wait for a daemon that is still starting."""
 
 SHOWN_BYTES = 60
-"""Of each message."""
+"""Bytes of each message's data that `show` prints."""
 
 
 def build_parser() -> argparse.ArgumentParser:
-    """All options."""
+    """Return the command-line parser."""
     parser = argparse.ArgumentParser("aisexec-msg", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     commands = parser.add_subparsers(dest="action", metavar="ACTION")
-    commands.add_parser("list", help="queues with their readers and messages, and groups (the default)")
+    commands.add_parser("list", help="list queues, their readers and message counts, and groups (default)")
     for name, text in (
-        ("show", "the messages of a queue as they will be read; they stay there"),
-        ("purge", "drop the messages of a queue"),
-        ("unlink", "remove a queue; one that is open goes when it is closed"),
+        ("show", "list a queue's messages in reading order, without removing them"),
+        ("purge", "delete all messages in a queue"),
+        ("unlink", "remove a queue; an open queue is deleted when its reader closes it"),
     ):
-        commands.add_parser(name, help=text).add_argument("name", metavar="NAME", help="of the queue")
+        commands.add_parser(name, help=text).add_argument("name", metavar="NAME", help="queue name")
     return parser
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command."""
+    """Run the command and return its exit status."""
     parsed = build_parser().parse_args(arguments)
     try:
-        with msg.Handle(retry_for=CONNECT_PATIENCE) as messages:
+        with msg.Handle(retry_for=CONNECT_TIMEOUT) as messages:
             if parsed.action == "show":
                 show(messages, parsed.name)
             elif parsed.action == "purge":
@@ -68,7 +68,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def list_queues(messages: msg.Handle) -> None:
-    """Messages by priority; the age of the oldest says whether somebody reads them."""
+    """Print each queue's reader, its message count for each priority, and the age of its oldest message."""
     now = time.time()
     rows = []
     for queue in messages.queues():
@@ -80,7 +80,7 @@ def list_queues(messages: msg.Handle) -> None:
 
 
 def list_groups(messages: msg.Handle) -> None:
-    """Behind an empty line."""
+    """Print the queue groups, if any, after an empty line."""
     rows = [
         (shown(group.name), group.policy.name.lower().replace("_", " "), " ".join(map(shown, group.queues)))
         for group in messages.groups()
@@ -91,7 +91,7 @@ def list_groups(messages: msg.Handle) -> None:
 
 
 def show(messages: msg.Handle, name: str) -> None:
-    """A line for each message."""
+    """Print one line for each message in a queue."""
     rows = []
     for message in messages.browse(name, SHOWN_BYTES):
         sent = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(message.sent))

@@ -1,4 +1,4 @@
-"""All nodes are gone at once while programs send to a durable queue and read it."""
+"""All nodes are killed at once while clients send to a durable queue and read from it."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ CONFIGURATION = "msg {\n    removal: first\n}\n"
 
 
 def connect(node: Node) -> msg.Handle:
-    """Calls wait for a part of the cluster that may go on."""
+    """Connect with a timeout long enough for durable state to become available."""
     with inside(node):
         return msg.Handle(retry_for=2 * PATIENCE)
 
 
 class Sender(threading.Thread):
-    """Sends numbers until its node is gone."""
+    """A thread that sends consecutive numbers until its node dies."""
 
     def __init__(self, messages: msg.Handle) -> None:
         super().__init__(daemon=True)
@@ -32,7 +32,6 @@ class Sender(threading.Thread):
         self.sent = 0
 
     def run(self) -> None:
-        """One after the other."""
         try:
             while True:
                 self._messages.send("orders", b"%d" % self.sent)
@@ -41,7 +40,7 @@ class Sender(threading.Thread):
             self._messages.close()
 
 
-def test_what_was_sent_is_there_and_what_was_read_is_not(new_cluster: NewCluster) -> None:
+def test_sent_messages_survive_and_read_messages_do_not_return(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", Settings(totem={"token": 1000, "token_coefficient": 0}, extra=CONFIGURATION))
     cluster.start()
     messages, sender = connect(cluster[1]), Sender(connect(cluster[2]))

@@ -1,4 +1,4 @@
-"""The message service on a real ring, with Python's client and the command."""
+"""The message service on a real ring, through the Python library and aisexec-msg."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ with msg.Handle(waiter=GeventWaiter(), retry_for=30) as messages, messages.open(
 
 @pytest.fixture
 def handles(ring: Cluster) -> Iterator[list[msg.Handle]]:
-    """One on each node; queues and groups that a test leaves go."""
+    """Connect to each node, and afterwards delete the queues and groups that the test leaves."""
     opened = [connect(ring[nodeid]) for nodeid in (1, 2, 3)]
     yield opened
     for group in opened[2].groups():
@@ -71,7 +71,7 @@ def connect(node: Node) -> msg.Handle:
 
 
 class Sender(threading.Thread):
-    """Sends numbers from a node until it is stopped."""
+    """A thread that sends consecutive numbers from a node until it is stopped."""
 
     def __init__(self, node: Node) -> None:
         super().__init__(daemon=True)
@@ -94,7 +94,7 @@ class Sender(threading.Thread):
 
 
 class Reader(threading.Thread):
-    """Takes messages on a node until the queue ends."""
+    """A thread that reads messages on a node until its queue is closed."""
 
     def __init__(self, node: Node, queue: msg.Queue, handle: Callable[[msg.Message], object]) -> None:
         super().__init__(daemon=True)
@@ -102,19 +102,19 @@ class Reader(threading.Thread):
         self.start()
 
     def run(self) -> None:
-        with inside(self.node), contextlib.suppress(errors.LibraryError):  # its node dies
+        with inside(self.node), contextlib.suppress(errors.LibraryError):  # raised when the node is killed
             for message in self.queue:
                 self.handle(message)
 
 
 def rest_of(queue: msg.Queue) -> Iterator[msg.Message]:
-    """What waits."""
+    """Yield the messages that are queued now."""
     with contextlib.suppress(errors.TimedOutError):
         while True:
             yield queue.get(0)
 
 
-def test_urgent_messages_first_and_each_once(handles: list[msg.Handle]) -> None:
+def test_messages_are_read_once_in_priority_order(handles: list[msg.Handle]) -> None:
     one, two, three = handles
     with two.open("q", create=True) as queue:
         for number in range(10):
@@ -134,7 +134,7 @@ def test_urgent_messages_first_and_each_once(handles: list[msg.Handle]) -> None:
         assert len(queue.get(0).data) == 1_000_000
 
 
-def test_the_next_reader_goes_on(ring: Cluster, handles: list[msg.Handle]) -> None:
+def test_next_reader_continues_after_a_killed_reader(ring: Cluster, handles: list[msg.Handle]) -> None:
     one, two, _ = handles
     two.open("q", create=True).close()
     for text in (b"first", b"second", b"third"):
@@ -147,7 +147,7 @@ def test_the_next_reader_goes_on(ring: Cluster, handles: list[msg.Handle]) -> No
         assert [queue.get(PATIENCE).data for _ in range(2)] == [b"second", b"third"]
 
 
-def test_calls_that_are_interrupted_lose_nothing(ring: Cluster, handles: list[msg.Handle]) -> None:
+def test_interrupted_calls_lose_no_message(ring: Cluster, handles: list[msg.Handle]) -> None:
     one = handles[0]
     one.open("q", create=True).close()
     reader = ring[1].popen([sys.executable, "-c", INTERRUPTED])
@@ -161,7 +161,7 @@ def test_calls_that_are_interrupted_lose_nothing(ring: Cluster, handles: list[ms
     reader.wait()
 
 
-def test_many_at_a_time(handles: list[msg.Handle]) -> None:
+def test_get_many_returns_bounded_batches(handles: list[msg.Handle]) -> None:
     one, two, _ = handles
     long = bytes(msg.DATA_MAX)
     one.open("q", create=True).close()
@@ -183,7 +183,7 @@ def test_many_at_a_time(handles: list[msg.Handle]) -> None:
             take(queue, 100)
 
 
-def test_asking_and_answering(ring: Cluster, handles: list[msg.Handle]) -> None:
+def test_request_and_reply(ring: Cluster, handles: list[msg.Handle]) -> None:
     one, two, three = handles
     answered: list[bool] = []
 
@@ -206,7 +206,9 @@ def test_asking_and_answering(ring: Cluster, handles: list[msg.Handle]) -> None:
         assert not late.reply(b"too late")
 
 
-def test_who_waits_holds_up_nobody(ring: Cluster, handles: list[msg.Handle]) -> None:
+def test_waiting_reader_does_not_block_other_calls_on_its_handle(
+    ring: Cluster, handles: list[msg.Handle]
+) -> None:
     one = handles[0]
     queue = one.open("q", create=True)
     seen: list[msg.Message] = []
@@ -219,7 +221,7 @@ def test_who_waits_holds_up_nobody(ring: Cluster, handles: list[msg.Handle]) -> 
     assert not reader.is_alive()
 
 
-def test_asyncio(handles: list[msg.Handle]) -> None:
+def test_asyncio_client_is_notified_of_messages(handles: list[msg.Handle]) -> None:
     one, two, _ = handles
     two.open("q", create=True).close()
     for number in range(3):
@@ -240,7 +242,7 @@ def test_asyncio(handles: list[msg.Handle]) -> None:
         assert asyncio.run(read()) == [b"0", b"1", b"2", b"3"]
 
 
-def test_events_tell_of_messages_and_groups(handles: list[msg.Handle]) -> None:
+def test_notifications_report_messages_and_group_changes(handles: list[msg.Handle]) -> None:
     one, two, _ = handles
     events = one.events(PATIENCE)
     with one.open("a", create=True, notify=True) as queue, two.open("b", create=True):
@@ -264,11 +266,11 @@ def test_events_tell_of_messages_and_groups(handles: list[msg.Handle]) -> None:
         assert two.status("b").messages == 1
 
 
-def test_c_programs_that_stop_to_follow_a_group_hear_no_more_of_it(ring: Cluster) -> None:
+def test_c_client_gets_no_notification_after_it_stops_tracking(ring: Cluster) -> None:
     assert ring[1].run([compiled("msg_tracking")]).splitlines() == ["stopped: 0", "again: 1"]
 
 
-def test_the_command(ring: Cluster, handles: list[msg.Handle]) -> None:
+def test_command_lists_shows_purges_and_unlinks(ring: Cluster, handles: list[msg.Handle]) -> None:
     one, two, _ = handles
     with one.open("orders", create=True):
         two.send("orders", b"17 apples", priority=1, sender="shop")
@@ -290,8 +292,8 @@ def test_the_command(ring: Cluster, handles: list[msg.Handle]) -> None:
     assert (gone.returncode, gone.stderr) == (1, "aisexec-msg: there is no queue 'orders'\n")
 
 
-def test_nothing_is_lost_with_the_readers_node(new_cluster: NewCluster) -> None:
-    """What it had read in the last moment may come again, as the first that the next reader gets."""
+def test_no_message_is_lost_with_the_readers_node(new_cluster: NewCluster) -> None:
+    """The messages read just before the crash may be redelivered, ahead of all others."""
     cluster = new_cluster("aaa", FAST)
     cluster.start()
     with connect(cluster[3]) as lost, connect(cluster[2]) as next_one:
@@ -312,7 +314,7 @@ def test_nothing_is_lost_with_the_readers_node(new_cluster: NewCluster) -> None:
         assert len(read) - 100 < rest[0] <= len(read)
 
 
-def test_each_message_once_when_parts_meet(new_cluster: NewCluster) -> None:
+def test_each_message_is_kept_once_when_a_partition_heals(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", FAST)
     cluster.start()
     with connect(cluster[2]) as messages:
@@ -338,7 +340,7 @@ def test_each_message_once_when_parts_meet(new_cluster: NewCluster) -> None:
             assert mine == list(range(sender.sent))
 
 
-def test_an_empty_node_with_the_lowest_id_joins(new_cluster: NewCluster) -> None:
+def test_empty_node_with_the_lowest_id_receives_the_queues(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", FAST)
     cluster[2].start()
     cluster[3].start()

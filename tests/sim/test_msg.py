@@ -1,4 +1,4 @@
-"""Queues, where seeds have found messages that were lost or came twice: their plans, made smaller."""
+"""Regression tests for lost and duplicated messages, from reduced plans of failing seeds."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from aisexec.sim.services.msg.reads import read
 from tests.sim.shows import SHOWS
 
 
-def test_what_a_node_says_while_the_ring_breaks_does_not_overtake_its_messages() -> None:
+def test_checker_finds_the_loss_if_a_message_overtakes_during_a_ring_break() -> None:
     name = "msg-overtakes-itself"
     violation = run(SHOWS[name], mutation=name, checkers=[once.check]).violation
     assert violation is not None
@@ -22,7 +22,9 @@ def test_what_a_node_says_while_the_ring_breaks_does_not_overtake_its_messages()
 
 
 @pytest.mark.parametrize(("removal", "times"), [("later", 2), ("first", 1)])
-def test_what_is_read_of_a_durable_queue_as_the_node_is_cut_off(removal: str, times: int) -> None:
+def test_durable_message_read_during_isolation_is_redelivered_unless_removed_first(
+    removal: str, times: int
+) -> None:
     plan = parse(Path(__file__).with_name("found").joinpath("queues-52199.plan").read_text())
     result = run(replace(plan, keys={**plan.keys, "msg.removal": removal}))
     assert not result.failed, result.what

@@ -1,16 +1,17 @@
-"""Queues and groups that have become short of room, or are no more: told by one node for all.
+"""Capacity notifications: report queues and groups that become nearly full or have room again.
 
-In its log, and to who listens on the event channel `msg`.
+Only the coordinator (the lowest node id) reports them, in its log and on the event channel `msg`.
 """
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Iterable
-from typing import Final, Protocol
+from typing import Final
 
 from aisexec.limits import LOG_INTERVAL
 from aisexec.services.base import Context
+from aisexec.services.evt.engine import Evt
 from aisexec.services.msg.groups import Group
 from aisexec.services.msg.messages import SERVICE
 from aisexec.services.msg.queue import Queue
@@ -23,24 +24,17 @@ CHANNEL: Final = b"msg"
 _STATUS = struct.Struct("<I")
 
 
-class Publisher(Protocol):
-    """What the event service does for it."""
-
-    def announce(self, channel: bytes, patterns: list[bytes], data: bytes) -> None:
-        """Publish an event, if there is such a channel."""
-
-
 class Capacity:
-    """As one node tells it."""
+    """Logs and publishes threshold crossings."""
 
-    def __init__(self, context: Context, publisher: Publisher | None) -> None:
-        """publisher: None where there is no event service."""
+    def __init__(self, context: Context, publisher: Evt | None) -> None:
+        """`publisher` is None on a node without the event service."""
         self._context = context
         self._publisher = publisher
         self._lines = RateLimit(LOG_INTERVAL)
 
-    def tell(self, crossed: Iterable[Queue | Group]) -> None:
-        """If this node is the one that speaks."""
+    def report(self, crossed: Iterable[Queue | Group]) -> None:
+        """Report these threshold crossings if this node is the coordinator."""
         context = self._context
         if context.nodeid != min(context.members_with(SERVICE), default=context.nodeid):
             return

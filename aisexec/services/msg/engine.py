@@ -1,79 +1,63 @@
-"""The message service: queues that keep messages until somebody reads them (SA Forum B.03.01).
+"""The message service (SA Forum B.03.01): replicated queues that keep messages until a client reads them.
 
-All nodes have the same queues with the same messages, which operations in the total order change.  What is
-promised when nodes are lost, part and meet: docs/operating/queues.md.  Who does what:
+Every node has all queues and messages, and changes them by operations in the total order.
+docs/protocol/services.md describes the protocol. The modules are:
 
-    requests, queries, tracking     what programs ask for
-    reading, asking                 messages and replies on their way to them
-    table, queue, groups            who gets a message
-    merge, sides, gathering         what all come to when nodes meet
-    transfer                        bringing nodes what they lack
-    expiry                          queues that nobody opens
-    keeping, records                what outlives a power cut
+    requests, queries, tracking, connection         requests of local clients
+    reading, reader, request_reply, capacity        delivery of messages, replies and notifications
+    messages, codec                                 what nodes multicast, and its encoding
+    operations, table, queue, groups, items         the replicated state machine
+    sync, snapshot, partitions, incarnations        the state exchange after a membership change
+    merge, merge_messages, transfer                 the merge rules, and the transfer of missing contents
+    expiry                                          retention times of closed queues
+    persistence, records                            durable queues
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import ClassVar, Final, cast
+from collections.abc import Mapping, Sequence
+from enum import Enum, auto
+from functools import partial
+from typing import ClassVar, cast
 
 from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.durable.engine import Durable
 from aisexec.services.evt.engine import Evt
-from aisexec.services.exchange import STATE_HEAD, Exchange, Origin, State, unpack_state
-from aisexec.services.messages import exec_id
-from aisexec.services.msg.capacity import Capacity, Publisher
-from aisexec.services.msg.entries import (
-    FOLLOWS_UNIONS,
-    SHARES_STORED,
-    TELLS_LIVES,
-    Entry,
-    entries,
-    is_complete,
-    unpack_entries,
-)
+from aisexec.services.exchange import STATE_HEAD, Origin
+from aisexec.services.msg import codec
+from aisexec.services.msg.capacity import Capacity
+from aisexec.services.msg.codec import Function
 from aisexec.services.msg.expiry import Expiry
-from aisexec.services.msg.keeping import Answer, Keeping
 from aisexec.services.msg.limits import MSG_UNSENT_BYTES_MAX, MSG_UNSENT_MAX, read_limits
-from aisexec.services.msg.merge import Merger
-from aisexec.services.msg.messages import (
-    MSG_OP,
-    MSG_SEND,
-    MSG_STORED,
-    MSG_TAKEN,
-    SERVICE,
-    STORED_AT,
-    Epoch,
-    Function,
-    MsgOp,
-    attributes_in,
-    names_in,
-    unpack_taken,
-)
+from aisexec.services.msg.messages import SERVICE, Complete, Epoch, Expire
+from aisexec.services.msg.operations import Operations
+from aisexec.services.msg.persistence import Persistence
 from aisexec.services.msg.queries import oldest
 from aisexec.services.msg.queue import Queue
 from aisexec.services.msg.requests import Requests
-from aisexec.services.msg.sides import Side
-from aisexec.services.msg.table import Asked, Table
-from aisexec.services.msg.transfer import MSG_CONTENTS, Lacked, Transfer, contents_in
+from aisexec.services.msg.sync import Sync
+from aisexec.services.msg.table import Table
+from aisexec.services.msg.transfer import Missing, Transfer
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.outbox import Outbox
 from aisexec.services.serials import Key
 from aisexec.totem.types import Configuration, RingId
-from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.msg import MSG_THRESHOLDS, PRIORITIES, SERVICE_NAME, MsgOpenFlag
-from aisexec_ipc.layouts.sa import TIME_END
+from aisexec_ipc.layouts.msg import SERVICE_NAME
 
-STEPS_PER_VISIT: Final = 4
-"""Of a merge, each with as many messages as an entry names, between two visits of the token."""
 
-PID_MAX: Final = 2**32 - 1
+class Mode(Enum):
+    """Whether the service serves clients. In every mode but SERVING, nothing is sent or read for them."""
 
-_send_head = MSG_SEND.struct.unpack_from
+    SYNCHRONISING = auto()
+    ACTIVATED = auto()
+    """The table is synchronised, but the readers still have to be attached to it. Quorum may be missing."""
+    SERVING = auto()
+    SUSPENDED = auto()
+    """Quorum was lost without a membership change, and `partition: wait` is set."""
 
 
 class Msg(Service):
-    """The engine of one node."""
+    """The message service on one node."""
 
     id: ClassVar[int] = SERVICE
     name: ClassVar[str] = "aisexec message service B.03.01"
@@ -82,48 +66,35 @@ class Msg(Service):
     syncs: ClassVar[bool] = True
 
     def __init__(
-        self, context: Context, publisher: Publisher | None = None, durable: Durable | None = None
+        self, context: Context, publisher: Evt | None = None, durable: Durable | None = None
     ) -> None:
         super().__init__(context)
-        self._capacity = Capacity(context, publisher)
-        self.table = Table()
-        self.table.breaking = True
+        self.table = table = Table()
+        table.synchronised = False
         self._outbox = Outbox(context, MSG_UNSENT_MAX, MSG_UNSENT_BYTES_MAX)
-        self.calls = Requests(context, self.table, self._outbox, read_limits(context.map))
-        self._keeping: Keeping | None = None
-        """None: nothing can be durable."""
+        self.calls = calls = Requests(context, table, self._outbox, read_limits(context.map))
+        self._persistence: Persistence | None = None
         if durable is not None:
-            self._keeping = self.calls.keeping = Keeping(
-                context, self.table, durable, self.calls.reading.serve_all
-            )
-            self.calls.reading.may_take = lambda queue: not self._refuses(queue)
-            self.calls.reading.wait_for_disks = self._tell_reader_later
-        self._expiry = Expiry(context, self.table, self._order_expiry)
-        self._transfer = Transfer(context, lambda: self.table.queues)
-        self._ring_seq = 0
-        self._epoch = Epoch(0, 0)
-        """Of those who had the same queues when they were in step last."""
-        self._lacking: dict[int, int] = {}
-        """Nodes to which messages are yet to be brought, each with the lowest of those who lack the same."""
-        self._to_send: Sequence[Lacked] = ()
-        self._merger: Merger | None = None
-        self._steps: Iterator[None] | None = None
-        """What it has yet to do."""
-        self._exchange = self._new_exchange(Origin(0, context.nodeid))
-        self._said_taken = False
-        self._agreed_anew = False
-        """Nodes have agreed since programs were served last."""
-        self._garbled: frozenset[int] = frozenset()
-        """Nodes of which not all could be understood: what was counts."""
+            self._persistence = Persistence(context, table, durable, calls.reading.serve_all)
+        calls.persistence = calls.reading.persistence = self._persistence
+        self._expiry = Expiry(context, table, self._submit_expiry)
+        self._transfer = Transfer(context, table)
+        capacity = Capacity(context, publisher)
+        self._operations = Operations(context, table, calls, self._expiry, self._transfer, capacity)
+        self._mode = Mode.SYNCHRONISING
+        self._synchronised_ring = 0
+        """The sequence number of the ring in which this node last completed a synchronisation."""
+        self._to_send: Sequence[Missing] = ()
+        self._sync = self._new_sync(0, Origin(0, context.nodeid))
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
-        """It says on an event channel when queues are nearly full."""
+        """Create the service. It needs the event service for capacity notifications."""
         durable = cast("Durable | None", others.get(Durable.id))
         return cls(context, cast("Evt", others[Evt.id]), durable)
 
     def counters(self) -> Mapping[str, int]:
-        """Statistics by name."""
+        """Return the service's statistics by name."""
         table, calls = self.table, self.calls
         return {
             "queues": len(table.queues),
@@ -141,16 +112,16 @@ class Msg(Service):
         }
 
     def _oldest(self) -> int:
-        """For how many seconds the message has waited that has waited longest."""
+        """Return the age of the oldest queued message in seconds."""
         sent = min(filter(None, map(oldest, self.table.queues.values())), default=0)
         return max(0, self.context.wall_time - sent) // 10**9 if sent else 0
 
     def start(self) -> None:
-        """The configuration is in the map."""
+        """Read the settings from cmap."""
         self._read_configuration()
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """Other limits; it may wait for quorum now, or not any more."""
+        """Read the settings again. A change of msg.partition can start or end a wait for quorum."""
         self._read_configuration()
         self.quorum_changed()
 
@@ -163,479 +134,188 @@ class Msg(Service):
     # ------------------------------------------------------------- clients
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
+        """Return the request handlers by request id."""
         return self.calls.handlers()
 
     def connected(self, client: Client) -> None:
-        """A program has connected."""
+        """Create the state of a new connection."""
         self.calls.connected(client)
 
     def disconnected(self, client: Client) -> None:
-        """A program has gone."""
+        """Close a departed client's queues and cancel its calls."""
         self.calls.disconnected(client)
 
     # ------------------------------------------------------------- executive messages
 
     def messages(self) -> Mapping[int, Message]:
-        """By function number."""
-        handlers: dict[Function, Callable[[Key, MsgOp, bytes], tuple[CsError, int] | CsError | None]] = {
-            Function.OPEN: self._open,
-            Function.CLOSE: self._close,
-            Function.RETENTION: self._retention,
-            Function.UNLINK: self._unlink,
-            Function.THRESHOLDS: self._thresholds,
-            Function.PURGE: self._purge,
-            Function.GROUP_CREATE: self._group_create,
-            Function.GROUP_INSERT: self._group_insert,
-            Function.GROUP_REMOVE: self._group_remove,
-            Function.GROUP_DELETE: self._group_delete,
-            Function.GIVE_UP: self._give_up,
-            Function.EXPIRE: self._expire,
-            Function.COMPLETE: self._complete,
+        """Return the message handlers by function number."""
+        handlers: dict[int, Message] = {
+            function: Message(partial(self._on_operation, function), codec.MSG_OP.size)
+            for function in Function
+            if function <= Function.COMPLETE
         }
-        table = {int(number): Message(self._operation(one), MSG_OP.size) for number, one in handlers.items()}
-        table[Function.SEND] = Message(self._send, MSG_SEND.size)
-        table[Function.REPLY] = Message(self._reply, MSG_SEND.size)
-        table[Function.TAKEN] = Message(self._taken, MSG_TAKEN.size)
-        table[Function.CONTENTS] = Message(self._contents, MSG_CONTENTS.size)
-        table[Function.STATE] = Message(self._state, STATE_HEAD.size)
-        return table
+        handlers[Function.SEND] = Message(self._on_send, codec.MSG_SEND.size)
+        handlers[Function.REPLY] = Message(self._on_reply, codec.MSG_SEND.size)
+        handlers[Function.TAKEN] = Message(self._on_taken, codec.MSG_TAKEN.size)
+        handlers[Function.CONTENTS] = Message(self._on_contents, codec.MSG_CONTENTS.size)
+        handlers[Function.STATE] = Message(self._on_state, STATE_HEAD.size)
+        return handlers
 
-    def _operation(
-        self, handler: Callable[[Key, MsgOp, bytes], tuple[CsError, int] | CsError | None]
-    ) -> Callable[[int, bytes], None]:
-        """The node whose program asked for it answers; None: it is answered already, or by nobody."""
+    def _on_operation(self, function: Function, nodeid: int, message: bytes) -> None:
+        serial, time = codec.unpack_stamp(message)
+        self.table.record(nodeid, serial)
+        operation = codec.unpack_operation(function, message)
+        if not isinstance(operation, Complete):
+            self._operations.apply(Key(nodeid, serial), time, operation)
+        elif operation.ring_seq == self._sync.ring_seq:
+            self._transfer.lacking.pop(nodeid, None)
+            self._release_results()
 
-        def handle(nodeid: int, message: bytes) -> None:
-            op = MSG_OP.unpack(message)
-            self.table.saw(nodeid, op.serial)
-            changes = self._changes
-            outcome = handler(Key(nodeid, op.serial), op, message)
-            self._tell()
-            if outcome is not None and nodeid == self.context.nodeid:
-                error, number = outcome if isinstance(outcome, tuple) else (outcome, 0)
-                self._answer(
-                    changes,
-                    op.serial,
-                    lambda lost: self.calls.done(op.serial, CsError.TIMEOUT if lost else error, number),
-                )
+    def _on_send(self, nodeid: int, message: bytes) -> None:
+        self._operations.on_send(nodeid, codec.unpack_send(nodeid, message))
 
-        return handle
+    def _on_reply(self, nodeid: int, message: bytes) -> None:
+        self._operations.on_reply(nodeid, codec.unpack_reply(message))
 
-    # What is durable.
+    def _on_taken(self, nodeid: int, message: bytes) -> None:
+        self._operations.on_taken(nodeid, codec.unpack_taken(message))
 
-    def _refuses(self, queue: Queue | None) -> bool:
-        """It is durable, and does not change now."""
-        return queue is not None and queue.durable and self._keeping is not None and not self._keeping.goes_on
-
-    def _changed(self, queue: Queue) -> None:
-        """Something that is to outlive a power cut."""
-        if queue.durable and self._keeping is not None:
-            self._keeping.changed(queue)
-
-    @property
-    def _changes(self) -> int:
-        return 0 if self._keeping is None else self._keeping.changes
-
-    def _answer(self, changes: int, serial: int, answer: Answer) -> None:
-        """When all is there for good that has changed.  changes: how many there were before."""
-        if self._keeping is None or self._keeping.changes == changes:
-            answer(False)
-        else:
-            self._keeping.wait(serial, answer)
-
-    def _tell_reader_later(self, serial: int) -> None:
-        """When the removal that this operation has told is there for good."""
-        reading = self.calls.reading
-        if self._keeping is None:
-            reading.told(serial)
-        else:
-            self._keeping.wait(serial, lambda lost: None if lost else reading.told(serial))
-
-    def _tell(self) -> None:
-        """What has become of groups, and of room in queues."""
-        if self.table.changes:
-            self.calls.tracking.tell(self.table.take_changes())
-        if self.table.crossed:
-            crossed, self.table.crossed = self.table.crossed, []
-            self._capacity.tell(crossed)
-
-    def _open(self, key: Key, op: MsgOp, message: bytes) -> None:
-        name, _ = names_in(message, op)
-        if op.about > PID_MAX:
-            raise AnomalyError(f"process {op.about}")
-        durable, known = op.detail & MsgOpenFlag.DURABLE, self.table.names.get(name)
-        error, queue, changes = CsError.TRY_AGAIN, None, self._changes
-        waits = self._keeping is not None and (not self._keeping.goes_on or self._is_on_its_way(known))
-        if not self._refuses(known) and not (durable and waits):
-            error, queue = self.table.open(
-                name, key, attributes_in(message, op), op.detail, op.about, op.time
-            )
-        if queue is not None and durable and (not queue.durable or op.detail & MsgOpenFlag.EMPTY):
-            queue.durable = self.table.has_durable = True
-            self._changed(queue)
-        self._tell()
-        if key.nodeid == self.context.nodeid:
-            self._answer(
-                changes,
-                key.serial,
-                lambda lost: self.calls.opened(
-                    key.serial, CsError.TIMEOUT if lost else error, None if lost else queue
-                ),
-            )
-
-    def _is_on_its_way(self, queue: Queue | None) -> bool:
-        """Then it cannot become durable: a node that lacks messages has said that its disk has all."""
-        becomes = queue is not None and not queue.durable
-        return becomes and bool(self._lacking) and self._rules >= FOLLOWS_UNIONS
-
-    def _close(self, key: Key, op: MsgOp, message: bytes) -> CsError:
-        queue = self.table.close(Key(key.nodeid, op.about), op.time, self.context.now)
-        if queue is not None:
-            self._expiry.watch(queue)
-        return CsError.OK
-
-    def _retention(self, key: Key, op: MsgOp, message: bytes) -> CsError:
-        queue = self.table.opened.get(Key(key.nodeid, op.about))
-        if queue is None:
-            return CsError.BAD_HANDLE
-        if queue.persistent or not queue.linked:
-            return CsError.BAD_OPERATION
-        if self._refuses(queue):
-            return CsError.TRY_AGAIN
-        queue.retention = op.number
-        self._changed(queue)
-        return CsError.OK
-
-    def _order_expiry(self, queue: Queue) -> None:
-        """Not kept: it is ordered again as long as it is due."""
-        if self._outbox.closed or self._refuses(queue):
-            return
-        self.calls.order(
-            Function.EXPIRE, about=queue.key.serial, nodeid=queue.key.nodeid, number=queue.close_time
-        )
-
-    def _expire(self, key: Key, op: MsgOp, message: bytes) -> None:
-        queue = self.table.queues.get(Key(op.nodeid, op.about))
-        if queue is None or self._refuses(queue):
-            return
-        if queue.linked and queue.opener is None and queue.close_time == op.number:
-            self.table.expire(queue)
-            self._changed(queue)
-
-    def _unlink(self, key: Key, op: MsgOp, message: bytes) -> CsError:
-        queue = self.table.names.get(names_in(message, op)[0])
-        if queue is None:
-            return CsError.NOT_EXIST
-        if self._refuses(queue):
-            return CsError.TRY_AGAIN
-        self.table.unlink(queue)
-        self._changed(queue)
-        return CsError.OK
-
-    def _thresholds(self, key: Key, op: MsgOp, message: bytes) -> CsError:
-        queue = self.table.opened.get(Key(key.nodeid, op.about))
-        if queue is None:
-            return CsError.BAD_HANDLE
-        if self._refuses(queue):
-            return CsError.TRY_AGAIN
-        self.table.set_thresholds(queue, MSG_THRESHOLDS.unpack(message, MSG_OP.size))
-        self._changed(queue)
-        return CsError.OK
-
-    def _purge(self, key: Key, op: MsgOp, message: bytes) -> tuple[CsError, int]:
-        queue = self.table.names.get(names_in(message, op)[0])
-        if queue is None:
-            return CsError.NOT_EXIST, 0
-        if self._refuses(queue):
-            return CsError.TRY_AGAIN, 0
-        purged = self.table.purge(queue)
-        self._changed(queue)
-        return CsError.OK, purged
-
-    def _group_create(self, key: Key, op: MsgOp, message: bytes) -> CsError:
-        return self.table.create_group(names_in(message, op)[0], key, op.detail)
-
-    def _group_insert(self, key: Key, op: MsgOp, message: bytes) -> CsError:
-        return self.table.insert(*names_in(message, op), key, op.detail)
-
-    def _group_remove(self, key: Key, op: MsgOp, message: bytes) -> CsError:
-        name, member = names_in(message, op)
-        group, queue = self.table.groups.get(name), self.table.names.get(member)
-        if group is None or queue is None or queue.key not in group.members:
-            return CsError.NOT_EXIST
-        self.table.remove(group, queue)
-        return CsError.OK
-
-    def _group_delete(self, key: Key, op: MsgOp, message: bytes) -> CsError:
-        name, _ = names_in(message, op)
-        error = self.table.delete_group(name)
-        if error is CsError.OK:
-            self._tell()
-            self.calls.tracking.group_is_gone(name)
-        return error
-
-    def _give_up(self, key: Key, op: MsgOp, message: bytes) -> None:
-        if self.table.asked.pop(op.about, None) is not None and key.nodeid == self.context.nodeid:
-            self.calls.asking.end(op.about, CsError.TIMEOUT)
-
-    # Messages.
-
-    def _send(self, nodeid: int, message: bytes) -> None:
-        _, _, room, most, name_size, sender_id, _, serial, sender, *about = _send_head(message)
-        _, _, size, sender_size, priority, _ = about
-        end = len(message) - name_size
-        if sender != nodeid or priority >= PRIORITIES or MSG_SEND.size + sender_size + size != end:
-            raise AnomalyError(f"message of {size} bytes and priority {priority}, sent by node {sender}")
-        table = self.table
-        table.saw(nodeid, serial)
-        keeping = self._keeping if table.has_durable else None
-        changes = 0 if keeping is None else keeping.changes
-        if keeping is not None and not keeping.goes_on and table.is_durable(message[end:]):
-            if nodeid == self.context.nodeid:
-                self.calls.done(serial, CsError.TRY_AGAIN)
-            return
-        error, queues = table.send(
-            message[end:], Key(nodeid, serial), priority, message[STORED_AT:end], size, most
-        )
-        if error is CsError.QUEUE_FULL:
-            table.refuse(Key(nodeid, serial))
-        if sender_id and queues:
-            table.asked[sender_id] = Asked(nodeid, room)
-        for queue in queues:
-            if queue.durable:
-                self._changed(queue)
-            self.calls.reading.arrived(queue)
-        if table.crossed:
-            self._tell()
-        if nodeid == self.context.nodeid:
-            if keeping is None or changes == keeping.changes:
-                self.calls.done(serial, error)
-            else:
-                self._answer(
-                    changes, serial, lambda lost: self.calls.done(serial, CsError.TIMEOUT if lost else error)
-                )
-
-    def _reply(self, nodeid: int, message: bytes) -> None:
-        stored = message[STORED_AT:]
-        head = MSG_STORED.unpack(stored)
-        self.table.saw(nodeid, head.serial)
-        asked = self.table.asked.get(head.sender_id)
-        error = CsError.OK
-        if asked is None:
-            error = CsError.NOT_EXIST
-        else:
-            fits = head.message.data_size <= asked.room
-            error = CsError.OK if fits else CsError.NO_SPACE
-            del self.table.asked[head.sender_id]
-            if asked.nodeid == self.context.nodeid:
-                answer = MSG_STORED.pack(head._replace(sender_id=0)) + stored[MSG_STORED.size :]
-                self.calls.asking.end(head.sender_id, error, answer if fits else b"", head.message)
-                if not fits:
-                    # Nodes before 1.0 go on waiting for a shorter one.
-                    self.calls.asking.give_up(head.sender_id)
-        if nodeid == self.context.nodeid:
-            self.calls.done(head.serial, error)
-
-    def _taken(self, nodeid: int, message: bytes) -> None:
-        """Programs of a node have got messages."""
-        head = MSG_TAKEN.unpack(message)
-        counts, changes = (head.epoch_seq, head.epoch_nodeid) == self.calls.reading.epoch, self._changes
-        if counts:
-            if head.serial:
-                self.table.saw(nodeid, head.serial)
-            for taken in unpack_taken(message):
-                queue = self.table.queues.get(taken.queue)
-                if queue is not None:
-                    self.table.take(queue, taken.upto)
-                    self._changed(queue)
-        if self.table.crossed:
-            self._tell()
-        if nodeid != self.context.nodeid or not counts:
-            return
-        reading = self.calls.reading
-        if self.table.breaking or not reading.removes_first or changes == self._changes:
-            reading.told(0 if self.table.breaking else head.serial)
-        else:
-            reading.told(0)
-            self._tell_reader_later(head.serial)
-
-    def _contents(self, nodeid: int, message: bytes) -> None:
-        """Messages that this node may lack."""
-        if MSG_CONTENTS.unpack(message).ring_seq == self._ring_seq:
-            for queue, priority, place, stored in contents_in(message):
-                self.table.fill(queue, priority, place, stored)
+    def _on_contents(self, nodeid: int, message: bytes) -> None:
+        """Fill placeholders with transferred messages, and serve the readers that waited for them."""
+        ring_seq, contents = codec.unpack_contents(message)
+        if ring_seq == self._sync.ring_seq:
+            for content in contents:
+                self.table.fill(*content)
         self.calls.reading.serve_all(is_complete=not self.table.absent)
-        if self._keeping is not None and not self.table.absent:
-            self._keeping.complete()
+        if self._persistence is not None and not self.table.absent:
+            self._persistence.on_contents_complete()
         if nodeid == self.context.nodeid:
             self._transfer.delivered()
-        self._look_whether_complete()
+        self._announce_if_complete()
 
-    def _look_whether_complete(self) -> None:
-        here = self.context.nodeid
-        if here in self._lacking and not self.table.absent and not self._outbox.closed:
-            self.calls.order(Function.COMPLETE, about=self._ring_seq)
+    def _announce_if_complete(self) -> None:
+        lacked = self.context.nodeid in self._transfer.lacking
+        if lacked and not self.table.absent and not self._outbox.closed:
+            self.calls.submit(Complete(self._sync.ring_seq))
 
-    def _complete(self, key: Key, op: MsgOp, message: bytes) -> None:
-        """A node has all messages."""
-        if op.about == self._ring_seq:
-            self._lacking.pop(key.nodeid, None)
-            self._answer_safe_ones()
+    def _release_results(self) -> None:
+        """Send the delayed results if every member has every message and this node is serving."""
+        if not self._transfer.lacking and not self._outbox.closed:
+            self.calls.release_delayed_results()
 
-    def _answer_safe_ones(self) -> None:
-        """A part that waits says nothing of what it may be alone to have."""
-        if not self._lacking and not self._outbox.closed:
-            self.calls.all_have_all()
+    def _submit_expiry(self, queue: Queue) -> None:
+        """Multicast a queue's expiry if that is possible now. The timer retries as long as it is due."""
+        if not self._outbox.closed and not self._operations.is_blocked(queue):
+            self.calls.submit(Expire(queue.key, queue.close_time))
 
     # ------------------------------------------------------------- synchronisation
 
     def configuration(self, change: Configuration) -> None:
-        """From the transitional one on members may get different messages."""
-        self.table.breaking = True
-        if self._keeping is not None:
-            self._keeping.stop()
+        """Note that the membership is changing, so that members may now deliver different messages."""
+        self.table.synchronised = False
+        if self._persistence is not None:
+            self._persistence.stop()
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """Nothing is read until the nodes have agreed."""
-        self._outbox.closed = self.calls.reading.paused = True
+        """Stop serving clients and start a synchronisation."""
+        self._pause(Mode.SYNCHRONISING)
         self._transfer.stop()
-        self._said_taken = False
-        self._garbled = frozenset()
-        self._merger = self._steps = None
-        self._ring_seq = ring_id.seq
-        here, along = (
-            self.context.nodeid,
-            {*trans, self.context.nodeid} if self._epoch.ring_seq else set[int](),
-        )
-        self.calls.reading.epoch = Epoch(self._epoch.ring_seq, min(along, default=here))
+        here, old_ring, lacking = self.context.nodeid, self._synchronised_ring, self._transfer.lacking
+        along = {*trans, here} if old_ring else {here}
+        self.calls.reading.epoch = Epoch(old_ring, min(along))
         self.calls.reading.put_back()
-        # Those who lack messages have the same queues as the others, and do not know the same.
-        alike = {nodeid for nodeid in along if self._lacking.get(nodeid) == self._lacking.get(here)}
-        self._exchange = self._new_exchange(Origin(self._epoch.ring_seq, min(alike, default=here)))
+        # Nodes that lack different contents have the same queues, but are separate partitions in the merge.
+        alike = {nodeid for nodeid in along if lacking.get(nodeid) == lacking.get(here)}
+        self._sync = self._new_sync(ring_id.seq, Origin(old_ring, min(alike)))
 
-    def _new_exchange(self, origin: Origin) -> Exchange[Entry]:
-        state = State(self._ring_seq, SHARES_STORED, self.context.wall_time, origin)
-        return Exchange(
-            self.context.nodeid,
-            exec_id(SERVICE, Function.STATE),
-            state,
-            lambda: entries(self.table, self.context.now, lives=self._all_tell_lives),
-            unpack_entries,
-        )
-
-    @property
-    def _rules(self) -> int:
-        """Those that all know, when they have said so; others than msg say there what they know of quorum."""
-        return min((state.quorate_ring for state in self._exchange.heard.values()), default=SHARES_STORED)
-
-    @property
-    def _all_tell_lives(self) -> bool:
-        return self._rules >= TELLS_LIVES
+    def _new_sync(self, ring_seq: int, origin: Origin) -> Sync:
+        return Sync(self.context, self.table, self.calls.reading, self._persistence, ring_seq, origin)
 
     def sync_process(self) -> bool:
-        """Say what programs here have read, then what we know."""
-        if not self._said_taken:
-            self._said_taken = self.calls.reading.tell_all()
-        if not self._said_taken:
-            return False
-        if self._steps is None:
-            if not self._exchange.speak(self.context.members_with(SERVICE), self.context.multicast):
-                return False
-            versions = self._exchange.versions()
-            if len(versions) == 1:
-                return True
-            if not all(is_complete(one.entries) or one.members & self._garbled for one in versions):
-                return False
-            sides = list(map(Side, versions))
-            sources = frozenset[int]() if self._keeping is None else self._keeping.sources
-            for side in sides:
-                side.counts = not sources or not sources.isdisjoint(side.members)
-                side.has_newest = bool(sources) and side.counts and self._rules >= SHARES_STORED
-            self._merger = Merger(sides, self.table, self.context.nodeid, self.context.now, self._rules)
-            self._steps = self._merger.steps()
-        return all(next(self._steps, self) is self for _ in range(STEPS_PER_VISIT))
+        """Advance the synchronisation, and return True when this node has finished."""
+        return self._sync.process()
 
-    def _state(self, nodeid: int, message: bytes) -> None:
+    def _on_state(self, nodeid: int, message: bytes) -> None:
         if nodeid not in self.context.members_with(SERVICE):
-            raise AnomalyError("queues of a node that takes no part")
-        if unpack_state(message)[0].quorate_ring < SHARES_STORED:
+            raise AnomalyError("queue snapshot from a node that is not a member with the message service")
+        # This is the check that catches every release before 1.3.4.
+        if codec.protocol_version(message) < codec.PROTOCOL_VERSION:
             self.context.refuse_outdated(nodeid)
-            return
-        try:
-            self._exchange.hear(nodeid, message)
-        except AnomalyError:
-            self._garbled |= {nodeid}
-            raise
+        else:
+            self._sync.on_state(nodeid, message)
 
     def sync_activate(self) -> None:
-        """Everybody has heard the same."""
+        """Install the merged table, and close the queues of departed nodes."""
         context, table = self.context, self.table
         groups = self.calls.tracking.groups()
         self._to_send = ()
-        if self._merger is not None:
-            if self._all_tell_lives:
-                self.calls.reading.give_up(self._merger.was_read)
-            self._merger.take_over()
-            if self._keeping is not None and not self._merger.is_source:
-                self._keeping.give_up(self._merger.counting_saw)
-            self._to_send, self._lacking = self._merger.to_send, self._merger.lacking
-            self._merger = self._steps = None
-        elif self._lacking:
-            table.give_up_absent()
-            self._lacking = {}
+        if merger := self._sync.take_merger():
+            self.calls.reading.mark_read_elsewhere(merger.was_read)
+            merger.install()
+            if self._persistence is not None and not merger.is_authoritative:
+                self._persistence.fail_discarded(merger.authority_applied)
+            self._to_send, self._transfer.lacking = merger.to_send, merger.lacking
+        elif self._transfer.lacking:
+            # All members lack the same contents, so none of them can supply any.
+            table.mark_absent_lost()
+            self._transfer.lacking = {}
         present = context.members_with(SERVICE)
-        table.keep(present, min(self._exchange.latest, TIME_END), context.now)
-        self._epoch = self.calls.reading.epoch = Epoch(self._ring_seq, 0)
-        self._agreed_anew = True
+        table.drop_departed(present, self._sync.wall_time, context.now)
+        self._synchronised_ring = self._sync.ring_seq
+        self.calls.reading.epoch = Epoch(self._sync.ring_seq, 0)
+        self._mode = Mode.ACTIVATED
         self._expiry.present = present
-        if context.nodeid in (lives := table.lives):
-            self._outbox.skip_serials(lives[context.nodeid][-1].last)
+        if ranges := table.incarnations.get(context.nodeid):
+            self._outbox.skip_serials(ranges[-1].last)
         table.take_changes()
         table.crossed = []
         self.calls.tracking.compare(groups)
 
     def synchronised(self) -> None:
-        """Go on."""
-        self.table.breaking = False
+        """Resume serving clients if quorum allows it, and start sending missing contents."""
+        self.table.synchronised = True
         self._expiry.watch_all()
         self.quorum_changed()
-        self._transfer.start(self._to_send, self._ring_seq)
+        self._transfer.start(self._to_send, self._sync.ring_seq)
 
     @property
-    def _waits(self) -> bool:
-        """For quorum."""
+    def _waits_for_quorum(self) -> bool:
         context = self.context
         if context.quorate or not context.options.votequorum:
             return False
         return context.map.text("msg.partition") == "wait"
 
     def quorum_changed(self) -> None:
-        """With `partition: wait` a part without quorum does nothing."""
-        if self.table.breaking:
+        """Suspend or resume the service. With `partition: wait`, it needs quorum to serve clients."""
+        if not self.table.synchronised:
             return
-        if self._waits:
-            self._outbox.closed = self.calls.reading.paused = True
-        elif self._outbox.closed:
-            self._outbox.closed = False
-            if self._agreed_anew:
+        mode = self._mode
+        if self._waits_for_quorum:
+            self._pause(Mode.SUSPENDED if mode is Mode.SERVING else mode)
+        elif mode is not Mode.SERVING:
+            self._mode, self._outbox.closed = Mode.SERVING, False
+            if mode is Mode.ACTIVATED:
                 self.calls.reading.resume()
             else:
-                self.calls.reading.serve_again()
-            self._agreed_anew = False
+                self.calls.reading.unpause()
             self._outbox.flush()
-            self._answer_safe_ones()
-            self._look_whether_complete()
+            self._release_results()
+            self._announce_if_complete()
+
+    def _pause(self, mode: Mode) -> None:
+        assert mode is not Mode.SERVING
+        self._mode = mode
+        self._outbox.closed = self.calls.reading.paused = True
 
     # ------------------------------------------------------------- the send queue
 
     @property
     def wants_token(self) -> bool:
-        """Something waits for room in the send queue."""
+        """True while a message waits for room in the send queue."""
         return self._outbox.waits_for_room or self._transfer.waits_for_room
 
     def token_passed(self) -> None:
-        """There may be room again."""
+        """Retry the messages that found no room in the send queue."""
         if self._outbox.waits_for_room:
             self._outbox.flush()
         if self._transfer.waits_for_room:

@@ -1,6 +1,7 @@
-"""Queues that nobody has opened for as long as they stay without.
+"""Expiry of queues that stay closed for longer than their retention time.
 
-Every node watches the time, the lowest one orders the end; it comes if nothing has changed since.
+Every node runs the timers, but only the coordinator (the lowest node id) multicasts the expiry. The operation
+has no effect if the queue was reopened in the meantime.
 """
 
 from __future__ import annotations
@@ -15,36 +16,36 @@ from aisexec.services.msg.table import Table
 from aisexec.services.serials import Key
 from aisexec_ipc.layouts.sa import TIME_END
 
-ORDER_AGAIN: Final = 1.0
-"""Seconds after which an end that has not come is ordered again."""
+RETRY_INTERVAL: Final = 1.0
+"""Seconds after which the expiry of a queue that still exists is multicast again."""
 
 LONGEST_WAIT: Final = 3600.0
-"""Seconds after which it is looked at again."""
+"""Longest timer in seconds. A longer retention time is waited out in several steps."""
 
 
 class Expiry:
-    """On one node."""
+    """This node's retention timers for closed queues."""
 
-    def __init__(self, context: Context, table: Table, order: Callable[[Queue], None]) -> None:
+    def __init__(self, context: Context, table: Table, expire: Callable[[Queue], None]) -> None:
         self._context = context
         self._table = table
-        self._order = order
-        self._due = Deadlines[Key](context, self._look)
+        self._expire = expire
+        self._due = Deadlines[Key](context, self._on_timer)
         self.present: frozenset[int] = frozenset()
-        """Nodes that take part."""
+        """The members that run the message service."""
 
     def watch(self, queue: Queue) -> None:
-        """It was closed, or stays shorter than before."""
+        """Start or update the retention timer of a queue, if the queue can expire."""
         if queue.linked and queue.opener is None and not queue.persistent and queue.retention != TIME_END:
             left = queue.closed_at + queue.retention / 1e9 - self._context.now
             self._due.set(min(max(left, 0.0), LONGEST_WAIT), queue.key)
 
     def watch_all(self) -> None:
-        """After a change of the ring."""
+        """Start the timers of all queues after a membership change."""
         for queue in self._table.queues.values():
             self.watch(queue)
 
-    def _look(self, key: Key) -> None:
+    def _on_timer(self, key: Key) -> None:
         queue = self._table.queues.get(key)
         if queue is None or queue.opener is not None or not queue.linked:
             return
@@ -52,5 +53,5 @@ class Expiry:
             self.watch(queue)
             return
         if self._context.nodeid == min(self.present, default=0):
-            self._order(queue)
-        self._due.set(ORDER_AGAIN, key)
+            self._expire(queue)
+        self._due.set(RETRY_INTERVAL, key)

@@ -1,4 +1,4 @@
-"""Groups of queues, and which of them gets a message: the same on all nodes."""
+"""Queue groups and their distribution policies. Every node makes the same choice."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from aisexec_ipc.layouts.msg import MsgPolicy
 
 
 class Group:
-    """One name for several queues."""
+    """A queue group: one destination name that distributes messages to several queues."""
 
     __slots__ = ("key", "members", "name", "next", "policy", "reached")
 
@@ -19,24 +19,24 @@ class Group:
         self.name = name
         self.policy = policy
         self.members: dict[Key, tuple[Key, Queue]] = {}
-        """By the queue's key, in order of insertion: the operation that inserted it, and the queue."""
+        """Maps a member's key to the operation that inserted it and the queue, in order of insertion."""
         self.next = 0
-        """Whose turn it is."""
+        """Index of the member that gets the next round-robin message."""
         self.reached = False
-        """All its queues are short of room."""
+        """True while all member queues are nearly full."""
 
     @property
     def queues(self) -> list[Queue]:
-        """In order of insertion."""
+        """The member queues, in order of insertion."""
         return [queue for _, queue in self.members.values()]
 
     def insert(self, inserted: Key, queue: Queue) -> None:
-        """At the end."""
+        """Append a queue to the members. `inserted` identifies the operation."""
         self.members[queue.key] = inserted, queue
         queue.groups.add(self.name)
 
     def remove(self, queue: Queue) -> None:
-        """If it had the turn, the one behind it has it now."""
+        """Remove a member. If it was next in the round robin, its successor is next."""
         place = list(self.members).index(queue.key)
         del self.members[queue.key]
         queue.groups.discard(self.name)
@@ -46,7 +46,7 @@ class Group:
             self.next = 0
 
     def choose(self, nodeid: int, priority: int, fits: Callable[[Queue], bool]) -> Sequence[Queue]:
-        """Who gets a message that a node has sent; nobody: there is no room anywhere."""
+        """Return the queues that get a message sent by `nodeid`: none if no member has room."""
         queues = self.queues
         if self.policy == MsgPolicy.BROADCAST:
             return [queue for queue in queues if fits(queue)]

@@ -1,7 +1,7 @@
-"""Limits of the message service that section msg of corosync.conf sets, and their defaults.
+"""Limits of the message service: constants, and the settings in section msg of corosync.conf.
 
-They are those of this node for its own programs.  What the nodes keep together must not depend on them: the
-sender's are in its messages, and the rest are constants.
+Settings apply to the local clients only. Replicated state must not depend on them, so an operation carries
+its sender's limit, and all other replicated limits are constants.
 """
 
 from __future__ import annotations
@@ -12,79 +12,82 @@ from aisexec.icmap import Icmap
 from aisexec_ipc.layouts.msg import DATA_MAX
 
 MSG_QUEUES_MAX: Final = 65_536
-"""Queues that the nodes keep together, with those that have lost their names."""
+"""Maximum number of queues in the cluster, including unlinked ones that are still open."""
 
 MSG_GROUPS_MAX: Final = 65_536
-"""The same of groups."""
+"""Maximum number of queue groups in the cluster."""
 
 MSG_MEMBERS_MAX: Final = 1024
-"""Queues of a group."""
+"""Maximum number of queues in a group."""
 
 MSG_UNLINKED_MAX: Final = 256
-"""Queues that were unlinked and are remembered, so that parts of the cluster do not bring them back."""
+"""Number of tombstones kept for unlinked queues, so that a merge does not bring them back."""
 
 MSG_MOVED_MAX: Final = 256
-"""Queues that have become one with another of their name and are remembered."""
+"""Number of redirections kept for queues that were merged into another queue of the same name."""
 
 MSG_REFUSED_MAX: Final = 1024
-"""Messages without room that are remembered: more than are on their way when a ring breaks."""
+"""Number of refused messages that are remembered. It exceeds the number in flight when a ring breaks."""
 
-MSG_LIVES_MAX: Final = 16
-"""Lives of a node whose operations are told apart."""
+MSG_INCARNATIONS_MAX: Final = 16
+"""Number of incarnations of a node whose applied operations are remembered."""
 
 MSG_UNSENT_MAX: Final = 65_536
-"""Operations of this node that wait for room in the send queue ..."""
+"""Number of local operations waiting for the send queue at which clients get TRY_AGAIN."""
 
 MSG_UNSENT_BYTES_MAX: Final = 64 * 1024 * 1024
-"""... and their size, from which on programs are told to wait."""
+"""Bytes of local operations waiting for the send queue at which clients get TRY_AGAIN."""
 
 MSG_PART_BYTES: Final = 32 * 1024
-"""Bytes of a message in which nodes tell each other what they know, unless one thing alone is longer."""
+"""Maximum payload of a CONTENTS message in bytes, unless a single queued message is longer."""
+
+MSG_HEADS_MAX: Final = 1024
+"""Maximum number of message heads in one snapshot entry, and so in one step of a merge."""
 
 MSG_LISTED_MAX: Final = 128
-"""Queues, or members of groups, in one answer to a list."""
+"""Maximum number of queues or group members in one response to LIST or LIST_GROUPS."""
 
 MSG_BROWSED_MAX: Final = 1024
-"""Messages in one answer to BROWSE ..."""
+"""Maximum number of messages in one response to BROWSE."""
 
 MSG_BROWSED_BYTES_MAX: Final = 256 * 1024
-"""... and their size, unless the first one alone is longer."""
+"""A response to BROWSE gets no further message once it has this many bytes."""
 
 MSG_MANY_MAX: Final = 256
-"""Messages in one answer to GET_MANY ..."""
+"""Maximum number of messages in one response to GET_MANY."""
 
 MSG_MANY_BYTES_MAX: Final = 256 * 1024
-"""... and their size; a longer one is for GET."""
+"""Maximum bytes in one response to GET_MANY. A longer message must be read with GET."""
 
 MSG_TRACKS_MAX: Final = 1024
-"""Groups that one connection may track."""
+"""Maximum number of groups that one connection may track."""
 
 MSG_CALLS_MAX: Final = 1024
-"""Calls of one connection that wait for messages or replies."""
+"""Maximum number of calls of one connection that may wait for messages or replies."""
 
 
 class Limits(NamedTuple):
-    """By the names of their keys."""
+    """The configurable limits. Each field is named after its key in section msg."""
 
     queues: int = 4096
-    """In the cluster, from which on programs here create no more."""
+    """Local clients cannot create a queue when the cluster has this many."""
     groups: int = 1024
-    """The same of groups."""
+    """Local clients cannot create a group when the cluster has this many."""
     queues_per_group: int = 256
     message_bytes: int = DATA_MAX
-    """Data of a message or reply."""
+    """Maximum data size of a message or reply."""
     area_bytes: int = 64_000_000
-    """What a queue may have for one priority ..."""
+    """Maximum size of one priority area of a queue."""
     queue_bytes: int = 128_000_000
-    """... and for all of them."""
+    """Maximum size of all priority areas of a queue together."""
     bytes: int = 256_000_000
-    """Data of all messages in the cluster, from which on programs here send no more."""
+    """Local clients cannot send a message that would take the cluster's queued data above this size."""
     messages: int = 65_536
-    """In one queue."""
+    """Maximum number of messages in one priority area of a queue."""
     opens: int = 4096
-    """Queues that one connection may have open."""
+    """Maximum number of queues that one connection may have open."""
 
 
 def read_limits(map: Icmap) -> Limits:
-    """Those in force, from keys msg.* of the map."""
+    """Return the limits in force, from the cmap keys msg.*."""
     return Limits(*(map.number(f"msg.{name}", value) for name, value in Limits()._asdict().items()))

@@ -1,10 +1,11 @@
-"""What becomes of queues when nodes meet: all decide the same, from what each part of them knows.
+"""Merge the tables of several partitions. Every node computes the same result from the same snapshots.
 
-Each part knows which operations of every node it has carried out.  What it has seen and does not have any
-more is over: read, closed, unlinked.  What it has not seen is new to it.  So everything is kept once, and
-nothing comes back.  (A. Bieniusa et al., An optimized conflict-free replicated set, 2012.)
+Each partition has a version vector of the operations that it has applied. If it has applied an operation
+and no longer has the result, the result was read, closed or unlinked, and stays deleted. If it has not
+applied the operation, the result is new to it, and is kept. This is an observed-remove set without
+tombstones (A. Bieniusa et al., An optimized conflict-free replicated set, 2012).
 
-What several parts have comes first, in the order of the part with more nodes, then of that with the lowest.
+Where order matters, the partition with more nodes comes first, and then the one with the lowest node id.
 """
 
 from __future__ import annotations
@@ -12,159 +13,145 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 
-from aisexec.services.msg.entries import (
-    DURABLE,
-    FOLLOWS_UNIONS,
-    SHARES_STORED,
-    TELLS_LIVES,
-    Entry,
-    QueueEntry,
-)
-from aisexec.services.msg.gathering import Gathering
 from aisexec.services.msg.groups import Group
+from aisexec.services.msg.incarnations import united
+from aisexec.services.msg.merge_messages import MessageMerge
+from aisexec.services.msg.messages import GroupEntry
+from aisexec.services.msg.partitions import Partition, resolve_durable_queues, unions
 from aisexec.services.msg.queue import Opener, Queue
-from aisexec.services.msg.seen import Lives, hull, united
-from aisexec.services.msg.sides import Side, durable_queues, unions
-from aisexec.services.msg.table import Table, followed
-from aisexec.services.msg.transfer import Lacked
+from aisexec.services.msg.table import Table, age
+from aisexec.services.msg.transfer import Missing
 from aisexec.services.serials import Key
 
 
 class Merger:
-    """What comes of it, for a node that was in step with one part."""
+    """One merge, as one node computes it. Run `steps` to the end, and then call `install`."""
 
-    def __init__(self, sides: Iterable[Side], table: Table, here: int, now: float, rules: int) -> None:
-        """table: as the node has it.  now: on its own clock.  rules: see entries.TELLS_LIVES."""
-        self._tell_lives = rules >= TELLS_LIVES
-        self._sides = sorted(sides, key=lambda side: (-len(side.members), min(side.members)))
-        known = [pair for side in self._sides for pair in side.moved.items()]
-        known_as = unions(known) if rules >= FOLLOWS_UNIONS else followed(known)
-        for side in self._sides if rules >= FOLLOWS_UNIONS else ():
-            side.follow(known_as)
+    def __init__(self, partitions: Iterable[Partition], table: Table, here: int, now: float) -> None:
+        """`table` is this node's table, `here` its node id, and `now` the time on its monotonic clock."""
+        self._partitions = sorted(partitions, key=lambda one: (-len(one.members), min(one.members)))
+        known_as = unions(pair for one in self._partitions for pair in one.moved.items())
+        for partition in self._partitions:
+            partition.follow(known_as)
         self._table = table
-        own = next(side for side in self._sides if here in side.members)
-        self.is_source = own.counts
-        """Durable state is what this node has."""
-        self._queues, self._moved = _united(_queues(self._sides, now), rules)
-        self._counting = [side for side in self._sides if side.counts]
-        sorts = rules >= SHARES_STORED
-        self._gathering = Gathering(self._sides, own, here, table.queues, known_as, sorts=sorts)
+        own = next(one for one in self._partitions if here in one.members)
+        self.is_authoritative = own.is_authoritative
+        """True if this node's durable queues count in the merge."""
+        self._queues, self._moved = _one_for_each_name(_surviving_queues(self._partitions, now))
+        self._messages = MessageMerge(self._partitions, own, here, table.queues, known_as)
 
     @property
-    def to_send(self) -> Sequence[Lacked]:
-        """Messages that this node has to bring to those who lack them."""
-        return self._gathering.to_send
+    def to_send(self) -> Sequence[Missing]:
+        """The messages whose contents this node must send after the merge."""
+        return self._messages.to_send
 
     @property
     def lacking(self) -> dict[int, int]:
-        """Nodes that lack some, each with the lowest of those who lack the same."""
+        """Maps each node that lacks contents to the lowest node of its partition."""
         return {
-            nodeid: min(side.members)
-            for index, side in enumerate(self._sides)
-            if index in self._gathering.lacking
-            for nodeid in side.members
+            nodeid: min(partition.members)
+            for index, partition in enumerate(self._partitions)
+            if index in self._messages.lacking
+            for nodeid in partition.members
         }
 
     def steps(self) -> Iterator[None]:
-        """What takes long, before `take_over`."""
-        return self._gathering.gather(self._queues, self._moved)
+        """Merge the messages, in steps that are short enough not to hold up the token."""
+        return self._messages.merge(self._queues, self._moved)
 
     def was_read(self, queue: Key, stored: bytes, removal: Key) -> bool:
-        """Has a part given this message to somebody that did not hear of its removal by a node here?"""
-        if not self.is_source and queue in self._queues and self._queues[queue].durable:
-            return not self.counting_saw(*removal)
-        return self._gathering.is_dropped(queue, stored, removal)
+        """Return whether another partition may have delivered a message, unaware of this node's `removal`."""
+        if not self.is_authoritative and queue in self._queues and self._queues[queue].durable:
+            return not self.authority_applied(*removal)
+        return self._messages.is_dropped(queue, stored, removal)
 
-    def counting_saw(self, nodeid: int, serial: int) -> bool:
-        """Has a side whose durable state counts carried out this operation, and not refused it?"""
-        key = Key(nodeid, serial)
-        return any(side.saw(nodeid, serial) and key not in side.refused for side in self._counting)
+    def authority_applied(self, nodeid: int, serial: int) -> bool:
+        """Return whether an authoritative partition has applied an operation without refusing it."""
+        return any(
+            one.is_authoritative and one.has_applied(nodeid, serial) and (nodeid, serial) not in one.refused
+            for one in self._partitions
+        )
 
-    def take_over(self) -> None:
-        """From now on the table is that of all."""
-        sides, queues = self._sides, self._queues
-        asked = {
-            number: one for side in sides for number, one in side.asked.items() if one.nodeid in side.members
+    def install(self) -> None:
+        """Replace this node's table with the merged one."""
+        partitions, table = self._partitions, self._table
+        # Rule: only a node's own partition knows which replies it awaits, and which incarnation is running.
+        awaited = {
+            sender_id: reply
+            for one in partitions
+            for sender_id, reply in one.awaited.items()
+            if reply.nodeid in one.members
         }
-        groups = _groups(sides, queues, self._moved)
-        self._table.replace(queues.values(), groups, asked, self._gathering.absent)
-        self._table.know(*self._seen())
-        self._table.refused.clear()
-        self._table.refused.extend(self._refused())
-        if self._tell_lives:
-            known = [side.moved for side in sides]
-            self._table.remember_moved(chain.from_iterable(map(dict.items, (*known, self._moved))))
-        self._table.remember_unlinked(chain.from_iterable(side.unlinked for side in sides))
+        current = frozenset[int]().union(*(one.current & one.members for one in partitions))
+        groups = _groups(partitions, self._queues, self._moved)
+        table.replace(self._queues.values(), groups, awaited, self._messages.absent)
+        table.set_applied(united(one.incarnations for one in partitions), current)
+        table.refused.clear()
+        table.refused.extend(self._refused())
+        table.remember_moved(chain(*(one.moved.items() for one in partitions), self._moved.items()))
+        table.remember_unlinked(chain.from_iterable(one.unlinked for one in partitions))
 
     def _refused(self) -> Iterator[Key]:
-        """Messages for which no part had room, and those that were dropped with a part's durable state."""
-        yield from (key for side in self._sides for key in side.last_dropped if not self.counting_saw(*key))
-        for key in dict.fromkeys(chain.from_iterable(side.refused for side in self._sides)):
-            if all(key in side.refused or not side.saw(*key) for side in self._sides):
+        """Yield the messages that were discarded with stale durable state, or that no partition accepted."""
+        partitions = self._partitions
+        yield from (k for one in partitions for k in one.discarded_messages if not self.authority_applied(*k))
+        for key in dict.fromkeys(chain.from_iterable(one.refused for one in partitions)):
+            if all(key in one.refused or not one.has_applied(*key) for one in partitions):
                 yield key
-
-    def _seen(self) -> tuple[Lives, frozenset[int]]:
-        """Operations of all nodes, and those nodes that know of no later ones of their own."""
-        lives = united(side.lives for side in self._sides)
-        if not self._tell_lives:
-            return {nodeid: (hull(some),) for nodeid, some in lives.items()}, frozenset(lives)
-        return lives, frozenset().union(*(side.living & side.members for side in self._sides))
 
 
 # Queues.
 
 
-def _queues(sides: Sequence[Side], now: float) -> Iterator[Queue]:
-    durable, gone = durable_queues(sides)
-    for key in dict.fromkeys(chain.from_iterable(side.queues for side in sides)):
-        if key in gone:
+def _surviving_queues(partitions: Sequence[Partition], now: float) -> Iterator[Queue]:
+    """Yield the queues that survive the merge, without their messages.
+
+    Rule: an unlink or expiry wins, unless another partition has opened the queue or sent to it without the
+    deleting partition's knowledge. A queue that is still open survives, if necessary without its name.
+    """
+    durable, stale = resolve_durable_queues(partitions)
+    for key in dict.fromkeys(chain.from_iterable(one.queues for one in partitions)):
+        if key in stale:
             continue
-        having = [side for side in sides if key in side.queues]
-        holders = [side for side in having if key not in side.silent_of]
-        queue = _queue(key, holders, now)
+        having = [one for one in partitions if key in one.queues]
+        holders = [one for one in having if key not in one.discarded]
+        queue = _merged_queue(key, holders, now)
         queue.durable = key in durable
-        for side in having:
-            _add_opener(queue, side)
-        dropped = [side for side in sides if side.has_dropped(key) and (side.counts or not queue.durable)]
-        unlinked = [side for side in holders if not side.queues[key][0].linked]
-        unlinked += [side for side in dropped if key in side.unlinked]
-        linked = [side for side in holders if side not in unlinked]
-        queue.linked = bool(linked) and _is_news(key, linked, unlinked)
-        if queue.opener is not None or (queue.linked and _is_news(key, linked, dropped)):
+        for partition in having:
+            opener = partition.queues[key].opener
+            if opener is not None and opener.key.nodeid in partition.members:
+                queue.opener = _first_opener(queue.opener, opener)
+        deciding = [one for one in partitions if one.is_authoritative or not queue.durable]
+        dropped = [one for one in deciding if one.has_dropped(key)]
+        unlinked = [one for one in holders if not one.queues[key].linked]
+        unlinked += [one for one in dropped if key in one.unlinked]
+        linked = [one for one in holders if one not in unlinked]
+        queue.linked = bool(linked) and _has_unseen_change(key, linked, unlinked)
+        if queue.opener is not None or (queue.linked and _has_unseen_change(key, linked, dropped)):
             yield queue
 
 
-def _changed(entry: QueueEntry) -> Key:
-    return Key(entry.changed_nodeid, entry.changed_serial)
+def _has_unseen_change(key: Key, holders: Sequence[Partition], others: Sequence[Partition]) -> bool:
+    """Return whether each of `others` has missed some holder's last open of the queue or send to it."""
+    changes = [one.queues[key].changed for one in holders]
+    return all(any(not other.has_applied(*change) for change in changes) for other in others)
 
 
-def _is_news(key: Key, holders: Sequence[Side], others: Sequence[Side]) -> bool:
-    """Has it been opened, or sent to, without the knowledge of each of the others?"""
-    changes = [_changed(side.queues[key][0]) for side in holders]
-    return all(any(not other.saw(*change) for change in changes) for other in others)
-
-
-def _queue(key: Key, holders: Sequence[Side], now: float) -> Queue:
-    entries = [side.queues[key][0] for side in holders]
-    first, name = holders[0].queues[key]
-    queue = Queue(key, name, first.attributes)
+def _merged_queue(key: Key, holders: Sequence[Partition], now: float) -> Queue:
+    """Build an empty queue with the first holder's attributes, and the latest change and close of any."""
+    entries = [one.queues[key] for one in holders]
+    first = entries[0]
+    queue = Queue(key, first.name, first.attributes)
     queue.set_thresholds(first.thresholds)
-    queue.reached = bool(first.reached & ~DURABLE)
-    queue.changed = max(map(_changed, entries), key=lambda change: (change.serial, change.nodeid))
+    queue.reached = first.reached
+    queue.changed = max((entry.changed for entry in entries), key=age)
     queue.close_time = max(entry.close_time for entry in entries)
     queue.closed_at = now - min(entry.idle for entry in entries) / 1e9
     return queue
 
 
-def _add_opener(queue: Queue, side: Side) -> None:
-    entry, _ = side.queues[queue.key]
-    if entry.opener in side.members:
-        opener = Opener(Key(entry.opener, entry.opened), entry.pid, entry.open_time)
-        queue.opener = _first(queue.opener, opener)
-
-
-def _first(one: Opener | None, other: Opener | None) -> Opener | None:
-    """Who has opened it first keeps it."""
+def _first_opener(one: Opener | None, other: Opener | None) -> Opener | None:
+    """Return the opener that keeps a queue. Rule: the client that opened it first wins."""
     return min(
         (opener for opener in (one, other) if opener is not None),
         key=lambda opener: (opener.time, opener.key),
@@ -172,21 +159,25 @@ def _first(one: Opener | None, other: Opener | None) -> Opener | None:
     )
 
 
-def _united(queues: Iterable[Queue], rules: int) -> tuple[dict[Key, Queue], dict[Key, Key]]:
-    """There is one of each name, the oldest; and which one has taken the place of which others."""
+def _one_for_each_name(queues: Iterable[Queue]) -> tuple[dict[Key, Queue], dict[Key, Key]]:
+    """Merge linked queues of the same name. Return the remaining queues and the new redirections.
+
+    Rule: the oldest queue absorbs the others. If it thereby becomes durable, it takes the durable queue's
+    creation flags and retention time, so that durable messages do not expire earlier than was promised.
+    """
     found: dict[Key, Queue] = {}
     names: dict[bytes, Queue] = {}
     moved: dict[Key, Key] = {}
-    for queue in sorted(queues, key=lambda one: (one.key.serial, one.key.nodeid)):
-        known = names.setdefault(queue.name, queue) if queue.linked else queue
-        if known is not queue:
-            moved[queue.key] = known.key
-            if queue.durable and not known.durable and rules >= FOLLOWS_UNIONS:
-                known.flags, known.retention = queue.flags, queue.retention
-            known.unite(queue)
-            known.opener = _first(known.opener, queue.opener)
-        else:
+    for queue in sorted(queues, key=lambda one: age(one.key)):
+        oldest = names.setdefault(queue.name, queue) if queue.linked else queue
+        if oldest is queue:
             found[queue.key] = queue
+            continue
+        moved[queue.key] = oldest.key
+        if queue.durable and not oldest.durable:
+            oldest.flags, oldest.retention = queue.flags, queue.retention
+        oldest.absorb(queue)
+        oldest.opener = _first_opener(oldest.opener, queue.opener)
     return found, moved
 
 
@@ -194,35 +185,35 @@ def _united(queues: Iterable[Queue], rules: int) -> tuple[dict[Key, Queue], dict
 
 
 def _groups(
-    sides: Sequence[Side], queues: Mapping[Key, Queue], moved: Mapping[Key, Key]
+    partitions: Sequence[Partition], queues: Mapping[Key, Queue], moved: Mapping[Key, Key]
 ) -> dict[bytes, Group]:
-    """With the members of all sides, and the policy of the older one."""
+    """Merge the queue groups.
+
+    Rule: groups of the same name become one, with the oldest one's policy and the members of all. A group
+    or member that any partition has deleted stays deleted.
+    """
     found: dict[bytes, Group] = {}
-    for name in dict.fromkeys(chain.from_iterable(side.groups for side in sides)):
-        holders = [
-            side for side in sides if name in side.groups and not _is_deleted(sides, side.groups[name])
-        ]
+    for name in dict.fromkeys(chain.from_iterable(one.groups for one in partitions)):
+        holders = [p for p in partitions if name in p.groups and not _is_deleted(partitions, p.groups[name])]
         if not holders:
             continue
-        oldest = min(
-            (side.groups[name] for side in holders), key=lambda one: (one.key.serial, one.key.nodeid)
-        )
-        group = found[name] = Group(oldest.key, name, oldest.priority)
-        for side in holders:
-            for key, inserted in side.inserted[name].items():
+        oldest = min((one.groups[name] for one in holders), key=lambda entry: age(entry.key))
+        group = found[name] = Group(oldest.key, name, oldest.policy)
+        for holder in holders:
+            for key, inserted in holder.inserted[name].items():
                 queue = queues.get(moved.get(key, key))
                 if queue is None or not queue.linked or queue.key in group.members:
                     continue
-                if not any(one.saw(*inserted) and key not in one.inserted.get(name, ()) for one in sides):
+                informed = (one for one in partitions if one.has_applied(*inserted))
+                if all(key in one.inserted.get(name, ()) for one in informed):
                     group.insert(inserted, queue)
         if group.members:
-            group.next = holders[0].groups[name].detail % len(group.members)
+            group.next = holders[0].groups[name].next % len(group.members)
     return found
 
 
-def _is_deleted(sides: Sequence[Side], entry: Entry) -> bool:
-    """Some side has seen it, and does not have it any more."""
-    return any(
-        side.saw(*entry.key) and (entry.body not in side.groups or side.groups[entry.body].key != entry.key)
-        for side in sides
-    )
+def _is_deleted(partitions: Sequence[Partition], group: GroupEntry) -> bool:
+    """Return whether some partition has applied a group's creation and no longer has that group."""
+    name, key = group.name, group.key
+    informed = (one for one in partitions if one.has_applied(*key))
+    return any(name not in one.groups or one.groups[name].key != key for one in informed)

@@ -1,206 +1,272 @@
-"""What message services of different nodes say to each other (service 22; corosync drops it unread)."""
+"""The messages that message services multicast, and the entries of a snapshot. `codec` has their encoding.
+
+An operation is identified by a Key: its sender's node id and a serial number. A queue or group has the key
+of the operation that created it. `open_serial` is the serial number of the sender's Open operation.
+"""
 
 from __future__ import annotations
 
-import struct
-from collections.abc import Iterator, Sequence
-from enum import IntEnum
-from typing import Annotated, Final, NamedTuple
+from collections.abc import Iterable
+from typing import Final, NamedTuple
 
-from aisexec.services.base import AnomalyError
-from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
+from aisexec.services.msg.incarnations import SerialRange
+from aisexec.services.msg.items import MSG_STORED as MSG_STORED  # HANDOFF
+from aisexec.services.msg.items import MsgStored
+from aisexec.services.msg.queue import Opener
 from aisexec.services.serials import Key
-from aisexec_ipc.layout import I64, U16, U32, U64, Array, Layout, Nested
-from aisexec_ipc.layouts.msg import (
-    MSG_ATTRIBUTES,
-    MSG_MESSAGE,
-    MSG_RECEIVED_RESPONSE,
-    PRIORITIES,
-    MsgAttributes,
-    MsgMessage,
-)
-from aisexec_ipc.layouts.sa import NAME_MAX
+from aisexec_ipc.layouts.msg import MsgAttributes, MsgThresholds
 
 SERVICE: Final = 22
+"""The service id in message headers. corosync drops these messages unread."""
+
+# Control operations. Each is sent with a serial number and the sender's wall-clock time.
 
 
-class Function(IntEnum):
-    """Of executive messages."""
+class Open(NamedTuple):
+    """Opens or creates the queue `name` for the process `pid` on the sender. `flags` are MsgOpenFlag bits."""
 
-    OPEN = 0
-    CLOSE = 1
-    RETENTION = 2
-    UNLINK = 3
-    THRESHOLDS = 4
-    PURGE = 5
-    EXPIRE = 6
-    """A queue was closed for longer than its retention time."""
-    GROUP_CREATE = 7
-    GROUP_INSERT = 8
-    GROUP_REMOVE = 9
-    GROUP_DELETE = 10
-    GIVE_UP = 11
-    """Nobody waits for this reply any more."""
-    COMPLETE = 12
-    """The sender lacks no messages any more."""
-    SEND = 13
-    REPLY = 14
-    TAKEN = 15
-    """Messages that programs of a node have got."""
-    STATE = 16
-    CONTENTS = 17
-    """Messages for nodes that lack them."""
+    name: bytes
+    pid: int
+    flags: int
+    attributes: MsgAttributes
 
 
-class MsgOp(NamedTuple):
-    """All up to COMPLETE; one or two names follow, then what the function alone has.
+class Close(NamedTuple):
+    """Closes a queue that the sender has open."""
 
-    time: nanoseconds since 1970 by the sender's clock.  serial: of the operation.
-    about: OPEN: of the process; others: serial of the queue's being open, or the number that they are about.
-    """
-
-    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
-    serial: U64
-    time: I64
-    about: U64
-    number: I64
-    nodeid: U32
-    detail: U32
-    name_size: U16
-    other_size: U16
+    open_serial: int
 
 
-class MsgStored(NamedTuple):
-    """A message as nodes keep it; the sender's name follows, then the data.
+class SetRetention(NamedTuple):
+    """Sets the retention time, in nanoseconds, of a queue that the sender has open."""
 
-    It is what follows the ticket in ipc.layouts.msg.MsgReceivedResponse, byte for byte, but for `copies`,
-    which is padding there: 1 when all queues of a group have got it.
-    """
-
-    sender_id: U64
-    sent: I64
-    serial: U64
-    nodeid: U32
-    message: Annotated[MsgMessage, Nested(MSG_MESSAGE)]
-    copies: U32
+    open_serial: int
+    retention: int
 
 
-MSG_STORED = Layout(MsgStored, align=0)
+class SetThresholds(NamedTuple):
+    """Sets the capacity thresholds of a queue that the sender has open."""
+
+    open_serial: int
+    thresholds: MsgThresholds
 
 
-class MsgSend(NamedTuple):
-    """SEND, and REPLY, whose `stored.sender_id` is of who gets it.  The destination's name comes last.
+class Unlink(NamedTuple):
+    """Frees a queue's name, and deletes the queue once it is closed."""
 
-    room: bytes of the longest reply, for who waits for one.  most: messages that the sender's node lets a
-    queue have.
-    """
-
-    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
-    room: U64
-    most: U32
-    destination_size: U16
-    stored: Annotated[MsgStored, Nested(MSG_STORED)]
+    name: bytes
 
 
-class MsgTaken(NamedTuple):
-    """TAKEN; MsgTakenFrom follow.  It counts for those who are in the same epoch."""
+class Purge(NamedTuple):
+    """Deletes all messages in a queue."""
 
-    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
-    serial: U64
-    epoch_seq: U64
-    epoch_nodeid: U32
+    name: bytes
 
 
-class MsgTakenFrom(NamedTuple):
-    """upto: of each priority, the place behind the last message that was taken."""
+class Expire(NamedTuple):
+    """Deletes a queue whose retention time has passed, unless it was reopened after `close_time`."""
 
-    queue_serial: U64
-    upto: Annotated[tuple[int, ...], Array("Q", PRIORITIES)]
-    queue_nodeid: U32
-
-
-MSG_OP = Layout(MsgOp, align=0)
-MSG_SEND = Layout(MsgSend, align=0)
-MSG_TAKEN = Layout(MsgTaken, align=0)
-MSG_TAKEN_FROM = Layout(MsgTakenFrom, align=0)
-
-STORED_AT: Final = MSG_SEND.offset_of("stored")
-assert MSG_RECEIVED_RESPONSE.size - MSG_RECEIVED_RESPONSE.offset_of("sender_id") == MSG_STORED.size
-
-COPIES_AT: Final = MSG_STORED.offset_of("copies")
-COPIES: Final = struct.pack("<I", 1)
-
-_SIZE_AT = MSG_STORED.offset_of("message") + MSG_MESSAGE.offset_of("data_size")
-_size_in = struct.Struct("<I").unpack_from
+    queue: Key
+    close_time: int
 
 
-def data_size(stored: bytes) -> int:
-    """Bytes of a message's data."""
-    size: int = _size_in(stored, _SIZE_AT)[0]
-    return size
+class GroupCreate(NamedTuple):
+    """Creates an empty queue group with a MsgPolicy."""
+
+    name: bytes
+    policy: int
 
 
-def pack_op(
-    function: Function,
-    serial: int,
-    time: int,
-    *,
-    name: bytes = b"",
-    other: bytes = b"",
-    about: int = 0,
-    number: int = 0,
-    nodeid: int = 0,
-    detail: int = 0,
-    body: bytes = b"",
-) -> bytes:
-    """One of those up to COMPLETE."""
-    size = MSG_OP.size + len(name) + len(other) + len(body)
-    header = ExecHeader(exec_id(SERVICE, function), size)
-    op = MsgOp(header, serial, time, about, number, nodeid, detail, len(name), len(other))
-    return MSG_OP.pack(op) + name + other + body
+class GroupInsert(NamedTuple):
+    """Adds a queue to a group. `members_max` is the sender's setting msg.queues_per_group."""
+
+    group: bytes
+    queue: bytes
+    members_max: int
 
 
-def names_in(message: bytes, op: MsgOp) -> tuple[bytes, bytes]:
-    """One, or two; AnomalyError when they cannot be such."""
-    at, between = MSG_OP.size, MSG_OP.size + op.name_size
-    end = between + op.other_size
-    if max(op.name_size, op.other_size) > NAME_MAX or end > len(message):
-        raise AnomalyError(f"names of {op.name_size} and {op.other_size} bytes")
-    return message[at:between], message[between:end]
+class GroupRemove(NamedTuple):
+    """Removes a queue from a group. `members_max` is part of the encoding, but receivers ignore it."""
+
+    group: bytes
+    queue: bytes
+    members_max: int
 
 
-def attributes_in(message: bytes, op: MsgOp) -> MsgAttributes:
-    """The body of an OPEN."""
-    return MSG_ATTRIBUTES.unpack(message, MSG_OP.size + op.name_size)
+class GroupDelete(NamedTuple):
+    """Deletes a queue group, but not its queues."""
+
+    name: bytes
 
 
-class Taken(NamedTuple):
-    """From one queue."""
+class CancelReply(NamedTuple):
+    """Announces that the caller with this sender id no longer waits for a reply."""
+
+    sender_id: int
+
+
+class Complete(NamedTuple):
+    """Announces that the sender has received all message contents that it lacked in this ring."""
+
+    ring_seq: int
+
+
+Operation = (
+    Open | Close | SetRetention | SetThresholds | Unlink | Purge | Expire
+    | GroupCreate | GroupInsert | GroupRemove | GroupDelete | CancelReply | Complete
+)  # fmt: skip
+
+# Messages that carry or remove queued messages.
+
+
+class Send(NamedTuple):
+    """Appends the complete message `stored` to the queue or group `destination`."""
+
+    serial: int
+    destination: bytes
+    priority: int
+    data_size: int
+    stored: bytes
+    messages_max: int
+    """The sender's setting msg.messages."""
+    sender_id: int
+    """Identifies the call that waits for a reply; 0 if none does."""
+    reply_room: int
+    """The longest reply that the waiting call accepts, in bytes."""
+
+
+class Reply(NamedTuple):
+    """Answers the call `head.sender_id`. `tail` is the replier's name and the data."""
+
+    head: MsgStored
+    tail: bytes
+
+
+class Epoch(NamedTuple):
+    """Names a numbering of positions. Nodes in one epoch have the same messages at the same positions."""
+
+    ring_seq: int
+    nodeid: int
+    """0 in normal operation; during synchronisation, the lowest member that came from the same ring."""
+
+
+class Removal(NamedTuple):
+    """Removes a queue's messages before the position that `upto` gives for each priority."""
 
     queue: Key
     upto: tuple[int, ...]
 
 
-class Epoch(NamedTuple):
-    """Nodes with the same have the same queues with the same messages in the same places."""
+class Taken(NamedTuple):
+    """Removes the messages that the sender's clients have read. Nodes in another epoch ignore it."""
+
+    serial: int
+    """0 if the removals are being repeated during synchronisation."""
+    epoch: Epoch
+    removals: Iterable[Removal]
+
+
+class Content(NamedTuple):
+    """The complete message that belongs at a position of a queue."""
+
+    queue: Key
+    priority: int
+    place: int
+    stored: bytes
+
+
+class Contents(NamedTuple):
+    """Transfers messages to the nodes that have only placeholders. The positions are those of `ring_seq`."""
 
     ring_seq: int
+    contents: Iterable[Content]
+
+
+# The entries of a snapshot, which STATE messages carry.
+
+
+class AppliedEntry(NamedTuple):
+    """The applied operations of one incarnation of a node. `ended` is False for the current incarnation."""
+
     nodeid: int
-    """0 in normal operation; while nodes meet, the lowest of those who have come along together."""
+    serials: SerialRange
+    ended: bool
 
 
-def pack_taken(serial: int, epoch: Epoch, taken: Sequence[Taken]) -> bytes:
-    """TAKEN."""
-    size = MSG_TAKEN.size + MSG_TAKEN_FROM.size * len(taken)
-    header = ExecHeader(exec_id(SERVICE, Function.TAKEN), size)
-    items = (MSG_TAKEN_FROM.pack(MsgTakenFrom(one.queue.serial, one.upto, one.queue.nodeid)) for one in taken)
-    return MSG_TAKEN.pack(MsgTaken(header, serial, *epoch)) + b"".join(items)
+class MovedEntry(NamedTuple):
+    """A redirection: `queue` was merged into the older queue `into`, which has the same name."""
+
+    queue: Key
+    into: Key
 
 
-def unpack_taken(message: bytes) -> Iterator[Taken]:
-    """What follows the head; AnomalyError when it ends in the middle of one."""
-    if (len(message) - MSG_TAKEN.size) % MSG_TAKEN_FROM.size:
-        raise AnomalyError(f"messages taken, in {len(message)} bytes")
-    for at in range(MSG_TAKEN.size, len(message), MSG_TAKEN_FROM.size):
-        item = MSG_TAKEN_FROM.unpack(message, at)
-        yield Taken(Key(item.queue_nodeid, item.queue_serial), item.upto)
+class RefusedEntry(NamedTuple):
+    """A Send that was refused. Another partition may have accepted it while the ring was breaking."""
+
+    message: Key
+
+
+class QueueEntry(NamedTuple):
+    """A queue without its messages. The fields are those of `Queue`."""
+
+    key: Key
+    name: bytes
+    attributes: MsgAttributes
+    thresholds: MsgThresholds
+    changed: Key
+    linked: bool
+    durable: bool
+    reached: bool = False
+    opener: Opener | None = None
+    close_time: int = 0
+    idle: int = 0
+    """Nanoseconds since the queue was closed."""
+
+
+class HeadsEntry(NamedTuple):
+    """The concatenated heads (see `items`) of consecutive messages of one priority of a queue."""
+
+    queue: Key
+    priority: int
+    heads: bytes
+
+
+class GroupEntry(NamedTuple):
+    """A queue group without its members. `next` is its round-robin index."""
+
+    key: Key
+    name: bytes
+    policy: int
+    next: int
+
+
+class MemberEntry(NamedTuple):
+    """A queue's membership in a group, with the operation that inserted it."""
+
+    inserted: Key
+    queue: Key
+    group: bytes
+
+
+class UnlinkedEntry(NamedTuple):
+    """The tombstone of an unlinked queue."""
+
+    queue: Key
+
+
+class AwaitedEntry(NamedTuple):
+    """A call on `nodeid` that waits for a reply of at most `room` bytes."""
+
+    sender_id: int
+    nodeid: int
+    room: int
+
+
+class EndEntry(NamedTuple):
+    """Marks the end of a snapshot."""
+
+
+Entry = (
+    AppliedEntry | MovedEntry | RefusedEntry | QueueEntry | HeadsEntry
+    | GroupEntry | MemberEntry | UnlinkedEntry | AwaitedEntry | EndEntry
+)  # fmt: skip

@@ -1,4 +1,4 @@
-"""Questions about queues, groups and messages, answered from what this node knows."""
+"""Read-only requests about queues, groups and messages, answered from the local replica."""
 
 from __future__ import annotations
 
@@ -6,9 +6,8 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 
 from aisexec.services.base import Context
-from aisexec.services.msg.items import content_of
+from aisexec.services.msg.items import MSG_STORED, content_of
 from aisexec.services.msg.limits import MSG_BROWSED_BYTES_MAX, MSG_BROWSED_MAX, MSG_LISTED_MAX
-from aisexec.services.msg.messages import MSG_STORED
 from aisexec.services.msg.queue import Queue
 from aisexec.services.msg.table import Table
 from aisexec_ipc.errors import CsError
@@ -30,16 +29,16 @@ from aisexec_ipc.layouts.sa import pack_name
 
 
 class Queries:
-    """Answers."""
+    """Builds and sends the responses to status, list and browse requests."""
 
     def __init__(self, context: Context, table: Table, waiting: Callable[[Queue], int]) -> None:
-        """waiting: calls that wait for a message of this queue, on this node."""
+        """`waiting` returns how many local calls wait for a message from a queue."""
         self._context = context
         self._table = table
         self._waiting = waiting
 
     def status(self, client: int, queue: Queue) -> None:
-        """STATUS_GET."""
+        """Send a client the status of a queue."""
         answer = MsgStatusResponse(
             id=MsgRequest.STATUS_GET,
             size=MSG_STATUS_RESPONSE.size,
@@ -52,12 +51,12 @@ class Queries:
         self._context.respond(client, MSG_STATUS_RESPONSE.pack(answer))
 
     def list_queues(self, client: int, skip: int) -> None:
-        """LIST."""
+        """Send a client one page of the list of queues, omitting the first `skip`."""
         queues = islice(self._table.names.values(), skip, skip + MSG_LISTED_MAX)
         self._respond(client, MsgRequest.LIST, [MSG_LISTED.pack(self._listed(queue)) for queue in queues])
 
     def list_groups(self, client: int, skip: int) -> None:
-        """LIST_GROUPS."""
+        """Send a client one page of the list of group members, omitting the first `skip`."""
         members = [
             MSG_MEMBER.pack(MsgMember(policy, pack_name(group), pack_name(queue)))
             for policy, group, queue in islice(self._members(), skip, skip + MSG_LISTED_MAX)
@@ -70,7 +69,7 @@ class Queries:
                 yield group.policy, name, member
 
     def browse(self, client: int, queue: Queue, request: MsgBrowseRequest) -> None:
-        """BROWSE."""
+        """Send a client one page of a queue's messages without removing them."""
         shown: list[bytes] = []
         size = 0
         for item in islice(_messages(queue), request.skip, request.skip + MSG_BROWSED_MAX):
@@ -101,7 +100,7 @@ class Queries:
 
 
 def oldest(queue: Queue) -> int:
-    """When the message was sent that has waited longest; 0: there is none, or it is not here yet."""
+    """Return the send time of a queue's oldest message, or 0 if it is empty or the content is missing."""
     firsts = [content_of(area.messages[0]) for area in queue.areas if area.messages]
     return min((MSG_STORED.unpack(stored).sent for stored in firsts if stored), default=0)
 
@@ -115,11 +114,11 @@ def _messages(queue: Queue) -> Iterator[bytes]:
         yield from area.messages
 
 
-def _browsed(item: bytes, most: int) -> bytes:
-    """Nothing but its size is shown of a message that is not here yet."""
+def _browsed(item: bytes, limit: int) -> bytes:
+    """Encode a message for BROWSE with at most `limit` bytes of data. A placeholder appears as zeros."""
     stored = content_of(item) or bytes(MSG_STORED.size)
     head = MSG_STORED.unpack(stored)
     data_at = MSG_STORED.size + head.message.sender_size
-    data = stored[data_at : data_at + most]
+    data = stored[data_at : data_at + limit]
     shown = MsgBrowsed(head.sender_id, head.sent, head.serial, head.nodeid, len(data), head.message)
     return MSG_BROWSED.pack(shown) + stored[MSG_STORED.size : data_at] + data

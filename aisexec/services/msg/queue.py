@@ -1,4 +1,4 @@
-"""One queue: an area for each priority, and who has it open."""
+"""One message queue: an area for each priority, and the client that has it open."""
 
 from __future__ import annotations
 
@@ -12,61 +12,61 @@ from aisexec_ipc.layouts.msg import MsgAttributes, MsgCreationFlag, MsgThreshold
 
 
 class Area:
-    """Messages of one priority, the first to be read first."""
+    """The messages of one priority, in the order in which they will be read."""
 
     __slots__ = ("available", "first", "lost", "messages", "reached", "size", "used")
 
     def __init__(self, size: int) -> None:
         self.size = size
-        """Bytes of data for which it has room."""
+        """Capacity in bytes of message data."""
         self.used = 0
         self.messages: deque[bytes] = deque()
         self.first = 0
-        """Place of the first message; places only grow, and are the same on all nodes."""
+        """Position of the first message. Positions are equal on all nodes, and only grow between merges."""
         self.reached = size
-        """Bytes from which on it is told that there is little room, ..."""
+        """High-water mark: the queue is nearly full when this many bytes are used."""
         self.available = 0
-        """... until no more than these are left."""
+        """Low-water mark: the queue has room again when no area uses more than this."""
         self.lost: list[bytes] = []
-        """Heads of those that only nodes have which are not here: they are not read, and do not count."""
+        """Heads of messages whose contents only absent nodes have. They are neither read nor counted."""
 
     @property
     def end(self) -> int:
-        """Place of the next message."""
+        """The position that the next message will get."""
         return self.first + len(self.messages)
 
     def take(self, upto: int) -> list[bytes]:
-        """Those before this place, which are there no more."""
+        """Remove and return the messages before position `upto`."""
         messages = self.messages
         taken = [messages.popleft() for _ in range(min(upto, self.end) - self.first)]
         self.first += len(taken)
         self.used -= sum(map(size_of, taken))
         return taken
 
-    def whole(self) -> tuple[deque[bytes], list[bytes], int]:
-        """Messages that are here, those that are not, and the size of the first."""
+    def split_by_presence(self) -> tuple[deque[bytes], list[bytes], int]:
+        """Return the complete messages, the heads of all others, and the data size of the complete ones."""
         if all(map(content_of, self.messages)):
             return self.messages, self.lost, self.used
         here = deque(item for item in self.messages if content_of(item))
         missing = [item for item in self.messages if not content_of(item)]
         return here, self.lost + missing, sum(map(size_of, here))
 
-    def fits(self, size: int, most: int) -> bool:
-        """Is there room for one more?  most: messages that it may have."""
-        return self.size > 0 and self.used + size <= self.size and len(self.messages) < most
+    def fits(self, size: int, limit: int) -> bool:
+        """Return whether a message of `size` bytes fits, given a maximum of `limit` messages."""
+        return self.size > 0 and self.used + size <= self.size and len(self.messages) < limit
 
 
 class Opener(NamedTuple):
-    """Who has a queue open."""
+    """The client that has a queue open. `key` identifies its Open operation."""
 
     key: Key
     pid: int
     time: int
-    """When it was opened, in nanoseconds since 1970."""
+    """The time of opening, in nanoseconds since 1970."""
 
 
 class Queue:
-    """Known by its key; also by its name until that is taken from it."""
+    """A queue. Its key is that of the operation that created it; its name is valid until it is unlinked."""
 
     __slots__ = (
         "areas",
@@ -93,31 +93,31 @@ class Queue:
         self.areas = [Area(size) for size in attributes.area_sizes]
         self.opener: Opener | None = None
         self.close_time = 0
-        """Nanoseconds since 1970, by the clock of the node that closed it; 0 while it is open."""
+        """The time of closing in nanoseconds since 1970, by the closing node's clock; 0 while open."""
         self.closed_at = 0.0
-        """The same moment on this node's own clock, in seconds."""
+        """The time of closing in seconds on this node's monotonic clock."""
         self.changed = key
-        """The last operation that opened it or put something in."""
+        """The last operation that opened the queue or added a message."""
         self.durable = False
-        """It outlives a power cut: see aisexec.services.msg.keeping."""
+        """True if the queue is journalled and survives a power cut."""
         self.groups: set[bytes] = set()
-        """Names of those that it is in."""
+        """Names of the groups that contain the queue."""
         self.reached = False
-        """It was told that there is little room."""
+        """True while the queue is nearly full: see `update_reached`."""
 
     @property
     def persistent(self) -> bool:
-        """It stays until it is unlinked."""
+        """True if the queue never expires, and so exists until it is unlinked."""
         return bool(self.flags & MsgCreationFlag.PERSISTENT)
 
     @property
     def used(self) -> int:
-        """Bytes of data in all areas."""
+        """Bytes of message data in all areas."""
         return sum(area.used for area in self.areas)
 
     @property
     def usage(self) -> MsgUsage:
-        """As programs see it."""
+        """The size, used bytes and message count of each area, as reported to clients."""
         areas = self.areas
         return MsgUsage(
             tuple(area.size for area in areas),
@@ -127,17 +127,17 @@ class Queue:
 
     @property
     def thresholds(self) -> MsgThresholds:
-        """Of all areas."""
+        """The high-water and low-water marks of all areas."""
         areas = self.areas
         return MsgThresholds(tuple(area.reached for area in areas), tuple(area.available for area in areas))
 
     def set_thresholds(self, thresholds: MsgThresholds) -> None:
-        """Of all areas."""
+        """Set the high-water and low-water marks of all areas."""
         for area, reached, available in zip(self.areas, *thresholds, strict=True):
             area.reached, area.available = reached, available
 
-    def crosses(self) -> bool:
-        """Has it become short of room, or is it no more?"""
+    def update_reached(self) -> bool:
+        """Compare the areas with their thresholds, and return whether `reached` has changed."""
         reached = self.reached
         if reached:
             self.reached = any(area.used > area.available for area in self.areas)
@@ -145,8 +145,8 @@ class Queue:
             self.reached = any(area.size and area.used >= area.reached for area in self.areas)
         return self.reached is not reached
 
-    def unite(self, other: Queue) -> None:
-        """Another one has the same name: what it has will come here, to areas as large as the larger ones."""
+    def absorb(self, other: Queue) -> None:
+        """Merge in the attributes of another queue of the same name. Each area gets the larger size."""
         for area, more in zip(self.areas, other.areas, strict=True):
             if more.size > area.size:
                 area.size, area.reached, area.available = more.size, more.reached, more.available
@@ -156,5 +156,5 @@ class Queue:
         self.changed = max(self.changed, other.changed, key=lambda change: (change.serial, change.nodeid))
 
     def take(self, upto: Iterable[int]) -> list[bytes]:
-        """Messages before these places."""
+        """Remove and return the messages before the position given for each priority."""
         return [item for area, end in zip(self.areas, upto, strict=True) for item in area.take(end)]

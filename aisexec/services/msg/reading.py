@@ -1,24 +1,27 @@
-"""Messages on their way from queues to programs of this node.
+"""Delivery of queued messages to local clients.
 
-A program gets a message at once.  That it is gone all nodes hear a moment later, of many messages together;
-with `removal: first` before.  No message is taken before somebody is there to get it.
+By default a client gets a message at once, and the removal is multicast a moment later, in a batch. With
+`removal: first` the removal is delivered before the client gets the message. A message is only ever taken for
+a client that is ready to receive it.
 """
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from itertools import count
-from typing import Final, NamedTuple
+from typing import Final
 
 from aisexec.services.base import Context
 from aisexec.services.deadlines import Deadlines
-from aisexec.services.msg.items import content_of
+from aisexec.services.msg.codec import pack_taken
+from aisexec.services.msg.connection import Connection
+from aisexec.services.msg.items import MSG_STORED, data_size
 from aisexec.services.msg.limits import MSG_MANY_BYTES_MAX, MSG_MANY_MAX
-from aisexec.services.msg.messages import MSG_STORED, Epoch, Taken, data_size, pack_taken
-from aisexec.services.msg.program import Program
+from aisexec.services.msg.messages import Epoch, Removal, Taken
+from aisexec.services.msg.persistence import Persistence
 from aisexec.services.msg.queue import Queue
+from aisexec.services.msg.reader import Get, HeldResponse, Reader, request_with
 from aisexec.services.outbox import Outbox
 from aisexec.services.serials import Key
 from aisexec.services.tickets import Awaited, Tickets
@@ -32,11 +35,9 @@ from aisexec_ipc.layouts.msg import (
     MsgRequest,
 )
 
-TOLD_AFTER: Final = 0.005
-"""Seconds after which all nodes hear what was taken; they come again if this one fails before."""
-
-MANY: Final = 1024
-"""Messages of which they hear at once."""
+REMOVAL_DELAY: Final = 0.005
+"""Seconds for which removals are batched. If this node fails within them, the messages are delivered again.
+"""
 
 SECOND = 10**9
 
@@ -48,113 +49,15 @@ NOTHING = MsgMessage(0, 0, 0, 0, 0)
 def received(
     request: int, error: CsError, *, ticket: int = 0, stored: bytes = b"", message: MsgMessage = NOTHING
 ) -> bytes:
-    """The answer to a call that gets a message, or nothing yet."""
+    """Encode the response to a receiving call: a message, an error, or a ticket to wait on."""
     if stored:
         return _head(request, _HEAD + len(stored), error, ticket) + stored
     size = MSG_RECEIVED_RESPONSE.size
     return MSG_RECEIVED_RESPONSE.pack(MsgReceivedResponse(request, size, error, ticket, 0, 0, 0, 0, message))
 
 
-def _request_with(ticket: int) -> int:
-    return MsgRequest.WAIT if ticket else MsgRequest.GET
-
-
-@dataclass(slots=True, kw_only=True)
-class Get(Awaited):
-    """A call that waits for a message."""
-
-    reader: Reader
-    room: int
-    until: float
-
-
-class Reader:
-    """Of a queue that a program here has open."""
-
-    __slots__ = ("announced", "next", "notice", "program", "queue", "told", "waiting")
-
-    def __init__(self, queue: Queue, program: Program, notice: bytes) -> None:
-        self.queue = queue
-        self.program = program
-        self.notice = notice
-        """What it gets for each message that arrives."""
-        self.announced = 0
-        """Times that it has got that, and has not asked for a message since."""
-        self.next = [area.first for area in queue.areas]
-        """Places of the messages to be read next."""
-        self.told = tuple(self.next)
-        """Those that the others have heard of, or will."""
-        self.waiting: dict[int, Get] = {}
-        """Calls by ticket, the oldest first."""
-
-    def first(self) -> tuple[int, bytes]:
-        """Priority and content of the message to be read next; none when there is none, or not here yet."""
-        for priority, area in enumerate(self.queue.areas):
-            place = max(self.next[priority], area.first)
-            if place < area.end:
-                return priority, content_of(area.messages[place - area.first])
-        return 0, b""
-
-    def took(self, priority: int) -> int:
-        """The first message of that priority; its place."""
-        place = max(self.next[priority], self.queue.areas[priority].first)
-        self.next[priority] = place + 1
-        return place
-
-    @property
-    def unread(self) -> int:
-        """Messages."""
-        places = zip(self.next, self.queue.areas, strict=True)
-        return sum(area.end - max(place, area.first) for place, area in places)
-
-    @property
-    def ahead(self) -> bool:
-        """It has taken messages that are in the queue yet."""
-        return any(area.first < place for place, area in zip(self.next, self.queue.areas, strict=True))
-
-    @property
-    def holds_much(self) -> bool:
-        """Others could take the queue for full, though it is read."""
-        for area, place in zip(self.queue.areas, self.next, strict=True):
-            taken = place - area.first
-            if taken > 0 and (2 * area.used > area.size or taken > MANY):
-                return True
-        return False
-
-
-class Held(NamedTuple):
-    """An answer that waits until its message is gone."""
-
-    reader: Reader
-    priority: int
-    place: int
-    client: int
-    room: int
-    stored: bytes
-    until: float
-    """The call would have waited for a message, ..."""
-    ticket: int
-    """... or has, with this one."""
-    interrupted: bool = False
-    others_got_it: bool = False
-    """In another part of the cluster."""
-    left: bool = False
-    """It had left the queue when nodes met last: places are others since."""
-
-    @property
-    def request(self) -> int:
-        """That is to be answered."""
-        return _request_with(self.ticket)
-
-    @property
-    def gone(self) -> bool:
-        """The message is, and nobody else has it."""
-        left = self.left or self.place < self.reader.queue.areas[self.priority].first
-        return left and not self.others_got_it
-
-
 class Reading:
-    """Of all queues that are open here."""
+    """The readers of all queues that are open on this node."""
 
     def __init__(
         self,
@@ -163,86 +66,83 @@ class Reading:
         tickets: Tickets[Awaited],
         opened: Callable[[int], Queue | None],
     ) -> None:
-        """opened: the queue that an operation of this node has opened."""
+        """`opened` returns the queue that the local Open operation with a given serial number opened."""
         self._context = context
         self._opened = opened
         self._outbox = outbox
         self._tickets = tickets
         self._numbers = count(1)
-        """For tickets."""
+        """Generates ticket numbers."""
         self._readers: dict[int, Reader] = {}
         self._taken: dict[Key, Reader] = {}
-        """Those that have taken messages of which the others have not heard, by queue."""
-        self._held: dict[int, Held] = {}
-        """With `removal: first`: answers to clients, by the operation that they wait for."""
-        self._time_outs = Deadlines[int](context, self._time_out)
+        """Readers whose removals have not been delivered yet, by queue."""
+        self._held: dict[int, HeldResponse] = {}
+        """Held responses, by the serial number of the Taken message that each waits for."""
+        self._timeouts = Deadlines[int](context, self._on_timeout)
         self._alarm: Alarm | None = None
         self.epoch = Epoch(0, 0)
-        self.may_take: Callable[[Queue], bool] = lambda queue: True
-        """Now?  A durable queue may be another one elsewhere."""
-        self.wait_for_disks: Callable[[int], None] = self.told
-        """Calls told() when a removal from a durable queue is there for good."""
+        self.persistence: Persistence | None = None
         self.paused = True
-        """Nodes agree on the queues, or this one may not go on without others."""
+        """True during synchronisation, and while the node waits for quorum."""
         self.removes_first = False
         self.read = 0
 
-    # Queues that are open.
+    # Open queues.
 
     def __len__(self) -> int:
         return len(self._readers)
 
     def get(self, serial: int) -> Reader | None:
-        """By the operation that opened it; None when it is closed or lost."""
+        """Return the reader for an Open operation's serial number, or None if it was closed or lost."""
         return self._readers.get(serial)
 
     @property
     def waiting(self) -> int:
-        """Calls that wait for a message."""
+        """The number of local calls that wait for a message."""
         return sum(len(reader.waiting) for reader in self._readers.values())
 
     def of(self, queue: Queue) -> Reader | None:
-        """None when no program here has it open."""
+        """Return a queue's reader, or None if no local client has the queue open."""
         opener = queue.opener
         if opener is None or opener.key.nodeid != self._context.nodeid:
             return None
         return self._readers.get(opener.key.serial)
 
-    def begin(self, serial: int, program: Program, notice: bytes) -> None:
-        """It is open.  notice: what the program gets for each message, if it wants to hear of them."""
-        queue = self._opened(serial)  # nodes may have met while disks were waited for
+    def begin(self, serial: int, conn: Connection, notice: bytes) -> None:
+        """Create the reader of a newly opened queue. `notice` is sent for each message, unless empty."""
+        queue = self._opened(serial)  # a merge may have closed it while the open was being committed
         if queue is None:
             return
-        reader = self._readers[serial] = Reader(queue, program, notice)
+        reader = self._readers[serial] = Reader(queue, conn, notice)
         self._announce(reader)
 
     def _announce(self, reader: Reader) -> None:
-        """What it has not heard of, or has asked for in vain."""
+        """Send a notification for each unread message that has no outstanding notification."""
         for _ in range(reader.unread - reader.announced if reader.notice else 0):
             reader.announced += 1
-            self._context.event(reader.program.client.id, reader.notice)
+            self._context.event(reader.conn.client.id, reader.notice)
 
     def arrived(self, queue: Queue) -> None:
-        """A message is in it."""
+        """Notify the local reader of a queue, if any, that a message has arrived."""
         reader = self.of(queue)
         if reader is None:
             return
         if reader.notice:
             reader.announced += 1
-            self._context.event(reader.program.client.id, reader.notice)
+            self._context.event(reader.conn.client.id, reader.notice)
         if reader.waiting:
             self.serve(reader)
 
     def end(self, serial: int) -> None:
-        """It is closed, or lost.  The others hear of its messages before they hear of that."""
+        """Remove a reader. Its removals are multicast now, so that they are delivered before the Close."""
         reader = self._readers.pop(serial, None)
         if reader is not None:
             self.interrupt(reader)
             if reader.queue.key in self._taken:
-                self.tell()
+                self.send_removals()
 
     def interrupt(self, reader: Reader) -> bool:
-        """Calls that wait end; False when there is none."""
+        """End a reader's waiting calls with INTERRUPT, and return whether there were any."""
         self.end_held(lambda held: held.reader is reader)
         waiting = list(reader.waiting.items())
         for ticket, call in waiting:
@@ -250,87 +150,92 @@ class Reading:
         return bool(waiting)
 
     def end_wait(self, ticket: int, call: Get, error: CsError) -> None:
-        """Without a message."""
+        """End a waiting call with an error."""
         self._stop_waiting(call.reader, ticket)
         self._tickets.settle(ticket, received(MsgRequest.WAIT, error))
 
-    # Calls.
+    # Receiving calls.
 
     def take(self, reader: Reader, client: int, room: int, until: float, ticket: int = 0) -> bool:
-        """Give the next message to a client; False when there is none.  until, ticket: see Held."""
-        request = _request_with(ticket)
+        """Answer a client with the next message, or return False if there is none.
+
+        `until` and `ticket` are the call's deadline and ticket, as in `HeldResponse`.
+        """
+        request = request_with(ticket)
         priority, stored = self._next(reader)
         if not stored:
-            reader.announced = 0  # a program that finds nothing may wait for the next event
+            reader.announced = 0  # a client that finds nothing may wait for the next notification
             return False
         size = data_size(stored)
         if size > room:
             message = MSG_STORED.unpack(stored).message
             self._context.respond(client, received(request, CsError.NO_SPACE, message=message))
             return True
-        place = self._took(reader, priority)
+        place = self._advance(reader, priority)
         if self.removes_first:
-            held = Held(reader, priority, place, client, room, stored, until, ticket)
-            self._held[self.tell()] = held
+            held = HeldResponse(reader, priority, place, client, room, stored, until, ticket)
+            self._held[self.send_removals()] = held
             return True
         self._context.respond(client, received(request, CsError.OK, stored=stored))
-        self._tell_soon(reader)
+        self._schedule_removals(reader)
         return True
 
-    def take_many(self, reader: Reader, client: int, most: int) -> None:
-        """Give a client what there is; nothing with `removal: first`, where each waits for its removal."""
+    def take_many(self, reader: Reader, client: int, limit: int) -> None:
+        """Answer a client with up to `limit` messages; with none if `removal: first` is set."""
         answers: list[bytes] = []
         size = 0
-        while len(answers) < min(most, MSG_MANY_MAX) and not self.removes_first:
+        while len(answers) < min(limit, MSG_MANY_MAX) and not self.removes_first:
             priority, stored = self._next(reader)
             if not stored or size + len(stored) > MSG_MANY_BYTES_MAX:
                 break
-            self._took(reader, priority)
+            self._advance(reader, priority)
             answers.append(received(MsgRequest.GET, CsError.OK, stored=stored))
             size += len(answers[-1])
         head = ResponseHeader(MsgRequest.GET_MANY, RESPONSE_HEADER.size + size, CsError.OK)
         self._context.respond(client, b"".join((RESPONSE_HEADER.pack(head), *answers)))
         if answers:
-            self._tell_soon(reader)
+            self._schedule_removals(reader)
         else:
             reader.announced = 0
 
     def _next(self, reader: Reader) -> tuple[int, bytes]:
-        return (0, b"") if self.paused or not self.may_take(reader.queue) else reader.first()
+        if self.paused or (self.persistence is not None and self.persistence.blocks(reader.queue)):
+            return 0, b""
+        return reader.first()
 
-    def _took(self, reader: Reader, priority: int) -> int:
+    def _advance(self, reader: Reader, priority: int) -> int:
         self.read += 1
         if reader.announced:
             reader.announced -= 1
         self._taken[reader.queue.key] = reader
-        return reader.took(priority)
+        return reader.advance(priority)
 
-    def _tell_soon(self, reader: Reader) -> None:
-        if reader.holds_much:
-            self.tell()
+    def _schedule_removals(self, reader: Reader) -> None:
+        if reader.is_far_ahead:
+            self.send_removals()
         elif self._alarm is None or not self._alarm.pending:
-            self._alarm = self._context.call_later(TOLD_AFTER, self._tell_later)
+            self._alarm = self._context.call_later(REMOVAL_DELAY, self._on_removal_timer)
 
     def wait(self, reader: Reader, client: int, room: int, until: float, ticket: int = 0) -> None:
-        """For the next message.  A client that has no ticket gets one."""
-        call, asks = Get(reader.program.client, reader=reader, room=room, until=until), bool(ticket)
+        """Make a call wait for the next message. A call without a ticket is answered with a new one."""
+        call, asks = Get(reader.conn.client, reader=reader, room=room, until=until), bool(ticket)
         ticket = ticket or next(self._numbers)
         reader.waiting[ticket] = call
         self._tickets.add(ticket, call)
-        self._time_outs.set(until - self._context.now, ticket)
+        self._timeouts.set(until - self._context.now, ticket)
         if asks:
             self._tickets.claim(call.client._replace(id=client), ticket)
         else:
             self._context.respond(client, received(MsgRequest.GET, CsError.OK, ticket=ticket))
 
-    def end_held(self, is_meant: Callable[[Held], bool]) -> None:
-        """These calls wait for no other message than the one that is being removed for them."""
+    def end_held(self, is_meant: Callable[[HeldResponse], bool]) -> None:
+        """Mark matching held responses as interrupted: if their message is lost, they do not wait again."""
         for serial, held in self._held.items():
             if is_meant(held):
                 self._held[serial] = held._replace(interrupted=True)
 
     def serve(self, reader: Reader) -> None:
-        """Those who wait, the oldest first, as far as there are messages."""
+        """Give the available messages to a reader's waiting calls, oldest call first."""
         for ticket, call in list(reader.waiting.items()):
             if call.waiter:
                 if not self.take(reader, call.waiter, call.room, call.until, ticket):
@@ -338,66 +243,81 @@ class Reading:
                 self.forget(ticket, call)
 
     def forget(self, ticket: int, call: Get) -> None:
-        """Nobody waits there any more."""
+        """Drop a waiting call without answering it."""
         self._stop_waiting(call.reader, ticket)
         self._tickets.drop(ticket)
 
     def _stop_waiting(self, reader: Reader, ticket: int) -> None:
-        self._time_outs.cancel(ticket)
+        self._timeouts.cancel(ticket)
         reader.waiting.pop(ticket, None)
 
-    def _time_out(self, ticket: int) -> None:
+    def _on_timeout(self, ticket: int) -> None:
         call = self._tickets.get(ticket)
         if isinstance(call, Get):
             self.end_wait(ticket, call, CsError.TIMEOUT)
 
-    # What others hear of it.
+    # Replication of removals.
 
-    def _tell_later(self) -> None:
-        self.tell()
+    def _on_removal_timer(self) -> None:
+        self.send_removals()
 
-    def tell(self) -> int:
-        """Which messages are gone; the number of the operation that says so."""
+    def send_removals(self) -> int:
+        """Multicast the new removals, and return the serial number of the Taken message."""
         serial = self._outbox.next_serial()
-        news = [reader for reader in self._taken.values() if reader.told != tuple(reader.next)]
+        news = [reader for reader in self._taken.values() if reader.reported != tuple(reader.next)]
         if news:
-            # Answers that wait for it come when all have it: else others get the same when this node dies.
+            # Held responses need safe delivery, or another reader could get the message if this node died.
             self._outbox.submit([self._pack(serial, news)], safe=self.removes_first)
         return serial
 
-    def tell_all(self) -> bool:
-        """While nodes agree: what was said before and has not come back does not count.  False: no room."""
-        self._taken = {key: reader for key, reader in self._taken.items() if reader.ahead}
+    def flush_removals(self) -> bool:
+        """Multicast all outstanding removals again during synchronisation; return False if there is no room.
+
+        Taken messages from the old ring that are still undelivered will be ignored.
+        """
+        self._taken = {key: reader for key, reader in self._taken.items() if reader.is_ahead}
         return not self._taken or self._context.multicast([self._pack(0, list(self._taken.values()))])
 
     def _pack(self, serial: int, readers: Sequence[Reader]) -> bytes:
         for reader in readers:
-            reader.told = tuple(reader.next)
-        return pack_taken(serial, self.epoch, [Taken(one.queue.key, one.told) for one in readers])
+            reader.reported = tuple(reader.next)
+        removals = [Removal(one.queue.key, one.reported) for one in readers]
+        return pack_taken(Taken(serial, self.epoch, removals))
 
-    def told(self, serial: int) -> None:
-        """All nodes have heard it."""
+    def prune_taken(self) -> None:
+        """Forget the readers whose removals have all been delivered."""
         if self._taken:
-            self._taken = {key: reader for key, reader in self._taken.items() if reader.ahead}
+            self._taken = {key: reader for key, reader in self._taken.items() if reader.is_ahead}
+
+    def release_held(self, serial: int) -> None:
+        """Send the response, if any, that was held for the Taken message with this serial number."""
+        self.prune_taken()
         held = self._held.pop(serial, None)
         if held is not None:
             self._context.respond(held.client, received(held.request, CsError.OK, stored=held.stored))
 
+    def release_when_committed(self, serial: int) -> None:
+        """Send the response held for this Taken message once its removal is committed to disk."""
+        if self.persistence is None:
+            self.release_held(serial)
+        else:
+            self.persistence.wait(serial, lambda lost: None if lost else self.release_held(serial))
+
     def put_back(self) -> None:
-        """The ring has changed: what is in the queue yet stays there, and others may get it."""
+        """Rewind the readers to held messages that are still queued, because the membership has changed."""
         for held in self._held.values():
-            if not held.gone:
+            if not held.is_removed:
                 held.reader.next[held.priority] = min(held.place, held.reader.next[held.priority])
 
-    def give_up(self, was_read: Callable[[Key, bytes, Key], bool]) -> None:
-        """What others have got while they did not hear us.  was_read: see Merger."""
+    def mark_read_elsewhere(self, was_read: Callable[[Key, bytes, Key], bool]) -> None:
+        """Mark held messages that another partition has read. `was_read` is `Merger.was_read`."""
         for serial, held in self._held.items():
             removal = Key(self._context.nodeid, serial)
-            if held.gone and was_read(held.reader.queue.key, held.stored, removal):
-                self._held[serial] = held._replace(others_got_it=True)
+            if held.is_removed and was_read(held.reader.queue.key, held.stored, removal):
+                self._held[serial] = held._replace(read_elsewhere=True)
 
-    def _take_again(self, held: Held) -> None:
-        """What was put back, or the next message."""
+    def _take_again(self, held: HeldResponse) -> None:
+        """Retry a held call whose removal did not take effect."""
         queue = held.reader.queue
         if self.of(queue) is not held.reader or held.interrupted:
             self._context.respond(held.client, received(held.request, CsError.INTERRUPT))
@@ -408,41 +328,41 @@ class Reading:
         else:
             self._context.respond(held.client, received(held.request, CsError.TIMEOUT))
 
-    def serve_again(self) -> None:
-        """There is quorum again, in the same ring."""
+    def unpause(self) -> None:
+        """Resume reading after quorum has returned within the same ring."""
         self.paused = False
         self.serve_all()
 
     def resume(self) -> None:
-        """Nodes have agreed, and so have all heard of what was taken before."""
+        """Resume reading after a synchronisation, which has delivered all earlier removals."""
         self.paused = False
         self._taken = {}
-        again = [one for one in self._held.values() if not one.gone]
-        gone = {serial: one for serial, one in self._held.items() if one.gone}
-        self._held = {serial: one._replace(left=True) for serial, one in gone.items()}
-        for serial, one in gone.items():
+        again = [one for one in self._held.values() if not one.is_removed]
+        removed = {serial: one for serial, one in self._held.items() if one.is_removed}
+        self._held = {serial: one._replace(removed_earlier=True) for serial, one in removed.items()}
+        for serial, one in removed.items():
             if one.reader.queue.durable:
-                self.wait_for_disks(serial)
+                self.release_when_committed(serial)
             else:
-                self.told(serial)
+                self.release_held(serial)
         for serial, reader in list(self._readers.items()):
             queue = self._opened(serial)
             if queue is None:
                 self.end(serial)
             else:
-                self._go_on(reader, queue)
+                self._rebind(reader, queue)
         for one in again:
             self._take_again(one)
         self.serve_all()
 
-    def _go_on(self, reader: Reader, queue: Queue) -> None:
-        """With a queue that may have got messages of other parts."""
+    def _rebind(self, reader: Reader, queue: Queue) -> None:
+        """Attach a reader to its queue as it is after a merge."""
         reader.queue = queue
         reader.next = [area.first for area in queue.areas]
-        reader.told = tuple(reader.next)
+        reader.reported = tuple(reader.next)
 
     def serve_all(self, *, is_complete: bool = True) -> None:
-        """There may be messages that could not be read before.  is_complete: no content is on its way."""
+        """Serve all waiting calls. Notifications are sent only if `is_complete`: no content is missing."""
         for reader in self._readers.values():
             if reader.waiting:
                 self.serve(reader)

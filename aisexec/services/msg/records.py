@@ -1,4 +1,4 @@
-"""Durable queues as keys and values of a journal: the head of each, and its messages by running numbers."""
+"""The journal format of durable queues: one record for a queue's attributes, and one for each message."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ import struct
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
-from aisexec.services.msg.entries import QUEUE_ENTRY, pack_queue
+from aisexec.services.msg.codec import pack_queue, unpack_queue
 from aisexec.services.msg.items import size_of
 from aisexec.services.msg.queue import Queue
+from aisexec.services.msg.snapshot import stored_entry
 from aisexec.services.serials import Key
 from aisexec_ipc.layout import Buffer
 
@@ -16,11 +17,11 @@ PREFIX: Final = b"msg/"
 
 _HEAD = struct.Struct("<QI")
 _MESSAGE = struct.Struct("<QIBQ")
-"""Serial number and node of the queue, priority, running number."""
+"""Key of a message record: the queue's serial number and node id, the priority, the record number."""
 
 
 class MessageKey(NamedTuple):
-    """Of a message; numbers follow each other without a gap."""
+    """The decoded key of a message record. The numbers within a priority are consecutive."""
 
     queue: Key
     priority: int
@@ -28,17 +29,17 @@ class MessageKey(NamedTuple):
 
 
 def head_key(queue: Key) -> bytes:
-    """Of what a queue is."""
+    """Return the journal key of a queue's attributes."""
     return PREFIX + _HEAD.pack(queue.serial, queue.nodeid)
 
 
 def message_key(queue: Key, priority: int, number: int) -> bytes:
-    """Of a message."""
+    """Return the journal key of a message."""
     return PREFIX + _MESSAGE.pack(queue.serial, queue.nodeid, priority, number)
 
 
 def parse_key(key: bytes) -> Key | MessageKey:
-    """Of a head, or of a message."""
+    """Decode a journal key: a queue's key for an attribute record, a MessageKey for a message."""
     if len(key) == len(PREFIX) + _HEAD.size:
         serial, nodeid = _HEAD.unpack_from(key, len(PREFIX))
         return Key(nodeid, serial)
@@ -47,12 +48,12 @@ def parse_key(key: bytes) -> Key | MessageKey:
 
 
 def pack_head(queue: Queue) -> bytes:
-    """All but who has it open, and its messages."""
-    return pack_queue(queue, None, changed=queue.key) + queue.name
+    """Encode a queue's attributes for the journal, without its opener and messages."""
+    return pack_queue(stored_entry(queue))
 
 
 def load_queues(entries: Mapping[bytes, Buffer]) -> Iterator[tuple[Queue, list[int]]]:
-    """Those that a journal holds, with the numbers of the first message of each priority."""
+    """Yield each queue in a journal, with the record number of the first message of each priority."""
     queues: dict[Key, Queue] = {}
     messages: list[tuple[MessageKey, bytes]] = []
     for key, value in entries.items():
@@ -75,8 +76,8 @@ def load_queues(entries: Mapping[bytes, Buffer]) -> Iterator[tuple[Queue, list[i
 
 
 def _load_head(key: Key, value: bytes) -> Queue:
-    entry = QUEUE_ENTRY.unpack(value)
-    queue = Queue(key, value[QUEUE_ENTRY.size :], entry.attributes)
+    entry = unpack_queue(key, value)
+    queue = Queue(key, entry.name, entry.attributes)
     queue.set_thresholds(entry.thresholds)
     queue.durable = True
     return queue

@@ -1,4 +1,4 @@
-"""All queues and groups: the same on all nodes, which do the same in the same order."""
+"""The replicated table of queues and groups. All nodes apply the same operations in the same order."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from aisexec.services.msg.groups import Group
-from aisexec.services.msg.items import HEAD_SIZE, content_of, size_of
+from aisexec.services.msg.incarnations import Incarnations, SerialRange
+from aisexec.services.msg.items import HEAD_SIZE, as_copy, content_of, size_of
 from aisexec.services.msg.limits import (
     MSG_GROUPS_MAX,
     MSG_MEMBERS_MAX,
@@ -16,9 +17,7 @@ from aisexec.services.msg.limits import (
     MSG_REFUSED_MAX,
     MSG_UNLINKED_MAX,
 )
-from aisexec.services.msg.messages import COPIES, COPIES_AT
 from aisexec.services.msg.queue import Opener, Queue
-from aisexec.services.msg.seen import Lives, Seen
 from aisexec.services.serials import Key
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import MsgAttributes, MsgChange, MsgOpenFlag, MsgPolicy, MsgThresholds
@@ -27,30 +26,30 @@ NO_LIMIT = 2**32
 
 
 class Change(NamedTuple):
-    """Of a group that a program of this node tracks."""
+    """A change to a group that a local client tracks."""
 
     group: bytes
     policy: int
     queue: bytes
     change: MsgChange
     members: Sequence[bytes]
-    """After it."""
+    """The names of the group's queues after the change."""
 
 
-class Asked(NamedTuple):
-    """Somebody waits for a reply."""
+class AwaitedReply(NamedTuple):
+    """A reply that a client on `nodeid` waits for. `room` is the size of its buffer."""
 
     nodeid: int
     room: int
 
 
 def age(key: Key) -> tuple[int, int]:
-    """By this queues and groups are put in order, the oldest first."""
+    """Return the sort key that orders queues, groups and operations from oldest to youngest."""
     return key.serial, key.nodeid
 
 
 def followed(moved: Iterable[tuple[Key, Key]]) -> dict[Key, Key]:
-    """Queues, and where their messages are in the end.  They always go to an older one."""
+    """Resolve chains of redirections to their final queue. A redirection always leads to an older one."""
     found: dict[Key, Key] = {}
     for key, other in sorted(moved, key=lambda pair: age(pair[0])):
         found[key] = found.get(other, other)
@@ -58,58 +57,61 @@ def followed(moved: Iterable[tuple[Key, Key]]) -> dict[Key, Key]:
 
 
 class Table:
-    """What came of an operation for programs is added to `changes` and `crossed`."""
+    """One replica of all queues and groups. Notifications for clients collect in `changes` and `crossed`."""
 
     def __init__(self) -> None:
         self.queues: dict[Key, Queue] = {}
         self.names: dict[bytes, Queue] = {}
         self.opened: dict[Key, Queue] = {}
-        """By the operation that opened it."""
+        """The open queues, by the key of their Open operation."""
         self.has_durable = False
-        """Or had some."""
+        """True once any queue has been durable. While it is False, sends skip the durability checks."""
         self.groups: dict[bytes, Group] = {}
-        self.asked: dict[int, Asked] = {}
-        """By sender id."""
+        self.awaited: dict[int, AwaitedReply] = {}
+        """The awaited replies, by sender id."""
         self.messages = 0
         self.bytes = 0
-        self.seen: dict[int, Seen] = {}
-        """By node, those of its present life, ..."""
-        self.seen_before: Lives = {}
-        """... and of earlier ones."""
+        self.applied: dict[int, SerialRange] = {}
+        """For each node, the applied operations of its current incarnation."""
+        self.applied_before: Incarnations = {}
+        """For each node, the applied operations of its earlier incarnations."""
         self.absent = 0
-        """Messages that others have yet to bring here."""
+        """The number of placeholders: queued messages whose contents have not arrived yet."""
         self.unlinked: dict[Key, None] = {}
-        """Queues that have lost their names, the latest last."""
+        """Tombstones of the youngest unlinked queues, oldest first."""
         self.moved: dict[Key, Key] = {}
-        """Queues that have become one with another of the same name, which is there: the latest last."""
-        self.breaking = False
-        """From here on other nodes may get other messages: none is refused for want of room."""
+        """Redirections from merged queues to the existing queue of the same name, oldest first."""
+        self.synchronised = True
+        """False from a transitional configuration until synchronisation ends.
+
+        Members may then deliver different messages, so no message is refused for lack of room.
+        """
         self.refused: deque[Key] = deque(maxlen=MSG_REFUSED_MAX)
-        """The latest messages for which there was no room, as far as nobody is known to have them."""
+        """The latest messages that were refused and that no partition is known to hold."""
         self.tracked: set[bytes] = set()
-        """Groups whose changes programs of this node want to hear."""
+        """Names of the groups that local clients track."""
         self.changes: list[Change] = []
         self.crossed: list[Queue | Group] = []
-        """Those that have become short of room, or are no more."""
+        """Queues and groups that have crossed a capacity threshold and are yet to be reported."""
 
-    def saw(self, nodeid: int, serial: int) -> None:
-        """An operation of a node is carried out."""
-        seen = self.seen.get(nodeid)
-        self.seen[nodeid] = Seen(serial if seen is None else seen.first, serial)
+    def record(self, nodeid: int, serial: int) -> None:
+        """Record that an operation of `nodeid` has been applied."""
+        seen = self.applied.get(nodeid)
+        self.applied[nodeid] = SerialRange(serial if seen is None else seen.first, serial)
 
     @property
-    def lives(self) -> Lives:
-        """All operations that were carried out here."""
-        nodes = dict.fromkeys((*self.seen_before, *self.seen))
-        present = {nodeid: (seen,) for nodeid, seen in self.seen.items()}
-        return {n: (*self.seen_before.get(n, ()), *present.get(n, ())) for n in nodes}
+    def incarnations(self) -> Incarnations:
+        """This replica's version vector: all operations that it has applied."""
+        nodes = dict.fromkeys((*self.applied_before, *self.applied))
+        present = {nodeid: (seen,) for nodeid, seen in self.applied.items()}
+        return {n: (*self.applied_before.get(n, ()), *present.get(n, ())) for n in nodes}
 
     # Queues.
 
     def open(
         self, name: bytes, key: Key, attributes: MsgAttributes, flags: int, pid: int, time: int
     ) -> tuple[CsError, Queue | None]:
-        """By an operation of a program."""
+        """Open a queue for the operation `key`, creating it if `flags` ask for that."""
         queue = self.names.get(name)
         if queue is None:
             if not flags & MsgOpenFlag.CREATE:
@@ -119,7 +121,7 @@ class Table:
             queue = self.queues[key] = self.names[name] = Queue(key, name, attributes)
         elif queue.opener is not None:
             return CsError.BUSY, None
-        elif flags & MsgOpenFlag.CREATE and not _agrees(queue, attributes):
+        elif flags & MsgOpenFlag.CREATE and not _has_attributes(queue, attributes):
             return CsError.EXIST, None
         queue.opener = Opener(key, pid, time)
         queue.close_time = 0
@@ -131,13 +133,13 @@ class Table:
         return CsError.OK, queue
 
     def load(self, queue: Queue) -> None:
-        """It has outlived a power cut."""
+        """Add a durable queue that was read from the journal."""
         self.has_durable = True
         self.queues[queue.key] = self.names[queue.name] = queue
         self._count()
 
     def close(self, key: Key, time: int, now: float) -> Queue | None:
-        """What that operation opened; None when it is closed already."""
+        """Close and return the queue that the operation `key` opened; return None if it is not open."""
         queue = self.opened.pop(key, None)
         if queue is None:
             return None
@@ -150,9 +152,10 @@ class Table:
         return queue
 
     def unlink(self, queue: Queue) -> None:
-        """Its name is free; who has it open may go on."""
+        """Free a queue's name. The queue itself is deleted once it is closed."""
         for name in sorted(queue.groups):
             self.remove(self.groups[name], queue)
+        assert queue.linked, "a queue is unlinked only once"
         del self.names[queue.name]
         queue.linked = False
         self.remember_unlinked([queue.key])
@@ -160,57 +163,61 @@ class Table:
             self.drop(queue)
 
     def remember_unlinked(self, keys: Iterable[Key]) -> None:
-        """Those that have lost their names last, on all nodes the same."""
+        """Add tombstones for unlinked queues. Every node keeps the same ones: those of the youngest."""
         self.unlinked.update(dict.fromkeys(keys))
         latest = sorted(self.unlinked, key=age)[-MSG_UNLINKED_MAX:]
         self.unlinked = dict.fromkeys(latest)
 
     def remember_moved(self, moved: Iterable[tuple[Key, Key]]) -> None:
-        """Queues that are one with another now, the latest of all nodes; of those that are there yet."""
+        """Replace the redirections, keeping the youngest of those that lead to an existing queue."""
         known = followed(moved)
         there = [key for key, other in known.items() if other in self.queues and key not in self.queues]
         self.moved = {key: known[key] for key in sorted(there, key=age)[-MSG_MOVED_MAX:]}
 
     def expire(self, queue: Queue) -> None:
-        """Nobody has opened it for too long."""
+        """Delete a closed queue whose retention time has passed."""
         for name in sorted(queue.groups):
             self.remove(self.groups[name], queue)
         del self.names[queue.name]
         self.drop(queue)
 
     def drop(self, queue: Queue) -> None:
-        """It is over."""
+        """Delete a queue and its messages."""
+        assert queue.opener is None, "an open queue must not be deleted"
         self.purge(queue)
         del self.queues[queue.key]
 
     # Messages.
 
     def send(
-        self, name: bytes, key: Key, priority: int, stored: bytes, size: int, most: int
+        self, name: bytes, key: Key, priority: int, stored: bytes, size: int, limit: int
     ) -> tuple[CsError, list[Queue]]:
-        """Who gets it.  key: of the operation that sends it.  most: messages that a queue may have."""
-        if self.breaking:
-            most = NO_LIMIT
+        """Append a message to the queue or group `name`, and return the queues that got it.
+
+        `key` identifies the Send operation; `limit` is the maximum number of messages in an area.
+        """
+        if not self.synchronised:
+            limit = NO_LIMIT
         group = self.groups.get(name)
         if group is None:
             queue = self.names.get(name)
             if queue is None:
                 return CsError.NOT_EXIST, []
-            if not self._fits(queue, priority, size, most):
+            if not self._fits(queue, priority, size, limit):
                 return CsError.QUEUE_FULL, []
             self.add(queue, key, priority, stored, size)
             return CsError.OK, [queue]
         if not group.members:
             return CsError.QUEUE_NOT_AVAILABLE, []
-        chosen = group.choose(key.nodeid, priority, lambda one: self._fits(one, priority, size, most))
+        chosen = group.choose(key.nodeid, priority, lambda one: self._fits(one, priority, size, limit))
         if group.policy == MsgPolicy.BROADCAST:
-            stored = stored[:COPIES_AT] + COPIES + stored[COPIES_AT + len(COPIES) :]
+            stored = as_copy(stored)
         for queue in chosen:
             self.add(queue, key, priority, stored, size)
         return (CsError.OK, list(chosen)) if chosen else (CsError.QUEUE_FULL, [])
 
     def is_durable(self, name: bytes) -> bool:
-        """What is sent there may have to be there for good."""
+        """Return whether `name` is a durable queue, or a group that contains one."""
         if not self.has_durable:
             return False
         group, queue = self.groups.get(name), self.names.get(name)
@@ -219,11 +226,11 @@ class Table:
         return queue is not None and queue.durable
 
     def refuse(self, key: Key) -> None:
-        """This message has found no room here; nor has it elsewhere, unless the ring is breaking there."""
+        """Record that a message was refused. A node whose ring was already breaking may have accepted it."""
         self.refused.append(key)
 
-    def refusal(self, name: bytes, priority: int, size: int) -> CsError:
-        """Why nobody can get such a message, however much is read before it; OK: somebody can."""
+    def certain_error(self, name: bytes, priority: int, size: int) -> CsError:
+        """Return the error that such a send would get even if all queues were empty, or OK."""
         group, queue = self.groups.get(name), self.names.get(name)
         if group is None and queue is None:
             return CsError.NOT_EXIST
@@ -233,12 +240,12 @@ class Table:
         fits = any(one is not None and one.areas[priority].size >= max(size, 1) for one in queues)
         return CsError.OK if fits else CsError.QUEUE_FULL
 
-    def _fits(self, queue: Queue, priority: int, size: int, most: int) -> bool:
+    def _fits(self, queue: Queue, priority: int, size: int, limit: int) -> bool:
         area = queue.areas[priority]
-        return area.size > 0 if self.breaking else area.fits(size, most)
+        return area.fits(size, limit) if self.synchronised else area.size > 0
 
     def add(self, queue: Queue, key: Key, priority: int, item: bytes, size: int) -> None:
-        """One more message, behind all others of its priority."""
+        """Append a message to the area of its priority."""
         queue.changed = key
         area = queue.areas[priority]
         area.messages.append(item)
@@ -246,30 +253,30 @@ class Table:
         self.messages += 1
         self.bytes += size
         if area.used >= area.reached and not queue.reached:
-            self._look_at_room(queue)
+            self._check_thresholds(queue)
 
     def take(self, queue: Queue, upto: tuple[int, ...]) -> list[bytes]:
-        """Messages before these places."""
+        """Remove and return a queue's messages before the position given for each priority."""
         taken = queue.take(upto)
         self.messages -= len(taken)
         self.bytes -= sum(map(size_of, taken))
         if self.absent:
             self.absent -= sum(len(item) == HEAD_SIZE for item in taken)
         if queue.reached:
-            self._look_at_room(queue)
+            self._check_thresholds(queue)
         return taken
 
     def purge(self, queue: Queue) -> int:
-        """All messages; how many there were."""
+        """Remove all messages of a queue, and return their number."""
         return len(self.take(queue, tuple(area.end for area in queue.areas)))
 
     def set_thresholds(self, queue: Queue, thresholds: MsgThresholds) -> None:
-        """From when on it is short of room."""
+        """Set a queue's capacity thresholds, and check it against them."""
         queue.set_thresholds(thresholds)
-        self._look_at_room(queue)
+        self._check_thresholds(queue)
 
-    def _look_at_room(self, queue: Queue) -> None:
-        if not queue.crosses():
+    def _check_thresholds(self, queue: Queue) -> None:
+        if not queue.update_reached():
             return
         self.crossed.append(queue)
         for name in sorted(queue.groups):
@@ -282,7 +289,7 @@ class Table:
     # Groups.
 
     def create_group(self, name: bytes, key: Key, policy: int) -> CsError:
-        """An empty one."""
+        """Create an empty group."""
         if name in self.groups:
             return CsError.EXIST
         if len(self.groups) >= MSG_GROUPS_MAX:
@@ -292,26 +299,26 @@ class Table:
         self.groups[name] = Group(key, name, policy)
         return CsError.OK
 
-    def insert(self, name: bytes, queue_name: bytes, key: Key, most: int) -> CsError:
-        """A queue into a group.  most: queues that it may have."""
+    def insert(self, name: bytes, queue_name: bytes, key: Key, limit: int) -> CsError:
+        """Add a queue to the group `name`, which may have at most `limit` members."""
         group, queue = self.groups.get(name), self.names.get(queue_name)
         if group is None or queue is None:
             return CsError.NOT_EXIST
         if queue.key in group.members:
             return CsError.EXIST
-        if len(group.members) >= min(most, MSG_MEMBERS_MAX):
+        if len(group.members) >= min(limit, MSG_MEMBERS_MAX):
             return CsError.NO_RESOURCES
         group.insert(key, queue)
         self._changed(group, queue, MsgChange.ADDED)
         return CsError.OK
 
     def remove(self, group: Group, queue: Queue) -> None:
-        """A member."""
+        """Remove a queue from a group."""
         group.remove(queue)
         self._changed(group, queue, MsgChange.REMOVED)
 
     def delete_group(self, name: bytes) -> CsError:
-        """With all memberships."""
+        """Delete a group. Its queues remain."""
         group = self.groups.get(name)
         if group is None:
             return CsError.NOT_EXIST
@@ -329,34 +336,34 @@ class Table:
             members = [member.name for member in group.queues]
             self.changes.append(Change(group.name, group.policy, queue.name, change, members))
 
-    # When nodes meet.
+    # Synchronisation.
 
     def replace(
         self,
         queues: Iterable[Queue],
         groups: dict[bytes, Group],
-        asked: dict[int, Asked],
+        awaited: dict[int, AwaitedReply],
         absent: int,
     ) -> None:
-        """Take over what the nodes have agreed on."""
+        """Replace the table's contents with the result of a merge."""
         self.queues = {queue.key: queue for queue in queues}
         self.has_durable |= any(queue.durable for queue in self.queues.values())
         self.names = {queue.name: queue for queue in self.queues.values() if queue.linked}
         self.opened = {queue.opener.key: queue for queue in self.queues.values() if queue.opener is not None}
-        self.groups, self.asked, self.absent = groups, asked, absent
+        self.groups, self.awaited, self.absent = groups, awaited, absent
         self._count()
 
-    def know(self, lives: Lives, present: Collection[int]) -> None:
-        """What all have seen.  present: nodes that are in the latest of these lives."""
-        self.seen = {nodeid: some[-1] for nodeid, some in lives.items() if nodeid in present}
-        self.seen_before = {
+    def set_applied(self, incarnations: Incarnations, present: Collection[int]) -> None:
+        """Set the merged version vector. For nodes in `present`, the last incarnation is the current one."""
+        self.applied = {nodeid: some[-1] for nodeid, some in incarnations.items() if nodeid in present}
+        self.applied_before = {
             nodeid: before
-            for nodeid, some in lives.items()
+            for nodeid, some in incarnations.items()
             if (before := some[:-1] if nodeid in present else some)
         }
 
     def fill(self, queue: Key, priority: int, place: int, stored: bytes) -> None:
-        """A message has come."""
+        """Replace a placeholder with the transferred message. Anything else at that position stays."""
         known = self.queues.get(queue)
         if known is None:
             return
@@ -366,11 +373,11 @@ class Table:
             area.messages[index] = stored
             self.absent -= 1
 
-    def give_up_absent(self) -> None:
-        """Nobody is here who could bring them: they do not count until somebody comes who can."""
+    def mark_absent_lost(self) -> None:
+        """Set placeholders aside as lost, because no member has their contents. A merge can restore them."""
         for queue in self.queues.values() if self.absent else ():
             for area in queue.areas:
-                area.messages, area.lost, area.used = area.whole()
+                area.messages, area.lost, area.used = area.split_by_presence()
         self.absent = 0
         self._count()
 
@@ -379,19 +386,19 @@ class Table:
         self.messages = sum(len(area.messages) for area in areas)
         self.bytes = sum(area.used for area in areas)
 
-    def keep(self, present: Collection[int], time: int, now: float) -> None:
-        """What nodes had open that are not there is closed, and nobody there waits for replies."""
+    def drop_departed(self, present: Collection[int], time: int, now: float) -> None:
+        """Close the queues and drop the awaited replies of nodes that are not in `present`."""
         for key in [key for key in self.opened if key.nodeid not in present]:
             self.close(key, time, now)
         for queue in self.queues.values():
             if queue.opener is None and not queue.close_time:
                 queue.close_time, queue.closed_at = time, now
-        self.asked = {number: one for number, one in self.asked.items() if one.nodeid in present}
+        self.awaited = {number: one for number, one in self.awaited.items() if one.nodeid in present}
 
-    # What is told of it.
+    # Notifications.
 
     def take_changes(self) -> list[Change]:
-        """Those since the last time."""
+        """Return and clear the collected group changes."""
         changes, self.changes = self.changes, []
         return changes
 
@@ -399,6 +406,6 @@ class Table:
         return iter(self.names.values())
 
 
-def _agrees(queue: Queue, attributes: MsgAttributes) -> bool:
+def _has_attributes(queue: Queue, attributes: MsgAttributes) -> bool:
     sizes = tuple(area.size for area in queue.areas)
     return (sizes, queue.flags) == (attributes.area_sizes, attributes.creation_flags)

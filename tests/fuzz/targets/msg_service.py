@@ -1,4 +1,4 @@
-"""The message service: requests of programs, and what other nodes say of queues."""
+"""Fuzz target for the message service: client requests and messages from other nodes."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from aisexec.services.exchange import STATE_HEAD, Origin, State, pack_state
-from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
-from aisexec.services.msg import messages
+from aisexec.services.exchange import STATE_HEAD, Origin, pack_state
+from aisexec.services.messages import EXEC_HEADER, exec_id
+from aisexec.services.msg import codec, messages
+from aisexec.services.msg.codec import ENTRY, MSG_CONTENT, MSG_CONTENTS, Function
 from aisexec.services.msg.engine import Msg
-from aisexec.services.msg.entries import ENTRY, TELLS_LIVES, entries
-from aisexec.services.msg.messages import SERVICE, Epoch, Function, MsgSend, MsgStored, Taken
-from aisexec.services.msg.table import Asked, Table
-from aisexec.services.msg.transfer import MSG_CONTENT, MSG_CONTENTS, MsgContent, MsgContents
+from aisexec.services.msg.messages import SERVICE
+from aisexec.services.msg.snapshot import snapshot
+from aisexec.services.msg.table import AwaitedReply, Table
 from aisexec.services.serials import Key
 from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts import msg
@@ -31,27 +31,27 @@ SECONDS = 5.0
 
 
 def fuzz(data: bytes) -> None:
-    """What Stage promises; and nothing is read for programs that have gone."""
+    """Check the Stage's invariants, and that departed clients leave no connection or reader behind."""
     stage = Stage()
     stage.settle()
     SESSION.play(stage, data)
     service = stage.executive.services[Msg.id]
     assert isinstance(service, Msg)
     stage.check()
-    assert not service.calls.programs
+    assert not service.calls.connections
     assert not len(service.calls.reading)
 
 
 def _layouts(function: int) -> tuple[Layout[Any], ...]:
-    """What the messages of nodes begin with."""
+    """Return the layouts that a message with this function number starts with."""
     special: dict[int, tuple[Layout[Any], ...]] = {
         Function.STATE: (STATE_HEAD, ENTRY),
-        Function.SEND: (messages.MSG_SEND,),
-        Function.REPLY: (messages.MSG_SEND,),
-        Function.TAKEN: (messages.MSG_TAKEN, messages.MSG_TAKEN_FROM),
+        Function.SEND: (codec.MSG_SEND,),
+        Function.REPLY: (codec.MSG_SEND,),
+        Function.TAKEN: (codec.MSG_TAKEN, codec.MSG_TAKEN_FROM),
         Function.CONTENTS: (MSG_CONTENTS, MSG_CONTENT),
     }
-    return special.get(function, (messages.MSG_OP,) if function in tuple(Function) else (EXEC_HEADER,))
+    return special.get(function, (codec.MSG_OP,) if function in tuple(Function) else (EXEC_HEADER,))
 
 
 def _pack(layout: Layout[Any], call: MsgRequest, *values: Any, tail: bytes = b"") -> bytes:
@@ -62,7 +62,7 @@ ATTRIBUTES: Final = MsgAttributes((100, 100, 100, 0), 10**9, 0)
 
 
 def _requests() -> list[bytes]:
-    """A program's life with one queue and one group."""
+    """Return a client session that uses one queue and one group."""
     second, name, group = 10**9, pack_name(b"q"), pack_name(b"g")
     about, send = MsgMessage(1, 1, 2, 0, 1), msg.MSG_SEND_REQUEST
     member = msg.MSG_MEMBER_REQUEST
@@ -93,52 +93,48 @@ def _requests() -> list[bytes]:
 
 
 def _sent(function: Function, name: bytes, serial: int, sender_id: int = 0) -> bytes:
-    stored = MsgStored(sender_id, 5, serial, 2, MsgMessage(1, 1, 2, 0, 1), 0)
-    size = messages.MSG_SEND.size + 2 + len(name)
-    head = MsgSend(ExecHeader(exec_id(SERVICE, function), size), 100, 10, len(name), stored)
-    return messages.MSG_SEND.pack(head) + b"hi" + name
+    head = (sender_id, 5, serial, 2, *MsgMessage(1, 1, 2, 0, 1))
+    return b"".join(codec.pack_send(function, name, 10, 100, head, b"hi"))
 
 
 def _messages() -> list[bytes]:
-    """What another node says."""
+    """Return one valid message of each type from another node."""
     table = Table()
     _, queue = table.open(b"q", Key(2, 9), ATTRIBUTES, 1, 7, 5)
     assert queue is not None
-    stored = _sent(Function.SEND, b"", 11)[messages.STORED_AT :]
+    stored = codec.unpack_send(2, _sent(Function.SEND, b"", 11)).stored
     table.send(b"q", Key(2, 11), 1, stored, 2, 10)
     table.create_group(b"g", Key(2, 12), 1)
     table.insert(b"g", b"q", Key(2, 13), 10)
-    table.asked[5] = Asked(2, 100)
-    table.saw(2, 13)
+    table.awaited[5] = AwaitedReply(2, 100)
+    table.record(2, 13)
     table.moved[Key(2, 12)] = Key(2, 9)
-    pack = messages.pack_op
-    attributes = msg.MSG_ATTRIBUTES.pack(ATTRIBUTES)
-    size = MSG_CONTENTS.size + MSG_CONTENT.size + len(stored)
-    contents = MsgContents(ExecHeader(exec_id(SERVICE, Function.CONTENTS), size), 4)
-    place = MSG_CONTENT.pack(MsgContent(9, 0, 2, 1, len(stored)))
+    pack = codec.pack_operation
     return [
-        pack(Function.OPEN, 9, 5, name=b"q", about=7, detail=1, body=attributes),
+        pack(9, 5, messages.Open(b"q", 7, 1, ATTRIBUTES)),
         _sent(Function.SEND, b"q", 10, 2**33),
         _sent(Function.REPLY, b"", 11, 2**33),
-        messages.pack_taken(12, Epoch(4, 0), [Taken(Key(2, 9), (0, 1, 0, 0))]),
-        pack(Function.GROUP_CREATE, 13, 5, name=b"g", detail=1),
-        pack(Function.GROUP_INSERT, 14, 5, name=b"g", other=b"q", detail=9),
+        codec.pack_taken(
+            messages.Taken(12, messages.Epoch(4, 0), [messages.Removal(Key(2, 9), (0, 1, 0, 0))])
+        ),
+        pack(13, 5, messages.GroupCreate(b"g", 1)),
+        pack(14, 5, messages.GroupInsert(b"g", b"q", 9)),
         pack_state(
             exec_id(SERVICE, Function.STATE),
-            State(8, TELLS_LIVES, 5, Origin(4, 2)),
-            b"".join(entries(table, 5.0, lives=True)),
+            codec.state_head(8, 5, Origin(4, 2)),
+            b"".join(map(codec.pack_entry, snapshot(table, 5.0))),
         ),
-        MSG_CONTENTS.pack(contents) + place + stored,
-        pack(Function.GROUP_REMOVE, 15, 5, name=b"g", other=b"q"),
-        pack(Function.GROUP_DELETE, 16, 5, name=b"g"),
-        pack(Function.RETENTION, 17, 5, about=9, number=10**9),
-        pack(Function.THRESHOLDS, 18, 5, about=9, body=bytes(msg.MSG_THRESHOLDS.size)),
-        pack(Function.PURGE, 19, 5, name=b"q"),
-        pack(Function.GIVE_UP, 20, 5, about=2**33),
-        pack(Function.COMPLETE, 21, 5, about=4),
-        pack(Function.CLOSE, 22, 5, about=9),
-        pack(Function.EXPIRE, 23, 5, about=9, nodeid=2, number=5),
-        pack(Function.UNLINK, 24, 5, name=b"q"),
+        codec.pack_contents(messages.Contents(4, [messages.Content(Key(2, 9), 1, 0, stored)])),
+        pack(15, 5, messages.GroupRemove(b"g", b"q", 0)),
+        pack(16, 5, messages.GroupDelete(b"g")),
+        pack(17, 5, messages.SetRetention(9, 10**9)),
+        pack(18, 5, messages.SetThresholds(9, MsgThresholds((0,) * 4, (0,) * 4))),
+        pack(19, 5, messages.Purge(b"q")),
+        pack(20, 5, messages.CancelReply(2**33)),
+        pack(21, 5, messages.Complete(4)),
+        pack(22, 5, messages.Close(9)),
+        pack(23, 5, messages.Expire(Key(2, 9), 5)),
+        pack(24, 5, messages.Unlink(b"q")),
     ]
 
 
@@ -147,26 +143,26 @@ SESSION: Final = Session("msg", lambda: NoticeLibrary(MsgNotice), msg.CALLS, _la
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Both, one after the other and mixed, with rings that change."""
+    """Return sessions of requests and messages, in sequence and mixed, with membership changes."""
     requests = [Step(PROPER, 0, request) for request in _requests()]
-    said = [Step(MESSAGE, 1, message) for message in _messages()]
+    remote = [Step(MESSAGE, 1, message) for message in _messages()]
     time, ring = Step(TIME, 0, b""), Step(RING, 6, b"")
     sessions = [
         [step for request in requests for step in (request, time)],
-        [*requests[:7], time, *said],
-        [*said[:3], *requests[:7], ring, said[6], time, *requests[7:]],
-        [*requests[:8], ring, said[6], time, *said[:8], Step(HANG_UP, 0, b""), time],
+        [*requests[:7], time, *remote],
+        [*remote[:3], *requests[:7], ring, remote[6], time, *requests[7:]],
+        [*requests[:8], ring, remote[6], time, *remote[:8], Step(HANG_UP, 0, b""), time],
     ]
     return [join(session) for session in sessions]
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """Fields of a request or message, or their order."""
+    """Mutate a field of a request or message, or the order of the steps."""
     return mutation_of(SESSION.fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Requests and messages from the layouts, and spoilt sessions."""
+    """Generate requests and messages from their layouts, and corrupted seed sessions."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, damaged, followed, mixed, step, step_lists, structure
@@ -175,8 +171,8 @@ def inputs() -> SearchStrategy[bytes]:
         *(followed(structure(call.request), st.binary(max_size=60)) for call in msg.CALLS.values())
     )
     heads = [
-        structure(layout) for layout in (messages.MSG_OP, messages.MSG_SEND, messages.MSG_TAKEN, STATE_HEAD)
+        structure(layout) for layout in (codec.MSG_OP, codec.MSG_SEND, codec.MSG_TAKEN, STATE_HEAD)
     ]
-    said = st.one_of(*(followed(head, st.binary(max_size=60)) for head in heads))
-    one = step(st.integers(0, 1), cut(requests)) | step(st.just(MESSAGE), cut(said))
+    remote = st.one_of(*(followed(head, st.binary(max_size=60)) for head in heads))
+    one = step(st.integers(0, 1), cut(requests)) | step(st.just(MESSAGE), cut(remote))
     return mixed(step_lists(one), damaged(seeds(), mutate))

@@ -1,10 +1,10 @@
 """The message service in simulated clusters."""
 
 from aisexec.sim.services.msg import agreement, answers, once, order, power, waiting
-from aisexec.sim.services.msg.holdings import REFERENCES, hold, left_behind
 from aisexec.sim.services.msg.keys import keys, waits_in_the_end
 from aisexec.sim.services.msg.mutations import MUTATIONS
 from aisexec.sim.services.msg.program import MsgProgram
+from aisexec.sim.services.msg.snapshot import REFERENCES, hold, left_behind
 from aisexec.sim.services.msg.work import draw_work
 from aisexec.sim.services.simulated import SimulatedService
 

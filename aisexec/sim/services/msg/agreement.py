@@ -1,17 +1,17 @@
-"""All nodes have the same queues, with the same messages in the same order."""
+"""Checker: all nodes have the same queues, with the same messages in the same order."""
 
 from __future__ import annotations
 
 from aisexec.sim.checkers.index import name
 from aisexec.sim.checkers.stays import together
 from aisexec.sim.cluster.history import Held, History, Violation
-from aisexec.sim.services.msg.holdings import QueueHeld
+from aisexec.sim.services.msg.snapshot import QueueHeld
 
 PROPERTY = "message agreement"
 
 
 def check(history: History) -> None:
-    """All that nodes held at the same place in the order of messages."""
+    """Compare the snapshots that nodes took at the same point in the total order."""
     if history.corrupted:
         return
     for records in together(history, "msg"):
@@ -23,13 +23,13 @@ def check(history: History) -> None:
                 if ours is None or theirs is None or not _agree(ours, theirs):
                     raise _differ(first, record, f"queue {key}: {ours} and {theirs}")
                 if record.moment != "in step" and 0 in theirs.messages:
-                    raise _differ(first, record, f"what {theirs.name!r} has, which is not whole: {theirs}")
-            if (one.groups, one.asked) != (other.groups, other.asked):
-                raise _differ(first, record, f"groups or questions: {one[1:3]} and {other[1:3]}")
+                    raise _differ(first, record, f"queue {theirs.name!r}, which lacks contents: {theirs}")
+            if (one.groups, one.awaited) != (other.groups, other.awaited):
+                raise _differ(first, record, f"groups or awaited replies: {one[1:3]} and {other[1:3]}")
 
 
 def _agree(one: QueueHeld, other: QueueHeld) -> bool:
-    """Messages may be on their way to one of them."""
+    """Return whether two queues are equal, treating a placeholder as equal to any message."""
     return (
         one._replace(messages=()) == other._replace(messages=())
         and len(one.messages) == len(other.messages)

@@ -1,4 +1,4 @@
-"""Who asks gets the answer to his own question."""
+"""Checker: a client that sends a request gets the reply to that request."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ PROPERTY = "message answers"
 
 
 def check(history: History) -> None:
-    """Call by call."""
+    """Check that each received reply was sent in response to the caller's own request."""
     using = programs(history, "msg")
     if history.corrupted or not using:
         return
@@ -24,5 +24,5 @@ def check(history: History) -> None:
             if call.request != "msg.ask" or not call.done or call.answer is None:
                 continue
             if answers.get(call.answer.result[0]) != call.about[1]:
-                what = f"{program} gets an answer at {call.until:.6f} that is to another question"
+                what = f"{program} gets the reply to another request at {call.until:.6f}"
                 raise Violation(PROPERTY, what, (call.called,))

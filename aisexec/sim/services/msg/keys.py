@@ -1,4 +1,4 @@
-"""Section `msg` of the nodes' configuration: every combination is somebody's."""
+"""The settings of section `msg` in simulated clusters. The seeds cover every combination."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PARTITION: Final = "msg.partition"
 
 
 def keys(seed: int) -> dict[str, Value]:
-    """See SimulatedService."""
+    """Draw the settings of section `msg` for a seed."""
     draw = random.Random(f"msg {seed}")
     return {
         GUARANTEE: text("safe" if seed % 4 < 2 else "agreed"),
@@ -25,20 +25,20 @@ def keys(seed: int) -> dict[str, Value]:
 
 
 def is_safe(history: History) -> bool:
-    """A program is told when all nodes have its message."""
+    """Return whether the run uses `guarantee: safe`."""
     return history.keys.get(GUARANTEE) == text("safe")
 
 
 def removes_first(history: History) -> bool:
-    """A message leaves its queue before it is read."""
+    """Return whether the run uses `removal: first`."""
     return history.keys.get(REMOVAL) == text("first")
 
 
 def waits(history: History) -> bool:
-    """Without quorum nothing is done."""
+    """Return whether the run uses `partition: wait`."""
     return history.keys.get(PARTITION) == text("wait")
 
 
 def waits_in_the_end(history: History) -> bool:
-    """Too few nodes are up, or a quorum device has let the last one down."""
+    """Return whether a node is still waiting for quorum when the run ends."""
     return waits(history) and any(one.content.waits for one in held(history, "msg", "end", "rest"))

@@ -1,16 +1,16 @@
-"""Deliberate faults: see aisexec.sim.plans.mutations."""
+"""Planted faults in the message service, which the checkers must find: see aisexec.sim.plans.mutations."""
 
 from __future__ import annotations
 
 from typing import Any
 
 from aisexec.node.executive import Executive
-from aisexec.services.msg.asking import Ask, Asking
 from aisexec.services.msg.engine import Msg
-from aisexec.services.msg.keeping import Keeping
+from aisexec.services.msg.partitions import Partition
+from aisexec.services.msg.persistence import Persistence
 from aisexec.services.msg.reading import Reading
+from aisexec.services.msg.request_reply import ReplyWait, ReplyWaits
 from aisexec.services.msg.requests import Requests
-from aisexec.services.msg.sides import Side
 from aisexec.services.msg.table import Table
 from aisexec.sim.plans.mutation import Mutations, Patches
 
@@ -18,17 +18,17 @@ MUTATIONS = Mutations("msg")
 mutation = MUTATIONS.add
 
 
-@mutation("msg-read-again", "what was read just before a ring change comes again", "messages once")
+@mutation("msg-read-again", "messages read just before a membership change are redelivered", "messages once")
 def _msg_read_again() -> Patches:
-    return [(Reading, "tell_all", lambda self: True)]
+    return [(Reading, "flush_removals", lambda self: True)]
 
 
-@mutation("msg-lost", "what one part does not know counts as read there", "messages once")
+@mutation("msg-lost", "a merge treats messages unknown to a partition as read", "messages once")
 def _msg_lost() -> Patches:
-    return [(Side, "saw", lambda self, nodeid, serial: True)]
+    return [(Partition, "has_applied", lambda self, nodeid, serial: True)]
 
 
-@mutation("msg-overtaken", "in long queues each message goes before the last one", "message order")
+@mutation("msg-overtaken", "in long queues a new message overtakes the previous one", "message order")
 def _msg_overtaken() -> Patches:
     add = Table.add
 
@@ -41,41 +41,41 @@ def _msg_overtaken() -> Patches:
     return [(Table, "add", add_before)]
 
 
-@mutation("msg-kept", "nodes with odd numbers keep what was read", "message agreement")
+@mutation("msg-kept", "nodes with odd ids ignore the removals of other nodes", "message agreement")
 def _msg_kept() -> Patches:
-    taken = Msg._taken
+    taken = Msg._on_taken
 
     def keep(self: Msg, nodeid: int, message: bytes) -> None:
         if not self.context.nodeid % 2 or nodeid == self.context.nodeid:
             taken(self, nodeid, message)
 
-    return [(Msg, "_taken", keep)]
+    return [(Msg, "_on_taken", keep)]
 
 
-@mutation("msg-crossed-answers", "who has asked first gets the next answer", "message answers")
+@mutation("msg-crossed-answers", "a reply goes to the oldest waiting request", "message answers")
 def _msg_crossed_answers() -> Patches:
-    end = Asking.end
+    end = ReplyWaits.end
 
-    def end_first(self: Asking, sender_id: int, error: Any, stored: bytes = b"", *more: Any) -> None:
-        waiting = [number for number, call in self._tickets._calls.items() if isinstance(call, Ask)]
+    def end_first(self: ReplyWaits, sender_id: int, error: Any, stored: bytes = b"", *more: Any) -> None:
+        waiting = [number for number, call in self._tickets._calls.items() if isinstance(call, ReplyWait)]
         end(self, waiting[0] if stored and waiting else sender_id, error, stored, *more)
 
-    return [(Asking, "end", end_first)]
+    return [(ReplyWaits, "end", end_first)]
 
 
-@mutation("msg-never-closed", "queues that dead programs had open stay open", "references", "left behind")
+@mutation("msg-never-closed", "the queues of dead clients stay open", "references", "left behind")
 def _msg_never_closed() -> Patches:
-    return [(Requests, "disconnected", lambda self, client: self.programs.pop(client.id))]
+    return [(Requests, "disconnected", lambda self, client: self.connections.pop(client.id))]
 
 
-@mutation("msg-never-safe", "messages are answered for before all nodes have them", "messages once")
+@mutation("msg-never-safe", "sends are acknowledged before all nodes have the message", "messages once")
 def _msg_never_safe() -> Patches:
     return [(Msg, "_read_configuration", lambda self: None)]
 
 
 @mutation(
     "msg-overtakes-itself",
-    "what a node says between two rings overtakes its messages that wait",
+    "a message sent during a membership change overtakes the node's queued messages",
     "messages once",
     "synchronisation",
 )
@@ -89,7 +89,7 @@ def _msg_overtakes_itself() -> Patches:
     return [(Executive, "multicast", at_once)]
 
 
-@mutation("msg-removed-later", "nodes know nothing of removal: first", "messages once")
+@mutation("msg-removed-later", "the setting `removal: first` is ignored", "messages once")
 def _msg_removed_later() -> Patches:
     read = Msg._read_configuration
 
@@ -100,17 +100,17 @@ def _msg_removed_later() -> Patches:
     return [(Msg, "_read_configuration", forget)]
 
 
-@mutation("msg-quorum-ignored", "queues go on without quorum", "messages wait for quorum")
+@mutation("msg-quorum-ignored", "queues keep working without quorum", "messages wait for quorum")
 def _msg_quorum_ignored() -> Patches:
-    return [(Msg, "_waits", False)]
+    return [(Msg, "_waits_for_quorum", False)]
 
 
-@mutation("msg-read-on-both-sides", "who was cut off gets what others have read meanwhile", "messages once")
+@mutation("msg-read-on-both-sides", "an isolated reader gets a message already read", "messages once")
 def _msg_read_on_both_sides() -> Patches:
-    return [(Reading, "give_up", lambda self, was_read: None)]
+    return [(Reading, "mark_read_elsewhere", lambda self, was_read: None)]
 
 
-@mutation("msg-durable-answers-early", "changes of durable queues are answered before they are on any disk",
+@mutation("msg-durable-answers-early", "changes to durable queues are acknowledged before they are on disk",
           "durable messages", profile="queues")  # fmt: skip
 def _msg_durable_answers_early() -> Patches:
-    return [(Keeping, "wait", lambda self, serial, answer: answer(False))]
+    return [(Persistence, "wait", lambda self, serial, answer: answer(False))]

@@ -1,8 +1,8 @@
-"""A message that was taken is read, or waits in its queue; and it is read once.
+"""Checker: an acknowledged message is either read or still queued, and it is read only once.
 
-It comes again only when its reader's node was lost to the others, and not even then if it leaves its queue
-first and only who has quorum reads.  Of a durable queue it may then come again on the same node, too: what
-the others have counts.  A message may be gone with the sender's node, unless it is safe.
+A message may be delivered again only if its reader's node was separated from the others, and never with both
+`removal: first` and `partition: wait`. A durable queue may then redeliver on the same node, because the
+majority's state wins. Without `guarantee: safe`, a message may be lost with its sender's node.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from aisexec.sim.checkers.index import index
 from aisexec.sim.cluster.history import History, Life, Started, Violation
 from aisexec.sim.services.msg.keys import is_safe, removes_first, waits
 from aisexec.sim.services.msg.power import is_durable
-from aisexec.sim.services.msg.reads import Read, Sent, gone_with_readers, read, sent
+from aisexec.sim.services.msg.reads import Read, Sent, lost_with_readers, read, sent
 
 PROPERTY = "messages once"
 
-LAST_MOMENT = 10
-"""Token timeouts from when a ring breaks until its nodes have another one."""
+RING_CHANGE_TOKENS = 10
+"""Maximum time from the breaking of a ring to the next configuration, in token timeouts."""
 
 
 def check(history: History) -> None:
-    """Message by message."""
+    """Check every message for fabrication, duplication and loss."""
     using = programs(history, "msg")
     if history.corrupted or not using:
         return
@@ -37,7 +37,7 @@ def check(history: History) -> None:
     for number, found in reads.items():
         if number not in messages:
             raise Violation(
-                PROPERTY, f"{found[0].program} got a message that nobody sent", (found[0].call.called,)
+                PROPERTY, f"{found[0].program} got a message that was never sent", (found[0].call.called,)
             )
         if messages[number].destination not in copied:
             _check_again(history, found)
@@ -56,7 +56,7 @@ def _check_again(history: History, reads: list[Read]) -> None:
 
 
 def _may_be_undone(history: History, one: Read) -> bool:
-    """It was read from a durable queue just as its node was cut off from half of the nodes or more."""
+    """Return whether the read was from a durable queue just as its node was cut off from the majority."""
     if not is_durable(history) or removes_first(history):
         return False
     for passage in index(history).passages[one.program.life]:
@@ -64,7 +64,7 @@ def _may_be_undone(history: History, one: Read) -> bool:
         if change is not None and passage.at <= one.at <= passage.left_at:
             nodes = {life[0] for life in index(history).passages}
             cut_off = len(change.members) < len(passage.members) and 2 * len(change.members) <= len(nodes)
-            return cut_off and change.at - one.at < LAST_MOMENT * _token(history)
+            return cut_off and change.at - one.at < RING_CHANGE_TOKENS * _token(history)
     return False
 
 
@@ -73,20 +73,20 @@ def _token(history: History) -> float:
 
 
 def _were_together(history: History, one: Read, again: Read) -> bool:
-    """The first reader's node was up all the time, and each was in the other's rings.
+    """Return whether the first reader's node stayed up, and both nodes shared every ring between the reads.
 
-    With `removal: first` it may die: all had heard of it before the program got the message.
+    With `removal: first` the node may die, because the removal was delivered before the read.
     """
     life, other = one.program.life, again.program.life
     until = min(index(history).until(life), again.at)
     if until < again.at and not removes_first(history):
         return False
     between = one.at, until
-    return _had(history, life, other[0], *between) and _had(history, other, life[0], *between)
+    return _was_member(history, life, other[0], *between) and _was_member(history, other, life[0], *between)
 
 
-def _had(history: History, life: Life, nodeid: int, begin: float, end: float) -> bool:
-    """The other node in all its rings between these moments."""
+def _was_member(history: History, life: Life, nodeid: int, begin: float, end: float) -> bool:
+    """Return whether `nodeid` was in every ring of the incarnation `life` between `begin` and `end`."""
     stays = [
         passage for passage in index(history).passages[life] if passage.at <= end and passage.left_at >= begin
     ]
@@ -101,8 +101,8 @@ def _along(passage: object, nodeid: int, until: float) -> bool:
     return change.at > until or nodeid in change.members
 
 
-def _has_to_stay(history: History, one: Sent) -> bool:
-    """Its node is up, or with `guarantee: safe` one that was in its ring when it was answered."""
+def _must_survive(history: History, one: Sent) -> bool:
+    """Return whether a message must survive: its sender's node does, or with `safe` a member of its ring."""
     indexed, life, at = index(history), one.program.life, one.call.until
     if indexed.until(life) == float("inf"):
         return True
@@ -122,9 +122,9 @@ def _check_lost(history: History, messages: dict[int, Sent], reads: dict[int, li
     dropped |= {call.about[1] for call in calls if call.request == "msg.open" and not call.about[2]}
     stay = {queue.name for queue in ends[0].content.queues.values() if queue.persistent and queue.linked}
     waiting = {number for queue in ends[0].content.queues.values() for number in queue.messages}
-    excused = gone_with_readers(history)
+    excused = lost_with_readers(history)
     for number, one in messages.items():
-        if not one.call.done or one.call.request != "msg.send" or not _has_to_stay(history, one):
+        if not one.call.done or one.call.request != "msg.send" or not _must_survive(history, one):
             continue
         if one.destination not in stay or one.destination in dropped or number in reads:
             continue

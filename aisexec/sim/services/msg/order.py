@@ -1,4 +1,4 @@
-"""What a program has sent to a queue with one priority is read in the order in which it was sent."""
+"""Checker: one client's messages to a queue with one priority are read in the order they were sent."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ PROPERTY = "message order"
 
 
 def check(history: History) -> None:
-    """By each reader, as long as it has a queue open.  What may come again `once` decides."""
+    """Check the order seen through each queue handle. Redeliveries are left to the checker `once`."""
     if history.corrupted:
         return
     messages = sent(history)
@@ -31,7 +31,7 @@ def check(history: History) -> None:
                 raise Violation(
                     PROPERTY,
                     f"{program} gets at {call.until:.6f} what {one.program} sent at {one.call.called.at:.6f},"
-                    f" behind what it sent at {before.called.at:.6f}",
+                    f" after a message sent later, at {before.called.at:.6f}",
                     (one.call.called, before.called, call.called),
                 )
             latest[way] = one.call

@@ -1,6 +1,6 @@
-"""Durable queues after power cuts: what was sent and answered is there, or somebody has got it.
+"""Checker: after a power cut, each acknowledged message of a durable queue is still queued or was read.
 
-With `removal: first` what a program has got comes never again.
+With `removal: first`, a message that was read never reappears.
 """
 
 from __future__ import annotations
@@ -11,38 +11,38 @@ from aisexec.sim.checkers.calls import held, held_since, programs, serial
 from aisexec.sim.checkers.index import name
 from aisexec.sim.cluster.history import History, Started, Violation
 from aisexec.sim.services.msg.keys import removes_first
-from aisexec.sim.services.msg.reads import gone_with_readers, read, sent
+from aisexec.sim.services.msg.reads import lost_with_readers, read, sent
 
 PROPERTY = "durable messages"
 DURABLE: Final = "msg.durable"
 
 
 def is_durable(history: History) -> bool:
-    """Every queue."""
+    """Return whether the run makes all queues durable."""
     return bool(history.keys.get(DURABLE))
 
 
 def waits_in_the_end(history: History) -> bool:
-    """Nodes do not go on with durable state, as a newer one may be where nobody is heard from."""
+    """Return whether durable state is unavailable at the end, because an absent node may have newer state."""
     return is_durable(history) and any(not one.content.goes_on for one in held(history, "msg", "end"))
 
 
 def check(history: History) -> None:
-    """Whenever nodes that go on came in step, and in the end."""
+    """Check each writable node after every synchronisation and at the end of the run."""
     using = programs(history, "msg")
     if history.corrupted or not is_durable(history) or not using:
         return
     if history.disks_lost >= {record.life[0] for record in history.records if isinstance(record, Started)}:
-        return  # nobody can know any more that there was something
+        return  # every disk was lost, so no copy can have survived
     messages, reads = sent(history), read(history)
-    excused = gone_with_readers(history)
+    excused = lost_with_readers(history)
     for record, since in held_since(history, "msg"):
         if not record.content.goes_on:
             continue
         queues = record.content.queues.values()
         waiting = {number for queue in queues for number in queue.messages}
         if 0 in waiting:
-            continue  # some are on their way here
+            continue  # contents are still being transferred
         missing = [
             one
             for number, one in messages.items()
@@ -54,7 +54,7 @@ def check(history: History) -> None:
         ]
         if len(missing) > excused:
             one = missing[0]
-            what = f"{name(record.life)} goes on without what {one.program} sent at {one.call.until:.6f}"
+            what = f"{name(record.life)} resumed without what {one.program} sent at {one.call.until:.6f}"
             raise Violation(PROPERTY, what, (one.call.called, record))
         for number, found in reads.items() if removes_first(history) else ():
             if found[0].at < since and serial(history, number) in waiting:

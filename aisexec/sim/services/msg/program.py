@@ -1,4 +1,4 @@
-"""A program that uses the message service: it reads one queue at a time, and sends to any."""
+"""A simulated client of the message service. It reads one queue at a time, and sends to any."""
 
 from __future__ import annotations
 
@@ -22,43 +22,47 @@ from aisexec_ipc.layouts.msg import (
 from aisexec_ipc.layouts.sa import TIME_END, pack_name
 
 FOREVER = "end"
-"""In a plan: a queue that stays."""
+"""The retention time in a plan that stands for a persistent queue."""
 
-NUMBERED = 20
-"""Bytes of messages that have a number; shorter ones look to checkers like some that are not here."""
+NUMBERED_SIZE_MIN = 20
+"""Minimum size of a numbered message. The checkers would mistake a shorter one for a placeholder."""
 
 POLICIES = {policy.name.lower().replace("_", "-"): policy for policy in MsgPolicy}
 
 
 class MsgProgram(Caller):
-    """open, close, get: about the program's number for the queue and its name; open: does it stay for ever?
+    """A simulated client that records its calls for the checkers.
 
-    send, ask: the destination, the message, its priority; reply: the message, and the one that it answers.
-    get and ask have for a result the message they got, the node that sent it, and its priority.
+    The `about` of a call is:
+    * open, close, get: the handle number and queue name; for open also whether the queue is persistent
+    * send, ask: the destination, the message and its priority
+    * reply: the message and the request that it answers
+
+    The result of get and ask is the received message, its sender's node and its priority.
     """
 
     service: ClassVar[str] = msg.SERVICE_NAME
     verbs: ClassVar[Mapping[str, str]] = {
-        "open": "NODE PID NAME SIZE TIME: SIZE bytes a priority; a queue for TIME seconds, or to the `end`",
+        "open": "NODE PID NAME SIZE TIME: open a queue of SIZE bytes a priority, kept for TIME s or `end`",
         "close": "NODE PID",
         "unlink": "NODE PID NAME",
-        "group": "NODE PID GROUP POLICY NAME: puts a queue into a group, which is made if it is not there",
-        "send": "NODE PID NAME COUNT SIZE PRIORITY: so many messages to a queue or a group",
-        "ask": "NODE PID NAME TIME: a message whose answer is waited for",
-        "get": "NODE PID COUNT TIME: so many messages, waiting TIME seconds for each; answers are given",
+        "group": "NODE PID GROUP POLICY NAME: add a queue to a group, creating the group if necessary",
+        "send": "NODE PID NAME COUNT SIZE PRIORITY: send COUNT messages to a queue or group",
+        "ask": "NODE PID NAME TIME: send a request and wait TIME seconds for the reply",
+        "get": "NODE PID COUNT TIME: read COUNT messages, waiting TIME seconds for each; reply to requests",
     }
 
     def __init__(self, recorder: Recorder, life: Life, client: int, pid: int) -> None:
         super().__init__(recorder, life, client, pid)
         self._number = 0
         self._name = ""
-        """Of the queue that will be open when all that is to do is done."""
+        """Name of the queue that will be open once all queued calls have finished."""
         self._refused = 0
 
-    # What the plan wants of it.
+    # Plan verbs.
 
     def want_open(self, name: str, size: str, time: str) -> None:
-        """Created if it is not there; others may have it.  Every other program is called back."""
+        """Open a queue, creating it if necessary. Clients with an odd pid ask for notifications."""
         if self._name:
             return
         self._number += 1
@@ -80,7 +84,7 @@ class MsgProgram(Caller):
         self.call("open", request, self._number, name, stays)
 
     def want_close(self) -> None:
-        """The queue, not the connection."""
+        """Close the open queue, and keep the connection."""
         if self._name:
             layout = msg.MSG_QUEUE_REQUEST
             request = pack(layout, MsgRequest.QUEUE_CLOSE, layout.size, self._number)
@@ -88,14 +92,14 @@ class MsgProgram(Caller):
             self._name = ""
 
     def want_unlink(self, name: str) -> None:
-        """Whoever has it open."""
+        """Unlink a queue, even if a client has it open."""
         layout = msg.MSG_NAME_REQUEST
         self.call(
             "unlink", pack(layout, MsgRequest.QUEUE_UNLINK, layout.size, pack_name(name.encode())), name
         )
 
     def want_group(self, group: str, policy: str, name: str) -> None:
-        """Two calls."""
+        """Create a group and insert a queue into it."""
         create, insert = msg.MSG_GROUP_CREATE_REQUEST, msg.MSG_MEMBER_REQUEST
         names = pack_name(group.encode()), pack_name(name.encode())
         made = pack(create, MsgRequest.GROUP_CREATE, create.size, POLICIES[policy], names[0])
@@ -103,14 +107,14 @@ class MsgProgram(Caller):
         self.call("insert", pack(insert, MsgRequest.GROUP_INSERT, insert.size, *names), group, name)
 
     def want_send(self, name: str, count: str, size: str, priority: str) -> None:
-        """One after the other."""
+        """Send `count` messages, one after the other."""
         for _ in range(int(count)):
-            data = self.recorder.new_message(max(int(size), NUMBERED))
+            data = self.recorder.new_message(max(int(size), NUMBERED_SIZE_MIN))
             request = self._message(MsgRequest.SEND, name, data, 0, int(priority))
             self.call("send", request, name, self.recorder.intern(data), int(priority))
 
     def want_ask(self, name: str, time: str) -> None:
-        """Some reader will answer, or none."""
+        """Send a request and wait up to `time` seconds for its reply."""
         data = self.recorder.new_message(20)
         request = self._message(MsgRequest.SEND_RECEIVE, name, data, int(float(time) * 1e9), 0)
         self.call("ask", request, name, self.recorder.intern(data), 0)
@@ -122,22 +126,22 @@ class MsgProgram(Caller):
         return pack(layout, call, size, 0, timeout, msg.ANY_SIZE, 0, about, pack_name(name.encode())) + data
 
     def want_get(self, count: str, time: str) -> None:
-        """If it has a queue open then."""
+        """Read `count` messages from the open queue, if there is one."""
         if self._name:
             layout, timeout = msg.MSG_GET_REQUEST, int(float(time) * 1e9)
             request = pack(layout, MsgRequest.GET, layout.size, self._number, timeout, msg.ANY_SIZE)
             for _ in range(int(count)):
                 self.call("get", request, self._number, self._name)
 
-    # Between it and the executive.
+    # Interaction with the executive.
 
     def ready(self, pending: Pending) -> Pending | None:
-        """What needs the queue is left out when somebody else has it."""
+        """Skip a get or close if the queue could not be opened."""
         about = pending.about.about
         return None if pending.what in ("get", "close") and about[0] == self._refused else pending
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
-        """A call that has to wait has a ticket: that is what comes next.  A question gets an answer."""
+        """Handle a response: wait on a ticket if it has one, and reply if the message is a request."""
         if pending.what in ("get", "ask") and error == CsError.OK:
             got = msg.MSG_RECEIVED_RESPONSE.unpack(answer)
             if got.ticket:
@@ -159,12 +163,12 @@ class MsgProgram(Caller):
         about = MsgMessage(0, 0, len(data), 0, 0)
         size = layout.size + len(data)
         request = pack(layout, MsgRequest.REPLY, size, 0, question.sender_id, 0, about) + data
-        asked = self.recorder.intern(_data(question, answer))
-        self.call("reply", request, self.recorder.intern(data), asked)
+        answered = self.recorder.intern(_data(question, answer))
+        self.call("reply", request, self.recorder.intern(data), answered)
         self.todo.rotate(1)
 
     def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
-        """See the class."""
+        """Return the message, sender's node and priority of a successful get or ask."""
         if pending.what not in ("get", "ask") or error != CsError.OK:
             return ()
         got = msg.MSG_RECEIVED_RESPONSE.unpack(answer)

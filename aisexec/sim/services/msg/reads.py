@@ -1,4 +1,4 @@
-"""Messages that programs sent and got, for the checkers."""
+"""Indexes of the messages that simulated clients sent and read, for the checkers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from aisexec.sim.services.msg.keys import removes_first
 
 
 class Sent(NamedTuple):
-    """A message, by who sent it."""
+    """The client and the call that sent a message."""
 
     program: UsingProgram
     call: Call
@@ -22,7 +22,7 @@ class Sent(NamedTuple):
 
 
 class Read(NamedTuple):
-    """A message that a program got from a queue."""
+    """One delivery of a message from a queue to a client."""
 
     program: UsingProgram
     call: Call
@@ -38,7 +38,7 @@ class Read(NamedTuple):
 
 
 def sent(history: History) -> dict[int, Sent]:
-    """By the message's number."""
+    """Return all sends, by message number."""
     return {
         call.about[1]: Sent(program, call)
         for program in programs(history, "msg")
@@ -48,7 +48,7 @@ def sent(history: History) -> dict[int, Sent]:
 
 
 def read(history: History) -> dict[int, list[Read]]:
-    """By the message's number, the first time first."""
+    """Return the reads of each message in time order, by message number."""
     found = defaultdict(list)
     for program in programs(history, "msg"):
         for call in program.calls.values():
@@ -59,8 +59,10 @@ def read(history: History) -> dict[int, list[Read]]:
     return found
 
 
-def gone_with_readers(history: History) -> int:
-    """Messages that may be, as their program has died in the call; with `removal: first` also its node."""
+def lost_with_readers(history: History) -> int:
+    """Return how many messages may be lost because a client died in a get; with `removal: first`, or its
+    node.
+    """
     ended = (one for one in programs(history, "msg") if removes_first(history) or _has_died(one))
     calls = (call for program in ended for call in program.calls.values())
     return sum(call.request == "msg.get" and call.answer is None for call in calls)

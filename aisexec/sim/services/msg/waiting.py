@@ -1,7 +1,7 @@
-"""With `partition: wait` a part of the cluster without quorum does nothing for its programs.
+"""Checker: with `partition: wait`, a partition without quorum completes no calls.
 
-Programs may still hear that what they were opening when it was lost is open.  A quorum device may give it
-some later, in the same ring: such runs show nothing.
+An open that was in flight when quorum was lost may still complete. Runs with a quorum device are skipped,
+because the device can grant quorum later within the same ring.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ PROPERTY = "messages wait for quorum"
 
 
 def check(history: History) -> None:
-    """Ring by ring, from the time on when it is known that there is none."""
+    """Check each ring from the moment at which it is known to have no quorum."""
     using = programs(history, "msg")
     votes = history.votes
     if history.corrupted or (votes and votes.device) or not waits(history) or not using:
@@ -30,5 +30,5 @@ def check(history: History) -> None:
             if call.request == "msg.open" or not call.done:
                 continue
             if any(begin < call.until < end for begin, end in without):
-                what = f"{program} is told at {call.until:.6f}, without quorum, that {call.request} is done"
+                what = f"{call.request} of {program} succeeds at {call.until:.6f} without quorum"
                 raise Violation(PROPERTY, what, (call.called,))

@@ -1,4 +1,4 @@
-"""What is drawn for a program to do."""
+"""Random workloads for simulated clients of the message service."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from aisexec.sim.services.msg.program import POLICIES
 CALLS = ("send", "get", "ask", "group", "reopen", "unlink")
 WEIGHTS = (8, 8, 2, 1, 2, 0.3)
 
-STAYS = NAMES[0]
-"""A queue that nobody drops: nothing in it may be lost."""
+PERMANENT_QUEUE = NAMES[0]
+"""The queue that is never unlinked and never expires, so that none of its messages may be lost."""
 
 
 def draw_work(worker: Worker) -> list[Step]:
-    """Most read a queue, all send to any."""
+    """Draw one client's steps: it opens a queue, reads from it, and sends to any queue or group."""
     draw = worker.random
 
     def opened(at: float) -> Step:
         name, size = worker.name(), draw.choice((100_000, 100_000, 100_000, 300))
-        stays = "end" if name == STAYS else draw.choice(("end", worker.span(0.3, 2)))
+        stays = "end" if name == PERMANENT_QUEUE else draw.choice(("end", worker.span(0.3, 2)))
         return worker.step("msg.open", name, size, stays, at=at)
 
     steps = [opened(worker.begin)]
@@ -47,7 +47,7 @@ def draw_work(worker: Worker) -> list[Step]:
 
 
 def draw_durable_queues(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
-    """Programs that come at any time, send, and read what others have left."""
+    """Draw clients that start at random times, send to persistent queues, and read what others have left."""
     steps: list[Step] = []
     for pid in range(6001, 6001 + 3 * len(nodes)):
         begin = round(draw.uniform(0.02, 0.95) * times.end, 4)
@@ -63,7 +63,7 @@ def draw_durable_queues(draw: random.Random, nodes: Sequence[int], times: Times)
 
 
 def draw_same_queues(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
-    """Programs on all nodes send to queues that stay, and read them wherever nobody else does."""
+    """Draw one client for each node. All send to the same persistent queues and compete to read them."""
     steps: list[Step] = []
     for pid, node in enumerate(nodes, 5001):
         worker = Worker(draw, str(node), str(pid), times, round(draw.uniform(0.02, 0.1) * times.end, 4), True)

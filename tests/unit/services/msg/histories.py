@@ -1,7 +1,8 @@
-"""Random histories of message engines: nodes part and meet at any moment, also while they agree.
+"""Random histories of message engines, with partitions and merges at any moment, even during synchronisation.
 
-The order of messages is what Totem promises, and no more: nodes that come along together get the same; others
-may lack what was on its way when the ring broke, and then all behind it that is not of one of themselves.
+Delivery follows Totem's guarantees and no more. Nodes that move to a new ring together deliver the same
+messages. Others may miss a message that was in flight when the ring broke, and then all later ones but their
+own.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import MsgOpenFlag, MsgRequest
 from aisexec_ipc.layouts.sa import pack_name
 from tests.unit.services.msg.support import (
+    FakeClient,
     Node,
-    Program,
     attributes,
     get_request,
     msg,
@@ -32,36 +33,36 @@ from tests.unit.services.msg.support import (
 
 _QUEUE = 1, attributes((10**7,) * 4), MsgOpenFlag.CREATE, pack_name(b"q")
 OPEN_QUEUE = pack(msg.MSG_OPEN_REQUEST, MsgRequest.QUEUE_OPEN, *_QUEUE)
-LIFE = 100.0
-"""Seconds by which the clock of a node that has died is ahead of the others: more than a history lasts."""
+RESTART_CLOCK_OFFSET = 100.0
+"""Seconds by which a restarted node's clock is ahead of the others. It exceeds a history's length."""
 GET = get_request()
 GET_MANY = pack(msg.MSG_GET_MANY_REQUEST, MsgRequest.GET_MANY, 1, 3)
 LONG = 20_000
-"""Bytes of messages of which a transfer takes one or two at a time."""
+"""Size of the long messages, of which one or two fit into a CONTENTS message."""
 CLOSE_QUEUE = pack(msg.MSG_QUEUE_REQUEST, MsgRequest.QUEUE_CLOSE, 1)
 
 
 @dataclass(eq=False)
 class Ring:
-    """Nodes in one order of messages."""
+    """A set of nodes that share one total order."""
 
     nodes: list[Node]
     seq: int
     unfinished: list[Node] = field(default_factory=list)
-    """They have yet to say something in the synchronisation."""
-    in_step: bool = False
+    """Nodes that have not finished their part of the synchronisation."""
+    synchronised: bool = False
 
 
 @dataclass
 class Read:
-    """A message that a program got."""
+    """The node and step at which a client read a message."""
 
     node: Node
     at: int
 
 
-class User(Program):
-    """One call after the other."""
+class User(FakeClient):
+    """A client that makes one call at a time."""
 
     def __init__(self, node: Node) -> None:
         super().__init__(node)
@@ -70,10 +71,10 @@ class User(Program):
 
 
 class World:
-    """Nodes, the rings that they are in, and what their programs know."""
+    """The nodes, their rings, and what their clients have observed."""
 
     def __init__(self, seed: int, count: int, *, guarantee: str, removal: str, partition: str) -> None:
-        self.chance, self.doubts = random.Random(seed), random.Random(f"doubts {seed}")
+        self.chance, self.quorum_changes = random.Random(seed), random.Random(f"doubts {seed}")
         self.safe, self.count = guarantee == "safe", count
         self.keys = {"guarantee": guarantee, "removal": removal, "partition": partition}
         self.nodes = [self.new_node(nodeid) for nodeid in range(1, count + 1)]
@@ -86,12 +87,12 @@ class World:
         self.made = 0
         self.step_number = 0
         self.taken: dict[bytes, list[Node]] = {}
-        """Messages of which their programs were told that they are in the queue, and who has them then."""
+        """The acknowledged messages, each with the nodes that held it at the time."""
         self.excused = 0
-        """Readers that died when messages were taken out of the queue for them."""
+        """The number of readers that died during a get."""
         self.reads: dict[bytes, list[Read]] = defaultdict(list)
         self.apart: dict[frozenset[int], int] = {}
-        """When two nodes were in different rings last."""
+        """The last step at which each pair of nodes was in different rings."""
 
     def new_node(self, nodeid: int, now: float = 1.0) -> Node:
         node = Node(nodeid, now)
@@ -104,8 +105,8 @@ class World:
     # Rings.
 
     def form(self, *parts: Iterable[Node]) -> None:
-        """Whoever was together in a ring and is in the same part comes along together."""
-        self._note_who_is_apart()
+        """Form new rings. Nodes from the same old ring that end up together move as a group."""
+        self._record_separations()
         old, self.rings = self.rings, []
         for ring in old:
             self._break(ring, parts := [list(part) for part in parts])
@@ -119,19 +120,19 @@ class World:
                 if not old:
                     self._transitional(node, [node])
                 self._install(node, ids, ring)
-        self._note_who_is_apart()
+        self._record_separations()
 
     def ring_of(self, node: Node) -> Ring:
         return next(ring for ring in self.rings if node in ring.nodes)
 
-    def _note_who_is_apart(self) -> None:
+    def _record_separations(self) -> None:
         for ring, other in permutations(self.rings, 2):
             for pair in product(ring.nodes, other.nodes):
                 self.apart[frozenset(node.nodeid for node in pair)] = self.step_number
 
     def _break(self, ring: Ring, parts: Sequence[Sequence[Node]]) -> None:
         chance, wire = self.chance, []
-        agreeing = not ring.in_step
+        agreeing = not ring.synchronised
         for _ in range(chance.choice((0, 0, 1, 3, 6))):
             sender = chance.choice(ring.nodes)
             queue = sender.context.urgent if agreeing else sender.context.ordinary
@@ -146,7 +147,7 @@ class World:
             if over and chance.random() < 0.5:
                 self._activate(group)
                 if chance.random() < 0.5:
-                    self._go_on(group, ring)
+                    self._resume(group, ring)
             first = chance.randint(0, everywhere if self.safe else len(wire))
             whole = chance.randint(max(first, everywhere if self.safe else 0), len(wire))
             for sender, message in wire[:first]:
@@ -180,8 +181,8 @@ class World:
             self.settled.add(node)
             self.ever.add(node)
 
-    def _go_on(self, nodes: Iterable[Node], ring: Ring) -> None:
-        ring.in_step = True
+    def _resume(self, nodes: Iterable[Node], ring: Ring) -> None:
+        ring.synchronised = True
         for node in nodes:
             node.context.synchronising = False
             node.context.ordinary += node.context.urgent
@@ -193,8 +194,8 @@ class World:
             node.deliver(sender.nodeid, message)
 
     def turn(self, ring: Ring) -> bool:
-        """A message of somebody, and the token goes by; False when there is nothing to say."""
-        if not ring.in_step:
+        """Deliver one message from each node and pass the token. Return False if all were idle."""
+        if not ring.synchronised:
             self._agree(ring)
             return True
         some = False
@@ -213,16 +214,16 @@ class World:
         ring.unfinished = [node for node in ring.unfinished if not node.msg.sync_process()]
         if not ring.unfinished and not any(node.context.urgent for node in ring.nodes):
             self._activate(ring.nodes)
-            self._go_on(ring.nodes, ring)
+            self._resume(ring.nodes, ring)
 
     def crash(self, node: Node) -> None:
-        """It is started again at once; the others notice when the next ring is formed."""
+        """Crash and restart a node, and form new rings."""
         ring, place = self.ring_of(node), self.nodes.index(node)
         ring.nodes.remove(node)
         ring.unfinished = [one for one in ring.unfinished if one is not node]
         gone = [user for user in self.users if user.node is node]
         self.excused += sum(user.call_made == GET for user in gone)
-        fresh = self.nodes[place] = self.new_node(node.nodeid, node.context.now + LIFE)
+        fresh = self.nodes[place] = self.new_node(node.nodeid, node.context.now + RESTART_CLOCK_OFFSET)
         self.settled.add(fresh)
         self.users = [user for user in self.users if user.node is not node]
         self.users += [User(fresh) for _ in gone]
@@ -230,26 +231,26 @@ class World:
         self.part()
 
     def part(self) -> None:
-        """Or meet: all anew, as it comes."""
+        """Form a random set of new rings."""
         count = self.chance.choice((1, 2, 2, 3))
         side = {node: self.chance.randrange(count) for node in self.nodes}
         parts = ([node for node in self.nodes if side[node] == part] for part in range(count))
         self.form(*filter(None, parts))
 
-    def doubt(self) -> None:
-        """A part with most nodes loses quorum or has it again, though they stay together: a quorum device."""
+    def toggle_quorum(self) -> None:
+        """Toggle the quorum of a majority ring without a membership change, as a quorum device can."""
         for ring in self.rings:
-            if ring.in_step and 2 * len(ring.nodes) > self.count:
+            if ring.synchronised and 2 * len(ring.nodes) > self.count:
                 quorate = not ring.nodes[0].context.quorate
                 for node in ring.nodes:
                     node.context.quorate = quorate
                     node.msg.quorum_changed()
 
-    # Programs.
+    # Clients.
 
     def use(self, user: User) -> None:
-        """The next thing that it does, if it does not wait for an answer."""
-        self.hear(user)
+        """Make a client's next random call, unless it is waiting for a response."""
+        self.collect(user)
         if user.call_made:
             return
         chance = self.chance
@@ -265,10 +266,10 @@ class World:
         else:
             user.call_made = CLOSE_QUEUE
         user.send(user.call_made)
-        self.hear(user)
+        self.collect(user)
 
-    def hear(self, user: User) -> None:
-        """The answer, if it has come."""
+    def collect(self, user: User) -> None:
+        """Record a client's response, if it has arrived."""
         for answer in user.answers():
             call, user.call_made = user.call_made, b""
             error = CsError(RESPONSE_HEADER.unpack(answer).error)
@@ -288,10 +289,10 @@ class World:
                 holders = self.ring_of(user.node).nodes if self.safe else [user.node]
                 self.taken[call[msg.MSG_SEND_REQUEST.size :]] = list(holders)
 
-    # The whole.
+    # Running and checking.
 
     def run(self, steps: int, *, crashes: int = 0) -> None:
-        """Programs come and work, the nodes part and meet, and so many die."""
+        """Run random calls, partitions and merges with `crashes` node crashes, and then heal the cluster."""
         dying = self.chance.sample(range(1, steps), crashes)
         chance = self.chance
         self.form(self.nodes)
@@ -304,13 +305,13 @@ class World:
             for node in self.nodes:
                 node.context.pass_time(chance.choice((0.0001, 0.0001, 0.003)))
             for user in self.users:
-                self.hear(user)
+                self.collect(user)
             if self.step_number in dying:
                 self.crash(chance.choice(self.nodes))
             elif chance.random() < 0.05:
                 self.part()
-            if self.doubts.random() < 0.2:
-                self.doubt()
+            if self.quorum_changes.random() < 0.2:
+                self.toggle_quorum()
         self.form(self.nodes)
         for _ in range(200):
             for node in self.nodes:
@@ -318,17 +319,17 @@ class World:
             if not self.turn(self.rings[0]):
                 break
         for user in self.users:
-            self.hear(user)
+            self.collect(user)
 
     def agree(self) -> None:
-        """All nodes have the same, and have understood each other."""
+        """Assert that all nodes have the same state and have reported no anomaly."""
         contents = [node.content() for node in self.nodes]
         assert all(content == contents[0] for content in contents), contents
         assert not any(node.anomalies for node in self.nodes), [node.anomalies for node in self.nodes]
 
-    def judge(self) -> None:
-        """What was taken is read or waits, and nothing was read twice by nodes that were together all the
-        time."""
+    def check(self) -> None:
+        """Assert that no acknowledged message is lost, and none is read twice by nodes that stayed together.
+        """
         self.agree()
         waiting = set(self.nodes[0].waiting()) if b"q" in self.nodes[0].msg.table.names else set()
         assert b"(not here)" not in waiting
@@ -338,8 +339,8 @@ class World:
             if data not in self.reads and data not in waiting and any(node in self.nodes for node in holders)
         ]
         assert len(lost) <= self.excused * (self.keys["removal"] == "first"), f"lost: {lost}"
-        immortal = all(node.context.now < LIFE for node in self.nodes)
-        """Else those who know that something was read may have forgotten it."""
+        immortal = all(node.context.now < RESTART_CLOCK_OFFSET for node in self.nodes)
+        """After a crash, the only nodes that knew of a read may have forgotten it."""
         once = immortal and self.keys["removal"] == "first" and self.keys["partition"] == "wait"
         again = [
             data

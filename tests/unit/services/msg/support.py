@@ -1,4 +1,4 @@
-"""Message engines on a little total order, which can part and meet, and programs that talk to them."""
+"""Test fixtures: message engines on an in-memory total order that can split and merge, and their clients."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 from aisexec.services.base import AnomalyError, Client
 from aisexec.services.messages import EXEC_HEADER
 from aisexec.services.msg.engine import Msg
-from aisexec.services.msg.items import content_of
+from aisexec.services.msg.items import MSG_STORED, content_of
 from aisexec.services.msg.queue import Queue
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.errors import CsError
@@ -27,7 +27,7 @@ SIZES = (1000, 1000, 1000, 0)
 
 
 class MsgContext(StageContext):
-    """Messages wait for their turn, those of a synchronisation apart."""
+    """A context that queues multicasts, keeping those of a synchronisation in a separate queue."""
 
     def __init__(self, nodeid: int, now: float) -> None:
         super().__init__(nodeid)
@@ -36,7 +36,7 @@ class MsgContext(StageContext):
         self.urgent: deque[bytes] = deque()
         self.synchronising = True
         self.between = False
-        """Two rings: nothing can be sent."""
+        """True between two rings, when nothing can be sent."""
 
     def multicast(self, parts: Sequence[Buffer], *, safe: bool = False) -> bool:
         if self.between:
@@ -59,7 +59,7 @@ def attributes(
 
 
 class Node:
-    """One engine."""
+    """One message engine with its context."""
 
     def __init__(self, nodeid: int, now: float = 1.0) -> None:
         self.nodeid = nodeid
@@ -71,11 +71,11 @@ class Node:
         self.anomalies: list[str] = []
         self.ring: Ring | None = None
         self.origin: object = None
-        """Nodes with the same were in step together."""
+        """The ring in which the node last synchronised."""
         self.clients = 0
 
     def deliver(self, nodeid: int, message: bytes) -> None:
-        """As the executive does it."""
+        """Deliver a message as the executive does, recording anomalies."""
         entry = self.handlers.get(EXEC_HEADER.unpack(message).id & 0xFFFF)
         try:
             assert entry is not None
@@ -85,12 +85,12 @@ class Node:
             self.anomalies.append(str(error))
 
     def waiting(self, name: bytes = b"q") -> list[bytes]:
-        """Data of all messages in a queue."""
+        """Return the data of all messages in a queue."""
         queue = self.msg.table.names[name]
         return [data_of(content_of(item)) for area in queue.areas for item in area.messages]
 
     def content(self) -> dict[bytes, Any]:
-        """All that nodes have in common."""
+        """Return the replicated state, for comparison between nodes."""
         table = self.msg.table
         return {
             **{name: _content(queue) for name, queue in table.names.items()},
@@ -99,7 +99,7 @@ class Node:
                 for name, group in table.groups.items()
             },
             b"counts": (table.messages, table.bytes, len(table.queues), sorted(table.opened)),
-            b"asked": dict(table.asked),
+            b"asked": dict(table.awaited),
         }
 
 
@@ -109,15 +109,13 @@ def _content(queue: Queue) -> Any:
 
 
 def data_of(stored: bytes) -> bytes:
-    from aisexec.services.msg.messages import MSG_STORED
-
     if not stored:
         return b"(not here)"
     return stored[MSG_STORED.size + MSG_STORED.unpack(stored).message.sender_size :]
 
 
 class Ring:
-    """Nodes that hear each other, in one order."""
+    """A set of nodes that share one total order."""
 
     last = 4
 
@@ -140,12 +138,12 @@ class Ring:
             self.synchronise()
 
     def synchronise(self) -> None:
-        """Until all have said and heard everything."""
+        """Synchronise the nodes, and deliver all messages that follow."""
         self.synchronise_only()
         self.run()
 
     def synchronise_only(self) -> None:
-        """What follows has yet to come."""
+        """Synchronise the nodes, but leave the messages that follow undelivered."""
         unfinished = list(self.nodes)
         while unfinished:
             unfinished = [node for node in unfinished if not node.msg.sync_process()]
@@ -160,7 +158,7 @@ class Ring:
             node.msg.synchronised()
 
     def step(self, *, urgent: bool = False) -> bool:
-        """One visit of the token to each: a message of everybody; was there any?"""
+        """Deliver one message from each node, and return whether there was any."""
         some = False
         for sender in self.nodes:
             queue = sender.context.urgent if urgent else sender.context.ordinary
@@ -174,18 +172,18 @@ class Ring:
         return some
 
     def run(self) -> None:
-        """Until nothing is on its way."""
+        """Deliver messages until none is in flight."""
         while self.step():
             pass
 
     def pass_time(self, seconds: float) -> None:
-        """On all nodes."""
+        """Advance the clocks of all nodes, and deliver the resulting messages."""
         for node in self.nodes:
             node.context.pass_time(seconds)
         self.run()
 
     def agree(self) -> bool:
-        """All nodes have the same."""
+        """Assert that all nodes have the same state."""
         self.pass_time(0.01)
         contents = [node.content() for node in self.nodes]
         assert all(content == contents[0] for content in contents), contents
@@ -193,8 +191,8 @@ class Ring:
         return True
 
 
-class Program:
-    """A client of one node."""
+class FakeClient:
+    """A client connected to one node."""
 
     def __init__(self, node: Node, pid: int = 0) -> None:
         self.node = node
@@ -204,17 +202,17 @@ class Program:
         self.seen = 0
 
     def send(self, request: bytes) -> None:
-        """Without waiting for the answer."""
+        """Send a request without waiting for the response."""
         self.node.requests[RESPONSE_HEADER.unpack(request.ljust(24, b"\0")).id].handler(self.client, request)
 
     def answers(self) -> list[bytes]:
-        """Those since the last time."""
+        """Return the responses that have arrived since the last call."""
         listed = [answer for client, answer in self.node.context.answers if client == self.client.id]
         new, self.seen = listed[self.seen :], len(listed)
         return new
 
     def call(self, request: bytes) -> bytes:
-        """The answer, for which the total order moves on."""
+        """Send a request, deliver all messages, and return the response."""
         self.answers()
         self.send(request)
         assert self.node.ring is not None
@@ -316,7 +314,7 @@ def wait_request(ticket: int, call: MsgRequest = MsgRequest.WAIT) -> bytes:
 
 
 def received(answer: bytes) -> tuple[CsError, bytes]:
-    """Error and data."""
+    """Return the error code and data of a response to a receiving call."""
     head = msg.MSG_RECEIVED_RESPONSE.unpack(answer)
     if head.error != CsError.OK:
         return CsError(head.error), b""
@@ -325,7 +323,7 @@ def received(answer: bytes) -> tuple[CsError, bytes]:
     return CsError.OK, data
 
 
-def parted(nodes: Iterable[Node], *parts: Sequence[int]) -> list[Ring]:
-    """Rings of nodes with these numbers."""
+def split(nodes: Iterable[Node], *parts: Sequence[int]) -> list[Ring]:
+    """Form one ring for each list of node ids."""
     by_id = {node.nodeid: node for node in nodes}
     return [Ring(*(by_id[nodeid] for nodeid in part)) for part in parts]

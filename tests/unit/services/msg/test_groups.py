@@ -1,4 +1,4 @@
-"""One name for several queues: who gets a message, and who hears of changes."""
+"""Queue groups: distribution policies, tracking and capacity notifications."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from aisexec_ipc.layouts import msg
 from aisexec_ipc.layouts.msg import MsgCapacity, MsgChange, MsgNotice, MsgPolicy, MsgRequest, MsgThresholds
 from aisexec_ipc.layouts.quorum import Track
 from aisexec_ipc.layouts.sa import name_of
-from tests.unit.services.msg.support import Node, Program, Ring, attributes, pack, send_request
+from tests.unit.services.msg.support import FakeClient, Node, Ring, attributes, pack, send_request
 
 OK = CsError.OK
 
@@ -20,26 +20,26 @@ def ring() -> Ring:
     return Ring(Node(1), Node(2), Node(3))
 
 
-def fill(program: Program, *names: bytes, size: int = 1000) -> None:
-    """Queues that a program reads."""
-    first = len(program.node.msg.calls.programs[program.client.id].opens) + 1
+def fill(client: FakeClient, *names: bytes, size: int = 1000) -> None:
+    """Open queues with these names."""
+    first = len(client.node.msg.calls.connections[client.client.id].opens) + 1
     for number, name in enumerate(names, first):
-        assert program.open(number, name, how=attributes((size,) * 4)) == OK
+        assert client.open(number, name, how=attributes((size,) * 4)) == OK
 
 
-def gets(program: Program, *data: bytes) -> list[list[bytes]]:
-    """Which queues get messages that are sent to the group."""
+def gets(client: FakeClient, *data: bytes) -> list[list[bytes]]:
+    """Send each message to the group, and return the queues that got it."""
     found = []
     for one in data:
-        before = {name: program.node.waiting(name) for name in program.node.msg.table.names}
-        program.put(one, b"g")
-        after = {name: program.node.waiting(name) for name in program.node.msg.table.names}
+        before = {name: client.node.waiting(name) for name in client.node.msg.table.names}
+        client.put(one, b"g")
+        after = {name: client.node.waiting(name) for name in client.node.msg.table.names}
         found.append([name for name in after if after[name] != before[name]])
     return found
 
 
-def test_in_turn(ring: Ring) -> None:
-    one = Program(ring.nodes[0])
+def test_round_robin_takes_members_in_turn(ring: Ring) -> None:
+    one = FakeClient(ring.nodes[0])
     assert one.insert(b"a") == CsError.NOT_EXIST
     assert [one.group(), one.group()] == [OK, CsError.EXIST]
     assert one.put(b"x", b"g") == CsError.QUEUE_NOT_AVAILABLE
@@ -48,12 +48,12 @@ def test_in_turn(ring: Ring) -> None:
     assert gets(one, b"1", b"2", b"3", b"4") == [[b"a"], [b"b"], [b"c"], [b"a"]]
     assert one.insert(b"b", call=MsgRequest.GROUP_REMOVE) == OK
     assert one.insert(b"b", call=MsgRequest.GROUP_REMOVE) == CsError.NOT_EXIST
-    assert gets(one, b"5", b"6") == [[b"c"], [b"a"]], "the next one has the turn of who is gone"
+    assert gets(one, b"5", b"6") == [[b"c"], [b"a"]], "the removed member's turn passes to the next"
     assert ring.agree()
 
 
-def test_full_queues_are_passed_over_and_closed_ones_come_last(ring: Ring) -> None:
-    one = Program(ring.nodes[0])
+def test_full_queues_are_skipped_and_closed_queues_come_last(ring: Ring) -> None:
+    one = FakeClient(ring.nodes[0])
     one.group()
     fill(one, b"a", size=1)
     fill(one, b"b", b"c", size=2)
@@ -65,8 +65,8 @@ def test_full_queues_are_passed_over_and_closed_ones_come_last(ring: Ring) -> No
     assert one.put(b"6", b"g") == CsError.QUEUE_FULL
 
 
-def test_the_sender_s_node_first(ring: Ring) -> None:
-    one, two, three = map(Program, ring.nodes)
+def test_local_policies_prefer_queues_open_on_the_senders_node(ring: Ring) -> None:
+    one, two, three = map(FakeClient, ring.nodes)
     for group, policy in ((b"g", MsgPolicy.LOCAL_ROUND_ROBIN), (b"h", MsgPolicy.LOCAL_BEST_QUEUE)):
         one.group(policy, group)
     fill(one, b"a")
@@ -81,8 +81,8 @@ def test_the_sender_s_node_first(ring: Ring) -> None:
     assert ring.nodes[1].waiting(b"c")[-1] == b"best"
 
 
-def test_to_all(ring: Ring) -> None:
-    one = Program(ring.nodes[0])
+def test_broadcast_reaches_every_member_with_room(ring: Ring) -> None:
+    one = FakeClient(ring.nodes[0])
     one.group(MsgPolicy.BROADCAST)
     fill(one, b"a", size=1)
     fill(one, b"b")
@@ -92,10 +92,10 @@ def test_to_all(ring: Ring) -> None:
     assert one.error(send_request(b"?", b"g", call=MsgRequest.SEND_RECEIVE)) == CsError.INVALID_PARAM
 
 
-def told(program: Program) -> list[tuple[int, list[tuple[bytes, int]]]]:
-    """Members, and what has become of queues."""
+def changes(client: FakeClient) -> list[tuple[int, list[tuple[bytes, int]]]]:
+    """Return the member count and the changes of each group notification."""
     found = []
-    for event in program.notices(MsgNotice.GROUP_CHANGED):
+    for event in client.notices(MsgNotice.GROUP_CHANGED):
         head = msg.MSG_GROUP_CHANGED_NOTICE.unpack(event)
         items = [
             msg.MSG_NOTIFICATION.unpack(
@@ -107,8 +107,8 @@ def told(program: Program) -> list[tuple[int, list[tuple[bytes, int]]]]:
     return found
 
 
-def test_tracking(ring: Ring) -> None:
-    all_of_it, only = Program(ring.nodes[0]), Program(ring.nodes[1])
+def test_tracking_reports_member_changes(ring: Ring) -> None:
+    all_of_it, only = FakeClient(ring.nodes[0]), FakeClient(ring.nodes[1])
     all_of_it.group()
     fill(all_of_it, b"a", b"b")
     all_of_it.track(Track.CHANGES)
@@ -118,24 +118,29 @@ def test_tracking(ring: Ring) -> None:
     all_of_it.close(1)
     all_of_it.insert(b"b", call=MsgRequest.GROUP_REMOVE)
     new, stays, gone, other = MsgChange.ADDED, MsgChange.NO_CHANGE, MsgChange.REMOVED, MsgChange.STATE_CHANGED
-    assert told(all_of_it) == [
+    assert changes(all_of_it) == [
         (1, [(b"a", new)]),
         (2, [(b"b", new), (b"a", stays)]),
         (2, [(b"a", other), (b"b", stays)]),
         (1, [(b"b", gone), (b"a", stays)]),
     ]
-    assert told(only) == [(1, [(b"a", new)]), (2, [(b"b", new)]), (2, [(b"a", other)]), (1, [(b"b", gone)])]
+    assert changes(only) == [
+        (1, [(b"a", new)]),
+        (2, [(b"b", new)]),
+        (2, [(b"a", other)]),
+        (1, [(b"b", gone)]),
+    ]
     answer = msg.MSG_TRACK_RESPONSE.unpack(only.track(Track.CURRENT, room=5))
     assert (answer.error, answer.member_count, answer.notification_count) == (OK, 1, 1)
     assert msg.MSG_TRACK_RESPONSE.unpack(only.track(Track.CURRENT, name=b"?")).error == CsError.NOT_EXIST
     assert [only.about(MsgRequest.GROUP_TRACK_STOP, b"g") for _ in range(2)] == [OK, CsError.NOT_EXIST]
     assert all_of_it.about(MsgRequest.GROUP_DELETE, b"g") == OK
-    assert (told(all_of_it)[-1], len(told(only))) == ((0, [(b"a", gone)]), 4)
+    assert (changes(all_of_it)[-1], len(changes(only))) == ((0, [(b"a", gone)]), 4)
     assert not ring.nodes[0].msg.table.tracked
 
 
 class Listener:
-    """What is published."""
+    """Stands in for the event service and records what is published."""
 
     def __init__(self) -> None:
         self.heard: list[tuple[list[bytes], int]] = []
@@ -145,11 +150,11 @@ class Listener:
         self.heard.append((patterns, int.from_bytes(data, "little")))
 
 
-def test_queues_that_are_nearly_full(ring: Ring) -> None:
+def test_coordinator_publishes_capacity_notifications(ring: Ring) -> None:
     listeners = [Listener() for _ in ring.nodes]
     for node, listener in zip(ring.nodes, listeners, strict=True):
-        node.msg._capacity = Capacity(node.context, listener)
-    two = Program(ring.nodes[1])
+        node.msg._operations.capacity = Capacity(node.context, listener)
+    two = FakeClient(ring.nodes[1])
     fill(two, b"a")
     two.group()
     two.insert(b"a")

@@ -1,4 +1,4 @@
-"""Whatever happens, what a queue has taken is in it or was read, under each configuration."""
+"""In random histories and under every configuration, an acknowledged message is still queued or was read."""
 
 from __future__ import annotations
 
@@ -16,45 +16,45 @@ CHOICES = list(product(("agreed", "safe"), ("later", "first"), ("go", "wait")))
 
 @pytest.mark.parametrize(("guarantee", "removal", "partition"), CHOICES)
 @pytest.mark.parametrize("crashes", [0, 2])
-def test_each_message_is_there_or_was_read(
+def test_acknowledged_message_is_queued_or_was_read(
     guarantee: str, removal: str, partition: str, crashes: int
 ) -> None:
     for seed in range(4):
         world = World(seed, 3 + seed % 3, guarantee=guarantee, removal=removal, partition=partition)
         world.run(STEPS, crashes=crashes)
         assert world.taken
-        world.judge()
+        world.check()
 
 
 @pytest.mark.parametrize(
     ("seed", "crashes", "why"),
     [
-        (9, 0, "its queue became one with another, and a node that was away still had the old one"),
-        (7, 2, "its sender died, and met nodes again that knew less than those who had the message"),
+        (9, 0, "the queue was merged into another while an absent node kept the old one"),
+        (7, 2, "the sender died and rejoined nodes that knew less than the message's holders"),
     ],
 )
-def test_what_a_node_that_was_away_takes_for_read_or_for_new(seed: int, crashes: int, why: str) -> None:
+def test_returning_node_tells_read_messages_from_new_ones(seed: int, crashes: int, why: str) -> None:
     world = World(seed, 3 + seed % 3, guarantee="safe", removal="later", partition="go")
     world.run(STEPS, crashes=crashes)
-    world.judge()
+    world.check()
 
 
-def test_quorum_that_comes_back_without_a_new_ring_brings_nothing_back() -> None:
+def test_regaining_quorum_in_the_same_ring_does_not_redeliver() -> None:
     for seed in (2, 8, 15):
         world = World(seed, 3 + seed % 3, guarantee="agreed", removal="later", partition="wait")
         world.run(400)
-        world.judge()
+        world.check()
 
 
-def test_a_message_that_is_overtaken_is_missed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Histories show it if nodes could speak between two rings: they are worth something."""
+def test_histories_detect_a_message_lost_by_overtaking(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Check the checker: it must notice the loss that results if nodes can send between two rings."""
 
-    def speak(self: MsgContext, parts: list[bytes], *, safe: bool = False) -> bool:
+    def multicast(self: MsgContext, parts: list[bytes], *, safe: bool = False) -> bool:
         (self.urgent if self.synchronising or self.between else self.ordinary).append(b"".join(parts))
         return True
 
-    monkeypatch.setattr(MsgContext, "multicast", speak)
+    monkeypatch.setattr(MsgContext, "multicast", multicast)
     world = World(35, 5, guarantee="agreed", removal="later", partition="go")
     world.run(STEPS)
     with pytest.raises(AssertionError, match="lost"):
-        world.judge()
+        world.check()

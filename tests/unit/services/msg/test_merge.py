@@ -1,15 +1,17 @@
-"""What becomes of queues when nodes are lost, part and meet."""
+"""What happens to queues when nodes fail, and when partitions form and merge."""
 
 from __future__ import annotations
 
 import pytest
 
-from aisexec.services.exchange import Version
-from aisexec.services.msg.entries import FOLLOWS_UNIONS
+from aisexec.services.exchange import Origin, State, pack_state
+from aisexec.services.messages import exec_id
+from aisexec.services.msg.codec import Function
+from aisexec.services.msg.incarnations import SerialRange
 from aisexec.services.msg.items import HEAD
 from aisexec.services.msg.merge import Merger
-from aisexec.services.msg.seen import Seen
-from aisexec.services.msg.sides import Side
+from aisexec.services.msg.messages import SERVICE, AppliedEntry
+from aisexec.services.msg.partitions import Partition
 from aisexec.services.msg.table import Table
 from aisexec.services.serials import Key
 from aisexec.totem.types import Configuration, RingId
@@ -19,15 +21,15 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.msg import MsgNotice, MsgOpenFlag, MsgPolicy, MsgRequest
 from tests.unit.services.msg.support import (
     SECOND,
+    FakeClient,
     Node,
-    Program,
     Ring,
     attributes,
     get_request,
-    parted,
     received,
     reply_request,
     send_request,
+    split,
     wait_request,
 )
 
@@ -41,15 +43,15 @@ def nodes() -> list[Node]:
     return nodes
 
 
-def read_all(program: Program, number: int = 1) -> list[bytes]:
+def read_all(client: FakeClient, number: int = 1) -> list[bytes]:
     found = []
-    while (got := program.get(number))[0] == OK:
+    while (got := client.get(number))[0] == OK:
         found.append(got[1])
     return found
 
 
-def test_an_empty_node_with_the_lowest_id_gets_everything(nodes: list[Node]) -> None:
-    two = Program(nodes[1])
+def test_empty_node_with_the_lowest_id_receives_all_state(nodes: list[Node]) -> None:
+    two = FakeClient(nodes[1])
     two.open()
     two.group()
     two.insert(b"q")
@@ -60,12 +62,12 @@ def test_an_empty_node_with_the_lowest_id_gets_everything(nodes: list[Node]) -> 
     ring = Ring(fresh, *nodes[1:])
     assert ring.agree()
     assert fresh.waiting() == [b"b", b"c"]
-    assert Program(fresh).put(b"d", b"g") == OK
+    assert FakeClient(fresh).put(b"d", b"g") == OK
     assert read_all(two) == [b"b", b"c", b"d"]
 
 
-def test_a_reader_goes_on_where_its_dead_node_was(nodes: list[Node]) -> None:
-    one, two = Program(nodes[0]), Program(nodes[1])
+def test_next_reader_resumes_after_the_last_replicated_removal(nodes: list[Node]) -> None:
+    one, two = FakeClient(nodes[0]), FakeClient(nodes[1])
     one.open()
     for text in (b"a", b"b", b"c"):
         one.put(text)
@@ -76,11 +78,11 @@ def test_a_reader_goes_on_where_its_dead_node_was(nodes: list[Node]) -> None:
     ring = Ring(*nodes[1:])
     assert ring.agree()
     assert two.open(flags=0) == OK
-    assert read_all(two) == [b"b", b"c"], "what the others had not heard of comes again"
+    assert read_all(two) == [b"b", b"c"], "a message whose removal was not replicated is redelivered"
 
 
-def test_what_was_read_just_before_a_ring_change_is_gone(nodes: list[Node]) -> None:
-    one = Program(nodes[0])
+def test_message_read_just_before_a_membership_change_is_removed(nodes: list[Node]) -> None:
+    one = FakeClient(nodes[0])
     one.open()
     for text in (b"a", b"b", b"c"):
         one.put(text)
@@ -91,31 +93,31 @@ def test_what_was_read_just_before_a_ring_change_is_gone(nodes: list[Node]) -> N
     assert read_all(one) == [b"b", b"c"]
 
 
-def test_messages_of_both_parts_each_once(nodes: list[Node]) -> None:
-    one, two, three = map(Program, nodes)
+def test_merge_keeps_each_message_of_both_partitions_once(nodes: list[Node]) -> None:
+    one, two, three = map(FakeClient, nodes)
     two.open()
     for text in (b"a", b"b", b"c"):
         one.put(text)
-    parted(nodes, (1,), (2, 3))
+    split(nodes, (1,), (2, 3))
     one.put(b"1")
     three.put(b"3")
     assert two.get() == (OK, b"a")
     two.put(b"2")
-    (ring,) = parted(nodes, (1, 2, 3))
+    (ring,) = split(nodes, (1, 2, 3))
     assert ring.agree()
     assert nodes[0].waiting() == [b"b", b"c", b"3", b"2", b"1"]
     assert read_all(two) == [b"b", b"c", b"3", b"2", b"1"]
 
 
-def test_a_queue_that_was_open_on_both_sides_stays_with_the_first(nodes: list[Node]) -> None:
-    one, two, waiter = Program(nodes[0]), Program(nodes[1]), Program(nodes[0], 1001)
+def test_queue_open_in_both_partitions_stays_with_the_first_opener(nodes: list[Node]) -> None:
+    one, two, waiter = FakeClient(nodes[0]), FakeClient(nodes[1]), FakeClient(nodes[0], 1001)
     two.open()
-    parted(nodes, (1,), (2, 3))
+    split(nodes, (1,), (2, 3))
     nodes[0].context.pass_time(1)
     assert one.open(flags=0) == OK
     ticket = msg.MSG_RECEIVED_RESPONSE.unpack(one.call(get_request(timeout=60 * SECOND))).ticket
     waiter.send(wait_request(ticket))
-    (ring,) = parted(nodes, (1, 2, 3))
+    (ring,) = split(nodes, (1, 2, 3))
     assert ring.agree()
     assert [received(answer)[0] for answer in waiter.answers()] == [CsError.INTERRUPT]
     assert one.get()[0] == CsError.BAD_HANDLE
@@ -123,66 +125,66 @@ def test_a_queue_that_was_open_on_both_sides_stays_with_the_first(nodes: list[No
     assert two.get() == (OK, b"a")
 
 
-def test_a_queue_that_both_have_made(nodes: list[Node]) -> None:
-    one, three = Program(nodes[0]), Program(nodes[2])
-    parted(nodes, (1,), (2, 3))
+def test_queues_of_the_same_name_are_merged_with_the_larger_areas(nodes: list[Node]) -> None:
+    one, three = FakeClient(nodes[0]), FakeClient(nodes[2])
+    split(nodes, (1,), (2, 3))
     one.open(how=attributes((10, 10, 10, 10)))
     one.put(b"small")
     three.open(how=attributes((5, 20, 5, 5)))
     three.put(b"large")
     one.close()
-    (ring,) = parted(nodes, (1, 2, 3))
+    (ring,) = split(nodes, (1, 2, 3))
     assert ring.agree()
     assert one.status().usage.area_sizes == (10, 20, 10, 10)
     assert read_all(three) == [b"large", b"small"]
 
 
-def test_what_is_unlinked_does_not_come_back(nodes: list[Node]) -> None:
-    one, two = Program(nodes[0]), Program(nodes[1])
+def test_unlinked_queue_returns_only_if_another_partition_used_it(nodes: list[Node]) -> None:
+    one, two = FakeClient(nodes[0]), FakeClient(nodes[1])
     for number, name in enumerate((b"old", b"used"), 1):
         one.open(number, name)
         one.put(b"before", name)
         one.close(number)
-    parted(nodes, (1,), (2, 3))
+    split(nodes, (1,), (2, 3))
     for name in (b"old", b"used"):
         assert one.about(MsgRequest.QUEUE_UNLINK, name) == OK
     two.put(b"after", b"used")
-    (ring,) = parted(nodes, (1, 2, 3))
+    (ring,) = split(nodes, (1, 2, 3))
     assert ring.agree()
     assert one.status(b"used").usage.messages[1] == 2
     assert one.about(MsgRequest.STATUS_GET, b"old") == CsError.NOT_EXIST
 
 
-def test_a_node_that_was_away_does_not_bring_back_what_was_read(nodes: list[Node]) -> None:
-    one, three = Program(nodes[0]), Program(nodes[2])
+def test_returning_node_does_not_bring_back_read_messages(nodes: list[Node]) -> None:
+    one, three = FakeClient(nodes[0]), FakeClient(nodes[2])
     one.open()
     for number in range(5):
         one.put(b"%d" % number)
-    parted(nodes, (1, 2), (3,))
+    split(nodes, (1, 2), (3,))
     assert len(read_all(one)) == 5
     three.put(b"new")
-    (ring,) = parted(nodes, (1, 2, 3))
+    (ring,) = split(nodes, (1, 2, 3))
     assert ring.agree()
     assert read_all(one) == [b"new"]
 
 
-def test_a_restarted_node_does_not_drop_messages_of_its_earlier_life(nodes: list[Node]) -> None:
-    one, two = Program(nodes[0]), Program(nodes[1])
+def test_restarted_node_does_not_drop_messages_of_its_earlier_incarnation(nodes: list[Node]) -> None:
+    one, two = FakeClient(nodes[0]), FakeClient(nodes[1])
     two.open()
     one.put(b"a")
     fresh = Node(1, now=9.0)
-    parted([fresh, *nodes[1:]], (1,), (2, 3))
-    again = Program(fresh)
+    split([fresh, *nodes[1:]], (1,), (2, 3))
+    again = FakeClient(fresh)
     again.open(1, b"other")
     again.put(b"x", b"other")
-    (ring,) = parted([fresh, *nodes[1:]], (1, 2, 3))
+    (ring,) = split([fresh, *nodes[1:]], (1, 2, 3))
     assert ring.agree()
     assert read_all(two) == [b"a"]
     assert read_all(again) == [b"x"]
 
 
-def test_parting_again_while_messages_are_on_their_way(nodes: list[Node]) -> None:
-    two, three = Program(nodes[1]), Program(nodes[2])
+def test_partition_during_a_content_transfer_loses_nothing(nodes: list[Node]) -> None:
+    two, three = FakeClient(nodes[1]), FakeClient(nodes[2])
     two.open()
     for number in range(10):
         two.put(bytes([65 + number]) * 90)
@@ -192,12 +194,12 @@ def test_parting_again_while_messages_are_on_their_way(nodes: list[Node]) -> Non
         node.context.room = 1
     ring.synchronise_only()
     assert fresh.waiting()[0] == b"(not here)"
-    everybody = [fresh, *nodes[1:]]
-    alone, others = parted(everybody, (1,), (2, 3))
+    all_nodes = [fresh, *nodes[1:]]
+    alone, others = split(all_nodes, (1,), (2, 3))
     assert alone.agree()
     assert fresh.waiting() == []
-    assert Program(fresh).put(b"new") == OK
-    (ring,) = parted(everybody, (1, 2, 3))
+    assert FakeClient(fresh).put(b"new") == OK
+    (ring,) = split(all_nodes, (1, 2, 3))
     assert ring.agree()
     assert fresh.waiting() == [*(bytes([65 + n]) * 90 for n in range(10)), b"new"]
     assert others
@@ -205,8 +207,9 @@ def test_parting_again_while_messages_are_on_their_way(nodes: list[Node]) -> Non
     assert three.put(b"x") == OK
 
 
-def test_a_question_that_a_dead_reader_took_is_answered_by_the_next(nodes: list[Node]) -> None:
-    one, two, three, other = Program(nodes[0], 7), Program(nodes[1]), Program(nodes[2]), Program(nodes[0], 7)
+def test_request_taken_by_a_dead_reader_is_answered_by_the_next(nodes: list[Node]) -> None:
+    one, other = FakeClient(nodes[0], 7), FakeClient(nodes[0], 7)
+    two, three = map(FakeClient, nodes[1:])
     three.open()
     ask = send_request(b"how?", call=MsgRequest.SEND_RECEIVE, timeout=60 * SECOND)
     ticket = msg.MSG_RECEIVED_RESPONSE.unpack(one.call(ask)).ticket
@@ -220,18 +223,18 @@ def test_a_question_that_a_dead_reader_took_is_answered_by_the_next(nodes: list[
     assert [received(answer) for answer in other.answers()] == [(OK, b"so")]
 
 
-def test_groups_of_both_sides(nodes: list[Node]) -> None:
-    one, two = Program(nodes[0]), Program(nodes[1])
+def test_merge_unites_the_members_of_a_group(nodes: list[Node]) -> None:
+    one, two = FakeClient(nodes[0]), FakeClient(nodes[1])
     for number, name in enumerate((b"a", b"b", b"c"), 1):
         one.open(number, name)
     one.group()
     one.insert(b"a")
     one.track(2)
-    parted(nodes, (1,), (2, 3))
+    split(nodes, (1,), (2, 3))
     one.insert(b"b")
     two.insert(b"c")
     two.group(MsgPolicy.BROADCAST, b"h")
-    (ring,) = parted(nodes, (1, 2, 3))
+    (ring,) = split(nodes, (1, 2, 3))
     assert ring.agree()
     group = nodes[0].msg.table.groups[b"g"]
     assert sorted(queue.name for queue in group.queues) == [b"a", b"b", b"c"]
@@ -239,96 +242,97 @@ def test_groups_of_both_sides(nodes: list[Node]) -> None:
     assert msg.MSG_GROUP_CHANGED_NOTICE.unpack(changed[-1]).member_count == 3
 
 
-def test_copies_that_were_read_in_one_queue_stay_in_the_other(nodes: list[Node]) -> None:
-    one, two = Program(nodes[0]), Program(nodes[1])
+def test_broadcast_copy_read_in_one_queue_stays_in_the_other(nodes: list[Node]) -> None:
+    one, two = FakeClient(nodes[0]), FakeClient(nodes[1])
     one.open(1, b"a")
     two.open(1, b"b")
     one.group(MsgPolicy.BROADCAST)
     one.insert(b"a")
     one.insert(b"b")
     assert one.put(b"x", b"g") == OK
-    parted(nodes, (1,), (2, 3))
+    split(nodes, (1,), (2, 3))
     assert read_all(one) == [b"x"]
-    (ring,) = parted(nodes, (1, 2, 3))
+    (ring,) = split(nodes, (1, 2, 3))
     assert ring.agree()
     assert (read_all(one), read_all(two)) == ([], [b"x"])
 
 
-def test_a_queue_stays_without_its_reader_for_as_long_as_it_was_made_for(nodes: list[Node]) -> None:
-    one = Program(nodes[0])
+def test_retention_time_keeps_running_across_a_membership_change(nodes: list[Node]) -> None:
+    one = FakeClient(nodes[0])
     one.open(how=attributes(retention=10 * SECOND, flags=0))
     one.close()
     assert nodes[0].ring
     nodes[0].ring.pass_time(6)
     ring = Ring(*nodes[1:])
     ring.pass_time(3)
-    two = Program(nodes[1])
+    two = FakeClient(nodes[1])
     assert two.status().creation_flags == 0
     ring.pass_time(2)
     assert two.about(MsgRequest.STATUS_GET) == CsError.NOT_EXIST
 
 
-def test_each_message_is_announced_once(nodes: list[Node]) -> None:
-    one, two = Program(nodes[0]), Program(nodes[1])
+def test_each_message_is_notified_once_across_a_merge(nodes: list[Node]) -> None:
+    one, two = FakeClient(nodes[0]), FakeClient(nodes[1])
     two.open(flags=MsgOpenFlag.CREATE | MsgOpenFlag.RECEIVE_CALLBACK)
     one.put(b"a")
-    parted(nodes, (1,), (2, 3))
+    split(nodes, (1,), (2, 3))
     one.put(b"b")
-    (ring,) = parted(nodes, (1, 2, 3))
+    (ring,) = split(nodes, (1, 2, 3))
     assert ring.agree()
     assert len(two.notices(MsgNotice.RECEIVED)) == 2
 
 
-def test_messages_come_along_to_an_older_queue_of_that_name(nodes: list[Node]) -> None:
-    one, three = Program(nodes[0]), Program(nodes[2])
-    parted(nodes, (1,), (2, 3))
+def test_messages_move_to_the_older_queue_of_the_same_name(nodes: list[Node]) -> None:
+    one, three = FakeClient(nodes[0]), FakeClient(nodes[2])
+    split(nodes, (1,), (2, 3))
     one.open()
     one.close()
     three.open()
     three.put(b"a")
-    (ring,) = parted(nodes, (1, 2, 3))
+    (ring,) = split(nodes, (1, 2, 3))
     assert ring.agree()
     assert nodes[0].waiting() == [b"a"]
 
 
-def test_a_queue_that_has_become_one_with_another_is_not_taken_for_unlinked() -> None:
+def test_merged_queue_is_not_mistaken_for_an_unlinked_one() -> None:
     nodes = [Node(nodeid) for nodeid in (1, 2, 3, 4)]
-    one, two, _, four = map(Program, nodes)
-    parted(nodes, (1,), (2, 3, 4))
-    for program in (one, two):
-        program.open()
-        program.close()
+    one, two, _, four = map(FakeClient, nodes)
+    split(nodes, (1,), (2, 3, 4))
+    for client in (one, two):
+        client.open()
+        client.close()
         nodes[1].context.pass_time(1)
-    parted(nodes, (2, 3), (4,))
+    split(nodes, (2, 3), (4,))
     assert (four.put(b"c"), two.put(b"d")) == (OK, OK)
-    parted(nodes, (1, 2), (3, 4))
-    (ring,) = parted(nodes, (1, 2, 3, 4))
+    split(nodes, (1, 2), (3, 4))
+    (ring,) = split(nodes, (1, 2, 3, 4))
     assert ring.agree()
     assert sorted(nodes[0].waiting()) == [b"c", b"d"]
 
 
-def test_what_is_read_from_a_queue_that_has_become_one_with_another_elsewhere_is_gone(
+def test_message_read_from_a_queue_merged_elsewhere_is_removed(
     nodes: list[Node],
 ) -> None:
-    one, three = Program(nodes[0]), Program(nodes[2])
-    parted(nodes, (1,), (2, 3))
+    one, three = FakeClient(nodes[0]), FakeClient(nodes[2])
+    split(nodes, (1,), (2, 3))
     one.open()
     one.close()
     three.open()
     three.put(b"m")
-    parted(nodes, (1, 2), (3,))
+    split(nodes, (1, 2), (3,))
     assert read_all(three) == [b"m"]
-    (ring,) = parted(nodes, (1, 2, 3))
+    (ring,) = split(nodes, (1, 2, 3))
     assert ring.agree()
     assert read_all(three) == []
 
 
 @pytest.mark.parametrize(("in_time", "kept"), [(3, True), (1, False)])
-def test_a_message_without_room_when_the_ring_breaks_is_where_its_sender_was_told(
+def test_message_to_a_full_queue_during_a_ring_break_matches_its_senders_result(
     nodes: list[Node], in_time: int, kept: bool
 ) -> None:
-    """One node gets it before the ring breaks, and has no room; for the others there is no limit then."""
-    one, two = Program(nodes[0]), Program(nodes[1])
+    """One node delivers the message before the ring breaks and refuses it; the others accept it afterwards.
+    """
+    one, two = FakeClient(nodes[0]), FakeClient(nodes[1])
     two.open()
     one.put(b"a" * 900)
     one.answers()
@@ -339,40 +343,49 @@ def test_a_message_without_room_when_the_ring_breaks_is_where_its_sender_was_tol
             ring_id = RingId(1, Ring.last + 4)
             node.msg.configuration(Configuration(True, (node.nodeid,), (), (), ring_id))
         node.deliver(1, message)
-    parted(nodes, (in_time,), tuple({1, 2, 3} - {in_time}))
+    split(nodes, (in_time,), tuple({1, 2, 3} - {in_time}))
     (answer,) = one.answers()
     assert CsError(RESPONSE_HEADER.unpack(answer).error) == (OK if kept else CsError.QUEUE_FULL)
     for _ in range(2):
-        (ring,) = parted(nodes, (1, 2, 3))
+        (ring,) = split(nodes, (1, 2, 3))
         assert ring.agree()
         assert nodes[2].waiting() == [b"a" * 900, *[b"b" * 200] * kept]
-        parted(nodes, (in_time,), tuple({1, 2, 3} - {in_time}))
+        split(nodes, (in_time,), tuple({1, 2, 3} - {in_time}))
     assert two.get() == (OK, b"a" * 900)
     assert two.get()[0] == (OK if kept else CsError.TIMEOUT)
-    (ring,) = parted(nodes, (1, 2, 3))
+    (ring,) = split(nodes, (1, 2, 3))
     assert ring.agree()
     assert nodes[2].waiting() == []
 
 
-def side(nodeid, *, saw, counts=True):
-    found = Side(Version(0, frozenset({nodeid}), []))
-    found.counts, found.lives = counts, {1: (Seen(1, saw),)}
-    return found
+def partition(nodeid, *, applied):
+    """Return a one-node partition that has applied node 1's first operations. Node 2 is authoritative."""
+    entry = AppliedEntry(1, SerialRange(1, applied), ended=True)
+    return Partition(frozenset({nodeid}), [entry], sources=frozenset({2}))
 
 
-def test_a_durable_message_that_those_who_count_have_refused_is_not_taken_for_stored() -> None:
-    """Its sender's node had it in the transitional configuration, where there is room for all."""
-    others = side(2, saw=7)
+def test_durable_message_refused_by_the_authoritative_partition_is_not_committed() -> None:
+    """The sender's node accepted the message in the transitional configuration, where no limit applies."""
+    others = partition(2, applied=7)
     others.refused[Key(1, 7)] = None
-    merger = Merger([side(1, saw=7, counts=False), others], Table(), 1, 0.0, FOLLOWS_UNIONS)
-    assert merger.counting_saw(1, 6)
-    assert not merger.counting_saw(1, 7)
+    merger = Merger([partition(1, applied=7), others], Table(), 1, 0.0)
+    assert merger.authority_applied(1, 6)
+    assert not merger.authority_applied(1, 7)
 
 
-def test_a_durable_message_that_was_dropped_with_a_part_is_remembered_as_refused() -> None:
-    """Its sender may come later, and all have seen what one of them has."""
-    dropped, table = side(3, saw=7, counts=False), Table()
+def test_durable_message_discarded_in_a_merge_is_remembered_as_refused() -> None:
+    """The sender may rejoin later, when the merged version vector already covers its message."""
+    dropped, table = partition(3, applied=7), Table()
     dropped.messages[Key(1, 1), 0].append(HEAD.pack(6, 1, 20) + HEAD.pack(7, 1, 20))
-    dropped.be_silent_of([Key(1, 1)])
-    Merger([side(2, saw=6), dropped], table, 2, 0.0, FOLLOWS_UNIONS).take_over()
+    dropped.discard_queues([Key(1, 1)])
+    Merger([partition(2, applied=6), dropped], table, 2, 0.0).install()
     assert list(table.refused) == [Key(1, 7)]
+
+
+@pytest.mark.parametrize(("version", "refused"), [(0, [2]), (1, [2]), (2, [2]), (3, []), (4, [])])
+def test_peer_with_an_older_protocol_version_is_refused(version: int, refused: list[int]) -> None:
+    node = Node(1)
+    ring = Ring(node, Node(2), synchronise=False)
+    node.deliver(2, pack_state(exec_id(SERVICE, Function.STATE), State(ring.seq, version, 0, Origin(0, 2))))
+    assert node.context.outdated == refused
+    assert (2 in node.msg._sync._exchange.heard) == (not refused)

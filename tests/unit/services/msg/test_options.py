@@ -1,4 +1,4 @@
-"""What section msg of corosync.conf changes."""
+"""The settings in section msg of corosync.conf."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from aisexec_ipc.layouts.msg import MsgLimit, MsgRequest
 from aisexec_ipc.layouts.sa import pack_name
 from tests.unit.services.msg.support import (
     SECOND,
+    FakeClient,
     Node,
-    Program,
     Ring,
     attributes,
     get_request,
     pack,
-    parted,
     received,
     send_request,
+    split,
     wait_request,
 )
 
@@ -40,9 +40,9 @@ def nodes_with(**keys: Any) -> list[Node]:
     return nodes
 
 
-def test_a_message_that_is_gone_before_its_reader_has_it() -> None:
+def test_removal_first_removes_a_message_before_delivering_it() -> None:
     nodes = nodes_with(removal=text("first"))
-    one, other = Program(nodes[0], 7), Program(nodes[0], 7)
+    one, other = FakeClient(nodes[0], 7), FakeClient(nodes[0], 7)
     one.open()
     one.put(b"a")
     one.answers()
@@ -58,9 +58,9 @@ def test_a_message_that_is_gone_before_its_reader_has_it() -> None:
     assert [received(answer) for answer in other.answers()] == [(OK, b"b")]
 
 
-def test_the_answer_is_not_lost_with_the_ring() -> None:
+def test_held_response_survives_a_membership_change() -> None:
     nodes = nodes_with(removal=text("first"))
-    one = Program(nodes[0])
+    one = FakeClient(nodes[0])
     one.open()
     one.put(b"a")
     one.answers()
@@ -73,9 +73,9 @@ def test_the_answer_is_not_lost_with_the_ring() -> None:
 
 @pytest.mark.parametrize("has_ticket", [False, True])
 @pytest.mark.parametrize("comes", [b"b", b""])
-def test_a_call_waits_on_whose_message_another_part_has_read(has_ticket: bool, comes: bytes) -> None:
+def test_get_keeps_waiting_if_another_partition_read_its_message(has_ticket: bool, comes: bytes) -> None:
     nodes = nodes_with(removal=text("first"))
-    one, waiter, two = Program(nodes[0], 7), Program(nodes[0], 7), Program(nodes[1])
+    one, waiter, two = FakeClient(nodes[0], 7), FakeClient(nodes[0], 7), FakeClient(nodes[1])
     one.open()
     get = get_request(timeout=60 * SECOND)
     if has_ticket:
@@ -87,7 +87,7 @@ def test_a_call_waits_on_whose_message_another_part_has_read(has_ticket: bool, c
     if not has_ticket:
         one.send(get)
     nodes[0].context.ordinary.clear()
-    parted(nodes, (2, 3))
+    split(nodes, (2, 3))
     nodes[1].context.pass_time(1)
     assert two.open() == OK
     assert two.get() == (OK, b"a")
@@ -104,13 +104,13 @@ def test_a_call_waits_on_whose_message_another_part_has_read(has_ticket: bool, c
 
 
 @pytest.mark.parametrize("how", [MsgRequest.GIVE_UP, MsgRequest.CANCEL])
-def test_a_call_that_is_interrupted_while_its_message_is_removed_does_not_wait_on(how: MsgRequest) -> None:
+def test_get_interrupted_during_its_removal_does_not_wait_again(how: MsgRequest) -> None:
     nodes = nodes_with(removal=text("first"))
-    one, waiter = Program(nodes[0], 7), Program(nodes[0], 7)
+    one, waiter = FakeClient(nodes[0], 7), FakeClient(nodes[0], 7)
     one.open()
     ticket = msg.MSG_RECEIVED_RESPONSE.unpack(one.call(get_request(timeout=60 * SECOND))).ticket
     waiter.send(wait_request(ticket))
-    Program(nodes[1]).send(send_request(b"a"))
+    FakeClient(nodes[1]).send(send_request(b"a"))
     assert nodes[0].ring
     nodes[0].ring.step()
     nodes[0].context.ordinary.clear()
@@ -121,21 +121,21 @@ def test_a_call_that_is_interrupted_while_its_message_is_removed_does_not_wait_o
     assert one.get() == (OK, b"a")
 
 
-def test_a_part_without_quorum_waits() -> None:
+def test_partition_without_quorum_waits() -> None:
     nodes = nodes_with(partition=text("wait"))
     for node in nodes:
         node.context.options = ExecutiveOptions(votequorum=True)
         node.context.quorate = True
         node.msg.quorum_changed()
-    one = Program(nodes[0])
+    one = FakeClient(nodes[0])
     assert one.open() == OK
-    parted(nodes, (1,), (2, 3))
+    split(nodes, (1,), (2, 3))
     nodes[0].context.quorate = False
     nodes[0].msg.quorum_changed()
     one.answers()
     one.send(pack(msg.MSG_QUEUE_REQUEST, MsgRequest.QUEUE_CLOSE, 1))
     assert not one.answers()
-    (ring,) = parted(nodes, (1, 2, 3))
+    (ring,) = split(nodes, (1, 2, 3))
     nodes[0].context.quorate = True
     nodes[0].msg.quorum_changed()
     ring.run()
@@ -143,11 +143,11 @@ def test_a_part_without_quorum_waits() -> None:
     assert ring.agree()
 
 
-def test_a_reload_ends_the_waiting() -> None:
+def test_reload_to_partition_go_ends_the_wait_for_quorum() -> None:
     nodes = nodes_with(partition=text("wait"))
     options = nodes[0].context.options = ExecutiveOptions(votequorum=True)
     nodes[0].msg.quorum_changed()
-    one = Program(nodes[0])
+    one = FakeClient(nodes[0])
     one.send(pack(msg.MSG_NAME_REQUEST, MsgRequest.PURGE, pack_name(b"q")))
     assert not one.answers()
     nodes[0].context.map.set("msg.partition", text("go"))
@@ -157,17 +157,17 @@ def test_a_reload_ends_the_waiting() -> None:
     assert len(one.answers()) == 1
 
 
-def test_limits() -> None:
+def test_configured_limits_are_enforced_and_reported() -> None:
     nodes = nodes_with(
         queues=u32(1), groups=u32(1), message_bytes=u32(5), area_bytes=u32(100), queue_bytes=u32(150),
         messages=u32(2), opens=u32(1), bytes=u32(12),
     )  # fmt: skip
-    one = Program(nodes[0])
+    one = FakeClient(nodes[0])
     assert one.open(how=attributes((101, 0, 0, 0))) == CsError.TOO_BIG
     assert one.open(how=attributes((60, 60, 60, 0))) == CsError.TOO_BIG
     assert one.open(how=attributes((50, 50, 50, 0))) == OK
     assert one.open(2, b"r", how=attributes((1, 1, 1, 1))) == CsError.NO_RESOURCES
-    assert Program(nodes[0]).open(1, b"r", how=attributes((1, 1, 1, 1))) == CsError.NO_RESOURCES
+    assert FakeClient(nodes[0]).open(1, b"r", how=attributes((1, 1, 1, 1))) == CsError.NO_RESOURCES
     assert [one.put(bytes(6)), one.put(bytes(5)), one.put(b""), one.put(b"")] == [
         CsError.TOO_BIG, OK, OK, CsError.QUEUE_FULL,
     ]  # fmt: skip
@@ -181,5 +181,5 @@ def test_limits() -> None:
     assert [limit(number) for number in (*MsgLimit, 8)] == [100, 150, 1, 1, 256, 5, 5, 0]
 
 
-def test_one_program_can_have_all_queues_that_there_may_be() -> None:
+def test_default_limits_let_one_client_open_every_queue() -> None:
     assert Limits().opens >= Limits().queues

@@ -1,4 +1,4 @@
-"""What programs get of queues, on nodes that stay together."""
+"""Queues as clients see them while the membership is stable."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from aisexec_ipc.layouts.msg import MsgNotice, MsgOpenFlag, MsgRequest
 from aisexec_ipc.layouts.sa import pack_name
 from tests.unit.services.msg.support import (
     SECOND,
+    FakeClient,
     Node,
-    Program,
     Ring,
     attributes,
     get_request,
@@ -32,8 +32,8 @@ def ring() -> Ring:
     return Ring(Node(1), Node(2), Node(3))
 
 
-def test_a_message_waits_for_its_reader(ring: Ring) -> None:
-    one, two = (Program(node) for node in ring.nodes[:2])
+def test_message_stays_queued_until_it_is_read(ring: Ring) -> None:
+    one, two = (FakeClient(node) for node in ring.nodes[:2])
     assert one.put(b"a") == CsError.NOT_EXIST
     assert one.open() == OK
     assert [two.put(b"a"), one.put(b"b")] == [OK, OK]
@@ -43,18 +43,18 @@ def test_a_message_waits_for_its_reader(ring: Ring) -> None:
     assert ring.nodes[2].waiting() == []
 
 
-def test_the_highest_priority_first(ring: Ring) -> None:
-    one = Program(ring.nodes[0])
+def test_highest_priority_is_read_first(ring: Ring) -> None:
+    one = FakeClient(ring.nodes[0])
     one.open()
     for priority in (2, 0, 1, 0):
         one.put(b"%d" % priority, priority=priority)
     assert [one.get()[1] for _ in range(4)] == [b"0", b"0", b"1", b"2"]
-    assert one.put(b"", priority=3) == CsError.QUEUE_FULL, "its area has no size"
+    assert one.put(b"", priority=3) == CsError.QUEUE_FULL, "this priority's area has size 0"
     assert one.put(b"", priority=4) == CsError.INVALID_PARAM
 
 
-def test_one_reader_in_the_cluster(ring: Ring) -> None:
-    one, two = (Program(node) for node in ring.nodes[:2])
+def test_queue_has_one_reader_in_the_cluster(ring: Ring) -> None:
+    one, two = (FakeClient(node) for node in ring.nodes[:2])
     one.open()
     assert [two.open(), two.open(flags=0)] == [CsError.BUSY, CsError.BUSY]
     one.put(b"a")
@@ -70,15 +70,15 @@ def test_one_reader_in_the_cluster(ring: Ring) -> None:
     assert ring.agree()
 
 
-def test_who_waits_gets_it_on_another_connection(ring: Ring) -> None:
-    one, other = Program(ring.nodes[0], 7), Program(ring.nodes[0], 7)
+def test_waiting_get_is_answered_on_a_second_connection(ring: Ring) -> None:
+    one, other = FakeClient(ring.nodes[0], 7), FakeClient(ring.nodes[0], 7)
     one.open()
     ticket = msg.MSG_RECEIVED_RESPONSE.unpack(one.call(get_request(timeout=SECOND))).ticket
     assert ticket
-    stranger = Program(ring.nodes[0], 8)
-    assert received(stranger.call(wait_request(ticket)))[0] == CsError.NOT_EXIST
+    unrelated = FakeClient(ring.nodes[0], 8)
+    assert received(unrelated.call(wait_request(ticket)))[0] == CsError.NOT_EXIST
     other.send(wait_request(ticket))
-    Program(ring.nodes[1]).put(b"a")
+    FakeClient(ring.nodes[1]).put(b"a")
     assert [received(answer) for answer in other.answers()] == [(OK, b"a")]
     ticket = msg.MSG_RECEIVED_RESPONSE.unpack(one.call(get_request(timeout=SECOND))).ticket
     other.send(wait_request(ticket))
@@ -91,8 +91,8 @@ def test_who_waits_gets_it_on_another_connection(ring: Ring) -> None:
     assert [received(answer) for answer in other.answers()] == [(CsError.INTERRUPT, b"")]
 
 
-def test_who_never_asks_for_the_outcome_leaves_nothing(ring: Ring) -> None:
-    one = Program(ring.nodes[0])
+def test_unclaimed_tickets_are_limited_and_freed_on_exit(ring: Ring) -> None:
+    one = FakeClient(ring.nodes[0])
     one.open()
     answers = [
         msg.MSG_RECEIVED_RESPONSE.unpack(one.call(get_request(timeout=1))) for _ in range(MSG_CALLS_MAX + 1)
@@ -105,15 +105,16 @@ def test_who_never_asks_for_the_outcome_leaves_nothing(ring: Ring) -> None:
     assert len(ring.nodes[0].msg.calls._tickets) == 0
 
 
-def test_who_was_interrupted_gives_up(ring: Ring) -> None:
-    """Then he knows whether he has got a message: without it one would go to nobody."""
-    one, other = Program(ring.nodes[0], 7), Program(ring.nodes[0], 7)
+def test_interrupted_client_cancels_its_wait(ring: Ring) -> None:
+    """Without the cancellation, the next message would be taken for a call that no longer waits."""
+    one, other = FakeClient(ring.nodes[0], 7), FakeClient(ring.nodes[0], 7)
     one.open()
     for asked_before in (True, False):
         ticket = msg.MSG_RECEIVED_RESPONSE.unpack(one.call(get_request(timeout=SECOND))).ticket
         if asked_before:
             other.send(wait_request(ticket))
-        assert Program(ring.nodes[0], 8).error(wait_request(ticket, MsgRequest.GIVE_UP)) == CsError.NOT_EXIST
+        unrelated = FakeClient(ring.nodes[0], 8)
+        assert unrelated.error(wait_request(ticket, MsgRequest.GIVE_UP)) == CsError.NOT_EXIST
         assert one.error(wait_request(ticket, MsgRequest.GIVE_UP)) == OK
         one.put(b"for the next one")
         if not asked_before:
@@ -124,8 +125,8 @@ def test_who_was_interrupted_gives_up(ring: Ring) -> None:
         assert one.get() == (OK, b"for the next one")
 
 
-def test_a_message_that_does_not_fit_the_buffer_stays(ring: Ring) -> None:
-    one = Program(ring.nodes[0])
+def test_message_too_long_for_the_buffer_stays_queued(ring: Ring) -> None:
+    one = FakeClient(ring.nodes[0])
     one.open()
     one.put(b"12345")
     answer = msg.MSG_RECEIVED_RESPONSE.unpack(one.call(get_request(room=4)))
@@ -133,8 +134,8 @@ def test_a_message_that_does_not_fit_the_buffer_stays(ring: Ring) -> None:
     assert one.get(room=5) == (OK, b"12345")
 
 
-def test_a_full_queue(ring: Ring) -> None:
-    one = Program(ring.nodes[0])
+def test_full_queue_refuses_messages_until_one_is_read(ring: Ring) -> None:
+    one = FakeClient(ring.nodes[0])
     one.open()
     assert [one.put(bytes(600)), one.put(bytes(600)), one.put(bytes(400))] == [OK, CsError.QUEUE_FULL, OK]
     one.get()
@@ -142,8 +143,8 @@ def test_a_full_queue(ring: Ring) -> None:
     assert one.put(bytes(600)) == OK
 
 
-def test_question_and_answer(ring: Ring) -> None:
-    one, two, other = Program(ring.nodes[0], 7), Program(ring.nodes[1]), Program(ring.nodes[0], 7)
+def test_request_gets_one_reply_or_times_out(ring: Ring) -> None:
+    one, two, other = FakeClient(ring.nodes[0], 7), FakeClient(ring.nodes[1]), FakeClient(ring.nodes[0], 7)
     two.open()
     ask = send_request(b"how?", call=MsgRequest.SEND_RECEIVE, room=10)
     ticket = msg.MSG_RECEIVED_RESPONSE.unpack(one.call(ask)).ticket
@@ -160,8 +161,8 @@ def test_question_and_answer(ring: Ring) -> None:
     assert two.error(reply_request(question.sender_id, b"late")) == CsError.NOT_EXIST
 
 
-def test_who_asked_hears_of_a_reply_that_is_too_long(ring: Ring) -> None:
-    one, two, other = Program(ring.nodes[0], 7), Program(ring.nodes[1]), Program(ring.nodes[0], 7)
+def test_both_clients_learn_that_a_reply_is_too_long(ring: Ring) -> None:
+    one, two, other = FakeClient(ring.nodes[0], 7), FakeClient(ring.nodes[1]), FakeClient(ring.nodes[0], 7)
     two.open()
     ask = send_request(b"how?", call=MsgRequest.SEND_RECEIVE, room=10)
     other.send(wait_request(msg.MSG_RECEIVED_RESPONSE.unpack(one.call(ask)).ticket))
@@ -173,8 +174,8 @@ def test_who_asked_hears_of_a_reply_that_is_too_long(ring: Ring) -> None:
     assert ring.agree()
 
 
-def test_who_wants_no_event_is_told_at_once_what_cannot_arrive(ring: Ring) -> None:
-    one, two = (Program(node) for node in ring.nodes[:2])
+def test_async_send_without_notification_fails_at_once_if_it_cannot_succeed(ring: Ring) -> None:
+    one, two = (FakeClient(node) for node in ring.nodes[:2])
     call = MsgRequest.SEND_ASYNC
     one.open()
     one.group(name=b"empty")
@@ -184,15 +185,15 @@ def test_who_wants_no_event_is_told_at_once_what_cannot_arrive(ring: Ring) -> No
     two.send(send_request(b"b", call=call))
     two.send(send_request(b"b", b"nobody", call=call))
     assert [RESPONSE_HEADER.unpack(answer).error for answer in two.answers()] == [OK, CsError.NOT_EXIST]
-    stranger = reply_request(12345, b"so", call=MsgRequest.REPLY_ASYNC)
-    assert two.error(stranger) == CsError.NOT_EXIST
-    assert two.put(b"a", b"empty", call=call, flags=1) == OK, "an event tells"
+    unrelated = reply_request(12345, b"so", call=MsgRequest.REPLY_ASYNC)
+    assert two.error(unrelated) == CsError.NOT_EXIST
+    assert two.put(b"a", b"empty", call=call, flags=1) == OK, "a notification reports the error"
     (event,) = two.notices(MsgNotice.DELIVERED)
     assert RESPONSE_HEADER.unpack(event).error == CsError.QUEUE_NOT_AVAILABLE
 
 
-def test_a_queue_that_its_program_is_opening_can_be_sent_to(ring: Ring) -> None:
-    one = Program(ring.nodes[0])
+def test_client_can_send_to_a_queue_that_it_is_still_opening(ring: Ring) -> None:
+    one = FakeClient(ring.nodes[0])
     opening = (1, attributes(), MsgOpenFlag.CREATE, pack_name(b"q"))
     one.send(pack(msg.MSG_OPEN_REQUEST, MsgRequest.QUEUE_OPEN_ASYNC, *opening))
     one.send(send_request(b"a", call=MsgRequest.SEND_ASYNC))
@@ -200,13 +201,13 @@ def test_a_queue_that_its_program_is_opening_can_be_sent_to(ring: Ring) -> None:
     assert one.get() == (OK, b"a")
 
 
-def test_events_come_before_the_answers_of_later_calls(ring: Ring) -> None:
-    one = Program(ring.nodes[0])
+def test_notifications_precede_the_responses_to_later_calls(ring: Ring) -> None:
+    one = FakeClient(ring.nodes[0])
     one.open(flags=MsgOpenFlag.CREATE | MsgOpenFlag.RECEIVE_CALLBACK)
     one.send(send_request(b"a", call=MsgRequest.SEND_ASYNC, invocation=5, flags=1))
     assert len(one.answers()) == 1
     one.send(get_request())
-    assert not one.answers(), "it is behind the message"
+    assert not one.answers(), "the get waits for the send"
     ring.run()
     assert [received(answer) for answer in one.answers()] == [(OK, b"a")]
     assert [
@@ -215,8 +216,8 @@ def test_events_come_before_the_answers_of_later_calls(ring: Ring) -> None:
     assert len(one.notices(MsgNotice.RECEIVED)) == 1
 
 
-def test_a_queue_without_its_name_goes_with_its_close(ring: Ring) -> None:
-    one, two = (Program(node) for node in ring.nodes[:2])
+def test_unlinked_queue_is_deleted_when_closed(ring: Ring) -> None:
+    one, two = (FakeClient(node) for node in ring.nodes[:2])
     one.open()
     one.put(b"a")
     assert two.about(MsgRequest.QUEUE_UNLINK) == OK
@@ -228,8 +229,8 @@ def test_a_queue_without_its_name_goes_with_its_close(ring: Ring) -> None:
     assert ring.agree()
 
 
-def test_the_status(ring: Ring) -> None:
-    one = Program(ring.nodes[0])
+def test_status_reports_usage_and_close_time(ring: Ring) -> None:
+    one = FakeClient(ring.nodes[0])
     one.open()
     one.put(b"123", priority=0)
     usage = one.status().usage

@@ -1,4 +1,4 @@
-"""Parts that have each made a queue of the same name meet in any order."""
+"""Partitions that each created a queue of the same name merge in random order."""
 
 import random
 
@@ -6,19 +6,19 @@ import pytest
 
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import MsgNotice, MsgOpenFlag
-from tests.unit.services.msg.support import Node, Program, Ring, parted
+from tests.unit.services.msg.support import FakeClient, Node, Ring, split
 
 
-class Meetings:
+class RandomMerges:
     def __init__(self, seed):
         self.chance = random.Random(seed)
         self.nodes = [Node(nodeid) for nodeid in range(1, 4 + seed % 3)]
-        self.programs = {node: Program(node) for node in self.nodes}
+        self.programs = {node: FakeClient(node) for node in self.nodes}
         self.sent = {node: set() for node in self.nodes}
         self.read = {node: set() for node in self.nodes}
-        """What each has heard of, by way of any others."""
+        """The reads that each node knows of, directly or through merges."""
         self.announced = {}
-        """For those that have it open: events that they have not read a message for."""
+        """For each node with an open queue, the notifications that no read has followed yet."""
         self.steps = []
         for node in self.nodes:
             Ring(node)
@@ -34,7 +34,7 @@ class Meetings:
         side = {node.nodeid: self.chance.randrange(3) for node in self.nodes}
         parts = [part for number in range(3) if (part := [n for n in side if side[n] == number])]
         self.steps.append(parts)
-        for ring in parted(self.nodes, *parts):
+        for ring in split(self.nodes, *parts):
             assert ring.agree(), self.steps
             for known in (self.sent, self.read):
                 union = set().union(*(known[node] for node in ring.nodes))
@@ -43,16 +43,16 @@ class Meetings:
     def put(self, node):
         data = b"%d" % len(self.steps)
         if self.programs[node].put(data) is CsError.OK:
-            self.tell(self.sent, node, data)
+            self.record(self.sent, node, data)
 
     def get(self, node):
         error, data = self.programs[node].get()
         if error is CsError.OK:
             self.announced[node] -= 1
             node.ring.pass_time(0.01)
-            self.tell(self.read, node, data)
+            self.record(self.read, node, data)
 
-    def tell(self, known, node, data):
+    def record(self, known, node, data):
         self.steps.append(("sent" if known is self.sent else "read", node.nodeid, data))
         for member in node.ring.nodes:
             known[member].add(data)
@@ -78,8 +78,8 @@ class Meetings:
 
 
 @pytest.mark.parametrize("first", range(0, 120, 40))
-def test_each_part_has_what_it_knows_to_be_unread(first):
+def test_each_partition_holds_exactly_the_messages_it_knows_as_unread(first):
     for seed in range(first, first + 40):
-        meetings = Meetings(seed)
+        merges = RandomMerges(seed)
         for _ in range(40):
-            meetings.step()
+            merges.step()

@@ -1,4 +1,7 @@
-"""Durable queues: what outlives a power cut, and who waits until it does (aisexec.services.durable)."""
+"""Persistence of durable queues: write changes to the journal, and delay answers until they are committed.
+
+Replication and commit of the journal are the job of aisexec.services.durable.
+"""
 
 from __future__ import annotations
 
@@ -25,38 +28,38 @@ from aisexec.services.serials import Key
 from aisexec_ipc.layout import Buffer
 
 UNDECIDED: Final = 2**63
-"""Position of a change that may not stay."""
+"""Stands in for the journal position of a change that the next merge may discard."""
 
 IDENT: Final = slice(STORED_IDENT_AT, STORED_IDENT_AT + IDENT_SIZE)
 
 Answer = Callable[[bool], None]
-"""Its argument: what was done is lost, or nobody can know."""
+"""Answers a client. The argument is True if the change was lost or its fate is unknown."""
 
 
 class Waiting(NamedTuple):
-    """An answer that is given when a change is there for good."""
+    """An answer that is delayed until the journal position `position` is committed."""
 
     position: int
     serial: int
-    """Of this node's operation."""
+    """Serial number of the local operation that made the change."""
     answer: Answer
 
 
 class WrittenArea:
-    """What the journal has of one priority."""
+    """The messages of one priority of a queue, as the journal has them."""
 
     __slots__ = ("first", "items", "place")
 
     def __init__(self, first: int = 0, items: Iterable[bytes] = (), place: int = 0) -> None:
         self.first = first
-        """Number of the first message, ..."""
+        """Journal record number of the first message."""
         self.items = deque(items)
         self.place = place
-        """... and its place in the queue."""
+        """Position of the first message in the queue."""
 
 
 class WrittenQueue:
-    """What it has of a queue."""
+    """A queue as the journal has it: its attributes and its messages."""
 
     __slots__ = ("areas", "head")
 
@@ -65,40 +68,44 @@ class WrittenQueue:
         self.areas = areas
 
 
-class Keeping:
-    """Of one node.  Owner of durable state."""
+class Persistence:
+    """Keeps the journal equal to the durable queues. Implements the durable service's `Owner`."""
 
     prefix: ClassVar[bytes] = PREFIX
 
     def __init__(self, context: Context, table: Table, service: Durable, serve: Callable[[], None]) -> None:
-        """serve: readers who wait for messages."""
+        """`serve` resumes waiting readers when durable state becomes writable."""
         self._context = context
         self._table = table
         self._service = service
         self._serve = serve
         self._written: dict[Key, WrittenQueue] = {}
         self._compared: set[Key] = set()
-        """Queues that have kept their places since the journal was told all of them."""
+        """Queues whose positions still match the journal's, so that they can be written incrementally."""
         self._waiting: deque[Waiting] = deque()
         self.changes = 0
-        """To durable queues, as far as they are carried out here."""
+        """Counts the changes to durable queues that this node has applied."""
         service.join(self)
 
-    # What programs may do.
+    # Admission of changes.
 
     def is_durable(self, name: bytes) -> bool:
-        """By the configuration."""
+        """Return whether the setting msg.durable matches this queue name."""
         patterns = self._context.map.text("msg.durable").replace(",", " ").split()
         shown = name.decode("utf-8", "surrogateescape")
         return any(fnmatchcase(shown, pattern) for pattern in patterns)
 
     @property
-    def goes_on(self) -> bool:
-        """At this place in the order of messages, changes count."""
+    def is_writable(self) -> bool:
+        """True if durable queues may change at this point in the total order."""
         return self._service.goes_on
 
+    def blocks(self, queue: Queue | None) -> bool:
+        """Return whether `queue` is durable and may not change now."""
+        return queue is not None and queue.durable and not self._service.goes_on
+
     def may_change(self) -> bool:
-        """Programs of this node, now?"""
+        """Return whether local clients may change durable queues now. If not writable, ask for a view."""
         if self._service.goes_on:
             return self._service.takes_changes
         self._service.want()
@@ -106,23 +113,23 @@ class Keeping:
 
     @property
     def sources(self) -> frozenset[int]:
-        """When nodes meet, what these have counts; empty: what all have."""
+        """The nodes whose durable queues win a merge. If the set is empty, all partitions count."""
         return self._service.sources
 
-    # Changes, in the total order.
+    # Changes, applied in the total order.
 
     def changed(self, queue: Queue) -> None:
-        """It is durable, or was."""
+        """Journal a change to a queue that is or was durable."""
         self.changes += 1
-        if self._table.breaking:
+        if not self._table.synchronised:
             return
         if self._service.journal is not None:
             self._write(queue)
         self._service.changed()
 
     def wait(self, serial: int, answer: Answer) -> None:
-        """Until all that has been done is there for good."""
-        decided = self._service.goes_on and not self._table.breaking
+        """Call `answer` as soon as all changes made so far are committed."""
+        decided = self._service.goes_on and self._table.synchronised
         position = self._service.position if decided else UNDECIDED
         if position <= self._service.stored:
             answer(False)
@@ -130,24 +137,27 @@ class Keeping:
             self._waiting.append(Waiting(position, serial, answer))
 
     def stop(self) -> None:
-        """The ring breaks: the nodes have to agree on what stays."""
+        """Mark uncommitted changes as undecided, because the membership is changing."""
         self._waiting = deque(entry._replace(position=UNDECIDED) for entry in self._waiting)
         self._compared.clear()
 
-    def give_up(self, saw: Callable[[int, int], bool]) -> None:
-        """What this node had does not count.  saw: have those whose state does carried out an operation?"""
+    def fail_discarded(self, applied: Callable[[int, int], bool]) -> None:
+        """Fail the waiting answers whose changes a merge has discarded.
+
+        `applied` returns whether an authoritative partition has applied an operation.
+        """
         waiting, self._waiting = self._waiting, deque()
         for entry in waiting:
-            if saw(self._context.nodeid, entry.serial):
+            if applied(self._context.nodeid, entry.serial):
                 self._waiting.append(entry)
             else:
-                entry.answer(True)  # they may have heard of it, and forgotten that with their power
+                entry.answer(True)  # unknown: they may have applied it and then lost power
 
-    # Owner.
+    # The durable service's Owner interface.
 
     @property
     def wants(self) -> bool:
-        """See Owner."""
+        """True if durable queues exist or are configured."""
         return bool(self._context.map.text("msg.durable")) or any(self._durable())
 
     def _durable(self) -> Iterator[Queue]:
@@ -155,19 +165,19 @@ class Keeping:
 
     @property
     def whole(self) -> bool:
-        """See Owner."""
+        """True if this node has the contents of all messages in durable queues."""
         if not self._table.absent:
             return True
         return all(
             content_of(item) for queue in self._durable() for area in queue.areas for item in area.messages
         )
 
-    def complete(self) -> None:
-        """Messages that were on their way are here."""
+    def on_contents_complete(self) -> None:
+        """Notify the durable service that all missing message contents have arrived."""
         self._service.progress()
 
     def load(self, entries: Mapping[bytes, Buffer]) -> None:
-        """See Owner."""
+        """Restore the queues from the journal at start-up."""
         for queue, firsts in load_queues(entries):
             areas = [
                 WrittenArea(first, area.messages) for first, area in zip(firsts, queue.areas, strict=True)
@@ -176,7 +186,7 @@ class Keeping:
             self._table.load(queue)
 
     def value_of(self, key: bytes) -> Buffer | None:
-        """See Owner."""
+        """Return the current value of a journal key, or None if the key was deleted."""
         parsed = parse_key(key)
         if not isinstance(parsed, MessageKey):
             written = self._written.get(parsed)
@@ -189,15 +199,15 @@ class Keeping:
         return area.items[index] if 0 <= index < len(area.items) else None
 
     def finish_batch(self) -> None:
-        """See Owner: nothing is put off."""
+        """Do nothing: changes to queues are journalled at once, not in batches."""
 
     def waited(self, since: float) -> None:
-        """See Owner."""
+        """Extend retention times by the period, starting at `since`, in which the queues were unavailable."""
         for queue in self._durable():
             queue.closed_at += self._context.now - max(since, queue.closed_at)
 
     def went_on(self) -> None:
-        """See Owner."""
+        """Give undecided changes a journal position and resume readers: durable state is writable again."""
         position = self._service.position
         self._waiting = deque(
             entry._replace(position=position) if entry.position == UNDECIDED else entry
@@ -206,29 +216,29 @@ class Keeping:
         self._serve()
 
     def stored(self) -> None:
-        """See Owner."""
+        """Send the answers whose changes are now committed."""
         waiting = self._waiting
         while waiting and waiting[0].position <= self._service.stored:
             waiting.popleft().answer(False)
 
     def compare(self) -> Iterator[None]:
-        """See Owner."""
+        """Bring the journal up to date with the queues, one queue in each step."""
         there = {queue.key: queue for queue in self._durable()}
         for key in self._written.keys() - there.keys():
-            self._forget(key)
+            self._delete(key)
             yield
         for queue in there.values():
             self._write(queue)
             yield
 
-    # The journal.
+    # Writing the journal.
 
     def _write(self, queue: Queue) -> None:
-        """What has changed of it."""
+        """Journal the difference between a queue and its last written state."""
         journal = self._service.journal
         assert journal is not None
         if not (queue.durable and queue.linked and queue.key in self._table.queues):
-            self._forget(queue.key)
+            self._delete(queue.key)
             return
         head, written = pack_head(queue), self._written.get(queue.key)
         if written is None:
@@ -245,7 +255,7 @@ class Keeping:
             self._write_area(queue.key, priority, area, written.areas[priority])
 
     def _write_area(self, queue: Key, priority: int, area: Area, written: WrittenArea) -> None:
-        """Messages keep their places: some have gone at the front, some have come behind."""
+        """Journal an area incrementally: delete messages from the front and append new ones."""
         journal = self._service.journal
         assert journal is not None
         while written.items and written.place < area.first:
@@ -261,7 +271,7 @@ class Keeping:
             journal.put(message_key(queue, priority, number), area.messages[index])
 
     def _compare(self, queue: Key, priority: int, area: Area, written: WrittenArea) -> WrittenArea:
-        """After nodes have met, any messages may be there, in any places."""
+        """Journal an area after a merge, which may have added or removed messages at any position."""
         journal = self._service.journal
         assert journal is not None
         first, old, new = written.first, written.items, area.messages
@@ -278,7 +288,7 @@ class Keeping:
             journal.delete(message_key(queue, priority, number))
         return result
 
-    def _forget(self, key: Key) -> None:
+    def _delete(self, key: Key) -> None:
         journal, written = self._service.journal, self._written.pop(key, None)
         assert journal is not None
         self._compared.discard(key)

@@ -1,12 +1,12 @@
-"""What a journal has of durable queues is what there is, whatever happens to them."""
+"""The journal always matches the durable queues, whatever happens to them."""
 
 import random
 from types import SimpleNamespace
 
 import pytest
 
-from aisexec.services.msg.keeping import Keeping
-from aisexec.services.msg.messages import MSG_STORED, MsgStored
+from aisexec.services.msg.items import MSG_STORED, MsgStored
+from aisexec.services.msg.persistence import Persistence
 from aisexec.services.msg.records import load_queues
 from aisexec.services.msg.table import Table
 from aisexec.services.serials import Key
@@ -14,7 +14,7 @@ from aisexec_ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgMessage, MsgOp
 
 
 class Service:
-    """Durable state that goes on, with a journal that is a dictionary."""
+    """A writable durable service whose journal is a dictionary."""
 
     goes_on, stored, position = True, 0, 0
 
@@ -50,8 +50,8 @@ def new_queue(table, name, serial):
     return queue
 
 
-def meet(draw, table):
-    """Nodes have met: some messages are gone, others have come between them, and all have new places."""
+def imitate_merge(draw, table):
+    """Imitate a merge: remove some messages, insert others, and renumber the positions."""
     for queue in table.queues.values():
         for area in queue.areas:
             kept = [item for item in area.messages if draw.random() < 0.8]
@@ -61,12 +61,12 @@ def meet(draw, table):
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_the_journal_has_what_there_is(seed):
+def test_journal_matches_the_queues_after_random_changes(seed):
     draw, table, service = random.Random(seed), Table(), Service()
-    keeping = Keeping(SimpleNamespace(nodeid=1), table, service, lambda: None)
+    persistence = Persistence(SimpleNamespace(nodeid=1), table, service, lambda: None)
     queues = [new_queue(table, name, serial) for serial, name in enumerate((b"a", b"b"), 1)]
     for queue in queues:
-        keeping.changed(queue)
+        persistence.changed(queue)
     for serial in range(10, 200):
         queue = draw.choice(queues)
         if queue.key not in table.queues:
@@ -77,18 +77,18 @@ def test_the_journal_has_what_there_is(seed):
         elif what < 0.9:
             table.take(queue, tuple(area.first + draw.randint(0, len(area.messages)) for area in queue.areas))
         elif what < 0.98:
-            meet(draw, table)
-            keeping.stop()
-            for _ in keeping.compare():
+            imitate_merge(draw, table)
+            persistence.stop()
+            for _ in persistence.compare():
                 pass
         elif queue is queues[1]:
             table.unlink(queue)
             table.close(queue.opener.key, 1, 1.0) if queue.opener else None
-        keeping.changed(queue)
+        persistence.changed(queue)
         there = {one.key: content(one) for one in table.queues.values() if one.linked}
         assert {one.key: content(one) for one, _ in load_queues(service.entries)} == there
-        assert all(keeping.value_of(key) == value for key, value in service.entries.items())
-    again = Keeping(SimpleNamespace(nodeid=1), restored := Table(), service, lambda: None)
+        assert all(persistence.value_of(key) == value for key, value in service.entries.items())
+    again = Persistence(SimpleNamespace(nodeid=1), restored := Table(), service, lambda: None)
     again.load(service.entries)
     assert {one.key: content(one) for one in restored.queues.values()} == there
     assert all(again.value_of(key) == value for key, value in service.entries.items())

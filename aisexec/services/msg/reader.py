@@ -1,0 +1,114 @@
+"""The read state of one queue that a local client has open: positions, waiting calls and held responses."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from aisexec.services.msg.connection import Connection
+from aisexec.services.msg.items import content_of
+from aisexec.services.msg.queue import Queue
+from aisexec.services.tickets import Awaited
+from aisexec_ipc.layouts.msg import MsgRequest
+
+REMOVAL_BATCH: Final = 1024
+"""A reader's removals are multicast at once when more than this many of one priority are outstanding."""
+
+
+def request_with(ticket: int) -> int:
+    """Return the request that a call is blocked in: WAIT if it has a ticket, otherwise GET."""
+    return MsgRequest.WAIT if ticket else MsgRequest.GET
+
+
+@dataclass(slots=True, kw_only=True)
+class Get(Awaited):
+    """A client's call that waits for a message."""
+
+    reader: Reader
+    room: int
+    until: float
+
+
+class Reader:
+    """The read positions and waiting calls of a queue that a local client has open."""
+
+    __slots__ = ("announced", "conn", "next", "notice", "queue", "reported", "waiting")
+
+    def __init__(self, queue: Queue, conn: Connection, notice: bytes) -> None:
+        self.queue = queue
+        self.conn = conn
+        self.notice = notice
+        """The notification to send the client for each new message; empty if it wants none."""
+        self.announced = 0
+        """The number of notifications that the client has not yet followed with a read."""
+        self.next = [area.first for area in queue.areas]
+        """For each priority, the position of the next message to read."""
+        self.reported = tuple(self.next)
+        """The value of `next` in the last Taken message that was submitted."""
+        self.waiting: dict[int, Get] = {}
+        """The waiting calls by ticket, oldest first."""
+
+    def first(self) -> tuple[int, bytes]:
+        """Return the priority and content of the next message. The content is b"" if none is available."""
+        for priority, area in enumerate(self.queue.areas):
+            place = max(self.next[priority], area.first)
+            if place < area.end:
+                return priority, content_of(area.messages[place - area.first])
+        return 0, b""
+
+    def advance(self, priority: int) -> int:
+        """Advance past the next message of this priority, and return its position."""
+        place = max(self.next[priority], self.queue.areas[priority].first)
+        self.next[priority] = place + 1
+        return place
+
+    @property
+    def unread(self) -> int:
+        """The number of messages that this reader has not taken yet."""
+        places = zip(self.next, self.queue.areas, strict=True)
+        return sum(area.end - max(place, area.first) for place, area in places)
+
+    @property
+    def is_ahead(self) -> bool:
+        """True if the reader has taken messages whose removal has not been delivered yet."""
+        return any(area.first < place for place, area in zip(self.next, self.queue.areas, strict=True))
+
+    @property
+    def is_far_ahead(self) -> bool:
+        """True if so many removals are outstanding that senders could find the queue full."""
+        for area, place in zip(self.queue.areas, self.next, strict=True):
+            taken = place - area.first
+            if taken > 0 and (2 * area.used > area.size or taken > REMOVAL_BATCH):
+                return True
+        return False
+
+
+class HeldResponse(NamedTuple):
+    """A response that is held back until its message's removal is delivered (`removal: first`)."""
+
+    reader: Reader
+    priority: int
+    place: int
+    client: int
+    room: int
+    stored: bytes
+    until: float
+    """The call's deadline, in case it has to wait for another message."""
+    ticket: int
+    """The call's ticket if it has already waited, otherwise 0."""
+    interrupted: bool = False
+    read_elsewhere: bool = False
+    """True if a client in another partition has read the message."""
+    removed_earlier: bool = False
+    """True if the message was removed before the last synchronisation, which invalidated `place`."""
+
+    @property
+    def request(self) -> int:
+        """The id of the request that this response answers."""
+        return request_with(self.ticket)
+
+    @property
+    def is_removed(self) -> bool:
+        """True if the message has left the queue and no other client has read it."""
+        left = self.removed_earlier or self.place < self.reader.queue.areas[self.priority].first
+        return left and not self.read_elsewhere
