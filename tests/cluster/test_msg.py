@@ -107,6 +107,15 @@ class Reader(threading.Thread):
                 self.handle(message)
 
 
+def try_cancel(queue: msg.Queue) -> bool:
+    """Cancel the calls that wait on a queue, and return whether there were any."""
+    try:
+        queue.cancel()
+    except errors.NotExistError:
+        return False
+    return True
+
+
 def rest_of(queue: msg.Queue) -> Iterator[msg.Message]:
     """Yield the messages that are queued now."""
     with contextlib.suppress(errors.TimedOutError):
@@ -197,7 +206,7 @@ def test_request_and_reply(ring: Cluster, handles: list[msg.Handle]) -> None:
         assert (reply.data, reply.type) == (b"QUESTION", 7)
         wait_until(lambda: len(answered) == 2, PATIENCE, "the server")
         assert answered == [False, True]
-        queue.cancel()
+        wait_until(lambda: try_cancel(queue), PATIENCE, "the server's next get")
         server.join(PATIENCE)
         with pytest.raises(errors.TimedOutError):
             one.ask("q", b"nobody reads", 0.05)
