@@ -1,16 +1,15 @@
-"""A key-value table that several programs keep alike over CPG: state machine replication in one file.
+"""A key-value table replicated over CPG: an example of state machine replication in one file.
 
     aisexec-kv [--rate N] [GROUP]
 
-Reads commands from standard input, one a line: `set KEY VALUE`, `get KEY`, `dump`, `rate N`, `quit`.
-Writes to standard output what happens, one JSON object a line: {"event": "view", ...}.
+It reads one command per line from standard input: `set KEY VALUE`, `get KEY`, `dump`, `rate N`, `quit`. It
+writes one JSON event per line to standard output: {"event": "view", ...}.
 
-How the copies stay equal.  Updates are multicast and applied when they are delivered, in the order that
-is the same everywhere.  At each change of the membership every member first multicasts what state it
-has; updates delivered meanwhile wait.  When all of these have arrived, everybody knows, without a further
-question, whose state goes on: that of most members, among equals that of the lowest node; a table
-without history never wins.  If anybody has another state, the lowest member that has the winning one
-multicasts it.  A state is known by the hash of all updates that led to it.
+Updates are multicast and applied on delivery, in total order. After a membership change, each member
+announces its state, identified by a hash of its update history, and buffers updates. Once all announcements
+have arrived, every member picks the same winner: the state that most members have, with ties going to the
+lowest node. An empty history never wins. If any member has another state, the lowest member with the winning
+state multicasts it.
 """
 
 from __future__ import annotations
@@ -30,17 +29,17 @@ from libais import cpg
 from libais.errors import CsException, TryAgainError
 
 Message = dict[str, Any]
-"""A JSON object; its key `kind` is update, have or state."""
+"""A JSON object whose `kind` is "update", "have" or "state"."""
 
 GROUP = "aisexec-kv"
-CONNECT_PATIENCE = 20.0
-"""Seconds to wait for an executive that starts."""
+CONNECT_TIMEOUT = 20.0
+"""Seconds to wait for a daemon that is starting."""
 RESEND_PAUSE = 0.01
-"""Seconds before trying again after the executive refused to send."""
+"""Seconds before a multicast that the daemon refused is retried."""
 OUTBOX_MAX = 10_000
-"""Messages waiting to be sent; beyond it lines of standard input are not read."""
+"""Standard input is not read while this many messages are waiting to be sent."""
 LINE_MAX = 65_536
-"""Bytes of a command line."""
+"""Maximum length of a command in bytes."""
 
 
 class Process(NamedTuple):
@@ -51,14 +50,14 @@ class Process(NamedTuple):
 
 
 class View(NamedTuple):
-    """Who is in the group, and the ring beneath: equal only where the same change was seen."""
+    """The group's members and the ring's id. Two views are equal only if they result from the same change."""
 
     ring: str
     members: tuple[Process, ...]
 
 
 class Table:
-    """The state machine: keys, values, and the history as a chain of hashes."""
+    """The replicated state machine: the entries, and a hash chain of all updates."""
 
     def __init__(self) -> None:
         self.entries: dict[str, str] = {}
@@ -66,23 +65,23 @@ class Table:
         self.history = ""
 
     def apply(self, key: str, value: str) -> None:
-        """The next update."""
+        """Apply the next update."""
         self.entries[key] = value
         self.updates += 1
         self.history = digest(self.history, key, value)
 
     def content(self) -> str:
-        """Hash of what is in the table now."""
+        """Return a hash of the current entries."""
         return digest(*(f"{key}={value}" for key, value in sorted(self.entries.items())))
 
 
 def digest(*parts: str) -> str:
-    """A short hash of strings."""
+    """Return a short hash of the given strings."""
     return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:16]
 
 
 def decode(message: bytes) -> Message:
-    """A message of the group; empty when another kind of program sent it, which all members then ignore."""
+    """Decode a group message. A message of another program decodes as empty, and all members ignore it."""
     try:
         decoded = json.loads(message)
     except ValueError:
@@ -91,16 +90,16 @@ def decode(message: bytes) -> Message:
 
 
 class Have(NamedTuple):
-    """What a member said about its state."""
+    """A member's announcement of its state."""
 
     history: str
     updates: int
 
 
-def winner(said: dict[Process, Have]) -> Process | None:
-    """The member whose state goes on; None when nobody has any."""
+def winner(announced: dict[Process, Have]) -> Process | None:
+    """Return the member whose state wins, or None if all histories are empty."""
     supporters: dict[str, list[Process]] = {}
-    for process, have in said.items():
+    for process, have in announced.items():
         if have.updates:
             supporters.setdefault(have.history, []).append(process)
     if not supporters:
@@ -109,9 +108,9 @@ def winner(said: dict[Process, Have]) -> Process | None:
 
 
 class Replica:
-    """One copy of the table; events of CPG go in, messages to multicast come out.
+    """One replica of the table. It consumes CPG events and produces messages to multicast.
 
-    send: takes a message to be multicast, in order.  record: takes what happens, for the log.
+    `send` multicasts a message, preserving order. `record` logs an event.
     """
 
     def __init__(
@@ -125,18 +124,18 @@ class Replica:
         self._record = record
         self._ring = ""
         self._members: tuple[Process, ...] = ()
-        self._said: dict[Process, Have] = {}
+        self._announced: dict[Process, Have] = {}
         self._waiting: list[Message] = []
         self._agreed = False
         self._source: Process | None = None
 
     @property
     def agreed(self) -> bool:
-        """Does this copy equal that of all members of the view?"""
+        """True if this replica is known to equal those of all other members of the view."""
         return self._agreed
 
     def handle(self, event: cpg.Event) -> None:
-        """An event of the group."""
+        """Handle a CPG event."""
         match event:
             case cpg.TotemChange(ring_id=ring_id):
                 self._ring = f"{ring_id.nodeid}.{ring_id.seq:x}"
@@ -154,11 +153,11 @@ class Replica:
         view = View(self._ring, self._members)
         if view == self.view or not self._ring or self.me not in self._members:
             return
-        # The members that come with us from the old view hold back the same updates, in the same order.
+        # The members that move with us from the old view have buffered the same updates in the same order.
         self._release()
         self.view = view
         self._agreed = False
-        self._said.clear()
+        self._announced.clear()
         self._source = None
         self._record({"event": "view", "ring": view.ring, "members": view.members})
         self._send(
@@ -171,21 +170,21 @@ class Replica:
                 self.table.apply(message["key"], message["value"])
             case {"kind": "update"}:
                 self._waiting.append(message)
-            # Sent in another view: its sender says again what it has in this one.
+            # The message is from another view. Its sender announces its state again in this one.
             case {"view": view} if to_view(view) != self.view:
                 return
             case {"kind": "have", "history": history, "updates": updates}:
-                self._said[sender] = Have(history, updates)
-                if len(self._said) == len(self.view.members):
+                self._announced[sender] = Have(history, updates)
+                if len(self._announced) == len(self.view.members):
                     self._compare()
             case {"kind": "state", "entries": entries} if sender == self._source:
                 self.table.entries = dict(entries)
-                self.table.history, self.table.updates = self._said[sender]
+                self.table.history, self.table.updates = self._announced[sender]
                 self._agree()
 
     def _compare(self) -> None:
-        self._source = winner(self._said)
-        if len({have.history for have in self._said.values()}) == 1:
+        self._source = winner(self._announced)
+        if len({have.history for have in self._announced.values()}) == 1:
             self._agree()
         elif self._source == self.me:
             self._send({"kind": "state", "view": self.view, "entries": self.table.entries})
@@ -209,13 +208,13 @@ class Replica:
 
 
 def to_view(fields: Iterable[Any]) -> View:
-    """A view as it comes out of JSON."""
+    """Convert a view from its JSON form."""
     ring, members = fields
     return View(ring, tuple(Process(node, pid) for node, pid in members))
 
 
 class Program:
-    """A replica, the handle it lives on, and the standard streams."""
+    """Connects a replica to a CPG handle and to standard input and output."""
 
     def __init__(self, handle: cpg.Handle, group: str, rate: float) -> None:
         self._handle = handle
@@ -231,13 +230,13 @@ class Program:
         self.replica = Replica(Process(node, os.getpid()), self._queue, self._record)
 
     def run(self) -> None:
-        """Until `quit` or the end of standard input."""
+        """Run until `quit` or the end of standard input."""
         self._handle.join(self._group)
         with selectors.DefaultSelector() as selector:
             selector.register(self._handle, selectors.EVENT_READ)
             selector.register(sys.stdin.fileno(), selectors.EVENT_READ, self._read_commands)
             while not self._ended:
-                ready = selector.select(self._pause())
+                ready = selector.select(self._timeout())
                 for event in self._handle.events(timeout=0):
                     self.replica.handle(event)
                 for key, _ in ready:
@@ -254,7 +253,7 @@ class Program:
             }
         )
 
-    def _pause(self) -> float | None:
+    def _timeout(self) -> float | None:
         if self._outbox:
             return RESEND_PAUSE
         return max(0.0, self._next_write - time.monotonic()) if self._interval else None
@@ -282,12 +281,12 @@ class Program:
         if self._interval is None or now < self._next_write:
             return
         self._next_write = now + self._interval
-        # While the ring does not take messages, or the copies differ, load would only pile up.
+        # Generate no load while sending is blocked or the replicas differ: it would only pile up.
         if self._outbox or not self.replica.agreed:
             return
         node = self.replica.me.node
         self._written += 1
-        # Half of the keys belong to everybody, so that the order of the updates shows in the table.
+        # All nodes share half of the keys, so that the table depends on the order of updates.
         owner = f"node{node}" if self._written % 2 else "all"
         self._write(f"{owner}/{self._written % 10}", f"{node}:{self._written}")
 
@@ -329,14 +328,14 @@ class Program:
 
 
 def main() -> int:
-    """The command `aisexec-kv`."""
+    """Run the command `aisexec-kv`."""
     parser = argparse.ArgumentParser("aisexec-kv", description="A replicated key-value table over CPG.")
-    parser.add_argument("--rate", type=float, default=0.0, help="updates a second to write by itself")
-    parser.add_argument("group", nargs="?", default=GROUP, help=f"name of the group ({GROUP})")
+    parser.add_argument("--rate", type=float, default=0.0, help="updates to generate per second (default: 0)")
+    parser.add_argument("group", nargs="?", default=GROUP, help=f"CPG group to join (default: {GROUP})")
     arguments = parser.parse_args()
     try:
-        with cpg.Handle(initial_totem_confchg=True, retry_for=CONNECT_PATIENCE) as handle:
-            # From here on a refusal is dealt with by the outbox.
+        with cpg.Handle(initial_totem_confchg=True, retry_for=CONNECT_TIMEOUT) as handle:
+            # From here on, the outbox retries refused multicasts.
             handle.retry_for = 0.0
             Program(handle, arguments.group, arguments.rate).run()
     except CsException as error:

@@ -1,4 +1,4 @@
-"""State that outlives a power cut: does the cluster go on with it, and if not, for whom does it wait?
+"""Inspect, back up and restore durable state: the checkpoints and queues that survive a power cut.
 
 aisexec-state
 aisexec-state go-on
@@ -24,78 +24,82 @@ from . import stored
 
 OK, FAILED = 0, 1
 
-CONNECT_PATIENCE = 10.0
-"""Seconds to wait for an executive that starts."""
+NOT_WAITING = "Durable state is not waiting for any node."
 
-GO_ON_PATIENCE = 10.0
-"""Seconds until the nodes have agreed."""
+CONNECT_TIMEOUT = 10.0
+"""Seconds to wait for a daemon that is starting."""
+
+GO_ON_TIMEOUT = 10.0
+"""Seconds to wait for the nodes to resume after `go-on`."""
 
 
 def build_parser() -> argparse.ArgumentParser:
-    """All options."""
+    """Return the parser for the command line."""
     parser = argparse.ArgumentParser("aisexec-state", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     commands = parser.add_subparsers(dest="action", metavar="ACTION")
-    commands.add_parser("status", help="whether it goes on (the default); exit status 1 if not")
-    text = "do not wait for nodes that are gone for good: what only they have is lost"
+    text = "show whether durable state is blocked by absent nodes or the disk (default); exit status 1 if so"
+    commands.add_parser("status", help=text)
+    text = "resume without nodes that are permanently gone; data that only they have is lost"
     commands.add_parser("go-on", help=text)
     stored.add_commands(commands)
     return parser
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command."""
+    """Run the command `aisexec-state`."""
     parsed = build_parser().parse_args(arguments)
     try:
         if parsed.action in stored.COMMANDS:
-            stored.run(parsed, ask)
+            stored.run(parsed, query_daemon)
             return OK
-        with cmap.Handle(retry_for=CONNECT_PATIENCE) as keys:
+        with cmap.Handle(retry_for=CONNECT_TIMEOUT) as keys:
             return go_on(keys) if parsed.action == "go-on" else show(keys)
     except (CsException, stored.Failure) as error:
         print(f"aisexec-state: {error}", file=sys.stderr)
         return FAILED
 
 
-def ask() -> stored.Running:
-    """An executive that runs."""
+def query_daemon() -> stored.DaemonStatus:
+    """Return the status of the running daemon. Raises CsException if there is none."""
     with cmap.Handle() as keys:
         failure, nodes = _text(keys, DISK_KEY), _text(keys, AWAITED_KEY)
     if nodes:
-        return stored.Running(failure, f"waits for {in_words(nodes)}")
+        return stored.DaemonStatus(failure, f"is waiting for {in_words(nodes)}")
     with suppress(CsException), quorum.Handle() as votes:
         if not votes.getquorate():
-            return stored.Running(failure, "has no quorum")
-    return stored.Running(failure)
+            return stored.DaemonStatus(failure, "has no quorum")
+    return stored.DaemonStatus(failure)
 
 
 def show(keys: cmap.Handle) -> int:
-    """In words."""
+    """Print the status of durable state and return the exit status."""
     nodes, failure = _text(keys, AWAITED_KEY), _text(keys, DISK_KEY)
     if failure:
-        print(f"The disk of this node takes nothing: {failure}")
+        print(f"Cannot write the journal on this node: {failure}")
     if nodes:
-        print(f"Durable state waits for {in_words(nodes)}, which may have a newer one.")
-        print("If that is gone for good: aisexec-state go-on")
+        print(f"Durable state is waiting for {in_words(nodes)}, which may have newer data.")
+        print("If that data is permanently lost, run: aisexec-state go-on")
     elif not failure:
-        print("Nobody is waited for.")
+        print(NOT_WAITING)
     return FAILED if nodes or failure else OK
 
 
 def go_on(keys: cmap.Handle) -> int:
-    """With what there is."""
+    """Force durable state to resume without the awaited nodes, and return the exit status."""
     nodes = _text(keys, AWAITED_KEY)
     if not nodes:
-        print("Nobody is waited for.")
+        print(NOT_WAITING)
         return OK
     keys.set_string(GO_ON_KEY, nodes)
-    deadline = time.monotonic() + GO_ON_PATIENCE
+    deadline = time.monotonic() + GO_ON_TIMEOUT
     while _text(keys, AWAITED_KEY):
         if time.monotonic() > deadline:
-            print("aisexec-state: the nodes have not gone on; the log says more", file=sys.stderr)
+            text = f"durable state has not resumed within {GO_ON_TIMEOUT:g} s; see the daemon's log"
+            print(f"aisexec-state: {text}", file=sys.stderr)
             return FAILED
         time.sleep(0.1)
-    print(f"Durable state goes on without what {in_words(nodes)} may have.")
+    print(f"Durable state resumed without {in_words(nodes)}.")
     return OK
 
 

@@ -1,4 +1,4 @@
-"""The commands of aisexec-state that read and write what a node has stored: list, show, backup, restore."""
+"""The subcommands of aisexec-state that work on a node's files: list, show, backup and restore."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ from aisexec.services.amf.attributes import FILE as AMF_ATTRIBUTES
 from aisexec.services.amf.orders import FILE as AMF_ORDERS
 from aisexec.services.ckpt.records import PREFIX as CHECKPOINTS
 from aisexec.services.ckpt.records import load_checkpoints
-from aisexec.services.durable.messages import unpack_record
+from aisexec.services.durable.codec import unpack_record
 from aisexec.services.durable.owner import IncompleteError
-from aisexec.services.durable.saving import VIEW
+from aisexec.services.durable.writer import VIEW
 from aisexec.services.lck.numbers import FILE as LOCK_NUMBERS
 from aisexec.services.msg.messages import MSG_STORED
 from aisexec.services.msg.records import PREFIX as QUEUES
@@ -37,45 +37,45 @@ from libais.errors import CsException
 from .tables import print_table, shown
 
 COMMANDS: Final = {
-    "list": "what this node has stored",
-    "show": "one item of it, or the data of one of its sections as it is",
-    "backup": "write all of it to a file, while the cluster runs",
-    "restore": "store what is in a backup on this node, which has nothing and does not run",
+    "list": "list the durable checkpoints and queues stored on this node",
+    "show": "show one checkpoint or queue, or print the raw data of one section",
+    "backup": "write this node's durable state to a file; the cluster may keep running",
+    "restore": "restore a backup on this node, which must be stopped and have no durable state",
 }
 
 SMALL_FILES: Final = (AMF_ATTRIBUTES, AMF_ORDERS, LOCK_NUMBERS)
-"""Of the state directory; a backup has them as keys with this prefix:"""
+"""Other files of the state directory that a backup includes, under keys that start with FILE_PREFIX."""
 FILE_PREFIX: Final = b"file/"
 
 READ_ATTEMPTS: Final = 5
-"""What is read while an executive writes it may look damaged."""
+"""How often the journal is read before it counts as damaged. A concurrent write can look like damage."""
 
 READ_PAUSE: Final = 0.2
 CHECKPOINT: Final = "checkpoint"
 QUEUE: Final = "queue"
 HEADS: Final = {CHECKPOINT: "section", QUEUE: "priority"}
-"""What the names of their parts are."""
+"""The column heading for the names of each kind's parts."""
 
 SHOWN_BYTES: Final = 60
 FILE_MODE: Final = 0o600
 
 
 class Failure(Exception):
-    """Says what happened and what to do."""
+    """A subcommand has failed. The message says what happened and what to do."""
 
 
 class Part(NamedTuple):
     """A section of a checkpoint, or a message of a queue."""
 
     name: bytes
-    """Of a message: its priority."""
+    """The section's id, or the message's priority."""
     data: bytes
     changed: int
-    """Nanoseconds since 1970."""
+    """Time of the last change in nanoseconds since 1970."""
 
 
 class Item(NamedTuple):
-    """Something that programs know by its name."""
+    """A stored checkpoint or queue."""
 
     kind: str
     name: bytes
@@ -83,32 +83,32 @@ class Item(NamedTuple):
 
 
 def add_commands(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """To those of aisexec-state."""
+    """Add these subcommands to the parser of aisexec-state."""
     for name, text in COMMANDS.items():
         command = commands.add_parser(name, help=text, description=text)
         if name == "show":
             command.add_argument("name", metavar="NAME")
             command.add_argument("section", metavar="SECTION", nargs="?")
         if name in ("list", "show"):
-            command.add_argument("--file", metavar="FILE", help="a backup, instead of this node's state")
+            command.add_argument("--file", metavar="FILE", help="read this backup, not the node's state")
         else:
             command.add_argument("file", metavar="FILE")
 
 
-class Running(NamedTuple):
-    """What an executive says."""
+class DaemonStatus(NamedTuple):
+    """The conditions, reported by a running daemon, that make this node a poor source for a backup."""
 
     disk_failure: str = ""
-    """Why its disk takes nothing."""
-    behind: str = ""
-    """Why others may have a newer state."""
+    """The journal's write error, or empty if there is none."""
+    stale_because: str = ""
+    """Why other nodes may have newer state, as a phrase such as "has no quorum"; empty if they cannot."""
 
 
-def run(parsed: argparse.Namespace, ask: Callable[[], Running]) -> None:
-    """Raises Failure."""
+def run(parsed: argparse.Namespace, query_daemon: Callable[[], DaemonStatus]) -> None:
+    """Run a subcommand. Raises Failure."""
     try:
         if parsed.action == "backup":
-            backup(parsed.file, ask)
+            backup(parsed.file, query_daemon)
         elif parsed.action == "restore":
             restore(parsed.file)
         elif parsed.action == "show":
@@ -119,37 +119,37 @@ def run(parsed: argparse.Namespace, ask: Callable[[], Running]) -> None:
         raise Failure(error.text) from None
 
 
-# What is there.
+# Reading stored state.
 
 
 def state_directory() -> str:
-    """As the configuration has it."""
+    """Return the state directory that the configuration file sets."""
     return str(load().values.one("system").value("state_dir"))
 
 
 def read(file: str | None) -> Mapping[bytes, bytes | bytearray]:
-    """Of a backup, or of this node, whole or not.  Raises Failure and StateError."""
+    """Return the entries of a backup, or of this node's journal even if that is incomplete."""
     return read_backup(file) if file else read_node(JournalFiles(state_directory())).entries
 
 
 def read_backup(path: str) -> dict[bytes, bytes | bytearray]:
-    """Raises Failure."""
+    """Return the entries of a backup file. Raises Failure."""
     try:
         with open(path, "rb") as file:
             content = file.read()
         if segment_header(content) is None:
-            raise Failure(f"{path} is no backup of durable state, or its beginning is damaged")
+            raise Failure(f"{path} is not a backup of durable state, or its header is damaged")
         return unpack_backup(content)
     except OSError as error:
         raise Failure(f"Cannot read {path}: {error.strerror}") from None
     except FormatError as error:
         raise Failure(f"{path} was written by a newer version of aisexec: {error}") from None
     except DamageError as error:
-        raise Failure(f"{path} cannot be used: {error}. Take another backup.") from None
+        raise Failure(f"{path} cannot be used: {error}. Use another backup.") from None
 
 
 def read_node(files: JournalFiles) -> Recovered:
-    """Also while an executive writes.  Raises Failure and StateError."""
+    """Recover this node's journal, which the daemon may be writing. Raises Failure or StateError."""
     for attempts_left in reversed(range(READ_ATTEMPTS)):
         try:
             found = recover(files.read())
@@ -162,19 +162,19 @@ def read_node(files: JournalFiles) -> Recovered:
             damage = found.damage
         time.sleep(READ_PAUSE)
     raise Failure(
-        f"What this node has stored in {files.path} is damaged: {damage}. When its executive starts, it takes"
-        " the state from the other nodes. Use another node, or a backup."
+        f"The journal in {files.path} is damaged: {damage}. The daemon will fetch the state from the other"
+        " nodes when it starts. Use another node or a backup."
     )
 
 
 def items(entries: Mapping[bytes, bytes | bytearray]) -> list[Item]:
-    """By kind and name."""
+    """Return the checkpoints and queues in the journal entries, sorted by kind and name."""
     checkpoints = {key: value for key, value in entries.items() if key.startswith(CHECKPOINTS)}
     found = []
     try:
         loaded = list(load_checkpoints(checkpoints, 0.0))
     except IncompleteError as error:
-        raise Failure(f"What is stored lacks {error}. Use another node, or another backup.") from None
+        raise Failure(f"The stored state lacks {error}. Use another node or backup.") from None
     for one in loaded:
         parts = [Part(key, bytes(each.data or b""), each.last_update) for key, each in one.sections.items()]
         found.append(Item(CHECKPOINT, one.name, parts))
@@ -192,27 +192,27 @@ def _message(priority: int, item: bytes) -> Part:
 
 
 def list_items(found: list[Item]) -> None:
-    """A line for each."""
+    """Print a table with one row for each item."""
     rows = [
         (
             shown(item.name),
             item.kind,
             str(len(item.parts)),
             str(sum(len(part.data) for part in item.parts)),
-            moment(max((part.changed for part in item.parts), default=0)),
+            local_time(max((part.changed for part in item.parts), default=0)),
         )
         for item in found
     ]
     print_table(("name", "kind", "parts", "bytes", "changed"), rows)
     if not rows:
-        print("Nothing durable is stored.")
+        print("No durable checkpoints or queues are stored.")
 
 
 def show(found: list[Item], name: str, section: str | None) -> None:
-    """Its parts, or the data of a section.  Raises Failure."""
+    """Print the parts of the named item, or the raw data of one section. Raises Failure."""
     named = [item for item in found if decode(item.name) == name]
     if not named:
-        raise Failure(f"Nothing durable is called {name!r}")
+        raise Failure(f"There is no durable checkpoint or queue named {name!r}")
     if section is not None:
         sections = [part for item in named if item.kind == CHECKPOINT for part in item.parts]
         data = next((part.data for part in sections if decode(part.name) == section), None)
@@ -225,7 +225,7 @@ def show(found: list[Item], name: str, section: str | None) -> None:
             (
                 shown(part.name),
                 str(len(part.data)),
-                moment(part.changed),
+                local_time(part.changed),
                 shown(part.data[:SHOWN_BYTES]) + "..." * (len(part.data) > SHOWN_BYTES),
             )
             for part in item.parts
@@ -233,36 +233,36 @@ def show(found: list[Item], name: str, section: str | None) -> None:
         print_table((HEADS[item.kind], "bytes", "changed", "data"), rows)
 
 
-def counted(found: list[Item]) -> str:
-    """How many of each kind."""
+def summary(found: list[Item]) -> str:
+    """Return the numbers of checkpoints and queues as a phrase."""
     kinds = [item.kind for item in found]
     return f"{kinds.count(CHECKPOINT)} checkpoints and {kinds.count(QUEUE)} queues"
 
 
-def moment(nanoseconds: int) -> str:
-    """On the clock of this place."""
+def local_time(nanoseconds: int) -> str:
+    """Format a time in the local time zone. The time 0 gives an empty string."""
     return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(nanoseconds / 1e9)) if nanoseconds else ""
 
 
 # Backups.
 
 
-def backup(path: str, ask: Callable[[], Running]) -> None:
-    """Raises Failure and StateError."""
+def backup(path: str, query_daemon: Callable[[], DaemonStatus]) -> None:
+    """Write a backup of this node's durable state. Raises Failure or StateError."""
     state_dir = state_directory()
-    running = Running()
-    with suppress(CsException):  # it does not run: what is on the disk is all that there is
-        running = ask()
-    if running.disk_failure:
-        text = f"The disk of this node takes nothing, so what it has may be old: {running.disk_failure}."
-        raise Failure(f"{text} Back up another node.")
+    status = DaemonStatus()
+    with suppress(CsException):  # no daemon is running, so the disk has everything
+        status = query_daemon()
+    if status.disk_failure:
+        text = f"This node's state may be stale, because it cannot write its journal: {status.disk_failure}."
+        raise Failure(f"{text} Run the backup on another node.")
     entries = read_node(JournalFiles(state_dir)).entries
-    if running.behind and VIEW not in entries:
-        raise Failure(f"This node has no durable state, and {running.behind}. Back up another one.")
-    if running.behind:
-        print(f"aisexec-state: what this node has may be old: it {running.behind}", file=sys.stderr)
+    if status.stale_because and VIEW not in entries:
+        raise Failure(f"This node has no durable state and {status.stale_because}. Back up another node.")
+    if status.stale_because:
+        print(f"aisexec-state: the backup may be stale: this node {status.stale_because}", file=sys.stderr)
     if VIEW in entries and not unpack_record(entries[VIEW])[2]:
-        raise Failure("This node has not got all durable state from the others yet. Back up another one.")
+        raise Failure("This node is still synchronising durable state. Run the backup on another node.")
     for name in SMALL_FILES:
         with suppress(FileNotFoundError), open(os.path.join(state_dir, name), "rb") as file:
             entries[FILE_PREFIX + name.encode()] = file.read()
@@ -272,11 +272,11 @@ def backup(path: str, ask: Callable[[], Running]) -> None:
         _write(path, pack_backup(entries, int.from_bytes(os.urandom(8), "little")))
     except OSError as error:
         raise Failure(f"Cannot write {path}: {error.strerror}") from None
-    print(f"{path}: {counted(items(entries))}, {os.stat(path).st_size} bytes")
+    print(f"{path}: {summary(items(entries))}, {os.stat(path).st_size} bytes")
 
 
 def _write(path: str, parts: Iterator[bytes]) -> None:
-    """An older file of this name stays until the new one is whole."""
+    """Write a file atomically, so that an older one stays intact until the new one is complete."""
     new = f"{path}.new"
     try:
         with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
@@ -291,7 +291,7 @@ def _write(path: str, parts: Iterator[bytes]) -> None:
 
 
 def restore(path: str) -> None:
-    """Raises Failure, StateError and LockError."""
+    """Restore a backup into this node's state directory. Raises Failure, StateError or LockError."""
     entries = read_backup(path)
     state_dir = enter_state_directory(state_directory())
     lock = NodeLock(state_dir)
@@ -301,8 +301,8 @@ def restore(path: str) -> None:
         found = recover(files.read())
         if found.entries or found.damage:
             raise Failure(
-                f"This node has durable state, in {files.path}. If that is not needed any more, on no node,"
-                " move this folder away on all of them."
+                f"This node already has durable state in {files.path}. To discard it, move this folder away"
+                " on all nodes."
             )
         _store_small_files(entries)
         kept = {key: value for key, value in entries.items() if not key.startswith(FILE_PREFIX)}
@@ -313,16 +313,16 @@ def restore(path: str) -> None:
         raise Failure(f"Cannot write to {state_dir}: {error.strerror}") from None
     finally:
         lock.release()
-    print(f"{counted(items(kept))}. Restore the same backup on all nodes, then start them.")
+    print(f"{summary(items(kept))}. Restore the same backup on all nodes, then start them.")
 
 
 def _store_small_files(entries: Mapping[bytes, bytes | bytearray]) -> None:
-    """In the current directory."""
+    """Write the backup's SMALL_FILES to the current directory."""
     failures: list[str] = []
     files = StoredFiles(failures.append)
     for name in SMALL_FILES:
         content = bytes(entries.get(FILE_PREFIX + name.encode(), b""))
-        if name == LOCK_NUMBERS:  # they never go back
+        if name == LOCK_NUMBERS:  # fencing tokens must never decrease
             content = max(content, files.load(name), key=lambda one: int.from_bytes(one, "little"))
         if content:
             files.store(name, content)

@@ -1,4 +1,4 @@
-"""The files of a journal: a folder of their own in the state directory, which only the executive may read."""
+"""Manages the journal's files, in a folder of the state directory that only the daemon's user may read."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from aisexec.journal.records import FormatError, segment_header
 from aisexec.journal.steps import DropSegments, NewSegment, Stored
 
 SPARE: Final = "spare"
-"""A segment that is not needed any more: to write over it is quicker than to fill a new one with zeros."""
+"""File name of an obsolete segment kept for reuse: overwriting it is faster than zero-filling a new file."""
 
 NEW: Final = "new"
-"""A segment that is being made."""
+"""File name of a segment while it is being created."""
 
 ZEROS: Final = bytes(1024 * 1024)
 
@@ -26,14 +26,14 @@ _FOLDER_MODE: Final = 0o700
 
 
 class JournalFiles:
-    """Carries out all steps but commits.  Called in a thread; raises OSError."""
+    """Performs every journal step except commits. The steps run in a thread and raise OSError."""
 
     def __init__(self, state_dir: str) -> None:
         self.path = os.path.join(state_dir, JOURNAL_FOLDER)
         self._open: tuple[int, int] | None = None
 
     def read(self) -> Stored:
-        """What is there; empty without a folder.  Raises StateError."""
+        """Return all segments, or none if the folder does not exist. Raises StateError."""
         segments: dict[int, bytes] = {}
         salt = int.from_bytes(os.urandom(8), "little")
         path = self.path
@@ -48,25 +48,25 @@ class JournalFiles:
         except OSError as error:
             raise StateError(
                 f"Cannot read {path}: {error.strerror} ({error.errno}). It holds this node's durable state"
-                " and has to be readable by the user that the executive runs as.",
+                " and must be readable by the user that the daemon runs as.",
                 ExitCode.DIR_NOT_PRESENT,
             ) from None
         except FormatError as error:
             raise StateError(
-                f"{path} was written by a newer version of aisexec ({error}). Install that again; or move"
-                f" {self.path} away, and this node takes the durable state from the others.",
+                f"{path} was written by a newer version of aisexec ({error}). Reinstall that version, or move"
+                f" {self.path} aside so that this node fetches the durable state from the other nodes.",
                 ExitCode.DIR_NOT_PRESENT,
             ) from None
         return Stored(segments, salt)
 
     def new_segment(self, step: NewSegment) -> None:
-        """Written in full, synced, and only then given its name."""
+        """Create a segment atomically: write it in full, sync it, and only then give it its name."""
         self._make_folder()
         new, spare = os.path.join(self.path, NEW), os.path.join(self.path, SPARE)
         if _size(spare) >= step.size:
             os.rename(spare, new)
         else:
-            _remove(spare)  # its room may be needed
+            _remove(spare)  # the new segment may need its disk space
             _remove(new)
         file = os.open(new, os.O_RDWR | os.O_CREAT | _FLAGS, _FILE_MODE)
         try:
@@ -82,7 +82,7 @@ class JournalFiles:
             os.close(file)
 
     def drop(self, step: DropSegments) -> None:
-        """One is kept as a spare."""
+        """Delete segments, but keep the largest one as the spare."""
         spare = os.path.join(self.path, SPARE)
         for number in step.numbers:
             name = self._name(number)
@@ -92,14 +92,14 @@ class JournalFiles:
                 _remove(name)
 
     def segment(self, number: int) -> int:
-        """A descriptor, for commits to it."""
+        """Return a file descriptor for writing commits to the segment."""
         if self._open is None or self._open[0] != number:
             self.close()
             self._open = number, os.open(self._name(number), os.O_WRONLY | _FLAGS)
         return self._open[1]
 
     def close(self) -> None:
-        """The segment that is open."""
+        """Close the open segment, if there is one."""
         if self._open is not None:
             os.close(self._open[1])
             self._open = None
@@ -114,7 +114,8 @@ class JournalFiles:
 
 
 def _read_synced(path: str) -> bytes:
-    """What is only in memory yet, after the end of a process, would be lost with the next power cut."""
+    """Sync a file, then read it. Data that a crashed process left in the page cache could be lost otherwise.
+    """
     file = os.open(path, os.O_RDONLY | _FLAGS)
     try:
         os.fsync(file)
@@ -127,7 +128,8 @@ def _read_synced(path: str) -> bytes:
 
 
 def _fill(file: int, size: int) -> None:
-    """With zeros, from its end on: blocks that are only reserved would cost a change of metadata each."""
+    """Extend a file to `size` with zeros. Blocks that are merely reserved would each cost a metadata write.
+    """
     end = os.fstat(file).st_size
     while end < size:
         end += _write(file, ZEROS[: size - end], end)
@@ -144,7 +146,7 @@ def _write(file: int, data: bytes, offset: int) -> int:
 
 
 def _size(path: str) -> int:
-    """-1: it is not there."""
+    """Return the size of a file, or -1 if it does not exist."""
     try:
         return os.stat(path, follow_symlinks=False).st_size
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""Has a journal's steps carried out beside the loop, and tells when they are done."""
+"""Runs the journal's disk steps in threads and reports their completion to the event loop."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from aisexec.turn._environment import Environment
 
 
 class Watcher(Protocol):
-    """Of a gevent loop."""
+    """The part of a gevent I/O watcher that the writer uses."""
 
     def start(self, callback: Callable[[], object]) -> None: ...
     def stop(self) -> None: ...
@@ -22,13 +22,13 @@ class Watcher(Protocol):
 
 
 class Loop(Protocol):
-    """What is used of gevent's."""
+    """The part of the gevent loop that the writer uses."""
 
     def io(self, fd: int, events: int) -> Watcher: ...
 
 
 class JournalWriter:
-    """Of one node.  No file is made and no thread runs before the first step."""
+    """Writes one node's journal. It creates no file and starts no thread before the first step."""
 
     def __init__(self, state_dir: str) -> None:
         self._files = JournalFiles(state_dir)
@@ -36,32 +36,32 @@ class JournalWriter:
         self._done = -1
         self._watcher: Watcher | None = None
         self._error: str | None = None
-        self._told: Callable[[str | None], object]
+        self._on_done: Callable[[str | None], object]
         self._loop: Loop
         self._environment: Environment
 
     def read(self) -> Stored:
-        """What the files hold.  Raises StateError."""
+        """Return the contents of the journal's files. Raises StateError."""
         return self._files.read()
 
-    def connect(self, loop: Loop, environment: Environment, told: Callable[[str | None], object]) -> None:
-        """environment: of the turn.  told: called in the loop when a step is done, with what went wrong."""
-        self._loop, self._environment, self._told = loop, environment, told
+    def connect(self, loop: Loop, environment: Environment, on_done: Callable[[str | None], object]) -> None:
+        """Attach the writer to the loop, which calls `on_done` after each step with an error text or None."""
+        self._loop, self._environment, self._on_done = loop, environment, on_done
 
     def start(self, step: Step) -> None:
-        """One at a time."""
+        """Start a step. The previous step must have completed."""
         try:
-            thread = self._started()
+            thread = self._sync_thread()
             if isinstance(step, Commit):
                 file = self._files.segment(step.segment)
                 thread.start(file, step.offset, step.data, step.confirmation)
             else:
-                # Rare, and longer than the loop may wait.
-                threading.Thread(target=self._arrange, args=(step,), name="journal", daemon=True).start()
+                # Creating and deleting files is rare, but would block the loop for too long.
+                threading.Thread(target=self._file_step, args=(step,), name="journal", daemon=True).start()
         except OSError as error:
             self._finish(error)
 
-    def _started(self) -> SyncThread:
+    def _sync_thread(self) -> SyncThread:
         if self._thread is None:
             self._done = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
             self._watcher = self._loop.io(self._done, 1)
@@ -69,7 +69,7 @@ class JournalWriter:
             self._thread = SyncThread(self._done, self._environment)
         return self._thread
 
-    def _arrange(self, step: NewSegment | DropSegments) -> None:
+    def _file_step(self, step: NewSegment | DropSegments) -> None:
         os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), 0)
         try:
             if isinstance(step, NewSegment):
@@ -86,18 +86,18 @@ class JournalWriter:
         os.eventfd_write(self._done, 1)
 
     def look(self) -> None:
-        """Tell if the step is done."""
+        """Call `on_done` if the running step has completed."""
         try:
             os.eventfd_read(self._done)
         except BlockingIOError:
-            return  # the thread is about to say so, or has been heard
+            return  # the thread has not signalled yet, or its signal was already consumed
         error, self._error = self._error, None
         if self._thread is not None and self._thread.busy and (number := self._thread.finish()):
             error = f"{self._files.path}: {os.strerror(number)} ({number})"
-        self._told(error)
+        self._on_done(error)
 
     def close(self) -> None:
-        """Nothing is told any more; a disk that hangs is not waited for."""
+        """Stop reporting completions. This does not wait for a disk that hangs."""
         if self._thread is None or self._watcher is None:
             return
         self._watcher.stop()

@@ -1,4 +1,4 @@
-"""Changes that wait for a commit, in batches of which a disk has all or nothing."""
+"""Queues changes until they are committed, in batches that reach the disk atomically."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from aisexec.journal.records import Record
 
 
 class Backlog:
-    """The last batch is open."""
+    """A queue of batches of records. New records go into the last batch, which is open."""
 
     __slots__ = ("_closed", "_open", "bytes", "count", "filled")
 
@@ -16,30 +16,30 @@ class Backlog:
         self._closed: deque[tuple[list[Record], int]] = deque()
         self._open: list[Record] = []
         self.filled = 0
-        """Bytes of the open batch."""
+        """Size of the open batch in bytes."""
         self.count = self.bytes = 0
-        """Of all batches."""
+        """Number of records, and their size, in all batches."""
 
     def add(self, record: Record, size: int) -> None:
-        """size: its bytes."""
+        """Append a record of `size` bytes to the open batch."""
         self._open.append(record)
         self.filled += size
         self.count += 1
         self.bytes += size
 
     def close(self) -> None:
-        """What comes from now on goes into another batch."""
+        """Close the open batch, so that later records start a new one."""
         if self._open:
             self._closed.append((self._open, self.filled))
             self._open, self.filled = [], 0
 
     @property
     def next_bytes(self) -> int:
-        """Of the batch that `take` would give."""
+        """Size of the batch that `take` would return."""
         return self._closed[0][1] if self._closed else self.filled
 
     def take(self) -> list[Record]:
-        """The first batch; an empty one if nothing waits."""
+        """Remove and return the oldest batch, which is empty if nothing is queued."""
         if self._closed:
             records, size = self._closed.popleft()
         else:

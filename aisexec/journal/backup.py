@@ -1,4 +1,4 @@
-"""All values of a journal as one segment: a backup, which is also a journal that a node can begin with."""
+"""The backup format: a single segment with all values, which a node can also use as its journal."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from aisexec.journal.limits import COMMIT_BYTES_MAX
 from aisexec.journal.records import (
     FORMAT,
     MAGIC,
-    NOWHERE,
+    NO_SEGMENT,
     SECTOR,
     VERSION_BITS,
     Kind,
@@ -24,20 +24,20 @@ from aisexec.journal.recovery import DamageError, Segment, Value, recover
 from aisexec.journal.steps import Stored
 
 NUMBER: Final = 1
-"""Of the segment."""
+"""The segment number of every backup."""
 
 
 def pack_backup(entries: Mapping[bytes, Value], salt: int) -> Iterator[bytes]:
-    """Parts of the file.  salt: random."""
+    """Yield the chunks of a backup file. `salt` must be random."""
     salt = segment_salt(salt, NUMBER)
     versions = FORMAT, FORMAT ^ VERSION_BITS
-    header = SegmentHeader(MAGIC, *versions, salt, NUMBER, NOWHERE, NOWHERE, 0, 0, NUMBER)
+    header = SegmentHeader(MAGIC, *versions, salt, NUMBER, NO_SEGMENT, NO_SEGMENT, 0, 0, NUMBER)
     yield pack_segment_header(header)
-    serial = mark = 0
+    serial = lsn = 0
     for batch in _batches(Record(Kind.PUT, key, 0, bytes(value)) for key, value in entries.items()):
-        serial, mark = serial + 1, mark + len(batch)
-        yield pack_commit(salt, False, serial, mark, NUMBER, batch)
-    yield pack_commit(salt, True, serial + 1, mark, NUMBER, [])
+        serial, lsn = serial + 1, lsn + len(batch)
+        yield pack_commit(salt, False, serial, lsn, NUMBER, batch)
+    yield pack_commit(salt, True, serial + 1, lsn, NUMBER, [])
 
 
 def _batches(records: Iterable[Record]) -> Iterator[list[Record]]:
@@ -54,9 +54,10 @@ def _batches(records: Iterable[Record]) -> Iterator[list[Record]]:
 
 
 def unpack_backup(content: bytes) -> dict[bytes, Value]:
-    """Inverse of pack_backup.  Raises DamageError, and FormatError if a newer version has written it."""
+    """Return the entries of a backup. Raises DamageError, or FormatError for the format of a newer version.
+    """
     segment = Segment(NUMBER, content)
     end = commit_header(content, segment.end, segment.header.salt)
     if end is None or not end.confirms or len(content) != segment.end + SECTOR:
-        raise DamageError(f"it is damaged, or ends too early, at byte {segment.end} of {len(content)}")
+        raise DamageError(f"it is damaged or truncated at byte {segment.end} of {len(content)}")
     return recover(Stored({NUMBER: content})).entries

@@ -1,19 +1,18 @@
-"""Values by key as a log of changes, pure: it says what is to be written, and is told when that is done.
+"""A write-ahead log of keys and values. It does no I/O: it returns disk steps and is told their outcome.
 
-    found = recover(stored)                       # aisexec.journal.recovery: what the files held
+    found = recover(stored)                       # aisexec.journal.recovery: read the files
     journal = Journal(value_of, found.start)
-    journal.put(b"ckpt/a", b"...")                # also patch() and delete(); number: journal.mark
-    while step := journal.take():                 # one at a time: carry it out, then
-        journal.done(None)                        # or why it could not be done
-    journal.synced                                # changes up to this number outlive a power cut
+    journal.put(b"ckpt/a", b"...")                # or patch() or delete(); journal.lsn numbers it
+    while step := journal.take():                 # perform one step at a time, then
+        journal.done(None)                        # report success or an error text
+    journal.synced                                # changes up to this LSN survive a power cut
 
-What comes while a commit is under way goes with the next one, in its order: after a power cut all changes
-up to some number are there, that is `synced` or later, and none behind it.  That number is one at which
-take() or end_batch() was called, so changes that belong together are never parted.
+Each change gets a log sequence number (LSN). Changes made while a commit is in flight go into the next
+commit, in order. After a power cut the journal holds exactly the changes up to some LSN, which is at least
+`synced`. That LSN is one at which take() or end_batch() was called, so related changes are never separated.
 
-The journal knows keys and sizes, but keeps no values.  Whoever owns them changes his copy and tells the
-journal at once, before the next take(): what `value_of` gives has to be the state after all changes that
-were told.
+The journal stores keys and sizes in memory, but no values. The owner of a value must report each change
+before the next take(): `value_of` must return the state after exactly the reported changes.
 """
 
 from __future__ import annotations
@@ -31,12 +30,12 @@ from aisexec.journal.limits import (
     SEGMENT_ROOM,
     VALUE_BYTES_MAX,
 )
-from aisexec.journal.live_index import Living
+from aisexec.journal.live_index import LiveIndex
 from aisexec.journal.records import (
     COMMIT_OVERHEAD,
     FORMAT,
     MAGIC,
-    NOWHERE,
+    NO_SEGMENT,
     RECORD_OVERHEAD,
     SECTOR,
     VERSION_BITS,
@@ -53,127 +52,129 @@ from aisexec_ipc.layout import Buffer
 
 _PUT: Final = Kind.PUT
 _new: Final = tuple.__new__
-"""Of a NamedTuple, without its slow constructor."""
+"""Builds a NamedTuple without its slow constructor."""
 
 
 class Start(NamedTuple):
-    """Where a journal goes on."""
+    """The state from which a journal continues after recovery."""
 
     salt: int = 0
     segments: tuple[int, ...] = ()
-    """All that are there, in order."""
-    counts: tuple[int, int] = (NOWHERE, NOWHERE)
-    """First and last of those that are to be kept until others take their place."""
+    """The numbers of all existing segments, in ascending order."""
+    valid_chain: tuple[int, int] = (NO_SEGMENT, NO_SEGMENT)
+    """First and last segment that must be kept until a newer chain replaces them."""
     continues: bool = False
-    """The last one of these can be continued: nothing was damaged."""
+    """True if nothing was damaged, so that new segments may extend `valid_chain`."""
     serial: int = 0
-    mark: int = 0
-    living: Living | None = None
+    lsn: int = 0
+    live_index: LiveIndex | None = None
 
 
 class Copying(NamedTuple):
-    """A value that is too long for one commit."""
+    """Progress in copying a live value that is too long for one commit."""
 
     key: bytes
     offset: int
-    """Up to which it has been copied."""
+    """Number of bytes copied so far."""
     segment: int
-    """Where that began."""
+    """The segment in which the copy began."""
 
 
 class Journal:
-    """Of one node."""
+    """The write-ahead log of one node."""
 
     def __init__(self, value_of: Callable[[bytes], Buffer | None], start: Start | None = None) -> None:
-        """value_of: the value of a key now; None when there is none."""
+        """`value_of` returns the current value of a key, or None if the key does not exist."""
         start = start or Start()
-        self.mark = self.synced = start.mark
-        """Numbers of the last change, and of the last one that is on the disk with all before it."""
+        self.lsn = self.synced = start.lsn
+        """LSN of the last change, and of the last change that is on disk. Invariant: synced <= lsn."""
         self.failure = ""
-        """Why nothing can be written; take() gives nothing until retry() is called."""
+        """The last write error. While it is set, take() returns None; retry() clears it."""
         self.batch_is_full = False
-        """What waits is enough for a commit: end_batch() is wanted as soon as possible."""
+        """True if the open batch fills a commit. The owner should then call end_batch() as soon as it can."""
         self._value_of = value_of
         self._salt = start.salt
-        self._living = start.living or Living()
+        self._index = start.live_index or LiveIndex()
         self._backlog = Backlog()
-        self._under_way: Step | None = None
-        self._promised = NOWHERE, start.mark, NOWHERE
-        """What holds when the last step is done: its segment, the last change, the oldest segment needed."""
+        self._in_flight: Step | None = None
+        self._pending_result = NO_SEGMENT, start.lsn, NO_SEGMENT
+        """The segment, LSN and oldest needed segment that will be on disk when the step in flight completes.
+        """
         self._serial = start.serial
-        """Of the last commit that was made."""
+        """Serial number of the last commit that was built."""
         self._segments = list(start.segments)
         self._undropped: set[int] = set()
-        """Those that could not be removed; with the next new one it is tried again."""
-        self._number = max(start.segments, default=NOWHERE)
-        """The highest one that there ever was: none comes twice, since old data of it may be on the disk."""
-        self._counts = start.counts
-        """First and last segment that are read after a power cut."""
-        self._first, self._current = start.counts if start.continues else (NOWHERE, NOWHERE)
-        """Of the chain of segments that is being written; NOWHERE: the next one stands alone."""
+        """Segments whose deletion failed. It is retried after the next new segment."""
+        self._number = max(start.segments, default=NO_SEGMENT)
+        """The highest segment number ever used. Numbers are not reused, as old data may still be on disk."""
+        self._valid_chain = start.valid_chain
+        """First and last segment that recovery would read after a power cut."""
+        self._first, self._current = start.valid_chain if start.continues else (NO_SEGMENT, NO_SEGMENT)
+        """First and last segment of the chain being written. NO_SEGMENT: the next segment starts a chain."""
         self._end = self._size = 0
-        """Of the current segment: where the next commit goes, and its bytes; both 0 if it cannot go on."""
+        """Offset of the next commit in the current segment, and its size. Both are 0 if it takes no commits.
+        """
         self._segment_salt = 0
         self._copying: Copying | None = None
 
     # Changes.
 
     def put(self, key: bytes, value: Buffer) -> None:
-        """The key has this value now."""
+        """Record that the key now has this value."""
         self._add(_PUT, key, 0, bytes(value))
 
     def patch(self, key: bytes, offset: int, data: Buffer) -> None:
-        """A part of the value has changed; it gets longer if need be, and zeros fill gaps."""
+        """Record a change to part of a value. The value grows if necessary, and zeros fill any gap."""
         self._add(Kind.PATCH, key, offset, bytes(data))
 
     def delete(self, key: bytes) -> None:
-        """The key is gone; nothing happens if there is none."""
-        if key in self._living:
+        """Record the deletion of a key. An unknown key is ignored."""
+        if key in self._index:
             self._add(Kind.DELETE, key, 0, b"")
 
     def _add(self, kind: Kind, key: bytes, offset: int, data: bytes) -> None:
         if len(key) > KEY_BYTES_MAX or offset + len(data) > VALUE_BYTES_MAX:
-            raise ValueError(f"a key of {len(key)} bytes, or a value that is too long")
+            raise ValueError(f"key ({len(key)} bytes) or value exceeds KEY_BYTES_MAX or VALUE_BYTES_MAX")
         record, backlog = _new(Record, (kind, key, offset, data)), self._backlog
-        self.mark += 1
-        self._living.told(record)
+        self.lsn += 1
+        self._index.on_change(record)
         backlog.add(record, RECORD_OVERHEAD + len(key) + len(data))
         self.batch_is_full = backlog.filled >= COMMIT_BYTES_MAX
         if backlog.bytes > BACKLOG_BYTES_MAX:
-            self._write_anew()
+            self._start_new_chain()
 
     def end_batch(self) -> None:
-        """The changes so far make sense without those that follow, which go with another commit."""
+        """Mark a consistent point. Later changes go into another commit."""
         self._backlog.close()
         self.batch_is_full = False
 
-    # The disk.
+    # Disk steps.
 
     @property
     def keys(self) -> int:
-        """How many there are."""
-        return len(self._living)
+        """Number of live keys."""
+        return len(self._index)
 
     @property
-    def bytes_living(self) -> int:
-        """That all keys and values take on the disk."""
-        return self._living.bytes
+    def live_bytes(self) -> int:
+        """Disk space that all live keys and values need."""
+        return self._index.bytes
 
     @property
     def bytes_waiting(self) -> int:
-        """Of changes that are not on their way to the disk yet."""
+        """Size of the changes that have not been handed to the disk yet."""
         return self._backlog.bytes
 
     def take(self) -> Step | None:
-        """The next thing to be done, if one can be done now; done() has to follow."""
-        if self._under_way is not None or self.failure:
+        """Return the next disk step, or None if there is none now. Call done() when it has completed."""
+        if self._in_flight is not None or self.failure:
             return None
-        self._under_way = step = self._next()
+        self._in_flight = step = self._next()
         return step
 
     def done(self, error: str | None = None) -> None:
-        """What was taken last is on the disk; or why it may not be."""
-        step, self._under_way = self._under_way, None
+        """Report that the step in flight has completed, or has failed with `error`."""
+        step, self._in_flight = self._in_flight, None
         if isinstance(step, DropSegments):
             if error is None:
                 self._segments = [number for number in self._segments if number not in step.numbers]
@@ -185,41 +186,43 @@ class Journal:
             self._undropped.clear()
         if error is not None:
             self.failure = error
-            self._write_anew()
+            self._start_new_chain()
         elif step is not None:
-            self._reached(step)
+            self._on_step_done(step)
 
     def retry(self) -> None:
-        """After a failure: there may be room again."""
+        """Allow steps again after a failure."""
         self.failure = ""
 
-    def _reached(self, step: NewSegment | Commit) -> None:
-        segment, mark, oldest = self._promised
-        if segment == self._current:  # else all is written anew since
+    def _on_step_done(self, step: NewSegment | Commit) -> None:
+        segment, lsn, oldest = self._pending_result
+        if segment == self._current:  # otherwise a new chain was started while the step was in flight
             if isinstance(step, NewSegment):
                 self._end, self._size = SECTOR, step.size
             else:
                 self._end += len(step.data)
-        if oldest != NOWHERE:
-            self.synced = mark
-            self._counts = oldest, segment
+        if oldest != NO_SEGMENT:
+            assert self.synced <= lsn <= self.lsn
+            self.synced = lsn
+            self._valid_chain = oldest, segment
 
-    def _write_anew(self) -> None:
-        """What was written last may be there or not, or too much waits: a new chain gets all that lives.
+    def _start_new_chain(self) -> None:
+        """Drop the backlog and start a new chain of segments, into which all live values will be copied.
 
-        Until that is done the old one counts, up to what was synced.
+        This follows a write with an unknown outcome, or an overflow of the backlog. The old chain stays
+        valid, up to `synced`, until the new one is complete.
         """
         self._backlog, self.batch_is_full = Backlog(), False
-        self._living.forget_places()
-        self._first = self._current = NOWHERE
+        self._index.forget_segments()
+        self._first = self._current = NO_SEGMENT
         self._end = self._size = 0
         self._copying = None
 
     def _next(self) -> Step | None:
         if self._segments != [self._current] and (unneeded := self._unneeded()):
             return DropSegments(unneeded)
-        copies = self._living.to_copy(self._current) is not None
-        if self.mark == self.synced and not copies:
+        copies = self._index.to_copy(self._current) is not None
+        if self.lsn == self.synced and not copies:
             return None
         size = self._backlog.next_bytes
         copy_bytes = _copy_bytes(size)
@@ -229,52 +232,53 @@ class Journal:
         return self._commit(copy_bytes if copies else 0)
 
     def _unneeded(self) -> tuple[int, ...]:
-        first, last = self._counts
+        first, last = self._valid_chain
 
         def needed(number: int) -> bool:
-            return first <= number <= last or (number > last and NOWHERE != self._first <= number)
+            return first <= number <= last or (number > last and NO_SEGMENT != self._first <= number)
 
         return tuple(n for n in self._segments if not needed(n) and n not in self._undropped)
 
     def _new_segment(self, room: int) -> NewSegment:
         self._number += 1
         number, previous = self._number, self._current
-        if previous == NOWHERE:
+        if previous == NO_SEGMENT:
             self._first = number
         self._current, self._end, self._size = number, 0, 0
-        mark, oldest = self.mark - self._backlog.count, self._living.oldest(number)
-        self._promised = number, mark, oldest
+        lsn, oldest = self.lsn - self._backlog.count, self._index.oldest(number)
+        self._pending_result = number, lsn, oldest
         salt = self._segment_salt = segment_salt(self._salt, number)
         versions = FORMAT, FORMAT ^ VERSION_BITS
-        places = number, previous, self._counts[1]
-        header = SegmentHeader(MAGIC, *versions, salt, *places, self._serial, mark, oldest)
-        size = max(SEGMENT_BYTES_MIN, SEGMENT_ROOM * self._living.bytes, SECTOR + 2 * room)
+        places = number, previous, self._valid_chain[1]
+        header = SegmentHeader(MAGIC, *versions, salt, *places, self._serial, lsn, oldest)
+        size = max(SEGMENT_BYTES_MIN, SEGMENT_ROOM * self._index.bytes, SECTOR + 2 * room)
         return NewSegment(number, pack_segment_header(header), padded(size))
 
     def _commit(self, copy_bytes: int) -> Commit:
         backlog, current, salt = self._backlog, self._current, self._segment_salt
         records = backlog.take()
         self.batch_is_full = backlog.filled >= COMMIT_BYTES_MAX
-        self._living.written(records, current)
+        self._index.on_written(records, current)
         if (copying := self._copying) and any(r.key == copying.key and r.kind != Kind.PATCH for r in records):
             self._copying = None
-        if copy_bytes and not backlog.count:  # else what lives would be ahead of what is written
+        # with a backlog, copied values would be ahead of the written changes
+        if copy_bytes and not backlog.count:
             records += self._copies(copy_bytes)
         self._serial += 1
-        mark, oldest = self.mark - backlog.count, self._living.oldest(current)
-        self._promised = current, mark, oldest
-        data = pack_commit(salt, False, self._serial, mark, oldest, records)
+        lsn, oldest = self.lsn - backlog.count, self._index.oldest(current)
+        self._pending_result = current, lsn, oldest
+        data = pack_commit(salt, False, self._serial, lsn, oldest, records)
         confirmation = b""
         if self._end + len(data) + SECTOR <= self._size:
-            confirmation = pack_commit(salt, True, self._serial + 1, mark, oldest, ())
+            confirmation = pack_commit(salt, True, self._serial + 1, lsn, oldest, ())
         return _new(Commit, (current, self._end, data, confirmation))
 
     def _copies(self, room: int) -> Iterator[Record]:
-        """Of what lives in the oldest segment, so that this can be dropped."""
-        while room > 0 and (key := self._living.to_copy(self._current)) is not None:
+        """Yield COPY records for the live values of the oldest segment, so that it can be deleted."""
+        while room > 0 and (key := self._index.to_copy(self._current)) is not None:
             value = self._value_of(key)
             if value is None:
-                raise LookupError(f"{key!r} has gone, and the journal was not told")
+                raise LookupError(f"{key!r} was deleted without a call of Journal.delete")
             offset, segment = 0, self._current
             if self._copying is not None and self._copying.key == key:
                 _, offset, segment = self._copying
@@ -286,10 +290,10 @@ class Journal:
                 self._copying = Copying(key, offset, segment)
             else:
                 self._copying = None
-                self._living.move(key, segment)
+                self._index.move(key, segment)
             yield record
 
 
 def _copy_bytes(changes: int) -> int:
-    """What lives is copied at least as fast as changes come."""
+    """Return how many bytes a commit may copy. Compaction must keep pace with the changes."""
     return min(max(COPY_BYTES_MAX, changes), COMMIT_BYTES_MAX)

@@ -1,24 +1,24 @@
-"""What lives in a journal: its keys, their sizes, and in which segment the value of each begins."""
+"""The in-memory index of a journal: its live keys, their sizes, and the segment where each value begins."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from aisexec.journal.records import NOWHERE, RECORD_OVERHEAD, Kind, Record
+from aisexec.journal.records import NO_SEGMENT, RECORD_OVERHEAD, Kind, Record
 
-_PUT, _DELETE = Kind.PUT, Kind.DELETE  # quicker than in their class
+_PUT, _DELETE = Kind.PUT, Kind.DELETE  # a global is faster than an enum attribute
 
 
-class Living:
-    """Sizes follow what was told, places what was written."""
+class LiveIndex:
+    """Index of the live keys. Sizes reflect all reported changes; segments reflect only the written ones."""
 
     def __init__(self) -> None:
         self._sizes: dict[bytes, int] = {}
-        self._place: dict[bytes, int] = {}
+        self._segment_of: dict[bytes, int] = {}
         self._keys: dict[int, dict[bytes, None]] = {}
-        """By segment; a dictionary keeps their order."""
+        """The keys of each segment. The inner dictionaries serve as ordered sets."""
         self.bytes = 0
-        """That all of it takes in a segment."""
+        """Space that all live keys and values need in a segment."""
 
     def __contains__(self, key: bytes) -> bool:
         return key in self._sizes
@@ -29,8 +29,8 @@ class Living:
     def __iter__(self) -> Iterator[bytes]:
         return iter(self._sizes)
 
-    def told(self, record: Record) -> None:
-        """Of a change, which waits to be written."""
+    def on_change(self, record: Record) -> None:
+        """Update the sizes for a change that is not written yet."""
         kind, key, offset, data = record
         before = self._sizes.get(key)
         if before is not None:
@@ -46,9 +46,9 @@ class Living:
         self._sizes[key] = size
         self.bytes += RECORD_OVERHEAD + len(key) + size
 
-    def written(self, records: Iterable[Record], segment: int) -> None:
-        """Or about to be."""
-        places = self._place
+    def on_written(self, records: Iterable[Record], segment: int) -> None:
+        """Update the keys' segments for records that are being written to `segment`."""
+        places = self._segment_of
         for kind, key, _, _ in records:
             place = places.get(key)
             if kind is _DELETE:
@@ -59,18 +59,18 @@ class Living:
                 self.move(key, segment)
 
     def move(self, key: bytes, segment: int) -> None:
-        """The whole value is there."""
-        place = self._place.get(key)
+        """Note that the key's whole value can be read from `segment` onwards."""
+        place = self._segment_of.get(key)
         if place != segment:
             if place is not None:
                 self._leave(place, key)
-            self._place[key] = segment
+            self._segment_of[key] = segment
             self._keys.setdefault(segment, {})[key] = None
 
-    def forget_places(self) -> None:
-        """None of it is to be relied on."""
-        self._place = dict.fromkeys(self._sizes, NOWHERE)
-        self._keys = {NOWHERE: dict.fromkeys(self._sizes)} if self._sizes else {}
+    def forget_segments(self) -> None:
+        """Mark every key as being in no segment, so that all values are copied again."""
+        self._segment_of = dict.fromkeys(self._sizes, NO_SEGMENT)
+        self._keys = {NO_SEGMENT: dict.fromkeys(self._sizes)} if self._sizes else {}
 
     def _leave(self, segment: int, key: bytes) -> None:
         keys = self._keys[segment]
@@ -79,10 +79,10 @@ class Living:
             del self._keys[segment]
 
     def oldest(self, current: int) -> int:
-        """The first segment that is needed; the current one if there is no other."""
+        """Return the oldest segment that holds a live value, or `current` if there is no live value."""
         return min(self._keys, default=current)
 
     def to_copy(self, current: int) -> bytes | None:
-        """A key of the oldest segment, if that is not the current one."""
+        """Return a key from the oldest segment, or None if that is the current segment."""
         oldest = self.oldest(current)
         return next(iter(self._keys[oldest])) if oldest != current else None

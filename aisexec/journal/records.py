@@ -1,4 +1,4 @@
-"""Layout of a journal's segments (docs/internals/journal.md)."""
+"""The on-disk layout of journal segments. See docs/internals/journal.md."""
 
 from __future__ import annotations
 
@@ -9,65 +9,65 @@ from struct import Struct
 from typing import Final, NamedTuple
 
 FORMAT: Final = 1
-"""Version of all that is declared here."""
+"""Version of the on-disk format."""
 
 SECTOR: Final = 512
-"""Commits begin at multiples of it: a torn one cannot spoil what was synced before."""
+"""Commits start at sector boundaries, so that a torn write cannot corrupt an earlier commit."""
 
 VERSION_BITS: Final = 0xFFFF
 MAGIC: Final = b"AISEXECJ"
-NOWHERE: Final = 0
-"""Number of no segment."""
+NO_SEGMENT: Final = 0
+"""The segment number that means "none"."""
 
 
 class SegmentHeader(NamedTuple):
-    """The first sector of a file."""
+    """The first sector of a segment file."""
 
     magic: bytes
     version: int
     inverted: int
-    """The version with all bits changed: these three fields are the same in all versions."""
+    """The bitwise complement of `version`. The first three fields have this layout in every format."""
     salt: int
     number: int
     previous: int
-    """Segment that this one continues, or NOWHERE."""
-    instead: int
-    """Last segment that counts until this chain holds everything; NOWHERE: there was nothing."""
+    """The segment that this one continues, or NO_SEGMENT."""
+    fallback: int
+    """Last segment of the chain that stays valid until this chain is complete, or NO_SEGMENT."""
     serial: int
-    """Of the last commit in front of this segment: the previous one counts up to there."""
-    mark: int
-    """Number of the last change in front of it."""
+    """Serial number of the last commit before this segment. The previous segment must reach that commit."""
+    lsn: int
+    """LSN of the last change before this segment."""
     oldest: int
-    """As in a commit."""
+    """The segment at which recovery must start, as in CommitHeader."""
 
 
 class CommitHeader(NamedTuple):
-    """In front of the records of a commit."""
+    """The header that precedes the records of a commit."""
 
     size: int
-    """Bytes of the records."""
+    """Total size of the records in bytes."""
     confirms: bool
-    """It only says that the commit in front of it was synced."""
+    """True for a confirmation: an empty commit which proves that the preceding commit was synced."""
     serial: int
-    """Commits are counted from 1, and one is made when the one before it has been synced."""
-    mark: int
-    """Number of the last change in it."""
+    """Commits are numbered from 1. Each is written only after its predecessor has been synced."""
+    lsn: int
+    """LSN of the last change in this commit."""
     oldest: int
-    """Segment with which reading has to begin; NOWHERE: not everything that lives has been copied yet."""
+    """The segment at which recovery must start, or NO_SEGMENT while a new chain is incomplete."""
 
 
 class Kind(IntEnum):
-    """What a record does to the value of its key."""
+    """The effect of a record on the value of its key."""
 
     PUT = 1
     PATCH = 2
     DELETE = 3
     COPY = 4
-    """As PATCH, of what was there before: no change."""
+    """Applied like PATCH, but written by compaction: it repeats existing data and has no LSN."""
 
 
 class Record(NamedTuple):
-    """One change, or a part of what lives."""
+    """One change, or one piece of a value copied by compaction."""
 
     kind: Kind
     key: bytes
@@ -76,14 +76,14 @@ class Record(NamedTuple):
 
     @property
     def size(self) -> int:
-        """In a segment."""
+        """Size of the record in a segment."""
         return _RECORD.size + len(self.key) + len(self.data)
 
 
 _SEGMENT = Struct("<8sHHIQQQQQQ")
 _CHECKED = Struct("<II")  # salt, CRC-32 of what follows
 _COMMIT = Struct("<I?3xQQQ")
-_RECORD = Struct("<BxHIQ")  # kind, bytes of the key, of the data, offset
+_RECORD = Struct("<BxHIQ")  # kind, key size, data size, offset
 _CRC = Struct("<I")
 _SALT = Struct("<QQ")
 
@@ -92,52 +92,52 @@ RECORD_OVERHEAD: Final = _RECORD.size
 
 
 class FormatError(Exception):
-    """A segment of a newer version."""
+    """A segment was written in the format of a newer version."""
 
 
 def padded(size: int) -> int:
-    """Bytes with those up to the next sector."""
+    """Round a size up to a whole number of sectors."""
     return -(-size // SECTOR) * SECTOR
 
 
 def pack_segment_header(header: SegmentHeader) -> bytes:
-    """A sector."""
+    """Return the header with its checksum, padded to one sector."""
     packed = _SEGMENT.pack(*header)
     return (packed + _CRC.pack(zlib.crc32(packed))).ljust(SECTOR, b"\0")
 
 
 def segment_header(content: bytes) -> SegmentHeader | None:
-    """None when it is damaged.  Raises FormatError."""
+    """Return the header of a segment, or None if it is damaged. Raises FormatError."""
     if len(content) < SECTOR:
         return None
     packed = content[: _SEGMENT.size]
     header = SegmentHeader(*_SEGMENT.unpack(packed))
     if header.magic == MAGIC and header.version ^ header.inverted == VERSION_BITS and header.version > FORMAT:
-        raise FormatError(f"format {header.version}, and this version knows formats up to {FORMAT}")
+        raise FormatError(f"it has format {header.version}; this version reads formats up to {FORMAT}")
     (checksum,) = _CRC.unpack_from(content, _SEGMENT.size)
     return header if header.magic == MAGIC and checksum == zlib.crc32(packed) else None
 
 
 def segment_salt(seed: int, number: int) -> int:
-    """In front of each commit of a segment; never 0, which is what an empty sector begins with."""
+    """Return the marker that starts each commit of a segment. It is never 0, unlike an empty sector."""
     return zlib.crc32(_SALT.pack(seed, number)) or 1
 
 
 def pack_commit(
-    salt: int, confirms: bool, serial: int, mark: int, oldest: int, records: Iterable[Record]
+    salt: int, confirms: bool, serial: int, lsn: int, oldest: int, records: Iterable[Record]
 ) -> bytes:
-    """Whole sectors; see CommitHeader."""
+    """Return a commit, padded to whole sectors. The arguments are the fields of CommitHeader."""
     parts: list[bytes] = []
     for kind, key, offset, data in records:
         parts += _RECORD.pack(kind, len(key), len(data), offset), key, data
     body = b"".join(parts)
-    head = _COMMIT.pack(len(body), confirms, serial, mark, oldest)
+    head = _COMMIT.pack(len(body), confirms, serial, lsn, oldest)
     checked = _CHECKED.pack(salt, zlib.crc32(body, zlib.crc32(head)))
     return b"".join((checked, head, body, bytes(-(COMMIT_OVERHEAD + len(body)) % SECTOR)))
 
 
 def commit_header(content: bytes, offset: int, salt: int) -> CommitHeader | None:
-    """None when no whole commit begins there."""
+    """Return the header of the commit at `offset`, or None if no intact commit starts there."""
     if offset + COMMIT_OVERHEAD > len(content):
         return None
     found, checksum = _CHECKED.unpack_from(content, offset)
@@ -151,7 +151,7 @@ def commit_header(content: bytes, offset: int, salt: int) -> CommitHeader | None
 
 
 def records(content: bytes, offset: int, header: CommitHeader) -> Iterator[Record]:
-    """Of the commit that begins at `offset`."""
+    """Yield the records of the commit that starts at `offset`."""
     at = offset + COMMIT_OVERHEAD
     end = at + header.size
     while at < end:
@@ -163,7 +163,7 @@ def records(content: bytes, offset: int, header: CommitHeader) -> Iterator[Recor
 
 
 def later_commit(content: bytes, offset: int, salt: int) -> CommitHeader | None:
-    """The first whole commit that begins at `offset` or behind it."""
+    """Return the header of the first intact commit at or after `offset`."""
     for at in range(padded(offset), len(content), SECTOR):
         if (header := commit_header(content, at, salt)) is not None:
             return header

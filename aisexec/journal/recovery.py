@@ -1,4 +1,4 @@
-"""Reading a journal's files after a start: what they hold, or where they are damaged."""
+"""Recovers the entries from a journal's files at start-up, and detects damage."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from aisexec.journal.journal import Start
-from aisexec.journal.live_index import Living
+from aisexec.journal.live_index import LiveIndex
 from aisexec.journal.records import (
     COMMIT_OVERHEAD,
-    NOWHERE,
+    NO_SEGMENT,
     SECTOR,
     CommitHeader,
     Kind,
@@ -26,36 +26,38 @@ Value = bytes | bytearray
 
 
 class Recovered(NamedTuple):
-    """What was found."""
+    """The result of recovery."""
 
     entries: dict[bytes, Value]
-    """Values by key."""
     damage: str
-    """Not empty: something that had been on the disk is spoilt or missing, and `entries` are what could be
-    read in front of it.  A torn end is no damage: nobody was told that it was there."""
+    """Describes synced data that is corrupt or missing; empty if there is none. `entries` then holds only
+    what precedes the damage. A torn last commit is not damage, because it was never acknowledged.
+    """
     start: Start
-    """For a Journal.  After damage it begins anew, and has to be told all that there is to be."""
+    """The state for a new Journal. After damage that journal is empty, and the owner must put all values
+    again.
+    """
 
 
 class DamageError(Exception):
-    """Says where."""
+    """Synced data is corrupt or missing. The message says where."""
 
 
 class Segment:
-    """One file, as far as it is whole."""
+    """The intact commits of one segment file."""
 
     def __init__(self, number: int, content: bytes) -> None:
         header = segment_header(content)
         if header is None or header.number != number:
-            raise DamageError(f"the beginning of segment {number} is damaged")
+            raise DamageError(f"the header of segment {number} is damaged")
         self.header = header
         self.content = content
         self.commits: list[tuple[int, CommitHeader]] = []
-        """With their places."""
+        """The offset and header of each commit."""
         self.serial = header.serial
-        """Of the last one."""
-        self.mark, self.oldest = header.mark, header.oldest
-        """As it says."""
+        """Serial number of the last intact commit."""
+        self.lsn, self.oldest = header.lsn, header.oldest
+        """These fields of the last intact commit, or of the header if there is no commit."""
         self.end = SECTOR
         self._read()
 
@@ -65,12 +67,13 @@ class Segment:
                 return
             self.commits.append((self.end, found))
             self.end += padded(COMMIT_OVERHEAD + found.size)
-            _, _, self.serial, self.mark, self.oldest = found
+            _, _, self.serial, self.lsn, self.oldest = found
 
     def check_end(self, serial: int | None) -> None:
-        """serial: of the commit that was the last one when a next segment was made; None: there is none.
+        """Raise DamageError if a synced commit is missing at the end of this segment.
 
-        Raises DamageError if something is missing that had been synced.
+        `serial` is the last commit according to the next segment's header, or None if there is no next
+        segment.
         """
         if serial is None:
             later = later_commit(self.content, self.end, self.header.salt)
@@ -80,7 +83,7 @@ class Segment:
 
 
 class Segments:
-    """All of them; each is read once."""
+    """All segments by number. Each is parsed once, on first use."""
 
     def __init__(self, contents: Mapping[int, bytes]) -> None:
         self._contents = contents
@@ -94,35 +97,35 @@ class Segments:
         return self._read[number]
 
     def newest_chain(self) -> list[int]:
-        """Numbers of the last segments that hold everything together, in order; none if nothing was there."""
+        """Return the segment numbers of the newest complete chain, in order. The list is empty if none is."""
         last = max(self._contents)
-        while last != NOWHERE:
+        while last != NO_SEGMENT:
             chain, oldest = [last], self[last].oldest
-            while chain[0] != oldest and (previous := self[chain[0]].header.previous) != NOWHERE:
+            while chain[0] != oldest and (previous := self[chain[0]].header.previous) != NO_SEGMENT:
                 chain.insert(0, previous)
             if chain[0] == oldest:
                 return chain
-            if oldest != NOWHERE:
+            if oldest != NO_SEGMENT:
                 raise DamageError(f"segment {oldest} is missing")
-            last = self[chain[0]].header.instead
+            last = self[chain[0]].header.fallback
         return []
 
 
 class Contents:
-    """What the records of a chain add up to."""
+    """The entries that result from replaying a chain of segments."""
 
     def __init__(self) -> None:
         self.entries: dict[bytes, Value] = {}
-        self.living = Living()
+        self.live_index = LiveIndex()
 
     def add(self, segment: Segment) -> None:
-        """The next one."""
+        """Replay the next segment of the chain."""
         for offset, header in segment.commits:
             found = list(records(segment.content, offset, header))
             for record in found:
                 self._apply(record)
-                self.living.told(record)
-            self.living.written(found, segment.header.number)
+                self.live_index.on_change(record)
+            self.live_index.on_written(found, segment.header.number)
 
     def _apply(self, record: Record) -> None:
         kind, key, offset, data = record
@@ -140,7 +143,7 @@ class Contents:
 
 
 def recover(stored: Stored) -> Recovered:
-    """Raises FormatError if a newer version has written it."""
+    """Replay the newest complete chain. Raises FormatError for the format of a newer version."""
     contents = Contents()
     numbers = tuple(sorted(stored.segments))
     if not numbers:
@@ -158,5 +161,6 @@ def recover(stored: Stored) -> Recovered:
     if not chain:
         return Recovered({}, "", Start(stored.salt, numbers))
     last = segments[chain[-1]]
-    start = Start(stored.salt, numbers, (chain[0], chain[-1]), True, last.serial, last.mark, contents.living)
+    valid = chain[0], chain[-1]
+    start = Start(stored.salt, numbers, valid, True, last.serial, last.lsn, contents.live_index)
     return Recovered(contents.entries, "", start)

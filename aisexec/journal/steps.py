@@ -1,4 +1,4 @@
-"""What a journal wants done to its disk, one at a time, and what a disk gives back at the start."""
+"""The interface between a journal and its disk: the steps to perform, and the files found at start-up."""
 
 from __future__ import annotations
 
@@ -7,28 +7,29 @@ from typing import NamedTuple
 
 
 class NewSegment(NamedTuple):
-    """Make a file that is there whole after a power cut, or not at all."""
+    """Create a segment file atomically: after a power cut it is either complete or absent."""
 
     number: int
     header: bytes
-    """Its first bytes; zeros, or what an older segment held, follow."""
+    """The first bytes of the file. The rest is zeros, or leftover data of an older segment."""
     size: int
-    """All of it is to be written, so that later commits change no metadata."""
+    """Size of the file. All of it must be written now, so that later commits change no metadata."""
 
 
 class Commit(NamedTuple):
-    """Write into a segment, and sync it."""
+    """Write data into a segment and sync it."""
 
     segment: int
     offset: int
     data: bytes
     confirmation: bytes
-    """To be written behind the data when that has been synced, and not synced itself: who reads the file
-    later knows by it that the data had been there.  The next commit takes its place."""
+    """Written after `data` once that is synced, but not synced itself. It tells recovery that the data had
+    been on disk. The next commit overwrites it.
+    """
 
 
 class DropSegments(NamedTuple):
-    """Remove files; those that are not there do not matter."""
+    """Delete segment files. Missing files are ignored."""
 
     numbers: tuple[int, ...]
 
@@ -37,12 +38,12 @@ Step = NewSegment | Commit | DropSegments
 
 
 class Stored(NamedTuple):
-    """A journal's files as they are found at the start.  What is read has been synced before."""
+    """The journal's files as found at start-up. Their contents were synced before they were read."""
 
     segments: Mapping[int, bytes]
-    """By number."""
+    """The contents of each segment, by number."""
     salt: int = 0
-    """Random: data of users cannot be taken for ours."""
+    """A random seed for the salts of new segments, so that user data cannot be mistaken for a commit."""
 
 
 EMPTY = Stored({})

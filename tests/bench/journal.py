@@ -1,12 +1,11 @@
-"""The journal beside sqlite3, for the same records on the same disk.
+"""Compares the journal with sqlite3, writing the same records to the same disk.
 
     python -m tests.bench.journal [--seconds S] [--directory DIRECTORY]
 
-Each client changes 200 bytes and waits until that is synced: a value of its own, or a part of one of 64 KiB,
-as programs change sections of checkpoints.  What comes while the disk is busy goes together in both: into the
-journal's next commit, or into sqlite3's next transaction (WAL, synchronous=FULL), which a thread makes.
-
-Both run beside a gevent loop, as in the executive.  Its delay is what a token would wait there.
+Each client changes 200 bytes and waits for the sync. The change is a whole value or part of a 64 KiB value,
+like a write to a checkpoint section. Both stores batch the changes that arrive while the disk is busy: into
+the journal's next commit, or into sqlite3's next transaction (WAL, synchronous=FULL, in a thread). Both run
+beside a gevent loop, as in the daemon. The loop's delay shows how long a token would be held up.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from aisexec.turn._environment import Environment
 
 CHANGE = 200
 KEYS = {CHANGE: 1000, 65536: 50}
-"""By the size of their values."""
+"""The number of keys for each value size."""
 
 CLIENTS = (1, 16)
 TICK = 0.001
@@ -39,17 +38,17 @@ WARM_UP = 0.5
 
 
 class Row(NamedTuple):
-    """Of one run."""
+    """The results of one run."""
 
     rate: float
     latency: float
     cpu: float
-    """Seconds for each write."""
+    """CPU seconds per write."""
     delay: float
-    """Of the loop, in the worst thousandth of its turns."""
+    """The 99.9th percentile of the loop's delay."""
 
 
-class Ours:
+class JournalStore:
     name = "journal"
 
     def __init__(self, directory, size):
@@ -68,23 +67,23 @@ class Ours:
             self.journal.put(b"%d" % key, data)
         else:
             self.journal.patch(b"%d" % key, offset, data)
-        self.waiting.append((self.journal.mark, then))
+        self.waiting.append((self.journal.lsn, then))
 
-    def go_on(self):
+    def pump(self):
         if step := self.journal.take():
             self.writer.start(step)
 
     def done(self, error):
         assert error is None, error
         self.journal.done(None)
-        self.go_on()
+        self.pump()
         waiting, self.waiting = self.waiting, []
         for mark, then in waiting:
             if mark <= self.journal.synced:
                 then()
             else:
                 self.waiting.append((mark, then))
-        self.go_on()
+        self.pump()
 
     def close(self):
         self.writer.close()
@@ -129,17 +128,17 @@ class Sqlite:
     def change(self, *change):
         self.batch.append(change)
 
-    def go_on(self):
+    def pump(self):
         if self.batch and not self.busy:
-            self.under_way, self.batch, self.busy = self.batch, [], True
-            self.work.put(self.under_way)
+            self.in_flight, self.batch, self.busy = self.batch, [], True
+            self.work.put(self.in_flight)
 
     def done(self):
         os.eventfd_read(self.event)
         self.busy = False
-        for *_, then in self.under_way:
+        for *_, then in self.in_flight:
             then()
-        self.go_on()
+        self.pump()
 
     def close(self):
         self.work.put(None)
@@ -149,7 +148,7 @@ class Sqlite:
 
 
 class Clients:
-    """Each changes something as soon as its last change is on the disk."""
+    """Clients that each make their next change as soon as the previous one is on disk."""
 
     def __init__(self, store, size, count):
         self.store, self.size = store, size
@@ -157,7 +156,7 @@ class Clients:
         self.measures = self.stopped = False
         for number in range(count):
             self.change(number, count)
-        store.go_on()
+        store.pump()
 
     def change(self, number, step):
         began = time.perf_counter()
@@ -173,7 +172,7 @@ class Clients:
 
 
 def measure(kind, directory, size, count, seconds):
-    """A Row, from when the store has begun."""
+    """Run one store for the given time after a warm-up, and return a Row."""
     store = kind(directory, size)
     clients = Clients(store, size, count)
     gevent.sleep(WARM_UP)
@@ -197,12 +196,12 @@ def main(argv=None):
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=3.0)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--directory", type=Path, help="on the disk in question")
+    parser.add_argument("--directory", type=Path, help="a directory on the disk to measure")
     arguments = parser.parse_args(argv)
     print("value  clients  store    changes/s  median ms  CPU us  loop's delay ms")
     for size in KEYS:
         for count in CLIENTS:
-            found = {Ours: [], Sqlite: []}
+            found = {JournalStore: [], Sqlite: []}
             for _ in range(arguments.rounds):
                 for kind, rows in found.items():
                     with tempfile.TemporaryDirectory(dir=arguments.directory) as directory:

@@ -1,4 +1,4 @@
-"""Both clients of the checkpoint service on a real ring: long data, threads, an executive that ends."""
+"""The C and Python checkpoint clients on a real ring: large data, threads, and a daemon that exits."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def connect(node: Node) -> ckpt.Handle:
 
 @pytest.fixture
 def handles(ring: Cluster) -> Iterator[list[ckpt.Handle]]:
-    """One on each node."""
+    """Yield one handle on each node."""
     connected = [connect(ring[nodeid]) for nodeid in (1, 2, 3)]
     yield connected
     for handle in connected:
@@ -42,7 +42,7 @@ def handles(ring: Cluster) -> Iterator[list[ckpt.Handle]]:
 
 
 def seen(mapping: ckpt.Mapping, expected: dict[str, bytes]) -> None:
-    """Other nodes see a change a moment later."""
+    """Wait until a mapping has the expected content. Other nodes apply a change slightly later."""
     wait_until(lambda: dict(mapping) == expected, PATIENCE, lambda: f"{dict(mapping)} is {expected}")
 
 
@@ -51,7 +51,7 @@ def test_c_library(ring: Cluster, mode: str) -> None:
     assert ring[1].run([compiled("ckpt_client"), mode], timeout=60) == "== end\n"
 
 
-def test_c_program_survives_the_executive(ring: Cluster, tmp_path: Path) -> None:
+def test_c_program_survives_a_daemon_restart(ring: Cluster, tmp_path: Path) -> None:
     program = Run(ring[3], tmp_path / "output", "ckpt_client", "orphan")
     program.wait_line("^waiting$")
     ring[3].kill()
@@ -59,7 +59,7 @@ def test_c_program_survives_the_executive(ring: Cluster, tmp_path: Path) -> None
     program.transcript()
 
 
-def test_dictionary_is_the_same_everywhere(handles: list[ckpt.Handle]) -> None:
+def test_mapping_is_the_same_on_all_nodes(handles: list[ckpt.Handle]) -> None:
     first, second, third = (handle.mapping("dictionary") for handle in handles)
     first["text"] = b"value"
     second[b"\xff"] = b"x" * 2_500_000
@@ -76,7 +76,7 @@ def test_dictionary_is_the_same_everywhere(handles: list[ckpt.Handle]) -> None:
     handles[0].unlink("dictionary")
 
 
-def test_several_parts_at_once(handles: list[ckpt.Handle]) -> None:
+def test_vectored_writes_reads_and_section_iteration(handles: list[ckpt.Handle]) -> None:
     with handles[0].open("parts", SEVERAL) as checkpoint:
         for name in "abc":
             checkpoint.section_create(name)
@@ -97,7 +97,7 @@ def test_several_parts_at_once(handles: list[ckpt.Handle]) -> None:
         assert section.last_update == pytest.approx(time.time(), abs=PATIENCE)
 
 
-def test_events(handles: list[ckpt.Handle]) -> None:
+def test_asynchronous_calls_deliver_events(handles: list[ckpt.Handle]) -> None:
     handle = handles[0]
     asynchronous = ckpt.Attributes(creation_flags=ckpt.CreationFlag.WR_ACTIVE_REPLICA)
     handle.open_async(1, "events", asynchronous)
@@ -134,8 +134,10 @@ def test_threads_share_a_handle(handles: list[ckpt.Handle]) -> None:
     assert checkpoint.status_get().number_of_sections == 6
 
 
-def test_greenlets_and_tasks_run_on(ring: Cluster, handles: list[ckpt.Handle]) -> None:
-    """While the executive does not answer."""
+def test_waiting_calls_do_not_block_greenlets_or_asyncio_tasks(
+    ring: Cluster, handles: list[ckpt.Handle]
+) -> None:
+    """The daemon is paused, so the calls have to wait."""
     with inside(ring[1]):
         handle = ckpt.Handle(waiter=GeventWaiter(), retry_for=PATIENCE)
     checkpoint = handle.open("waiting", ckpt.Attributes())
@@ -161,7 +163,7 @@ def test_greenlets_and_tasks_run_on(ring: Cluster, handles: list[ckpt.Handle]) -
 
 @pytest.mark.parametrize("name", ["testckpt", "ckptbench", "ckptbenchth"])
 def test_c_examples(ring: Cluster, name: str, tmp_path: Path) -> None:
-    """Compiled as their first lines say."""
+    """Each example is compiled with the command in its header comment."""
     source = (EXAMPLES / f"{name}.c").read_text()
     compile_it = source.partition(" *     cc ")[2].partition("\n *     ./")[0].partition("\n */")[0]
     command = "cc " + compile_it.replace("\\\n *", "").replace("python3", sys.executable)

@@ -1,4 +1,4 @@
-"""A program's node dies under load: the one that takes over finds all that was acknowledged."""
+"""A client's node dies under load, and the standby finds every acknowledged write."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ from tests.harness.wait import wait_until
 pytestmark = pytest.mark.alone
 
 STEPS = 50
-"""Acknowledged at least before the node dies."""
+"""Minimum number of acknowledged steps before the node is killed."""
 TOTEM = {"token": 1000, "token_coefficient": 0}
 
 
 def last_step(output: Path) -> int:
-    """The last one whose whole line was written."""
+    """Return the step number on the last complete line of the output."""
     complete = output.read_text().rpartition("\n")[0]
     return int(complete.rpartition("\n")[2] or 0)
 
 
 @pytest.mark.parametrize(("guarantee", "loss"), [("agreed", 0), variant("safe", 2)])
-def test_stand_by_finds_what_was_acknowledged(
+def test_standby_finds_every_acknowledged_write(
     guarantee: str, loss: int, new_cluster: NewCluster, tmp_path: Path
 ) -> None:
-    """loss: percent of datagrams; then only `safe` promises that another node has them."""
+    """`loss` is the percentage of dropped datagrams. With loss, only `safe` guarantees a second copy."""
     settings = Settings(totem=dict(TOTEM), extra=f"ckpt {{\n    guarantee: {guarantee}\n}}\n")
     cluster = new_cluster("aaa", settings)
     cluster.start()

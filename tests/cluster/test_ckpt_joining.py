@@ -1,4 +1,4 @@
-"""A node joins a ring whose checkpoints are in use: it gets them, and the others notice nothing."""
+"""A node joins a ring whose checkpoints are in use, and receives them without disturbing clients."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ pytestmark = pytest.mark.alone
 COUNT = 1000
 SIZE = 10_000
 PAUSE = 0.002
-"""Seconds between the calls of a program."""
+"""Seconds between two calls of a client."""
 LONGEST_ROUND = 1.0
-"""Seconds that a program of another service may wait once; a lost token would cost more."""
+"""Longest acceptable round trip of a CPG client, in seconds. A lost token would take longer."""
 
 
 def connect(node: Node) -> ckpt.Handle:
@@ -31,7 +31,7 @@ def connect(node: Node) -> ckpt.Handle:
 
 
 class Load:
-    """Calls of one program, one after the other, in a thread until the with block ends."""
+    """Repeats a call in a thread, and times it, until the with block ends."""
 
     def __init__(self, call: Callable[[], None]) -> None:
         self._call = call
@@ -56,7 +56,7 @@ class Load:
         assert not self._thread.is_alive()
 
 
-def test_a_node_is_brought_up_to_date_while_programs_go_on(rings: Rings) -> None:
+def test_state_transfer_does_not_stall_clients(rings: Rings) -> None:
     need("aaa")
     cluster = rings.get("aaa", "udpu")
     cluster[3].stop()
@@ -85,7 +85,7 @@ def test_a_node_is_brought_up_to_date_while_programs_go_on(rings: Rings) -> None
         cluster.wait_formed()
         begun = len(bystander.times)
         reader = connect(cluster[3]).open("large", flags=ckpt.OpenFlag.READ)
-        assert len(reader.read("0")) > 0  # answered when all of it is there
+        assert len(reader.read("0")) > 0  # the read waits until the transfer is complete
         waits = bystander.times[begun:]
     for number in range(0, COUNT, 7):
         assert reader.read(f"{number}") == writers[1].read(f"{number}"), number

@@ -1,4 +1,4 @@
-"""Real nodes part and meet: what a quorate majority has acknowledged stays, and who hears of it reads it."""
+"""Partitions of real nodes: a write acknowledged under quorum survives, and is readable after the merge."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PROVIDER = {"provider": "corosync_votequorum"}
 
 
 class Program:
-    """It has the checkpoint open, and follows quorum."""
+    """A client that keeps the checkpoint open and tracks quorum."""
 
     def __init__(self, node: Node) -> None:
         with inside(node):
@@ -22,16 +22,16 @@ class Program:
         self.quorum.trackstart()
 
     def wait_view(self, *members: int, quorate: bool) -> None:
-        """Until it hears of just these."""
+        """Wait for a quorum notification with exactly these members."""
         for event in self.quorum.events(2 * PATIENCE):
             if isinstance(event, quorum.QuorumChange) and tuple(event.members) == members:
                 assert event.quorate is quorate
                 return
-        raise AssertionError(f"never heard of a view with {members}")
+        raise AssertionError(f"no quorum notification with members {members}")
 
 
-def test_what_a_majority_has_acknowledged_stays(new_cluster: NewCluster) -> None:
-    """Though in the end all were alone, and the node that has never seen it has written last."""
+def test_write_acknowledged_under_quorum_survives_the_merge(new_cluster: NewCluster) -> None:
+    """All nodes end up isolated, and the node that never saw the write writes last."""
     cluster = new_cluster("aaa", Settings(totem=dict(TOTEM), quorum=dict(PROVIDER)))
     cluster.start()
     programs = {nodeid: Program(cluster[nodeid]) for nodeid in cluster.nodes}

@@ -1,4 +1,4 @@
-"""A disk without room: durable changes wait, everything else goes on, and operators are told why."""
+"""A full disk blocks durable changes only, and aisexec-state reports the reason."""
 
 from __future__ import annotations
 
@@ -16,19 +16,21 @@ from tests.harness.disk import can_mount, made_disk
 from tests.harness.node import PATIENCE, Node
 from tests.harness.outage import CONFIGURATION, NAME, connect
 from tests.harness.wait import wait_until
+from tools.state import NOT_WAITING
 
 pytestmark = pytest.mark.skipif(not can_mount(), reason="needs root and a loop device")
 
 MEGABYTE = bytes(1_000_000)
 WRITES = 10
-"""So many of these are more than the first file of a journal holds."""
+"""This many writes of a megabyte overflow the journal's first segment."""
 DISK = 32 << 20
-"""Bytes, enough for two of them."""
+"""Size of the disk in bytes, which is enough for two segments."""
 
 
 @pytest.fixture
 def node(new_cluster: NewCluster, tmp_path: Path) -> Iterator[Node]:
-    """Alone; its state directory is a small disk with a large file that nobody needs."""
+    """Yield a single node whose state directory is a small disk, half filled by a file that can be deleted.
+    """
     cluster = new_cluster("a", Settings(totem=dict(TOTEM), extra=CONFIGURATION))
     with made_disk(tmp_path, DISK) as device:
         subprocess.run(["mount", device, cluster[1].state_dir], check=True)
@@ -41,7 +43,7 @@ def node(new_cluster: NewCluster, tmp_path: Path) -> Iterator[Node]:
             subprocess.run(["umount", cluster[1].state_dir], check=True)
 
 
-def test_only_durable_changes_wait(node: Node) -> None:
+def test_full_disk_blocks_only_durable_changes(node: Node) -> None:
     with connect(node) as handle, handle.mapping(NAME) as durable, handle.mapping("in memory") as other:
 
         def write() -> None:
@@ -59,4 +61,4 @@ def test_only_durable_changes_wait(node: Node) -> None:
         writer.join(PATIENCE)
         assert not writer.is_alive()
         assert (len(durable["a"]), other["a"]) == (len(MEGABYTE) - WRITES + 1, b"1")
-        assert state(node) == (0, "Nobody is waited for.\n")
+        assert state(node) == (0, f"{NOT_WAITING}\n")

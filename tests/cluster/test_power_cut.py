@@ -1,4 +1,4 @@
-"""All nodes are gone at once while programs write: later nothing is missing that was acknowledged."""
+"""All nodes are killed at once while clients write, and no acknowledged write is lost."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ from tests.harness.config_file import Settings
 from tests.harness.node import PATIENCE, Node
 from tests.harness.outage import CONFIGURATION, NAME, Writer, check, connect
 from tests.harness.wait import wait_until
+from tools.state import NOT_WAITING
 
 WRITTEN = 20
-"""Numbers of each program, at least, before the nodes are gone."""
+"""Minimum number of writes of each client before the nodes are killed."""
 COMMAND = Path(sys.executable).with_name("aisexec-state")
 TOTEM = {"token": 1000, "token_coefficient": 0}
 
@@ -27,7 +28,7 @@ def all_have_written(writers: list[Writer]) -> bool:
     return all(writer.written >= WRITTEN for writer in writers)
 
 
-def test_what_was_acknowledged_is_there(new_cluster: NewCluster) -> None:
+def test_acknowledged_writes_survive_killing_all_nodes(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", Settings(totem=dict(TOTEM), extra=CONFIGURATION))
     cluster.start()
     numbers: dict[str, int] = {}
@@ -35,7 +36,7 @@ def test_what_was_acknowledged_is_there(new_cluster: NewCluster) -> None:
         writers = [Writer(node, str(n), numbers.get(str(n), 0)) for n, node in cluster.nodes.items()]
         for writer in writers:
             writer.start()
-        wait_until(partial(all_have_written, writers), PATIENCE, "they write")
+        wait_until(partial(all_have_written, writers), PATIENCE, "the clients have written")
         for node in cluster.nodes.values():
             node.signal(signal.SIGKILL)
         for node in cluster.nodes.values():
@@ -48,8 +49,8 @@ def test_what_was_acknowledged_is_there(new_cluster: NewCluster) -> None:
             numbers = check({writer.section: writer.acknowledged for writer in writers}, cluster[nodeid])
 
 
-def test_who_went_on_alone_is_waited_for(new_cluster: NewCluster, tmp_path: Path) -> None:
-    """Until an operator says that it is gone for good."""
+def test_durable_state_waits_for_the_node_that_ran_alone(new_cluster: NewCluster, tmp_path: Path) -> None:
+    """The wait ends when that node returns, or when an operator runs `go-on`."""
     quorum = {"two_node": 1, "wait_for_all": 0}
     cluster = new_cluster("aa", Settings(totem=dict(TOTEM), quorum=quorum, extra=CONFIGURATION))
     cluster.start()
@@ -57,27 +58,27 @@ def test_who_went_on_alone_is_waited_for(new_cluster: NewCluster, tmp_path: Path
     writer = Writer(alone, "total")
     partner.stop()
     writer.start()
-    wait_until(partial(all_have_written, [writer]), PATIENCE, "it writes")
+    wait_until(partial(all_have_written, [writer]), PATIENCE, "the clients have written")
     alone.kill()
     writer.join(PATIENCE)
 
     partner.start()
-    text = "Durable state waits for node 1, which may have a newer one"
-    wait_until(lambda: text in partner.log.text(partner.started_at), PATIENCE, "it waits")
+    text = "Durable state is waiting for node 1, which may have newer data"
+    wait_until(lambda: text in partner.log.text(partner.started_at), PATIENCE, "durable state is waiting")
     with connect(partner, retry_for=0) as handle, pytest.raises(TryAgainError):
         handle.mapping(NAME)
-    assert state(partner) == (1, f"{text}.\nIf that is gone for good: aisexec-state go-on\n")
+    assert state(partner) == (1, f"{text}.\nIf that data is permanently lost, run: aisexec-state go-on\n")
     alone.start()
     assert check({"total": writer.acknowledged}, partner)
-    assert state(partner) == (0, "Nobody is waited for.\n")
+    assert state(partner) == (0, f"{NOT_WAITING}\n")
 
     alone.stop()
     check({"total": writer.acknowledged}, partner)
     partner.kill()
     alone.start()
-    wait_until(lambda: state(alone)[0] == 1, PATIENCE, "it waits")
-    assert "may be old: it waits for node 2" in run(alone, "backup", tmp_path / "backup")
-    assert state(alone, "go-on") == (0, "Durable state goes on without what node 2 may have.\n")
+    wait_until(lambda: state(alone)[0] == 1, PATIENCE, "durable state is waiting")
+    assert "may be stale: this node is waiting for node 2" in run(alone, "backup", tmp_path / "backup")
+    assert state(alone, "go-on") == (0, "Durable state resumed without node 2.\n")
     assert check({"total": writer.acknowledged}, alone)
 
 

@@ -1,4 +1,4 @@
-"""What nodes have stored: looked into, saved while programs write, and brought back to empty nodes."""
+"""aisexec-state on real nodes: inspection, a backup while clients write, and a restore to empty nodes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ COMMAND = Path(sys.executable).with_name("aisexec-state")
 
 
 def run(node: Node, *arguments: str | Path, status: int = 0) -> str:
-    """What the command says."""
+    """Run aisexec-state on a node, check its exit status, and return its output."""
     command = [*node.host.enter([str(COMMAND)]), *map(str, arguments)]
     environment = {**os.environ, "COROSYNC_MAIN_CONFIG_FILE": str(node.configuration)}
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, env=environment)
@@ -30,7 +30,7 @@ def run(node: Node, *arguments: str | Path, status: int = 0) -> str:
 
 
 @pytest.mark.timeout(300)
-def test_a_backup_is_brought_back_to_nodes_that_have_nothing(new_cluster: NewCluster, tmp_path: Path) -> None:
+def test_backup_is_restored_to_empty_nodes(new_cluster: NewCluster, tmp_path: Path) -> None:
     cluster = new_cluster("aaa", Settings(totem={"token": 1000, "token_coefficient": 0}, extra=CONFIGURATION))
     cluster.start()
     nodes, file = list(cluster.nodes.values()), tmp_path / "backup"
@@ -38,7 +38,7 @@ def test_a_backup_is_brought_back_to_nodes_that_have_nothing(new_cluster: NewClu
         ledger["rent"] = b"700"
     writer = Writer(nodes[1], "2", pause=0.02)
     writer.start()
-    wait_until(lambda: writer.written > 20, PATIENCE, "it writes")
+    wait_until(lambda: writer.written > 20, PATIENCE, "the clients have written")
     before = writer.acknowledged
     assert NAME in run(nodes[2], "list")
     assert run(nodes[2], "show", NAME, "rent") == "700"

@@ -1,1 +1,1 @@
-"""Power cuts of real nodes."""
+"""A long-running test that cuts the power of real nodes."""

@@ -1,9 +1,9 @@
-"""Three nodes lose power at once while programs write, again and again, and come back in any order.
+"""Repeatedly cuts the power of three nodes while clients write, and restarts the nodes in random order.
 
     python -m tests.outages --times 100 --seed 1
 
-What programs were told is done has to be there each time.  The nodes' disks forget what was not synced.
-Needs root and free loop devices.  Ends with 1 when something is missing.
+The disks lose all unsynced data, and every acknowledged write must survive. The test needs root and free loop
+devices. It exits with status 1 if a write is missing.
 """
 
 from __future__ import annotations
@@ -24,18 +24,18 @@ from tests.harness.wait import wait_until
 from tests.outages.disk import VolatileDisk
 
 WRITERS = 2
-"""Programs on each node."""
+"""Number of clients on each node."""
 LATE_MAX = 1.5
-"""Seconds, at most, between the first node that is back and the last one."""
+"""Maximum time in seconds between the restarts of the first and the last node."""
 TOTEM = {"token": 1000, "token_coefficient": 0}
 
 
 def main() -> int:
-    """The command."""
+    """Set up the cluster and run the power cuts."""
     parser = argparse.ArgumentParser("tests.outages", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("--times", type=int, default=100, help="how often the power goes (100)")
-    parser.add_argument("--seed", type=int, default=1, help="of all that is left to chance (1)")
+    parser.add_argument("--times", type=int, default=100, help="number of power cuts (default: 100)")
+    parser.add_argument("--seed", type=int, default=1, help="random seed (default: 1)")
     arguments = parser.parse_args()
     directory = ROOT / "build" / "outages"
     shutil.rmtree(directory, ignore_errors=True)
@@ -51,7 +51,7 @@ def main() -> int:
 
 
 def outages(cluster: Cluster, disks: list[VolatileDisk], times: int, draw: random.Random) -> int:
-    """One after the other; the exit status."""
+    """Cut the power `times` times, check the data after each cut, and return the exit status."""
     numbers: dict[str, int] = {}
     written = 0
     for count in range(1, times + 1):
@@ -63,7 +63,7 @@ def outages(cluster: Cluster, disks: list[VolatileDisk], times: int, draw: rando
         for writer in writers:
             writer.start()
         enough = draw.randint(1, 200)
-        wait_until(lambda: max(one.written for one in writers) >= enough, PATIENCE, "they write")  # noqa: B023
+        wait_until(lambda: max(one.written for one in writers) >= enough, PATIENCE, "clients write")  # noqa: B023
         cut(cluster, disks)
         for writer in writers:
             writer.join(PATIENCE)
@@ -85,15 +85,15 @@ def outages(cluster: Cluster, disks: list[VolatileDisk], times: int, draw: rando
 
 
 def cut(cluster: Cluster, disks: list[VolatileDisk]) -> None:
-    """Everywhere at once."""
+    """Kill all nodes at once and discard their unsynced data."""
     for node in cluster.nodes.values():
         node.signal(signal.SIGKILL)
     for node in cluster.nodes.values():
         node.wait()
     for disk in disks:
-        disk.keep()
+        disk.snapshot()
     for disk in disks:
-        disk.return_to_it()
+        disk.restore()
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""A file system that forgets with the power what was not synced: in a file, behind a loop device."""
+"""A file system on a loop device that loses its unsynced data in a simulated power cut."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from pathlib import Path
 
 SIZE = 96 << 20
 OPTIONS = "loop,commit=300"
-"""Of itself the file system writes nothing for so many seconds."""
+"""Mount options. The long commit interval stops ext4 from writing anything unasked."""
 
 
 class VolatileDisk:
-    """Mounted at `place`.  Needs root and a free loop device."""
+    """An ext4 image mounted at `place`. It needs root and a free loop device."""
 
     def __init__(self, directory: Path, place: Path) -> None:
         self._image = directory / "image"
@@ -30,25 +30,25 @@ class VolatileDisk:
     def _marker(self) -> Path:
         return self.place / "marker"
 
-    def keep(self) -> None:
-        """The power goes now: this is on the disk.  Called as soon as nobody writes any more."""
-        subprocess.run(["cp", "--sparse=always", self._image, self._kept], check=True)
+    def snapshot(self) -> None:
+        """Save the image as a power cut would leave it. Call this as soon as all writers are dead."""
+        subprocess.run(["cp", "--sparse=always", self._image, self._snapshot], check=True)
 
     @property
-    def _kept(self) -> Path:
+    def _snapshot(self) -> Path:
         return self._image.with_name("kept")
 
-    def return_to_it(self) -> None:
-        """The power is back."""
+    def restore(self) -> None:
+        """Remount the saved image, as after the power returns."""
         subprocess.run(["umount", self.place], check=True)
-        shutil.move(self._kept, self._image)
+        shutil.move(self._snapshot, self._image)
         subprocess.run(["mount", "-o", OPTIONS, self._image, self.place], check=True)
-        # Its name is there if somebody has synced something else since.
+        # The marker's directory entry may exist if another file was synced since.
         found = self._marker.exists() and self._marker.read_bytes()
-        assert not found, "what was not synced is still there: this shows nothing"
+        assert not found, "unsynced data survived, so this disk does not simulate a power cut"
         self._marker.unlink(missing_ok=True)
         self._marker.write_text("never synced")
 
     def close(self) -> None:
-        """Nobody may use it any more."""
+        """Unmount the disk, which must no longer be in use."""
         subprocess.run(["umount", self.place], check=True)

@@ -1,4 +1,4 @@
-"""A simulated node's disk, under a journal."""
+"""The simulated disk, tested under a journal."""
 
 import heapq
 import random
@@ -30,7 +30,7 @@ class Clock:
 
 
 class Node:
-    """Writes and starts anew."""
+    """A journal and its values on a simulated disk. `start` recovers them, as after a restart."""
 
     def __init__(self, seed=1):
         self.clock = Clock()
@@ -45,36 +45,36 @@ class Node:
     def put(self, key, value):
         self.values[key] = value
         self.journal.put(key, value)
-        self.go_on()
+        self.pump()
 
-    def go_on(self):
+    def pump(self):
         if step := self.journal.take():
             self.disk.carry_out(step, self.done)
 
     def done(self, error):
         self.journal.done(error)
-        self.go_on()
+        self.pump()
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_what_was_synced_outlives_the_power(seed):
+def test_synced_changes_survive_a_power_cut(seed):
     draw = random.Random(seed)
     node = Node(seed)
     for _ in range(5):
-        history = {node.journal.mark: dict(node.values)}
+        history = {node.journal.lsn: dict(node.values)}
         for number in range(draw.randrange(30)):
             node.put(b"%d" % draw.randrange(5), b"%d" % number * draw.randrange(500))
-            history[node.journal.mark] = dict(node.values)
+            history[node.journal.lsn] = dict(node.values)
             node.clock.run(node.clock.now + draw.random() * 0.002)
         synced = node.journal.synced
         node.disk.lose_power()
         node.start()
         assert node.damage == ""
-        assert node.journal.mark >= synced
-        assert node.values == history[node.journal.mark]
+        assert node.journal.lsn >= synced
+        assert node.values == history[node.journal.lsn]
 
 
-def test_a_disk_that_hangs_or_is_full():
+def test_stalled_or_full_disk_delays_the_sync():
     node = Node()
     node.disk.stall(5.0)
     node.put(b"a", b"one")
@@ -89,12 +89,12 @@ def test_a_disk_that_hangs_or_is_full():
     assert node.journal.failure == FULL
     node.clock.run(5.0)
     node.journal.retry()
-    node.go_on()
+    node.pump()
     node.clock.run(6.0)
     assert (node.journal.failure, node.journal.synced) == ("", 1)
 
 
-def test_rot_is_seen():
+def test_corruption_is_detected():
     damaged = 0
     for seed in range(20):
         node = Node(seed)
@@ -109,7 +109,7 @@ def test_rot_is_seen():
     assert damaged >= 5
 
 
-def test_a_cluster_whose_power_fails_comes_back():
+def test_cluster_recovers_from_a_power_cut():
     plan = """
         seed 1
         nodes 1 2 3

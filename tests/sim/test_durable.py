@@ -1,4 +1,4 @@
-"""What simulated nodes have on their disks of durable checkpoints."""
+"""The journal contents of simulated nodes with durable checkpoints."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from aisexec.sim.plans.plan import Plan, parse
 from tests.conftest import variant
 from tests.unit.journal.disk import Disk as Files
 
-PARTS = """
+PARTIAL_WRITES = """
 seed 1
 nodes 1 2 3
 keys ckpt.durable=*
@@ -43,7 +43,7 @@ heal 30
 20 ckpt.write 1 11 a 500 1 20
 """
 
-APART = """
+PARTITIONED = """
 seed 1
 nodes 1 2 3 4 5
 quorum provider=1
@@ -65,7 +65,7 @@ heal 20
 14 ckpt.read 5 12 a
 """
 
-BEHIND = """
+SLOW_DISK = """
 seed 1
 nodes 1 2 3
 keys ckpt.durable=*
@@ -96,34 +96,34 @@ heal 10
 
 @pytest.mark.parametrize(
     "plan",
-    [parse(PARTS), *(variant(make_plan(seed, profile="power")) for seed in range(500, 510))],
+    [parse(PARTIAL_WRITES), *(variant(make_plan(seed, profile="power")) for seed in range(500, 510))],
     ids=lambda plan: f"{len(plan.steps)} steps",
 )
-def test_disks_have_what_their_nodes_have(plan: Plan) -> None:
+def test_journal_matches_the_state_in_memory(plan: Plan) -> None:
     simulation = Simulation(plan, trace=False)
     simulation.run()
     compared = 0
     for node in simulation.network.nodes.values():
         durable = node.executive.services[Durable.id]
         assert isinstance(durable, Durable)
-        saving = durable._saving
-        if node.up and saving.whole and saving.is_compared:
+        writer = durable._writer
+        if node.up and writer.complete and writer.is_compared:
             found = recover(node.disk.read())
             assert not found.damage
             assert {key: bytes(value) for key, value in found.entries.items()} == {
-                key: saving._value_of(key) for key in found.entries
+                key: writer._value_of(key) for key in found.entries
             }
             compared += len(found.entries)
     assert compared
 
 
-def test_a_disk_that_is_far_behind_never_has_half_of_a_change(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A section that is newer than its head differs from those of other nodes, and nobody sees it."""
-    simulation = Simulation(parse(BEHIND), trace=False)
+def test_slow_disk_never_holds_half_of_a_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A section that is newer than its head would silently differ from the copies on other nodes."""
+    simulation = Simulation(parse(SLOW_DISK), trace=False)
     disk = simulation.network.nodes[3].disk
     files, carry_out, sizes = Files(), disk.carry_out, []
 
-    def look(step: Step, done: Callable[[str | None], None]) -> None:
+    def probe(step: Step, done: Callable[[str | None], None]) -> None:
         files.carry_out(step)
         sizes.append(len(step.data) if isinstance(step, Commit) else 0)
         entries = recover(files.stored()).entries
@@ -131,29 +131,29 @@ def test_a_disk_that_is_far_behind_never_has_half_of_a_change(monkeypatch: pytes
             assert all(section.last_update == one.last_update for section in one.sections.values())
         carry_out(step, done)
 
-    monkeypatch.setattr(disk, "carry_out", look)
+    monkeypatch.setattr(disk, "carry_out", probe)
     assert not simulation.run().what
     assert sum(size > COMMIT_BYTES_MAX // 2 for size in sizes) > 1
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_compiled_overwrites_leave_the_same_disks_as_plain_ones(seed: int, monkeypatch: pytest.MonkeyPatch):
-    def life() -> tuple[object, ...]:
+def test_compiled_and_python_overwrites_write_the_same_journal(seed: int, monkeypatch: pytest.MonkeyPatch):
+    def simulate() -> tuple[object, ...]:
         simulation = Simulation(make_plan(seed, nodes=3, profile="power"), trace=False)
         records = simulation.run().history.records
         disks = [recover(node.disk.read()).entries for node in simulation.network.nodes.values()]
         assert any(key.startswith(PREFIX) for disk in disks for key in disk)
         return disks, [one for one in records if isinstance(one, Answered)]
 
-    compiled = life()
+    compiled = simulate()
     monkeypatch.setattr(ckpt, "OverwriteRequests", lambda *parts: parts[-1])
     monkeypatch.setattr(ckpt, "OverwriteMessages", lambda *parts: parts[-1])
-    assert life() == compiled
+    assert simulate() == compiled
 
 
-def test_nobody_reads_what_a_part_without_quorum_has_got_from_another_node() -> None:
-    """Node 4 may have brought a change that nobody else has, and that the others go on without."""
-    history = Simulation(parse(APART), trace=False).run().history
+def test_read_in_a_minority_waits_for_uncommitted_changes() -> None:
+    """Node 4 may bring a change into the minority that the majority continues without."""
+    history = Simulation(parse(PARTITIONED), trace=False).run().history
     (read,) = (
         call
         for program in programs(history, "ckpt")
@@ -165,13 +165,14 @@ def test_nobody_reads_what_a_part_without_quorum_has_got_from_another_node() -> 
 
 
 def is_for_durable_state(path: str, function: str) -> bool:
-    """Has this code to do with it?"""
+    """Return True if a profiled function belongs to durable state."""
     _, ours, module = path.rpartition("/aisexec/")
-    return bool(ours) and ("durable/" in module or function in ("journal_written", "look_beside"))
+    is_durable = "durable/" in module or module.startswith("journal/")
+    return bool(ours) and (is_durable or function in ("journal_written", "look_beside"))
 
 
 def calls_for_durable_state(messages: int) -> int:
-    """In a ring that has none."""
+    """Count the calls of durable-state code in a cluster that has no durable state."""
     profile = cProfile.Profile()
     simulation = Simulation(parse(NOTHING_DURABLE.format(messages=messages)), trace=False)
     profile.runcall(simulation.run)
@@ -179,5 +180,5 @@ def calls_for_durable_state(messages: int) -> int:
     return sum(counts[0] for (path, _, name), counts in stats.items() if is_for_durable_state(path, name))
 
 
-def test_messages_cost_nothing_for_durable_state_where_there_is_none() -> None:
+def test_unused_durable_state_adds_no_cost_per_message() -> None:
     assert calls_for_durable_state(1000) == calls_for_durable_state(10)

@@ -1,9 +1,9 @@
-"""Durable state when a ring changes at a bad moment."""
+"""Durable state when the ring changes at an awkward moment."""
 
 from __future__ import annotations
 
 from aisexec.journal.recovery import recover
-from aisexec.services.ckpt import keeping
+from aisexec.services.ckpt import persistence
 from aisexec.services.ckpt.records import PREFIX, load_checkpoints
 from aisexec.services.durable.engine import Durable
 from aisexec.sim.cluster.run import Simulation
@@ -25,10 +25,10 @@ heal 20
 """
 
 
-def at(simulation, moment, look):
-    """What `look` finds then."""
+def at(simulation, moment, probe):
+    """Run the simulation and return what `probe` returned at the given moment."""
     found = []
-    simulation.network.later(moment, lambda: found.append(look()))
+    simulation.network.later(moment, lambda: found.append(probe()))
     assert not simulation.run().what
     return found[0]
 
@@ -41,7 +41,7 @@ def checkpoints_on(node):
     return {key: value for key, value in recover(node.disk.read()).entries.items() if key.startswith(PREFIX)}
 
 
-def test_what_ends_with_the_node_that_had_it_open_leaves_the_disks():
+def test_unlinked_checkpoint_leaves_the_journal_when_its_last_user_crashes():
     simulation = Simulation(parse(THREE + "3 ckpt.unlink 1 11 one\n4 crash 1\n"), trace=False)
     assert not at(simulation, 10.0, lambda: checkpoints_on(simulation.network.nodes[2]))
 
@@ -53,19 +53,19 @@ def without_its_section(plan):
     return {**entries, max(entries, key=len): b""}
 
 
-def test_a_journal_opens_in_which_an_earlier_version_has_left_such_a_one():
+def test_journal_of_an_old_release_with_a_half_deleted_checkpoint_opens():
     assert not list(load_checkpoints(without_its_section(THREE + "2.5 ckpt.unlink 1 11 one\n"), 0.0))
 
 
-def test_a_node_whose_journal_lacks_a_section_takes_the_state_from_others(monkeypatch):
+def test_node_whose_journal_lacks_a_section_fetches_the_state(monkeypatch):
     lacking = without_its_section(THREE)
-    monkeypatch.setattr(keeping, "load_checkpoints", lambda entries, now: load_checkpoints(lacking, now))
+    monkeypatch.setattr(persistence, "load_checkpoints", lambda entries, now: load_checkpoints(lacking, now))
     simulation = Simulation(parse(THREE + "3 crash 2\n8 start 2\n"), trace=False)
-    assert not at(simulation, 8.002, lambda: engine(simulation, 2)._saving.whole)
-    assert engine(simulation, 2)._saving.whole
+    assert not at(simulation, 8.002, lambda: engine(simulation, 2)._writer.complete)
+    assert engine(simulation, 2)._writer.complete
 
 
-def test_a_full_disk_does_not_keep_a_node_that_was_away_from_helping():
+def test_full_disk_on_one_node_does_not_block_a_returning_node():
     plan = "3 crash 3\n3 crash 2\n4 full 2 16\n4 start 2\n6 start 3\n9 ckpt.overwrite 1 11 a 1 20\n"
     simulation = Simulation(parse(THREE + plan), trace=False)
     assert at(simulation, 9.0, lambda: engine(simulation, 2).counters()["disk_failing"])
@@ -74,14 +74,14 @@ def test_a_full_disk_does_not_keep_a_node_that_was_away_from_helping():
     assert written.at < 10
 
 
-def test_a_node_that_takes_its_state_from_others_does_not_say_that_it_has_gone_on():
-    """It could go on alone with a quorum device, and so could those whose view it is no member of."""
+def test_node_outside_the_view_does_not_claim_to_have_kept_quorum():
+    """Otherwise both it and the view's members could resume separately with a quorum device."""
     plan = "3 partition 1,2/3 4\n6 ckpt.overwrite 1 11 a 1 20\n6.9 stall 3 5\n"
     simulation = Simulation(parse(THREE + plan), trace=False)
 
-    def as_if_it_had_not_missed_its_quorum():
-        engine(simulation, 3)._unbroken = True
+    def pretend_quorum_was_kept():
+        engine(simulation, 3)._kept_quorum = True
         engine(simulation, 3).quorum_changed = lambda: None
 
-    simulation.network.later(6.95, as_if_it_had_not_missed_its_quorum)
-    assert not at(simulation, 9.0, lambda: engine(simulation, 3)._unbroken)
+    simulation.network.later(6.95, pretend_quorum_was_kept)
+    assert not at(simulation, 9.0, lambda: engine(simulation, 3)._kept_quorum)

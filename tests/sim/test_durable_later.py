@@ -1,4 +1,4 @@
-"""Checkpoints and queues that become durable, or meet others of their name that are not."""
+"""Checkpoints and queues that become durable later, or that merge with a volatile namesake."""
 
 import pytest
 
@@ -22,8 +22,8 @@ heal 30
 """
 
 
-def seen(plan, look, *, durable_at, service="ckpt"):
-    """What `look` finds in each node.  durable_at: from then on nodes 1 and 2 open all as durable."""
+def seen(plan, probe, *, durable_at, service="ckpt"):
+    """Return the result of `probe` for each node. From `durable_at` on, nodes 1 and 2 open all as durable."""
     simulation, found = Simulation(parse(THREE + plan), trace=False), []
     network = simulation.network
 
@@ -32,7 +32,7 @@ def seen(plan, look, *, durable_at, service="ckpt"):
             network.nodes[nodeid].executive.services[Ckpt.id].context.map.set(f"{service}.durable", text("*"))
 
     network.later(durable_at, configure)
-    network.later(29.0, lambda: found.extend(map(look, network.nodes.values())))
+    network.later(29.0, lambda: found.extend(map(probe, network.nodes.values())))
     assert not simulation.run().crash
     return found
 
@@ -42,7 +42,7 @@ def on_disk(node):
 
 
 @pytest.mark.parametrize("after", [0.03, 0.1])
-def test_a_checkpoint_becomes_durable_when_all_nodes_have_it(after):
+def test_checkpoint_becomes_durable_once_all_nodes_have_it(after):
     names = "abcdefgh"
     plan = "2 use 1 11 ckpt\n2 ckpt.open 1 11 one end\n3 crash 3\n"
     plan += "".join(f"2 ckpt.create 1 11 {name} 60000 end\n" for name in names)
@@ -50,7 +50,7 @@ def test_a_checkpoint_becomes_durable_when_all_nodes_have_it(after):
     assert seen(plan, on_disk, durable_at=7.0) == [{b"one": [name.encode() for name in names]}] * 3
 
 
-def test_a_queue_becomes_durable_when_all_nodes_have_its_messages():
+def test_queue_becomes_durable_once_all_nodes_have_its_messages():
     plan = "2 use 1 11 msg\n2 msg.open 1 11 one 900000 end\n2 msg.send 1 11 one 8 60000 1\n2 msg.close 1 11\n"
     plan += "3 crash 3\n8 start 3\n7 use 2 12 msg\n8.1 msg.open 2 12 one 900000 end\n"
     plan += "11 msg.close 2 12\n12 msg.open 2 12 one 900000 end\n"
@@ -61,7 +61,7 @@ def test_a_queue_becomes_durable_when_all_nodes_have_its_messages():
     assert seen(plan, long_ones, durable_at=7.0, service="msg") == [8] * 3
 
 
-APART = """
+PARTITIONED = """
 3 partition 1,2/3 {apart}
 6 use 3 13 ckpt
 6 ckpt.open 3 13 one end
@@ -71,24 +71,24 @@ APART = """
 """
 
 
-def test_a_durable_checkpoint_goes_before_an_older_one_that_is_not():
-    assert seen(APART.format(apart=8), on_disk, durable_at=5.0) == [{b"one": []}] * 3
+def test_durable_checkpoint_wins_over_an_older_volatile_one():
+    assert seen(PARTITIONED.format(apart=8), on_disk, durable_at=5.0) == [{b"one": []}] * 3
 
 
-def test_also_when_a_power_cut_has_made_its_nodes_forget_their_quorum():
-    plan = APART.format(apart=8) + "7 ckpt.create 1 11 a 20 end\n"
+def test_durable_checkpoint_wins_even_if_a_power_cut_lost_its_quorum_record():
+    plan = PARTITIONED.format(apart=8) + "7 ckpt.create 1 11 a 20 end\n"
     plan += "9 unplug 1\n9 unplug 2\n12 start 1\n18 start 2\n"
     assert seen(plan, on_disk, durable_at=5.0) == [{b"one": [b"a"]}] * 3
 
 
-def test_a_node_that_was_away_does_not_delete_what_has_become_durable():
+def test_unlink_in_a_minority_does_not_delete_a_checkpoint_made_durable():
     plan = "2 use 1 11 ckpt\n2 ckpt.open 1 11 one end\n2 ckpt.create 1 11 a 20 end\n2 ckpt.close 1 11\n"
     plan += "3 partition 1,2/3 8\n7 ckpt.open 1 11 one end\n7 ckpt.close 1 11\n"
     plan += "7 use 3 13 ckpt\n7 ckpt.unlink 3 13 one\n"
     assert seen(plan, on_disk, durable_at=5.0) == [{b"one": [b"a"]}] * 3
 
 
-def test_a_durable_queue_lasts_as_long_as_it_was_made_for():
+def test_durable_queue_keeps_its_own_retention_after_a_merge():
     plan = "3 partition 1,2/3 8\n6 use 3 13 msg\n6 msg.open 3 13 one 1000 1\n"
     plan += "7 use 1 11 msg\n7 msg.open 1 11 one 1000 end\n7 msg.close 1 11\n15 msg.close 3 13\n"
 

@@ -1,10 +1,9 @@
-"""An operator gives up a node for which durable state waits: `aisexec-state go-on`."""
+"""`aisexec-state go-on`: an operator gives up a node that durable state is waiting for."""
 
 import pytest
 
 from aisexec.icmap import text
 from aisexec.services.ckpt.engine import Ckpt
-from aisexec.services.durable.messages import Told, pack_told, unpack_told
 from aisexec.services.msg.engine import Msg
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
@@ -21,8 +20,8 @@ heal 60
 """
 
 
-def play(plan, orders, look, at=59.0):
-    """What `look` finds in the nodes that are up.  orders: when node 1 is told to go on."""
+def simulate(plan, go_on_times, probe, at=59.0):
+    """Return the result of `probe` for each running node. Node 1 gets `go-on` at each of `go_on_times`."""
     simulation, found = Simulation(parse(TWO + plan), trace=False), []
     network = simulation.network
 
@@ -32,9 +31,9 @@ def play(plan, orders, look, at=59.0):
         keys.set(GO_ON_KEY, text("2"))
         network.nodes[1].carry_out()
 
-    for order in orders:
-        network.later(order, go_on)
-    network.later(at, lambda: found.extend(look(one.executive) for one in network.nodes.values() if one.up))
+    for time in go_on_times:
+        network.later(time, go_on)
+    network.later(at, lambda: found.extend(probe(one.executive) for one in network.nodes.values() if one.up))
     assert not simulation.run().crash
     return found
 
@@ -49,17 +48,17 @@ def writes(at, node, section):
     return "".join(f"{at} {step}\n" for step in steps)
 
 
-def test_a_node_that_was_given_up_and_comes_back_takes_nothing_away():
-    """It has been in more rings than the other one has since."""
+def test_returning_node_does_not_override_the_forced_view():
+    """The returning node has a higher ring number than the node that was forced to resume."""
     plan = writes(2, 1, "a") + "4 leave 1\n" + writes(6, 2, "b")
     plan += "".join(f"{at} pause 2 1.5\n" for at in range(8, 24, 2))
     plan += "25 crash 2\n26 start 1\n" + writes(32, 1, "c") + "40 start 2\n"
-    assert play(plan, [30], sections) == [[b"a", b"c"]] * 2
+    assert simulate(plan, [30], sections) == [[b"a", b"c"]] * 2
 
 
-def test_it_can_be_said_again_of_the_same_node():
+def test_go_on_works_twice_for_the_same_node():
     plan = writes(2, 1, "a") + "4 crash 2\n12 start 2\n20 crash 2\n" + writes(32, 1, "b")
-    assert play(plan, [10, 30], sections) == [[b"a", b"b"]]
+    assert simulate(plan, [10, 30], sections) == [[b"a", b"b"]]
 
 
 def names(executive):
@@ -67,21 +66,16 @@ def names(executive):
 
 
 @pytest.mark.parametrize(("at", "left"), [(45.0, [b"two", b"a"]), (55.0, [])])
-def test_retention_does_not_run_while_nobody_may_open_anything(at, left):
+def test_retention_is_paused_while_durable_state_is_unavailable(at, left):
     plan = "2 use 2 11 msg\n2 msg.open 2 11 two 1000 10\n2 msg.send 2 11 two 1 20 0\n"
     plan += "2 use 2 12 ckpt\n2 ckpt.open 2 12 one 10\n2 ckpt.create 2 12 a 20 end\n4 crash 2\n"
-    assert play(plan, [40], names, at) == [left]
+    assert simulate(plan, [40], names, at) == [left]
 
 
 @pytest.mark.parametrize("partition", ["go", "wait"])
-def test_nor_for_a_node_that_takes_it_over_from_one_that_has_waited(partition):
+def test_paused_retention_is_transferred_to_a_joining_node(partition):
     plan = f"quorum provider=1\nnodes 1 2 3\nkeys ckpt.durable=* msg.durable=* msg.partition={partition}\n"
     plan += "0 start 3\n2 use 2 11 msg\n2 msg.open 2 11 two 1000 20\n2 msg.send 2 11 two 1 20 0\n"
     plan += "2 use 2 12 ckpt\n2 ckpt.open 2 12 one 20\n2 ckpt.create 2 12 a 20 end\n"
     plan += "3 leave 1\n5 leave 2\n50 start 1\n"
-    assert play(plan, [], names) == [[b"two", b"a"]] * 2
-
-
-@pytest.mark.parametrize("eras", [False, True])
-def test_nodes_tell_whether_they_know_of_eras(eras):
-    assert unpack_told(pack_told(4, Told(eras=eras))) == Told(eras=eras)
+    assert simulate(plan, [], names) == [[b"two", b"a"]] * 2

@@ -6,7 +6,7 @@ from aisexec.services.ckpt.registry import Registry
 from aisexec.services.ckpt.requests import Requests
 
 class OverwriteRequests:
-    """Handler of CkptRequest.OVERWRITE: orders those that can be carried out as far as this node knows."""
+    """Compiled handler of CkptRequest.OVERWRITE. It multicasts the requests that pass all local checks."""
 
     def __init__(
         self,
@@ -16,13 +16,13 @@ class OverwriteRequests:
         outbox: Outbox,
         others: Callable[[Client, bytes], None],
     ) -> None:
-        """others: gets all other requests, with nothing done."""
+        """`others` is the Python handler, which receives all other requests untouched."""
     def __call__(self, client: Client, message: bytes) -> None: ...
 
 class OverwriteMessages:
-    """Handler of the executive message: carries out those of a checkpoint that everybody has, and answers.
+    """Compiled handler of delivered overwrites, for checkpoints that are complete on all nodes.
 
-    In one go what `ckpt.Ckpt._content` does with `ckpt_ops.overwrite`.
+    It does the work of `Ckpt._section_handler` and `ops.overwrite`, and answers the client.
     """
 
     def __init__(
@@ -33,5 +33,5 @@ class OverwriteMessages:
         outbox: Outbox,
         others: Callable[[int, bytes], None],
     ) -> None:
-        """others: gets all other messages, with nothing done."""
+        """`others` is the Python handler, which receives all other messages untouched."""
     def __call__(self, nodeid: int, message: bytes) -> None: ...

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Ordinary overwrites of sections, from the request to the answer (see _overwrites.pyi)."""
+"""The compiled fast path for section overwrites, from request to response. See _overwrites.pyi."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_GET_SIZE
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -17,7 +17,7 @@ from aisexec_ipc.layouts.ckpt import CkptOpenFlag, CkptRequest
 from aisexec_ipc.errors import CsError
 
 
-cdef packed struct Op:  # aisexec.services.ckpt.messages.CKPT_OP
+cdef packed struct Op:  # aisexec.services.ckpt.codec.CKPT_OP
     int32_t id
     int32_t pad1
     int32_t size
@@ -64,10 +64,10 @@ cdef class OverwriteRequests:
         self.others = others
 
     def __call__(self, client, message):
-        if not self.order(client[0], message):
+        if not self.submit(client[0], message):
             self.others(client, message)
 
-    cdef bint order(self, client, message) except -1:
+    cdef bint submit(self, client, message) except -1:
         cdef const Overwrite *request
         cdef object user = self.requests.users.get(client)
         cdef object handle
@@ -87,7 +87,7 @@ cdef class OverwriteRequests:
         checkpoint = handle.checkpoint
         if checkpoint is None or checkpoint.incoming is not None:
             return False
-        if checkpoint.durable and ((keeping := self.requests.keeping) is None or not keeping.may_change()):
+        if checkpoint.durable and ((persistence := self.requests.persistence) is None or not persistence.may_change()):
             return False
         size = max(request.total_size, <uint64_t>request.data_size)
         if size > SECTION_MAX or self.registry.bytes + size > self.requests.limits.bytes:
@@ -97,7 +97,7 @@ cdef class OverwriteRequests:
         return True
 
     cdef int send(self, user, CheckpointState checkpoint, bytes message) except -1:
-        # As Outbox.order.
+        # This mirrors Outbox.submit.
         cdef OutboxState outbox = self.outbox
         cdef Pending pending = Pending.__new__(Pending)
         cdef Op op
@@ -107,7 +107,7 @@ cdef class OverwriteRequests:
         pending.request = message
         pending.number = 0
         if outbox.unsent or outbox.closed:
-            outbox.order(pending)
+            outbox.submit(pending)
             return 0
         op.id = OVERWRITE_ID
         op.pad1 = op.pad2 = 0
@@ -143,16 +143,16 @@ cdef class OverwriteMessages:
         self.others = others
 
     def __call__(self, nodeid, message):
-        if not self.carry_out(nodeid, message):
+        if not self.apply(nodeid, message):
             self.others(nodeid, message)
 
-    cdef bint carry_out(self, nodeid, message) except -1:
+    cdef bint apply(self, nodeid, message) except -1:
         cdef const Op *op
         cdef const Overwrite *request
         cdef uint64_t start, new, old, used
         cdef CheckpointState checkpoint
         cdef SectionState section
-        cdef object keeping = None
+        cdef object persistence = None
         if not PyBytes_CheckExact(message):
             return False
         if PyBytes_GET_SIZE(message) < <Py_ssize_t>(sizeof(Op) + sizeof(Overwrite)):
@@ -163,11 +163,11 @@ cdef class OverwriteMessages:
         if start + request.data_size > <uint64_t>PyBytes_GET_SIZE(message):
             return False
         checkpoint = self.registry.table.get((op.creator, op.created))
-        if (checkpoint is None or op.epoch != <int64_t>self.outbox.epoch or checkpoint.lacking
-                or checkpoint.incoming is not None or checkpoint.inactive or checkpoint.told
+        if (checkpoint is None or op.epoch != <int64_t>self.outbox.epoch or checkpoint.missing_on
+                or checkpoint.incoming is not None or checkpoint.inactive or checkpoint.snapshots
                 or self.outbox.transitional):
             return False
-        if checkpoint.durable and ((keeping := self.requests.keeping) is None or not keeping.goes_on):
+        if checkpoint.durable and ((persistence := self.requests.persistence) is None or not persistence.is_writable):
             return False
         key = PyBytes_AS_STRING(message)[start - request.section_id_size : start] if request.section_id_size else b""
         section = checkpoint.sections.get(key)
@@ -176,7 +176,7 @@ cdef class OverwriteMessages:
         new = max(request.total_size, <uint64_t>request.data_size)
         old = section.size
         used = checkpoint.used
-        # As ckpt_ops._room.
+        # This mirrors ops._check_size.
         if new > <uint64_t>checkpoint.attributes.max_section_size or new > SECTION_MAX:
             return False
         if new > old and used - old + new > <uint64_t>checkpoint.attributes.checkpoint_size:
@@ -193,22 +193,22 @@ cdef class OverwriteMessages:
         checkpoint.version[nodeid] = op.serial
         checkpoint.last_update = op.time
         self.registry.bytes += <int64_t>request.data_size - <int64_t>old
-        if keeping is not None:
-            keeping.overwritten(checkpoint, key)
+        if persistence is not None:
+            persistence.overwritten(checkpoint, key)
             if nodeid == self.here and (pending := self.outbox.sent.pop(op.serial, None)) is not None:
-                keeping.wait(new_tuple(Undecided, (pending, op.serial, checkpoint.id, 0, True, False)))
+                persistence.wait(new_tuple(Undecided, (pending, op.serial, checkpoint.id, 0, True, False)))
         elif nodeid == self.here:
             self.answer(op.serial)
         return True
 
     cdef int answer(self, serial) except -1:
-        cdef Pending pending = self.outbox.sent.pop(serial, None)  # as Outbox.carried_out
+        cdef Pending pending = self.outbox.sent.pop(serial, None)  # as Outbox.pop
         cdef object user
         if pending is None:
             return 0
         user = pending.user
         if user is None or user.queue or user.id not in self.requests.users:
-            self.requests.carried_out(pending, CsError.OK)
+            self.requests.on_applied(pending, CsError.OK)
             return 0
         self.context.respond(user.id, DONE)
         user.busy = False

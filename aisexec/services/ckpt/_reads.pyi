@@ -4,8 +4,8 @@ from aisexec.services.base import Client, Context
 from aisexec.services.ckpt.requests import Requests
 
 class ReadRequests:
-    """Handler of CkptRequest.READ: answers reads of one section that this node has, as `Queries.read`."""
+    """Compiled handler of CkptRequest.READ. It answers single-section reads as `Queries.read` does."""
 
     def __init__(self, context: Context, requests: Requests, others: Callable[[Client, bytes], None]) -> None:
-        """others: gets all other requests, with nothing done."""
+        """`others` is the Python handler, which receives all other requests untouched."""
     def __call__(self, client: Client, message: bytes) -> None: ...

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Ordinary reads of sections (see _reads.pyi)."""
+"""The compiled fast path for section reads. See _reads.pyi."""
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport (
@@ -64,7 +64,7 @@ cdef class ReadRequests:
             self.context.respond(client[0], answer)
 
     cdef bytes read(self, client, message):
-        """The answer; None if it is not an ordinary request."""
+        """Return the response, or None if the request needs the Python handler."""
         cdef const Read *request
         cdef object user = self.requests.users.get(client)
         cdef object handle
@@ -91,8 +91,8 @@ cdef class ReadRequests:
         return answered(section.data, section.size, request.data_offset, min(request.data_size, DATA_MAX))
 
 
-cdef bytes answered(data, uint64_t whole, uint64_t offset, uint64_t size):
-    """With so many bytes, or those that there are."""
+cdef bytes answered(data, uint64_t total, uint64_t offset, uint64_t size):
+    """Return a read response with up to `size` bytes of the data from `offset`."""
     cdef Py_buffer view
     cdef bytes message
     cdef Answer *answer
@@ -107,7 +107,7 @@ cdef bytes answered(data, uint64_t whole, uint64_t offset, uint64_t size):
         answer.erroneous_vector = 0
         answer.vector_count = 1
         answer.read_size = size
-        answer.section_size = whole
+        answer.section_size = total
         memcpy(<char *>answer + sizeof(Answer), <char *>view.buf + offset, size)
     finally:
         PyBuffer_Release(&view)

@@ -14,11 +14,11 @@ cdef class CheckpointState:
     cdef public object used
     cdef public dict version
     cdef public object last_update
-    cdef public object lacking
+    cdef public object missing_on
     cdef public object incoming
     cdef public bint inactive
     cdef public bint durable
-    cdef public object told
+    cdef public object snapshots
 
 
 cdef class OutboxState:

@@ -1,76 +1,79 @@
 from collections import deque
 
-from aisexec.services.ckpt.messages import CheckpointId
+from aisexec.services.ckpt.messages import CheckpointId, Version
 from aisexec.services.ckpt.receiver import Incoming
-from aisexec.services.ckpt.state import Checkpoint, Section, Version
+from aisexec.services.ckpt.state import Checkpoint, Section
 from aisexec.services.ckpt.user import User
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.ckpt import CkptAttributes
 
 class SectionState:
-    """The part of `state.Section` that overwrites need."""
+    """The fields of `state.Section` that the compiled fast paths use."""
 
     data: Buffer | None
-    """None: this node has not got it yet.  A view may be of a whole message; only a bytearray is written to,
-    so what others hold on to never changes."""
+    """The section's data, or None until it has been transferred to this node. It may be a view of a message.
+    Only a bytearray is modified in place, so data shared with others never changes.
+    """
     size: int
     expiration: int
-    """Nanoseconds since 1970."""
+    """Expiration time in nanoseconds since 1970."""
     last_update: int
-    """The same, of the clock of who did it."""
+    """Time of the last write in nanoseconds since 1970, by the writer's clock."""
     revision: int
-    """Equal revisions of a section have equal data."""
+    """Identifies the content: equal revisions of a section have equal data."""
     log: list[tuple[int, Buffer]] | None
-    """Writes to data that is on its way here: offset and bytes."""
+    """Writes (offset and bytes) to replay on the data that is being fetched; None if it is not."""
 
 class CheckpointState:
-    """The part of `state.Checkpoint` that overwrites need."""
+    """The fields of `state.Checkpoint` that the compiled fast paths use."""
 
     id: CheckpointId
     attributes: CkptAttributes
     sections: dict[bytes, Section]
     used: int
-    """Bytes of all sections."""
+    """Total size of all sections in bytes."""
     version: Version
     last_update: int
-    """When a program last changed it, 0 never."""
+    """Time of the last change by a client, or 0 if there was none."""
     inactive: bool
-    """It cannot be used until an active replica is chosen."""
+    """True while the checkpoint is unusable because no active replica has been chosen."""
     durable: bool
-    """It outlives a power cut: see aisexec.services.ckpt.keeping."""
-    lacking: frozenset[int]
-    """Nodes that have not got all of it yet."""
+    """True if the checkpoint survives a power cut: see aisexec.services.ckpt.persistence."""
+    missing_on: frozenset[int]
+    """The nodes that do not have a complete copy yet."""
     incoming: Incoming | None
-    """How far we are with it, if we are one of them."""
-    told: int
-    """Lists of the sections, as they were at some moment, that are on their way to other nodes: as long as
-    there are any, sections do not change but are replaced."""
+    """The progress of the transfer to this node, or None if the local copy is complete."""
+    snapshots: int
+    """Number of section indexes being sent to other nodes. While it is not 0, sections are copied on write.
+    """
 
 class OutboxState:
-    """The part of `outbox.Outbox` that overwrites need."""
+    """The fields of `outbox.Outbox` that the compiled fast paths use."""
 
     last_serial: int
     sent: dict[int, Pending]
     unsent: deque[Pending]
     closed: bool
-    """The services are being synchronised: nothing is sent."""
+    """True while the services synchronise. Nothing is sent then."""
     epoch: int
-    """That of all nodes; -1 until they have agreed: then nothing that is delivered counts."""
+    """The epoch that all nodes share, or -1 until they have merged. Operations of another epoch are
+    discarded.
+    """
     safe: bool
-    """All operations are like those in SAFE."""
+    """True if every operation uses safe delivery (ckpt.guarantee: safe)."""
     transitional: bool
-    """From here on other members may get other operations."""
+    """True from a ring change until it is synchronised. Other members may deliver other operations then."""
 
 class Pending:
-    """An operation that this node has ordered, until it is carried out here."""
+    """An operation that this node has submitted and not yet applied."""
 
     user: User | None
-    """None when nobody waits for an answer."""
+    """The connection to answer, or None if no client is waiting."""
     function: int
     checkpoint: Checkpoint | None
     request: bytes
     number: int
-    """What the client calls the checkpoint."""
+    """The client's handle number for the checkpoint."""
 
     def __init__(
         self, user: User | None, function: int, checkpoint: Checkpoint | None, request: bytes, number: int = 0

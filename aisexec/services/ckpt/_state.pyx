@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""What each overwrite looks at, side by side in memory (see _state.pyi)."""
+"""Compiled base classes with the fields that the fast paths read. See _state.pyi."""
 
 
 cdef class SectionState:

@@ -1,83 +1,80 @@
-"""Sections and unused checkpoints whose time has come.
+"""Deletes expired sections, and unused checkpoints whose retention has run out.
 
-Every node watches the time, the lowest one that has the checkpoint orders the deletion; it happens when that
-is delivered, if nothing has changed since.
+Every node runs the timers. The lowest node with a complete copy multicasts the deletion, which takes effect
+on delivery unless the expiration time has changed or the checkpoint was opened since.
 """
 
 from __future__ import annotations
 
 import heapq
-import struct
 from collections.abc import Callable
 from typing import Final
 
 from aisexec.services.base import Context
+from aisexec.services.ckpt.codec import pack_expired, pack_idle_mark
 from aisexec.services.ckpt.messages import Function
-from aisexec.services.ckpt.ops import AT, pack_expired
 from aisexec.services.ckpt.state import Checkpoint, Table
 from aisexec.services.timers import Alarm
-from aisexec_ipc.layouts.calls import payload
 from aisexec_ipc.layouts.sa import TIME_END
 
 RESOLUTION: Final = 0.05
-"""Seconds between two looks at the checkpoints whose time has come."""
+"""Minimum delay of the expiry timer in seconds."""
 
-LONGEST_WAIT: Final = 60.0
-"""Seconds after which the computer's clock is looked at again, since it may have been set."""
+WAIT_MAX: Final = 60.0
+"""Maximum delay of the expiry timer in seconds, because the wall clock may be set in the meantime."""
 
-ORDER_AGAIN: Final = 1.0
-"""Seconds after which a deletion that has not happened is ordered again."""
+RETRY_INTERVAL: Final = 1.0
+"""Seconds after which a deletion that has not taken effect is multicast again."""
 
-ORDERED_MAX: Final = 256
-"""Sections deleted by one order."""
+BATCH_MAX: Final = 256
+"""Maximum number of sections that one operation deletes."""
 
 SPARE: Final = 1024
-"""Entries that are out of date before a heap is made anew."""
+"""Number of stale entries that a heap may hold, beyond one per section, before it is rebuilt."""
 
-_MARK = struct.Struct("<Q")
 
-Order = Callable[[Checkpoint, Function, bytes], None]
+Submit = Callable[[Checkpoint, Function, bytes], None]
 
 
 class Expiry:
-    """What is due when, in seconds on the executive's clock."""
+    """The expiry timers of all checkpoints, on the monotonic clock."""
 
-    def __init__(self, context: Context, table: Table, order: Order) -> None:
-        """order: multicasts an operation on a checkpoint with that body."""
+    def __init__(self, context: Context, table: Table, submit: Submit) -> None:
+        """`submit` multicasts an operation on a checkpoint with the given body."""
         self._context = context
         self._table = table
-        self._order = order
+        self._submit = submit
         self._due: dict[Checkpoint, float] = {}
         self._times: dict[Checkpoint, list[tuple[int, bytes]]] = {}
-        """When which section expires, as heaps; some of the entries are out of date."""
+        """A heap of expiration times and section ids for each checkpoint. Entries may be stale."""
         self._alarm: Alarm | None = None
         self.aisexec_members: frozenset[int] = frozenset()
-        """Nodes that take part; set after each ring change."""
+        """The nodes that run this service, set after each ring change."""
 
     def watch_section(self, checkpoint: Checkpoint, key: bytes, expiration: int) -> None:
-        """It has been given that time, in nanoseconds since 1970."""
+        """Schedule a section's expiration, given in nanoseconds since 1970."""
         if expiration != TIME_END:
             times = self._times.setdefault(checkpoint, [])
             heapq.heappush(times, (expiration, key))
-            if len(times) > 2 * len(checkpoint.sections) + SPARE:  # many have been given other times since
+            if len(times) > 2 * len(checkpoint.sections) + SPARE:  # most entries are stale
                 self._times[checkpoint] = _times(checkpoint)
             self._watch(checkpoint, self._delay(expiration))
 
     def watch_idle(self, checkpoint: Checkpoint) -> None:
-        """Nobody has it open."""
+        """Schedule the end of the retention if no client has the checkpoint open."""
         due = _idle_until(checkpoint)
         if due is not None:
             self._watch(checkpoint, due - self._context.now)
 
     def watch_all(self, checkpoint: Checkpoint) -> None:
-        """Its sections are new here."""
+        """Schedule all timers of a checkpoint whose sections are new to this node."""
         checkpoint.watched = True
         self._times[checkpoint] = _times(checkpoint)
         self.watch_idle(checkpoint)
         self.watch_again(checkpoint)
 
     def watch_again(self, checkpoint: Checkpoint) -> None:
-        """Sections of it have been deleted, perhaps not all that have to be."""
+        """Schedule the checkpoint's next section expiration."""
         times = self._times.get(checkpoint)
         if times:
             self._watch(checkpoint, self._delay(times[0][0]))
@@ -86,7 +83,7 @@ class Expiry:
         return (expiration - self._context.wall_time) / 1e9
 
     def _watch(self, checkpoint: Checkpoint, delay: float) -> None:
-        due = self._context.now + min(max(delay, 0.0), LONGEST_WAIT)
+        due = self._context.now + min(max(delay, 0.0), WAIT_MAX)
         if due < self._due.get(checkpoint, due + 1):
             self._due[checkpoint] = due
             self._set_alarm(due)
@@ -96,66 +93,61 @@ class Expiry:
             if self._alarm.due <= due:
                 return
             self._alarm.cancel()
-        self._alarm = self._context.call_later(max(due - self._context.now, RESOLUTION), self._look)
+        self._alarm = self._context.call_later(max(due - self._context.now, RESOLUTION), self._on_alarm)
 
-    def _look(self) -> None:
+    def _on_alarm(self) -> None:
         now = self._context.now
         for checkpoint in [one for one, due in self._due.items() if due <= now]:
             del self._due[checkpoint]
             if self._table.get(checkpoint.id) is checkpoint:
-                self._look_at(checkpoint)
+                self._check(checkpoint)
             else:
                 self._times.pop(checkpoint, None)
         if self._due:
             self._set_alarm(min(self._due.values()))
 
-    def _look_at(self, checkpoint: Checkpoint) -> None:
+    def _check(self, checkpoint: Checkpoint) -> None:
         idle_until = _idle_until(checkpoint)
         ends = idle_until is not None and idle_until <= self._context.now
         expired = self._expired(checkpoint)
-        if self._is_ours(checkpoint):
+        if self.is_coordinator(checkpoint):
             if ends:
-                self._order(checkpoint, Function.EXPIRE_CHECKPOINT, _MARK.pack(checkpoint.idle_mark))
-            if expired:  # without quorum the checkpoint stays, its sections do not
-                self._order(checkpoint, Function.EXPIRE_SECTIONS, pack_expired(expired))
+                self._submit(checkpoint, Function.EXPIRE_CHECKPOINT, pack_idle_mark(checkpoint.idle_mark))
+            if expired:  # sections expire even without quorum, when the checkpoint is kept
+                self._submit(checkpoint, Function.EXPIRE_SECTIONS, pack_expired(expired))
         if ends or expired:
-            self._watch(checkpoint, ORDER_AGAIN)
+            self._watch(checkpoint, RETRY_INTERVAL)
             return
         self.watch_idle(checkpoint)
         self.watch_again(checkpoint)
 
     def _expired(self, checkpoint: Checkpoint) -> list[tuple[int, bytes]]:
-        """Some of the sections whose time has passed, the earliest first."""
+        """Return up to BATCH_MAX expired sections, earliest first."""
         times = self._times.get(checkpoint, [])
         expired: list[tuple[int, bytes]] = []
-        while times and times[0][0] <= self._context.wall_time and len(expired) < ORDERED_MAX:
+        while times and times[0][0] <= self._context.wall_time and len(expired) < BATCH_MAX:
             expiration, key = heapq.heappop(times)
             section = checkpoint.sections.get(key)
             if section is not None and section.expiration == expiration:
                 expired.append((expiration, key))
-        for entry in expired:  # until they are really gone
+        for entry in expired:  # keep them until the deletion is delivered
             heapq.heappush(times, entry)
         return expired
 
-    def _is_ours(self, checkpoint: Checkpoint) -> bool:
-        return self._context.nodeid == min(self.aisexec_members - checkpoint.lacking, default=0)
+    def is_coordinator(self, checkpoint: Checkpoint) -> bool:
+        """Return True on the lowest node with a complete copy, which sends expiries and answers fetches."""
+        return self._context.nodeid == min(self.aisexec_members - checkpoint.missing_on, default=0)
 
 
 def _idle_until(checkpoint: Checkpoint) -> float | None:
-    duration = 0 if checkpoint.ends_unused else checkpoint.attributes.retention_duration
+    duration = 0 if checkpoint.ends_on_last_close else checkpoint.attributes.retention_duration
     if checkpoint.idle_since is None or duration == TIME_END:
         return None
     return checkpoint.idle_since + duration / 1e9
 
 
 def _times(checkpoint: Checkpoint) -> list[tuple[int, bytes]]:
-    """A heap of the expiration times of its sections."""
+    """Return a heap of the expiration times of the checkpoint's sections."""
     times = [(one.expiration, key) for key, one in checkpoint.sections.items() if one.expiration != TIME_END]
     heapq.heapify(times)
     return times
-
-
-def expired_mark(message: bytes) -> int:
-    """Which time without users EXPIRE_CHECKPOINT is about."""
-    mark: int = _MARK.unpack(payload(message, AT, _MARK.size))[0]
-    return mark

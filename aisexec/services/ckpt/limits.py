@@ -1,7 +1,7 @@
-"""Limits of the checkpoint service that section ckpt of corosync.conf sets, and their defaults.
+"""Limits of the checkpoint service, including those set in the ckpt section of corosync.conf.
 
-They are those of this node for its own programs.  What other nodes have granted theirs is carried out here,
-too, since all nodes have the same checkpoints: so the limits should be the same everywhere.
+A node enforces the configured limits on its own clients only. It applies whatever other nodes have accepted,
+because all nodes hold the same checkpoints. The limits should therefore be the same on all nodes.
 """
 
 from __future__ import annotations
@@ -11,67 +11,66 @@ from typing import Final, NamedTuple
 from aisexec.icmap import Icmap
 
 CKPT_PART_BYTES: Final = 32 * 1024
-"""Bytes that a checkpoint service sends at a time to nodes that have joined, and in a synchronisation: one
-or two visits of the token.  The next part follows when this one has been delivered."""
+"""Size of one message of a sync or state transfer, which takes one or two token visits to send."""
 
 CKPT_FETCH_BYTES: Final = 256 * 1024
-"""Data that a node asks for at a time, unless one section is larger ..."""
+"""Maximum section data that one FETCH requests, unless a single section is larger."""
 
 CKPT_FETCH_IDS_BYTES: Final = 8 * 1024
-"""... and the section ids in such a question."""
+"""Maximum total size of the section ids in one FETCH."""
 
 CKPT_HELD_BYTES_MAX: Final = 64 * 1024 * 1024
-"""Operations kept while the state that they belong to is on its way; beyond it that is asked for again."""
+"""Maximum size of the operations buffered during one fetch. Beyond it the fetch is restarted."""
 
 CKPT_SECTION_BYTES_MAX: Final = 1024 * 1024 * 1024
-"""Bytes of one section, whatever its checkpoint allows."""
+"""Maximum size of a section, whatever its checkpoint's attributes allow."""
 
 CKPT_SYNC_BYTES_MAX: Final = 64 * 1024 * 1024
-"""What one node may say about its checkpoints in a synchronisation."""
+"""Maximum size of one node's digest, or of its heads, in a sync."""
 
 CKPT_HEADS_PER_VISIT: Final = 256
-"""Checkpoints that are described for a synchronisation between two visits of the token."""
+"""Number of heads that a sync processes per token visit."""
 
 CKPT_TOMBSTONES_MAX: Final = 256
-"""Deleted checkpoints that are remembered, so that nodes that were away do not bring them back."""
+"""Number of deleted checkpoints that are remembered, so that returning nodes do not bring them back."""
 
 CKPT_CONFLICTS_LOGGED_MAX: Final = 50
-"""Lines in the log about checkpoints of which a merge could keep only one version."""
+"""Maximum number of merge conflicts that one sync logs."""
 
 CKPT_QUEUE_MAX: Final = 256
-"""Requests that a connection may have sent without waiting for answers, ..."""
+"""Maximum number of queued requests of one connection."""
 
 CKPT_QUEUE_BYTES_MAX: Final = 4 * 1024 * 1024
-"""... and their bytes."""
+"""Maximum total size of the queued requests of one connection."""
 
 CKPT_ITERATIONS_PER_CLIENT_MAX: Final = 64
-"""Iterations over sections that one connection may have open, ..."""
+"""Maximum number of open section iterations of one connection."""
 
 CKPT_ITERATION_SECTIONS_MAX: Final = 4 * 1024 * 1024
-"""... and the sections that these have still to visit."""
+"""Maximum number of sections that the open iterations of one connection have yet to visit."""
 
 CKPT_SECTIONS_PER_ANSWER_MAX: Final = 128
-"""Sections in one answer to ITERATION_NEXT."""
+"""Maximum number of sections in one response to ITERATION_NEXT."""
 
 
 class Limits(NamedTuple):
-    """By the names of their keys."""
+    """The configurable limits. Each field is named after its ckpt.* key."""
 
     checkpoints: int = 4096
-    """In the cluster, from which on programs here create no more."""
+    """Local clients cannot create a checkpoint once the cluster has this many."""
     sections: int = 262_144
-    """Of all checkpoints, the same."""
+    """Local clients cannot create a section once all checkpoints together have this many."""
     bytes: int = 1024 * 1024 * 1024
-    """Of all sections, from which on programs here do not make them longer."""
+    """Local clients cannot grow the total size of all sections beyond this."""
     opens: int = 1024
-    """Checkpoints that one connection may have open."""
+    """Maximum number of checkpoints that one connection may have open."""
 
 
 def read_limits(map: Icmap) -> Limits:
-    """Those in force, from keys ckpt.* of the map."""
+    """Return the limits set by the ckpt.* keys of the map."""
     return Limits(*(map.number(f"ckpt.{name}", value) for name, value in Limits()._asdict().items()))
 
 
 def read_guarantee(map: Icmap) -> bool:
-    """Are programs answered only when all nodes have their changes?"""
+    """Return True if a client is answered only after all nodes have received its change."""
     return map.text("ckpt.guarantee") == "safe"

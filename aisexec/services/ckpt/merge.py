@@ -1,75 +1,71 @@
-"""What becomes of the checkpoints of nodes that meet: every node decides the same, from the same heads.
+"""Merges the checkpoints of nodes after a ring change. All nodes compute the same result from the same heads.
 
-Of one checkpoint the version counts that all others went into.  Where there is none, both sides have
-changed it while they were apart, or have created one of the same name each; then one of them is kept:
-the one that knows the newest change made under quorum (aisexec.services.precedence), and among equals the one
-with content before one that no program ever wrote to, the one that more nodes have, the one created first,
-the one changed last, that of the lowest node.
+For each checkpoint, a version that includes all others wins. If there is none, several partitions have
+changed the checkpoint, or have each created one with the same name. These criteria then choose one, in order:
+durable; includes the newest change made under quorum (aisexec.services.precedence); has been written to; is
+on more nodes; was created first; was changed last; is on the lowest node.
 
-What lost to a newer change made under quorum has changed nothing, nor has a deletion that did not know the
-newest changes.  The version that won stays what it was: what a node that was away has added to it is newer.
-All others that lost are settled with it, since the rules could turn out otherwise when other nodes meet; but
-not durable changes of a node that is away: it would take them for done, and answer its programs.
+A version that loses to a newer change under quorum leaves no trace, and neither does a deletion that missed
+the newest changes. The winner then keeps its version vector, so that additions by an absent node are still
+newer. All other losers are folded into the winner's vector, because the criteria could choose differently in
+a later merge. The exception is the durable changes of an absent node, which would take them as applied and
+acknowledge them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from enum import IntEnum
 from typing import NamedTuple
 
-from aisexec.services.ckpt.heads import DELETED, DURABLE, NOBODY, WHOLE, Grave, Head
-from aisexec.services.ckpt.messages import CheckpointId
-from aisexec.services.ckpt.state import Version, includes, merged
+from aisexec.services.ckpt.heads import Tombstone
+from aisexec.services.ckpt.messages import (
+    COMPLETE,
+    DELETED,
+    DURABLE,
+    NO_CHECKPOINT,
+    CheckpointId,
+    Head,
+    Version,
+)
+from aisexec.services.ckpt.state import includes, merged
 from aisexec.services.precedence import NEVER, QuorateChange, with_newest
 
 Opens = dict[int, int]
-"""How often a checkpoint is open, by node."""
-
-
-class Rules(IntEnum):
-    """Those of the oldest node count."""
-
-    FIRST_RELEASE = 0
-    """Deletions that were in vain are settled."""
-    QUORUM = 1
-    DELETIONS_FIRST = 2
-    """From version 1.3.3: what is deleted takes nobody's name, and what is durable goes before all that is
-    not.  And see above, of durable changes."""
+"""The open count of a checkpoint on each node."""
 
 
 class Group(NamedTuple):
-    """Nodes that agree on everything, and what they say."""
+    """Nodes with identical digests, and their heads."""
 
     nodes: tuple[int, ...]
     heads: Sequence[Head]
 
 
 class Kept(NamedTuple):
-    """A checkpoint that there is from now on."""
+    """A checkpoint that survives the merge."""
 
     head: Head
     version: Version
-    """From now on; that of the head is how the nodes that have it know it."""
+    """The version after the merge. `head.version` is the version that identifies the existing copies."""
     unlinked: bool
     nodes: frozenset[int]
-    """Who has all of it."""
+    """The nodes that have a complete copy."""
     opens: Opens
     quorate_change: QuorateChange
-    """The newest in its past; NEVER where not all nodes know of such changes."""
+    """The newest change made under quorum that the checkpoint includes."""
 
 
-class Merger(NamedTuple):
-    """The whole decision."""
+class MergeResult(NamedTuple):
+    """The outcome of a merge."""
 
     kept: list[Kept]
     moved: dict[CheckpointId, CheckpointId]
-    """Those that others have taken the place of."""
-    graves: list[Grave]
-    stories: list[str]
-    """What was lost, for the log."""
+    """Maps the id of each replaced checkpoint to the id of its replacement."""
+    tombstones: list[Tombstone]
+    warnings: list[str]
+    """Log lines about the data that was lost."""
     agreed: Mapping[CheckpointId, Opens] | None = None
-    """All nodes had all of the same: only who has which one open is news."""
+    """Set if all nodes already had identical, complete copies. It holds the open counts, the only news."""
 
 
 class _Candidate(NamedTuple):
@@ -82,98 +78,99 @@ def merge(
     groups: Iterable[Group],
     opens: Mapping[CheckpointId, Opens],
     serials: Mapping[int, int],
-    rules: Rules,
-) -> Merger:
-    """What all come to.
+) -> MergeResult:
+    """Merge the heads of all groups.
 
-    serials: of every node a number that no operation of its bears.
+    `serials` has a fresh serial number from each node, which none of its operations uses.
     """
-    result = Merger([], {}, [], [])
+    result = MergeResult([], {}, [], [])
     groups = list(groups)
-    living, spare, graves = _sort(groups)
-    chosen = _choose_versions(living, serials, result, rules)
-    for head_id, candidates in spare.items():
+    live, fallbacks, tombstones = _sort(groups)
+    chosen = _choose_versions(live, serials, result)
+    for head_id, candidates in fallbacks.items():
         owner = candidates[0].head.replaced_by
         if owner not in chosen:
             if head_id not in chosen:
-                chosen.update(_choose_versions({head_id: candidates}, serials, result, rules))
+                chosen.update(_choose_versions({head_id: candidates}, serials, result))
             if head_id in chosen:
                 result.moved[owner] = head_id
-    for ident in sorted(living.keys() - chosen.keys() - result.moved.keys()):
-        name = next((c.head.name for c in living[ident]), b"")
-        result.stories.append(f"Checkpoint {_shown(name)} is lost: no node that had all of it is left")
+    for ident in sorted(live.keys() - chosen.keys() - result.moved.keys()):
+        name = next((c.head.name for c in live[ident]), b"")
+        result.warnings.append(f"Checkpoint {_shown(name)} is lost: no remaining node has a complete copy")
     durable = {head.id for group in groups for head in group.heads if head.flags & DURABLE}
     for ident in durable & chosen.keys():
         head = chosen[ident].head
         chosen[ident] = chosen[ident]._replace(head=head._replace(flags=head.flags | DURABLE))
-    nameless = _nameless(chosen, _users(opens, result.moved), graves) if rules > Rules.QUORUM else set()
-    _choose_names(chosen, nameless, result, rules)
-    _bury(chosen, opens, graves, result, settle_all=rules is Rules.FIRST_RELEASE)
+    nameless = _nameless(chosen, _users(opens, result.moved), tombstones)
+    _choose_names(chosen, nameless, result)
+    _apply_tombstones(chosen, opens, tombstones, result)
     return result
 
 
 Candidates = dict[CheckpointId, list[_Candidate]]
 
 
-def _sort(groups: Iterable[Group]) -> tuple[Candidates, Candidates, dict[CheckpointId, Grave]]:
-    """By id: checkpoints, those whose place has been taken, and deleted ones."""
-    living: Candidates = {}
-    spare: Candidates = {}
-    graves: dict[CheckpointId, Grave] = {}
+def _sort(groups: Iterable[Group]) -> tuple[Candidates, Candidates, dict[CheckpointId, Tombstone]]:
+    """Sort the heads by id into live checkpoints, fallback copies of replaced ones, and tombstones."""
+    live: Candidates = {}
+    fallbacks: Candidates = {}
+    tombstones: dict[CheckpointId, Tombstone] = {}
     for group in groups:
         nodes = frozenset(group.nodes)
         for head in group.heads:
             if head.flags & DELETED:
-                known = graves.get(head.id)
+                known = tombstones.get(head.id)
                 versions = (head.version, known.version if known else {})
                 unlinked = head.unlinked or (known is not None and known.unlinked)
                 change = max(head.quorate_change, known.quorate_change if known else NEVER)
-                graves[head.id] = Grave(head.id, unlinked, head.last_update, merged(versions), change)
+                tombstones[head.id] = Tombstone(head.id, unlinked, head.last_update, merged(versions), change)
             else:
-                place = living if head.replaced_by == NOBODY else spare
+                place = live if head.replaced_by == NO_CHECKPOINT else fallbacks
                 place.setdefault(head.id, []).append(_Candidate(head, nodes, head.quorate_change))
-    return living, spare, graves
+    return live, fallbacks, tombstones
 
 
 def _choose_versions(
-    living: Candidates, serials: Mapping[int, int], result: Merger, rules: Rules
+    live: Candidates, serials: Mapping[int, int], result: MergeResult
 ) -> dict[CheckpointId, Kept]:
     chosen: dict[CheckpointId, Kept] = {}
-    for ident in sorted(living):
-        whole = [c for c in living[ident] if c.head.flags & WHOLE]
-        if len(whole) == 1:  # almost always, and there may be thousands
-            head, nodes, change = whole[0]
+    for ident in sorted(live):
+        complete = [c for c in live[ident] if c.head.flags & COMPLETE]
+        if len(complete) == 1:  # the common case, and there may be thousands
+            head, nodes, change = complete[0]
             chosen[ident] = Kept(head, head.version, head.unlinked, nodes, {}, change)
             continue
-        whole = _united(whole)
-        newest = [_with_past(c, whole) for c in whole if not any(_is_older(c, other) for other in whole)]
+        complete = _group_equal(complete)
+        newest = [c for c in complete if not any(_is_older(c, other) for other in complete)]
+        newest = [_with_ancestors(c, complete) for c in newest]
         if not newest:
             continue
-        rivals = with_newest(_durable_first(newest, rules), lambda candidate: candidate.quorate_change)
-        best = max(rivals, key=_rank)
+        conflicting = with_newest(_durable_first(newest), lambda candidate: candidate.quorate_change)
+        best = max(conflicting, key=_rank)
         version = dict(best.head.version)
-        if len(rivals) > 1:
-            # Both sides' operations are settled with it, and nobody else has this version.
-            settled = merged(c.head.version for c in rivals)
-            waits = rules > Rules.QUORUM and any(c.head.flags & DURABLE for c in rivals)
+        if len(conflicting) > 1:
+            # Create a version that no other node has, and that covers the operations of all sides.
+            settled = merged(c.head.version for c in conflicting)
+            waits = any(c.head.flags & DURABLE for c in conflicting)
             version |= {nodeid: last for nodeid, last in settled.items() if nodeid in serials or not waits}
             lowest = min(best.nodes)
             version[lowest] = max(version.get(lowest, 0), serials.get(lowest, 0))
         if len(newest) > 1:
-            result.stories.append(_story(best, newest, "was changed"))
-        unlinked = any(c.head.unlinked for c in rivals)
+            result.warnings.append(_conflict_warning(best, newest, "was changed"))
+        unlinked = any(c.head.unlinked for c in conflicting)
         chosen[ident] = Kept(best.head, version, unlinked, best.nodes, {}, best.quorate_change)
     return chosen
 
 
-def _durable_first(candidates: list[_Candidate], rules: Rules) -> list[_Candidate]:
-    """These were changed under quorum, though no disk knows that of the ring that a power cut has ended."""
-    durable = [one for one in candidates if one.head.flags & DURABLE and rules > Rules.QUORUM]
+def _durable_first(candidates: list[_Candidate]) -> list[_Candidate]:
+    """Prefer durable candidates. They were changed under quorum, even if a power cut lost the record of it.
+    """
+    durable = [one for one in candidates if one.head.flags & DURABLE]
     return durable or candidates
 
 
-def _united(candidates: Iterable[_Candidate]) -> list[_Candidate]:
-    """Equal versions put together."""
+def _group_equal(candidates: Iterable[_Candidate]) -> list[_Candidate]:
+    """Combine the candidates that have equal versions."""
     found: list[_Candidate] = []
     for candidate in candidates:
         for index, other in enumerate(found):
@@ -190,8 +187,8 @@ def _is_older(candidate: _Candidate, other: _Candidate) -> bool:
     return candidate is not other and includes(other.head.version, candidate.head.version)
 
 
-def _with_past(candidate: _Candidate, others: Iterable[_Candidate]) -> _Candidate:
-    """What went into it counts for it, also if it was changed where there was no quorum."""
+def _with_ancestors(candidate: _Candidate, others: Iterable[_Candidate]) -> _Candidate:
+    """Credit a candidate with the changes under quorum of all older versions that it includes."""
     past = (other.quorate_change for other in others if _is_older(other, candidate))
     return candidate._replace(quorate_change=max(candidate.quorate_change, *past, NEVER))
 
@@ -205,71 +202,68 @@ def _rank(candidate: _Candidate) -> tuple[bool, int, int, int, int]:
 def _nameless(
     chosen: Mapping[CheckpointId, Kept],
     users: Mapping[CheckpointId, Opens],
-    graves: Mapping[CheckpointId, Grave],
+    tombstones: Mapping[CheckpointId, Tombstone],
 ) -> set[CheckpointId]:
-    """Those that `_bury` is going to drop or to unlink."""
-    over = (ident for ident in graves.keys() & chosen.keys() if _prevails(graves[ident], chosen[ident]))
-    return {ident for ident in over if graves[ident].unlinked or not users.get(ident)}
+    """Return the checkpoints that `_apply_tombstones` will drop or unlink, and that thus claim no name."""
+    both = tombstones.keys() & chosen.keys()
+    over = (ident for ident in both if _prevails(tombstones[ident], chosen[ident]))
+    return {ident for ident in over if tombstones[ident].unlinked or not users.get(ident)}
 
 
-def _prevails(grave: Grave, kept: Kept) -> bool:
-    return grave.quorate_change > kept.quorate_change or includes(grave.version, kept.version)
+def _prevails(tombstone: Tombstone, kept: Kept) -> bool:
+    return tombstone.quorate_change > kept.quorate_change or includes(tombstone.version, kept.version)
 
 
 def _choose_names(
-    chosen: dict[CheckpointId, Kept], nameless: set[CheckpointId], result: Merger, rules: Rules
+    chosen: dict[CheckpointId, Kept], nameless: set[CheckpointId], result: MergeResult
 ) -> None:
-    """Of several linked ones with one name only one remains; who has another one open gets that."""
+    """Keep one linked checkpoint per name. Clients that have a loser open are moved to the winner."""
     by_name: dict[bytes, list[Kept]] = {}
     for kept in chosen.values():
         if not kept.unlinked and kept.head.id not in nameless:
             by_name.setdefault(kept.head.name, []).append(kept)
-    for rivals in by_name.values():
-        if len(rivals) > 1:
-            candidates = [_Candidate(kept.head, kept.nodes, kept.quorate_change) for kept in rivals]
-            # Only in different rings can there be two of one name; of two, progress says nothing.
-            newest = with_newest(_durable_first(candidates, rules), lambda one: one.quorate_change[:1])
+    for conflicting in by_name.values():
+        if len(conflicting) > 1:
+            candidates = [_Candidate(kept.head, kept.nodes, kept.quorate_change) for kept in conflicting]
+            # Namesakes come from different rings, so compare only the ring: their progress is unrelated.
+            newest = with_newest(_durable_first(candidates), lambda one: one.quorate_change[:1])
             best = max(newest, key=_rank)
             if sum(c.head.last_update > 0 for c in candidates) > 1:
-                result.stories.append(_story(best, candidates, "was created"))
+                result.warnings.append(_conflict_warning(best, candidates, "was created"))
             for loser in candidates:
                 if loser is not best:
                     del chosen[loser.head.id]
                     result.moved[loser.head.id] = best.head.id
 
 
-def _bury(
+def _apply_tombstones(
     chosen: dict[CheckpointId, Kept],
     opens: Mapping[CheckpointId, Opens],
-    graves: dict[CheckpointId, Grave],
-    result: Merger,
-    *,
-    settle_all: bool,
+    tombstones: dict[CheckpointId, Tombstone],
+    result: MergeResult,
 ) -> None:
-    """Deleted ones stay so, unless a program has them open or has changed them since.
+    """Drop the checkpoints that have a tombstone, unless they are open or were changed after the deletion.
 
-    One that was deleted under quorum was not changed since by those who did not know.
+    A deletion under quorum also overrides changes by nodes that did not know of it.
     """
     users = _users(opens, result.moved)
     for ident, kept in chosen.items():
-        grave = graves.get(ident)
+        tombstone = tombstones.get(ident)
         now_open = users.get(ident, {})
         version, unlinked = kept.version, kept.unlinked
-        if grave is not None:
-            both = merged((version, grave.version))
-            if _prevails(grave, kept):
+        if tombstone is not None:
+            both = merged((version, tombstone.version))
+            if _prevails(tombstone, kept):
                 if not now_open:
-                    if both != grave.version:
-                        graves[ident] = grave._replace(version=both)
-                        result.stories.append(_deletion(kept))
+                    if both != tombstone.version:
+                        tombstones[ident] = tombstone._replace(version=both)
+                        result.warnings.append(_deletion_warning(kept))
                     continue
-                unlinked = unlinked or grave.unlinked
+                unlinked = unlinked or tombstone.unlinked
                 version = both
-            elif settle_all:
-                version = both
-            del graves[ident]
+            del tombstones[ident]
         result.kept.append(kept._replace(version=version, unlinked=unlinked, opens=now_open))
-    result.graves.extend(graves.values())
+    result.tombstones.extend(tombstones.values())
 
 
 def _users(
@@ -284,7 +278,7 @@ def _users(
 
 
 def _final(ident: CheckpointId, moved: Mapping[CheckpointId, CheckpointId]) -> CheckpointId:
-    """Where a chain of moves ends."""
+    """Follow a chain of replacements to its end."""
     seen = {ident}
     while (ident := moved.get(ident, ident)) not in seen:
         seen.add(ident)
@@ -300,16 +294,16 @@ def _nodes(nodes: Iterable[int]) -> str:
     return f"node {listed}" if " " not in listed else f"nodes {listed}"
 
 
-def _deletion(kept: Kept) -> str:
+def _deletion_warning(kept: Kept) -> str:
     return (
-        f"Checkpoint {_shown(kept.head.name)} was deleted under quorum while nodes were apart: dropped that"
+        f"Checkpoint {_shown(kept.head.name)} was deleted under quorum during a partition: dropped the copy"
         f" of {_nodes(kept.nodes)}"
     )
 
 
-def _story(best: _Candidate, rivals: Sequence[_Candidate], what: str) -> str:
-    dropped = frozenset[int]().union(*(c.nodes for c in rivals if c is not best))
+def _conflict_warning(best: _Candidate, conflicting: Sequence[_Candidate], what: str) -> str:
+    dropped = frozenset[int]().union(*(c.nodes for c in conflicting if c is not best))
     return (
-        f"Checkpoint {_shown(best.head.name)} {what} on several sides while they were apart: kept that of"
-        f" {_nodes(best.nodes)}, dropped that of {_nodes(dropped)}"
+        f"Checkpoint {_shown(best.head.name)} {what} in several partitions: kept the copy of"
+        f" {_nodes(best.nodes)}, dropped the copy of {_nodes(dropped)}"
     )

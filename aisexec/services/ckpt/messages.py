@@ -1,24 +1,21 @@
-"""What the checkpoint services of different nodes say to each other.
-
-An operation is a program's request as it came, behind a head that says who orders what to which
-checkpoint; its function number is that of the request.
-"""
+"""The messages of the checkpoint service. Their encodings are in aisexec.services.ckpt.codec."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping, Sequence
 from enum import IntEnum
-from typing import Annotated, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from aisexec.services.messages import EXEC_HEADER, ExecHeader
+from aisexec.services.precedence import NEVER, QuorateChange
 from aisexec.totem.types import RingId
-from aisexec.totem.wire import RING_ID
-from aisexec_ipc.layout import I64, U32, U64, Layout, Nested
+from aisexec_ipc.layout import Buffer
+from aisexec_ipc.layouts.ckpt import CkptAttributes
 
 SERVICE: Final = 19
 
 
 class Function(IntEnum):
-    """Functions that are no program's request; those are below."""
+    """Function numbers of the service's own messages. A client's operation uses its CkptRequest number."""
 
     EXPIRE_SECTIONS = 32
     EXPIRE_CHECKPOINT = 33
@@ -32,82 +29,196 @@ class Function(IntEnum):
 
 
 class CheckpointId(NamedTuple):
-    """The node that created it, and the serial number of the operation by which it did."""
+    """Identifies a checkpoint by the node and serial number of the operation that created it."""
 
-    nodeid: U32
-    serial: U64
+    nodeid: int
+    serial: int
+
+
+NO_CHECKPOINT: Final = CheckpointId(0, 0)
+
+Version = dict[int, int]
+"""A version vector: for each node, the serial number of its last operation that was applied.
+
+Each node's operations are delivered in order, so the vector says exactly which ones were applied. All nodes
+deliver in the same order, so equal versions have equal content. (D. S. Parker et al., Detection of Mutual
+Inconsistency in Distributed Systems, 1983.)
+"""
 
 
 def epoch_of(ring_seq: int) -> int:
-    """The time between two agreements on what there is, by the ring in which the first was made.
+    """Return the epoch, the period between two merges, that begins with the merge in this ring.
 
-    What was sent in another one may mean a checkpoint that is no longer what the sender means.
+    A message of another epoch is discarded, because a merge may have replaced the checkpoint that it names.
     """
     return ring_seq & 0x7FFFFFFF
 
 
-class CkptOp(NamedTuple):
-    """An operation.
+class OperationHeader(NamedTuple):
+    """The start of every operation. The client's unchanged request, or the body of an expiry, follows it."""
 
-    epoch: of the sender when it sent this; it counts only where all are in the same one, see epoch_of().
-    serial: ever higher for the operations of a node, also when it is started again.
-    time: nanoseconds since 1970 by the sender's clock.
-    """
-
-    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
-    creator: U32
-    epoch: U32
-    created: U64
-    serial: U64
-    time: I64
+    checkpoint: CheckpointId
+    """NO_CHECKPOINT for open and unlink, which refer to a name."""
+    epoch: int
+    serial: int
+    """Increases with each operation of the sender, even across restarts."""
+    time: int
+    """The sender's wall clock in nanoseconds since 1970."""
 
 
-class CkptSyncPart(NamedTuple):
-    """A part of what a node has to say in a synchronisation, see aisexec.services.ckpt.sync.
+class QuorumReport(NamedTuple):
+    """The QUORUM message: the sender has gained or lost quorum."""
 
-    kind: a SyncKind; last: nothing more of that kind follows.
-    """
-
-    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
-    ring_id: Annotated[RingId, Nested(RING_ID)]
-    kind: U32
-    last: U32
+    epoch: int
+    quorate: bool
 
 
-class CkptFetch(NamedTuple):
-    """FETCH_INDEX and FETCH, which is followed by the sizes of section ids (U32) and the ids.
-
-    Its place in the total order is the moment whose state is sent.  serial: the answer bears it, too.
-    """
-
-    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
-    creator: U32
-    epoch: U32
-    created: U64
-    serial: U64
+# Synchronisation: see aisexec.services.ckpt.sync.
 
 
-class CkptAnswer(NamedTuple):
-    """INDEX and DATA: part of the answer to the request of `requester` with that serial."""
+class SyncKind(IntEnum):
+    """Says whether a SyncPart belongs to a digest or to a list of heads."""
 
-    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
-    creator: U32
-    requester: U32
-    created: U64
-    serial: U64
-    last: U32
+    DIGEST = 0
+    HEADS = 1
 
 
-class CkptQuorum(NamedTuple):
-    """The sender has quorum from here on, or has not.  Not sent where nodes of version 0.1.0 are."""
+class SyncPart(NamedTuple):
+    """The SYNC message: one fragment of a node's digest or heads."""
 
-    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
-    epoch: U32
-    quorate: U32
+    ring_id: RingId
+    kind: SyncKind
+    last: bool
+    body: Buffer
 
 
-CKPT_OP = Layout(CkptOp, align=0)
-CKPT_SYNC_PART = Layout(CkptSyncPart, align=0)
-CKPT_FETCH = Layout(CkptFetch, align=0)
-CKPT_ANSWER = Layout(CkptAnswer, align=0)
-CKPT_QUORUM = Layout(CkptQuorum, align=0)
+class Digest(NamedTuple):
+    """The summary of its checkpoints that every node sends in a sync."""
+
+    heads_hash: bytes
+    serial: int
+    """A fresh serial number that no operation of the sender uses."""
+    members: frozenset[int]
+    """The nodes from which the sender expects a digest."""
+    opens: Mapping[CheckpointId, int]
+    """The sender's own open count of each checkpoint."""
+    quorate: bool
+    changes_hash: bytes
+    """The hash of the heads' `quorate_change` fields, which `heads_hash` does not cover."""
+
+
+# The flags of a head are plain ints, because an IntFlag would dominate the time of a sync.
+COMPLETE: Final = 1
+"""Head flag: the sender has all of the checkpoint's data."""
+UNLINKED: Final = 2
+DELETED: Final = 4
+"""Head flag: the head is a tombstone."""
+DURABLE: Final = 8
+
+
+class Head(NamedTuple):
+    """The metadata of a checkpoint or tombstone, as exchanged in a sync."""
+
+    id: CheckpointId
+    flags: int
+    replaced_by: CheckpointId
+    """Set in a fallback copy, which is used only if no node has a complete copy of this replacement."""
+    last_update: int
+    used: int
+    idle: float
+    """Seconds since the last close, or -1 while the checkpoint is open."""
+    idle_mark: int
+    active: int
+    attributes: CkptAttributes
+    name: bytes
+    version: Version
+    quorate_change: QuorateChange = NEVER
+
+    @property
+    def unlinked(self) -> bool:
+        """True if the checkpoint no longer owns its name."""
+        return self.flags & UNLINKED != 0
+
+
+# State transfer: see aisexec.services.ckpt.transfer.
+
+Tag = tuple[int, int]
+"""Identifies a fetch request by its sender and serial number."""
+
+
+class FetchIndex(NamedTuple):
+    """The FETCH_INDEX message: a request for the list of a checkpoint's sections."""
+
+    checkpoint: CheckpointId
+    epoch: int
+    serial: int
+
+
+class FetchData(NamedTuple):
+    """The FETCH message: a request for the data of one or more sections."""
+
+    checkpoint: CheckpointId
+    epoch: int
+    serial: int
+    keys: Sequence[bytes]
+
+
+class Complete(NamedTuple):
+    """The COMPLETE message: the sender now has a complete copy of the checkpoint."""
+
+    checkpoint: CheckpointId
+    epoch: int
+
+
+class Entry(NamedTuple):
+    """The metadata of one section in an index."""
+
+    key: bytes
+    size: int
+    expiration: int
+    last_update: int
+    revision: int
+
+
+class Summary(NamedTuple):
+    """The checkpoint's own fields at the point in the total order at which its index was requested."""
+
+    next_section: int
+    last_update: int
+    version: Version
+
+
+class Piece(NamedTuple):
+    """A range of the data of a requested section."""
+
+    ordinal: int
+    """The section's position in FetchData.keys."""
+    total: int
+    """The size of the whole section."""
+    offset: int
+    data: Buffer
+
+
+class IndexPart(NamedTuple):
+    """An INDEX message other than the last of an answer. Its entries are decoded as they are iterated."""
+
+    checkpoint: CheckpointId
+    tag: Tag
+    entries: Iterable[Entry]
+
+
+class IndexEnd(NamedTuple):
+    """The last INDEX message of an answer."""
+
+    checkpoint: CheckpointId
+    tag: Tag
+    summary: Summary
+
+
+class DataPart(NamedTuple):
+    """A DATA message. Its pieces are decoded as they are iterated."""
+
+    checkpoint: CheckpointId
+    tag: Tag
+    last: bool
+    pieces: Iterable[Piece]

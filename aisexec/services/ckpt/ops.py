@@ -1,19 +1,19 @@
-"""Operations on a checkpoint's content, as every node carries them out in the total order.
+"""Operations on the sections of a checkpoint, which every node applies in total order.
 
-Each function gets the whole executive message (the program's request begins at AT) and says what came of
-it; an error changes nothing.  What it decides on has to be the same on all nodes: the checkpoint and the
-message, nothing else.
+Each function takes the whole message, in which the client's request starts at AT, and returns a Result. A
+failed operation changes nothing. To be deterministic, it may depend only on the checkpoint and the message.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable
 from types import MappingProxyType
 from typing import Final
 
+from aisexec.services.ckpt.codec import AT, unpack_expired
 from aisexec.services.ckpt.limits import CKPT_SECTION_BYTES_MAX
-from aisexec.services.ckpt.messages import CKPT_OP, Function
+from aisexec.services.ckpt.messages import Function
 from aisexec.services.ckpt.state import Checkpoint, Section, next_revision
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
@@ -30,17 +30,14 @@ from aisexec_ipc.layouts.ckpt import (
     unpack_vectors,
 )
 
-AT: Final = CKPT_OP.size
-"""Where the request begins."""
-
 COPIED_MAX: Final = 2048
-"""Data up to so many bytes is copied out of the message, longer data kept together with it."""
+"""Data up to this size is copied out of the message. Longer data is kept as a view of the message."""
 
 Result = tuple[CsError, int | bytes]
-"""The error, and what else the response says: an index, or a section id."""
+"""An error code and the detail for the response: a vector index or a section id."""
 
 Operation = Callable[[Checkpoint, bytes, int, int, int], Result]
-"""Checkpoint, message, node, serial number, and time of the operation."""
+"""A function of the checkpoint, the message, and the operation's node, serial number and time."""
 
 DONE: Final[Result] = (CsError.OK, 0)
 NOT_EXIST: Final[Result] = (CsError.NOT_EXIST, 0)
@@ -50,7 +47,7 @@ _one_vector = ONE_VECTOR.unpack_from
 _ONE_END = AT + ONE_VECTOR.size
 
 
-def _kept(message: bytes, start: int, size: int) -> Buffer:
+def _data_at(message: bytes, start: int, size: int) -> Buffer:
     if start + size > len(message):
         raise BadMessageError(f"{size} bytes of data at {start} in a message of {len(message)}")
     if size <= COPIED_MAX:
@@ -58,8 +55,8 @@ def _kept(message: bytes, start: int, size: int) -> Buffer:
     return memoryview(message)[start : start + size]
 
 
-def _room(checkpoint: Checkpoint, old: int, new: int, growth: int = 0) -> CsError:
-    """May a section of `old` bytes have `new`, while the same request adds `growth` to others?"""
+def _check_size(checkpoint: Checkpoint, old: int, new: int, growth: int = 0) -> CsError:
+    """Check that a section may go from `old` to `new` bytes while the request adds `growth` to others."""
     attributes = checkpoint.attributes
     if new > attributes.max_section_size:
         return CsError.INVALID_PARAM
@@ -82,17 +79,17 @@ def _replace(checkpoint: Checkpoint, section: Section, data: Buffer, revision: i
 
 
 def overwrite(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time: int) -> Result:
-    """A section gets other data."""
+    """Replace the data of a section."""
     _, _, total, _, id_size, data_size = _overwrite_head(message, AT)
     start = AT + CKPT_OVERWRITE_REQUEST.size + id_size
     key = message[start - id_size : start]
     section = checkpoint.sections.get(key)
     if section is None:
         return NOT_EXIST
-    if error := _refusal(_room(checkpoint, section.size, max(total, data_size))):
+    if error := _refusal(_check_size(checkpoint, section.size, max(total, data_size))):
         return error
-    data = _kept(message, start, data_size)
-    if checkpoint.told:
+    data = _data_at(message, start, data_size)
+    if checkpoint.snapshots:
         section = checkpoint.replaced(key)
     _replace(checkpoint, section, data, next_revision(0, nodeid, serial), time)
     checkpoint.changed(nodeid, serial, time)
@@ -104,7 +101,7 @@ def _refusal(error: CsError, detail: int = 0) -> Result | None:
 
 
 def write(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time: int) -> Result:
-    """Parts of sections get other data, all of them or none."""
+    """Write to parts of one or more sections, atomically."""
     if len(message) >= _ONE_END:
         _, _, _, count, offset, data_size, total, id_size = _one_vector(message, AT)
         if count == 1:
@@ -113,10 +110,10 @@ def write(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time
             if section is None:
                 return NOT_EXIST
             end = offset + max(total, data_size)
-            if end > section.size and (error := _refusal(_room(checkpoint, section.size, end))):
+            if end > section.size and (error := _refusal(_check_size(checkpoint, section.size, end))):
                 return error
-            data = _kept(message, _ONE_END + id_size, data_size)
-            if checkpoint.told:
+            data = _data_at(message, _ONE_END + id_size, data_size)
+            if checkpoint.snapshots:
                 section = checkpoint.replaced(key)
             _write_one(checkpoint, section, offset, data, (nodeid, serial, time))
             checkpoint.changed(nodeid, serial, time)
@@ -129,8 +126,8 @@ def write(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time
         return error
     for vector, key in vectors:
         # A view would keep the other vectors' data in memory with it.
-        data = bytes(_kept(message, at, vector.data_size))
-        section = checkpoint.replaced(key) if checkpoint.told else checkpoint.sections[key]
+        data = bytes(_data_at(message, at, vector.data_size))
+        section = checkpoint.replaced(key) if checkpoint.snapshots else checkpoint.sections[key]
         _write_one(checkpoint, section, vector.data_offset, data, (nodeid, serial, time))
         at += vector.data_size
     checkpoint.changed(nodeid, serial, time)
@@ -138,7 +135,7 @@ def write(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time
 
 
 def _unwritable(checkpoint: Checkpoint, vectors: list[tuple[CkptVector, bytes]]) -> Result | None:
-    """The first vector that is in the way, with its index."""
+    """Return the error and index of the first vector that cannot be written, or None if all can."""
     sizes: dict[bytes, int] = {}
     growth = 0
     for index, (vector, key) in enumerate(vectors):
@@ -147,7 +144,7 @@ def _unwritable(checkpoint: Checkpoint, vectors: list[tuple[CkptVector, bytes]])
             return CsError.NOT_EXIST, index
         old = sizes.get(key, section.size)
         new = max(old, vector.data_offset + max(vector.total_size, vector.data_size))
-        if error := _refusal(_room(checkpoint, old, new, growth), index):
+        if error := _refusal(_check_size(checkpoint, old, new, growth), index):
             return error
         sizes[key] = new
         growth += new - old
@@ -174,7 +171,7 @@ def _write_one(
 
 
 def patched(old: Buffer, offset: int, data: Buffer) -> bytearray:
-    """The section's data with other bytes at `offset`; a gap is filled with zeros."""
+    """Return `old` with `data` written at `offset`. Zeros fill any gap."""
     new = old if isinstance(old, bytearray) else bytearray(old)
     if offset > len(new):
         new.extend(bytes(offset - len(new)))
@@ -183,11 +180,11 @@ def patched(old: Buffer, offset: int, data: Buffer) -> bytearray:
 
 
 def section_create(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time: int) -> Result:
-    """A new section; without an id it gets the first free number from a counter on, in decimal."""
+    """Create a section. If the request has no id, the section gets the next free decimal number."""
     head = CKPT_SECTION_CREATE_REQUEST.unpack(message, AT)
     start = AT + CKPT_SECTION_CREATE_REQUEST.size
     key = payload(message, start, head.section_id_size)
-    data = _kept(message, start + head.section_id_size, head.data_size)
+    data = _data_at(message, start + head.section_id_size, head.data_size)
     attributes, sections = checkpoint.attributes, checkpoint.sections
     if attributes.max_sections == 1 or key in sections:
         return CsError.EXIST, 0
@@ -201,7 +198,7 @@ def section_create(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: 
         return CsError.NO_RESOURCES, 0
     if len(sections) >= attributes.max_sections:
         return CsError.NO_SPACE, 0
-    if error := _refusal(_room(checkpoint, 0, max(head.total_size, head.data_size))):
+    if error := _refusal(_check_size(checkpoint, 0, max(head.total_size, head.data_size))):
         return error
     checkpoint.next_section = number
     section = Section(b"", 0, head.expiration_time)
@@ -212,7 +209,7 @@ def section_create(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: 
 
 
 def section_delete(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time: int) -> Result:
-    """The default section stays."""
+    """Delete a section. The default section cannot be deleted."""
     head = CKPT_SECTION_REQUEST.unpack(message, AT)
     key = payload(message, AT + CKPT_SECTION_REQUEST.size, head.section_id_size)
     if checkpoint.attributes.max_sections == 1:
@@ -228,43 +225,27 @@ def section_delete(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: 
 def expiration_time_set(
     checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time: int
 ) -> Result:
-    """The default section never expires."""
+    """Set the expiration time of a section. The default section cannot expire."""
     head = CKPT_SECTION_REQUEST.unpack(message, AT)
     key = payload(message, AT + CKPT_SECTION_REQUEST.size, head.section_id_size)
     if checkpoint.attributes.max_sections == 1:
         return CsError.INVALID_PARAM, 0
     if key not in checkpoint.sections:
         return NOT_EXIST
-    section = checkpoint.replaced(key) if checkpoint.told else checkpoint.sections[key]
+    section = checkpoint.replaced(key) if checkpoint.snapshots else checkpoint.sections[key]
     section.expiration = head.expiration_time
     checkpoint.changed(nodeid, serial, time)
     return DONE
 
 
 def synchronize(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time: int) -> Result:
-    """That it is delivered is all: everything before it has been, too."""
+    """Do nothing: safe delivery of this operation proves that all nodes have the earlier ones."""
     return DONE
 
 
-_ENTRY = struct.Struct("<qI")
-
-
-def pack_expired(expired: Iterable[tuple[int, bytes]]) -> bytes:
-    """What follows the head of EXPIRE_SECTIONS: expiration times and ids."""
-    return b"".join(_ENTRY.pack(expiration, len(key)) + key for expiration, key in expired)
-
-
-def expired(message: bytes) -> Iterator[tuple[int, bytes]]:
-    at = AT
-    while at < len(message):
-        expiration, size = _ENTRY.unpack(payload(message, at, _ENTRY.size))
-        yield expiration, payload(message, at + _ENTRY.size, size)
-        at += _ENTRY.size + size
-
-
 def expire_sections(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time: int) -> Result:
-    """Delete those that still have the expiration time that has passed."""
-    for expiration, key in list(expired(message)):
+    """Delete the listed sections, except those whose expiration time has been changed since."""
+    for expiration, key in list(unpack_expired(message)):
         section = checkpoint.sections.get(key)
         if section is not None and section.expiration == expiration:
             del checkpoint.sections[key]
@@ -281,9 +262,9 @@ assert CKPT_SECTION_REQUEST.offset_of("expiration_time") == CKPT_SECTION_CREATE_
 
 
 def new_expiration(message: bytes, detail: int | bytes) -> tuple[bytes, int]:
-    """Which section has got which expiration time by SECTION_CREATE, or EXPIRATION_TIME_SET.
+    """Return the section id and expiration time set by a SECTION_CREATE or EXPIRATION_TIME_SET.
 
-    detail: what came of the operation.
+    `detail` is the detail of the operation's Result.
     """
     key = detail if isinstance(detail, bytes) else message[AT + CKPT_SECTION_REQUEST.size :]
     return key, _expiration_time(message, _EXPIRATION_AT)[0]

@@ -1,7 +1,7 @@
-"""Operations that this node has ordered: kept until they are carried out, and sent again if they are not.
+"""Tracks this node's operations until they are applied, and resends those that were discarded.
 
-An operation that is delivered while the nodes settle their checkpoints, or on one that this node has not got
-whole, changes nothing anywhere.  Its program need not know.
+All nodes discard an operation that is delivered during a merge, or whose sender has an incomplete copy of the
+checkpoint. The client does not notice the resend.
 """
 
 from __future__ import annotations
@@ -12,31 +12,27 @@ from typing import NamedTuple
 
 from aisexec.services.base import Context
 from aisexec.services.ckpt._state import OutboxState
-from aisexec.services.ckpt.messages import CKPT_OP, SERVICE, CheckpointId
-from aisexec.services.ckpt.state import Version
+from aisexec.services.ckpt.codec import pack_operation
+from aisexec.services.ckpt.messages import NO_CHECKPOINT, CheckpointId, Version
 from aisexec.services.ckpt.user import Pending
-from aisexec.services.messages import exec_id
 from aisexec.services.serials import next_serial
 from aisexec_ipc.layouts.ckpt import CkptRequest
 
-_pack_op = CKPT_OP.struct.pack
-_FIRST_ID = exec_id(SERVICE, 0)
-
 
 class Undecided(NamedTuple):
-    """Carried out in a transitional configuration: whether it stays is known when the nodes have agreed."""
+    """An applied operation whose answer is held back, because a merge may still roll it back."""
 
     pending: Pending
     serial: int
     changed: CheckpointId
     detail: int | bytes = 0
     durable: bool = False
-    """It is answered when it is there for good."""
+    """True if the answer must also wait until the change is committed."""
     creates: bool = False
-    """The program has opened it."""
+    """True if the operation is an open that created the checkpoint."""
 
-    def is_part_of(self, chosen: Mapping[CheckpointId, Version], nodeid: int) -> bool:
-        """Has it had its effect?  chosen: the versions that there are from now on."""
+    def is_included_in(self, chosen: Mapping[CheckpointId, Version], nodeid: int) -> bool:
+        """Return True if the operation survives. `chosen` has the versions that the merge has kept."""
         version = chosen.get(self.changed)
         if version is None:
             return self.pending.function == CkptRequest.CHECKPOINT_UNLINK
@@ -44,11 +40,11 @@ class Undecided(NamedTuple):
 
 
 SAFE = frozenset({CkptRequest.SYNCHRONIZE, CkptRequest.SYNCHRONIZE_ASYNC})
-"""Operations that are carried out when all nodes have them, and so all before them."""
+"""Operations that always use safe delivery: they are applied only when all nodes have them."""
 
 
 class Outbox(OutboxState):
-    """Those of one node."""
+    """The operations that this node has submitted and not yet answered."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -71,62 +67,62 @@ class Outbox(OutboxState):
 
     @property
     def waits_for_room(self) -> bool:
-        """Something could be sent if there were room for it."""
+        """True if operations are waiting only for room in the send queue."""
         return bool(self.unsent) and not self.closed
 
     def next_serial(self) -> int:
-        """See aisexec.services.serials."""
+        """Return a new serial number: see aisexec.services.serials."""
         self.last_serial = next_serial(self.last_serial, self._context.wall_time)
         return self.last_serial
 
     def skip_serials(self, upto: int) -> None:
-        """Others know that we have used these, though our clock has been set back since."""
+        """Skip serial numbers that this node is known to have used before its clock was set back."""
         self.last_serial = max(self.last_serial, upto)
 
-    def order(self, pending: Pending) -> None:
-        """Send it, now or as soon as possible."""
+    def submit(self, pending: Pending) -> None:
+        """Multicast an operation now, or queue it until that is possible."""
         if self.unsent or self.closed or not self._send(pending):
             self.unsent.append(pending)
             if not self.closed:
                 self._context.want_token()
 
     def _send(self, pending: Pending) -> bool:
+        assert not self.closed
         wall_time = self._context.wall_time
         serial = self.last_serial = next_serial(self.last_serial, wall_time)
         checkpoint, request, function = pending.checkpoint, pending.request, pending.function
-        creator, created = (0, 0) if checkpoint is None else checkpoint.id
-        size = CKPT_OP.size + len(request)
-        head = _pack_op(_FIRST_ID + function, size, creator, self.epoch, created, serial, wall_time)
+        ident = NO_CHECKPOINT if checkpoint is None else checkpoint.id
+        head = pack_operation(function, ident, self.epoch, serial, wall_time, len(request))
         if not self._context.multicast((head, request), safe=self.safe or function in SAFE):
             return False
         self.sent[serial] = pending
         return True
 
     def flush(self) -> None:
-        """Send what waits, as far as there is room."""
+        """Multicast queued operations while the send queue has room."""
         while self.waits_for_room and self._send(self.unsent[0]):
             self.unsent.popleft()
 
-    def carried_out(self, serial: int) -> Pending | None:
-        """One of ours was delivered; None when it is none that we remember."""
+    def pop(self, serial: int) -> Pending | None:
+        """Remove and return the operation with this serial number, or None if it is unknown."""
         return self.sent.pop(serial, None)
 
     def repeat(self, pending: Pending) -> None:
-        """It was delivered in vain."""
+        """Resend an operation that was discarded or rolled back."""
         self.repeated += 1
-        self.order(pending)
+        self.submit(pending)
 
     def decide(self, chosen: Mapping[CheckpointId, Version]) -> None:
-        """Send again what is not in the versions that the nodes have chosen."""
+        """Resend the undecided operations that the chosen versions do not include."""
         undecided, self.undecided = self.undecided, []
         for one in undecided:
-            if one.is_part_of(chosen, self._context.nodeid):
+            if one.is_included_in(chosen, self._context.nodeid):
                 self.undecided.append(one)
             else:
                 self.repeat(one.pending)
 
     def drop(self, pending: Pending) -> None:
-        """There is nothing any more that it could be carried out on."""
+        """Forget an operation whose checkpoint no longer exists."""
         self.sent = {serial: one for serial, one in self.sent.items() if one is not pending}
         if pending in self.unsent:
             self.unsent.remove(pending)

@@ -1,4 +1,4 @@
-"""Requests about a checkpoint that are answered from this node's copy."""
+"""Answers read-only requests from this node's copy of a checkpoint."""
 
 from __future__ import annotations
 
@@ -41,13 +41,13 @@ from aisexec_ipc.layouts.sa import TIME_END
 
 
 class Queries:
-    """Answers for all clients."""
+    """The handlers of read, status and iteration requests."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
 
     def read(self, user: User, checkpoint: Checkpoint, message: bytes) -> None:
-        """Bytes of some sections, all from the same moment."""
+        """Respond with data from one or more sections, read atomically."""
         count = CKPT_VECTORS_REQUEST.unpack(message).vector_count
         vectors, _ = unpack_vectors(message, CKPT_VECTORS_REQUEST.size, count)
         results: list[Buffer] = []
@@ -68,7 +68,7 @@ class Queries:
         self._context.respond(user.id, b"".join((head, *results, *data)))
 
     def status(self, user: User, checkpoint: Checkpoint, message: bytes) -> None:
-        """Attributes, and how much is in it."""
+        """Respond with the checkpoint's attributes, size and section count."""
         response = CkptStatusResponse(
             id=CkptRequest.STATUS_GET,
             size=CKPT_STATUS_RESPONSE.size,
@@ -80,7 +80,7 @@ class Queries:
         self._context.respond(user.id, CKPT_STATUS_RESPONSE.pack(response))
 
     def iteration_initialize(self, user: User, checkpoint: Checkpoint, message: bytes) -> None:
-        """Remember which sections there are."""
+        """Start an iteration over the sections that exist now."""
         request = CKPT_ITERATION_INITIALIZE_REQUEST.unpack(message)
         chosen = _CHOSEN.get(request.sections_chosen)
         error, number = CsError.OK, 0
@@ -103,7 +103,7 @@ class Queries:
         self._context.respond(user.id, CKPT_ITERATION_INITIALIZE_RESPONSE.pack(response))
 
     def iteration_next(self, user: User, iteration: Iteration, checkpoint: Checkpoint, wanted: int) -> None:
-        """The next sections that are still there."""
+        """Respond with the next sections of an iteration, skipping those deleted since it started."""
         wanted = min(max(wanted, 1), CKPT_SECTIONS_PER_ANSWER_MAX)
         found: list[tuple[CkptSection, bytes]] = []
         while iteration.keys and len(found) < wanted:
@@ -118,19 +118,19 @@ class Queries:
 
 
 def requested_checkpoint(message: bytes) -> int:
-    """The number in a request that has nothing else."""
+    """Return the handle number of a request that has no other field."""
     return CKPT_CHECKPOINT_REQUEST.unpack(message).checkpoint
 
 
 def requested_iteration(message: bytes) -> tuple[int, int]:
-    """Number and count of ITERATION_NEXT and ITERATION_FINALIZE."""
+    """Return the iteration number and section count of an ITERATION_NEXT or ITERATION_FINALIZE."""
     request = CKPT_ITERATION_REQUEST.unpack(message)
     return request.iteration, request.section_count
 
 
 def _read_response(error: CsError, index: int, count: int, size: int) -> bytes:
-    whole = CKPT_READ_RESPONSE.size + count * CKPT_READ_RESULT.size + size
-    return CKPT_READ_RESPONSE.pack(CkptReadResponse(CkptRequest.READ, whole, error, index, count))
+    total = CKPT_READ_RESPONSE.size + count * CKPT_READ_RESULT.size + size
+    return CKPT_READ_RESPONSE.pack(CkptReadResponse(CkptRequest.READ, total, error, index, count))
 
 
 def _bytes_of(section: Section, vector: CkptVector, room: int) -> Buffer:
@@ -163,5 +163,6 @@ _CHOSEN: dict[int, Callable[[int, int], bool]] = {
     CkptSectionsChosen.CORRUPTED: lambda expiration, time: False,
     CkptSectionsChosen.ANY: lambda expiration, time: True,
 }
-"""Which sections an iteration visits, by expiration and the time that was given.  None is ever corrupted:
-a node that lacks the data of one gets it before it answers."""
+"""The filters of an iteration, as functions of a section's expiration and the requested time. No section is
+ever corrupted, because a node fetches missing data before it answers.
+"""

@@ -1,86 +1,82 @@
-"""Which changes of checkpoints were made under quorum.
+"""Records which changes to checkpoints were made under quorum.
 
-There is quorum where a node with checkpoints says so of itself, since its programs act on that.  It says so
-when the nodes agree after a ring change, and again when it has changed.  Both have their places in the total
-order, so that all nodes mean the same changes.  Those that are delivered in a transitional configuration do
-not count: other members may have got others.  If the next ring has quorum, they count with it.
+A ring counts as quorate while any node with this service reports quorum, since that node's clients act on it.
+A node reports it in its sync digest and in a QUORUM message on each change. Both are totally ordered, so all
+nodes mark the same changes. Changes delivered in a transitional configuration are not marked, because other
+members may have delivered others. If the next ring has quorum, they are marked with that ring.
 """
 
 from __future__ import annotations
 
 from aisexec.services.base import Context
-from aisexec.services.ckpt.messages import CKPT_QUORUM, SERVICE, CkptQuorum, Function, epoch_of
+from aisexec.services.ckpt.codec import pack_quorum, unpack_quorum
+from aisexec.services.ckpt.messages import QuorumReport, epoch_of
 from aisexec.services.ckpt.registry import Registry
 from aisexec.services.ckpt.state import newest_change
-from aisexec.services.messages import ExecHeader, exec_id
 
 
 class Quorum:
-    """While the nodes are in step in one ring."""
+    """Tracks the quorum reports of the members of a synchronised ring."""
 
     def __init__(self, context: Context, registry: Registry) -> None:
         self._context = context
         self._registry = registry
         self._ring_seq = 0
         self._quorate: frozenset[int] = frozenset()
-        """Nodes that have said that they have quorum."""
-        self._said: bool | None = None
-        """What this node has; None: it has nothing to say here."""
+        """The nodes that currently report quorum."""
+        self._announced: bool | None = None
+        """The quorum state that this node last reported, or None during a ring change."""
 
-    def decide(self, quorate: frozenset[int], *, understood: bool) -> None:
-        """Whether checkpoints end when nobody here has them open: not where those may have who are away.
+    def decide(self, quorate: frozenset[int]) -> None:
+        """Keep unused checkpoints while no node has quorum, because absent nodes may have them open."""
+        self._registry.keeps_idle = self._context.options.votequorum and not quorate
 
-        understood: see `begin`.
-        """
-        self._registry.keeps_idle = self._context.options.votequorum and understood and not quorate
-
-    def begin(self, ring_seq: int, quorate: frozenset[int], *, understood: bool) -> None:
-        """The nodes have agreed.  understood: all know the message QUORUM."""
+    def begin(self, ring_seq: int, quorate: frozenset[int]) -> None:
+        """Start tracking a newly synchronised ring, in which the nodes in `quorate` have reported quorum."""
         self._ring_seq, self._quorate = ring_seq, quorate
-        self._said = self._context.nodeid in quorate if understood else None
-        self.say()
+        self._announced = self._context.nodeid in quorate
+        self.announce()
 
     @property
     def wants_token(self) -> bool:
-        """The others have not been told yet."""
-        return self._said is not None and self._said != self._context.quorate
+        """True if this node's quorum state has changed since it was last reported."""
+        return self._announced is not None and self._announced != self._context.quorate
 
-    def say(self) -> None:
-        """Tell the others if we have won or lost quorum."""
+    def announce(self) -> None:
+        """Multicast a QUORUM message if this node has gained or lost quorum."""
         if not self.wants_token:
             return
-        header = ExecHeader(exec_id(SERVICE, Function.QUORUM), CKPT_QUORUM.size)
         quorate = self._context.quorate
-        if self._context.multicast([CKPT_QUORUM.pack(CkptQuorum(header, epoch_of(self._ring_seq), quorate))]):
-            self._said = quorate
+        if self._context.multicast([pack_quorum(QuorumReport(epoch_of(self._ring_seq), quorate))]):
+            self._announced = quorate
         else:
             self._context.want_token()
 
-    def hear(self, nodeid: int, message: bytes) -> None:
-        """A node has won or lost quorum."""
-        told = CKPT_QUORUM.unpack(message)
-        if self._said is None or told.epoch != epoch_of(self._ring_seq):
+    def on_message(self, nodeid: int, message: bytes) -> None:
+        """Apply a QUORUM message."""
+        report = unpack_quorum(message)
+        if self._announced is None or report.epoch != epoch_of(self._ring_seq):
             return
-        quorate = self._quorate | {nodeid} if told.quorate else self._quorate - {nodeid}
+        quorate = self._quorate | {nodeid} if report.quorate else self._quorate - {nodeid}
         if not quorate:
             self._note_changes()
         self._quorate = quorate
-        self.decide(quorate, understood=True)
+        self.decide(quorate)
 
     def end(self) -> None:
-        """The ring breaks."""
+        """Stop tracking at a ring change."""
         self._note_changes()
-        self._quorate, self._said = frozenset(), None
+        self._quorate, self._announced = frozenset(), None
 
     def _note_changes(self) -> None:
-        """All that is here was here under quorum."""
+        """Mark the current version of each checkpoint and tombstone as made under quorum, if there is one."""
         if not self._quorate:
             return
-        ring, graves = self._context.newest_quorum.of(self._ring_seq), self._registry.graves
+        ring, tombstones = self._context.newest_quorum.of(self._ring_seq), self._registry.tombstones
         for one in self._registry.table:
             if one.last_update:
                 one.quorate_change = newest_change(one.quorate_change, one.version, ring)
-        for ident, grave in graves.items():
-            if grave.time:
-                change = newest_change(grave.quorate_change, grave.version, ring)
-                graves[ident] = grave._replace(quorate_change=change)
+        for ident, tombstone in tombstones.items():
+            if tombstone.time:
+                change = newest_change(tombstone.quorate_change, tombstone.version, ring)
+                tombstones[ident] = tombstone._replace(quorate_change=change)

@@ -1,35 +1,44 @@
-"""Getting a checkpoint that others have: see aisexec.services.ckpt.transfer for how it goes.
+"""The receiving side of a state transfer. See aisexec.services.ckpt.transfer for the protocol.
 
-All nodes that lack it listen to every answer, whoever has asked; the lowest of them asks.
+Of the nodes with an incomplete copy, the lowest sends the requests, and all use every answer.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from enum import Enum, auto
 
 from aisexec.services.base import AnomalyError, Context
+from aisexec.services.ckpt.codec import pack_fetch, unpack_operation
 from aisexec.services.ckpt.limits import CKPT_FETCH_BYTES, CKPT_FETCH_IDS_BYTES, CKPT_HELD_BYTES_MAX
-from aisexec.services.ckpt.messages import CKPT_OP, Function
+from aisexec.services.ckpt.messages import Complete, Entry, FetchData, FetchIndex, Piece, Summary, Tag
 from aisexec.services.ckpt.ops import OPERATIONS, patched
 from aisexec.services.ckpt.state import Checkpoint, Section, Table, merged
-from aisexec.services.ckpt.transfer import Entry, Piece, Summary, Tag, pack_fetch
 from aisexec_ipc.layout import Buffer
 
 
+class Phase(Enum):
+    """The phases of a checkpoint's transfer to this node, in order."""
+
+    INDEX = auto()
+    """The section index is missing, so operations cannot be applied."""
+    DATA = auto()
+    """The index is here and is kept up to date. The data of some sections may be missing."""
+    ANNOUNCED = auto()
+    """All data is here, and COMPLETE has been sent. A ring change returns to DATA."""
+
+
 class Incoming:
-    """How far this node is with one checkpoint."""
+    """The progress of one checkpoint's transfer to this node."""
 
     def __init__(self, checkpoint: Checkpoint) -> None:
         self._checkpoint = checkpoint
-        self.has_index = False
-        """The sections are known, and kept up to date; of some the data is missing."""
-        self.announced = False
-        """The others have been told that everything is here."""
+        self.phase = Phase.INDEX
         self._tag: Tag | None = None
-        """The question whose answer is under way."""
+        """The request whose answer is in flight."""
         self._held: list[tuple[int, int, bytes]] = []
-        """Operations since the question for the list: function, node, message."""
+        """The operations delivered since the index was requested, as function, node and message."""
         self._held_bytes = 0
         self._listed: dict[bytes, Section] = {}
         self._missing: deque[bytes] = deque()
@@ -37,33 +46,40 @@ class Incoming:
         self._pieces: dict[int, bytearray] = {}
 
     @property
+    def has_index(self) -> bool:
+        """True once the section index has arrived."""
+        return self.phase is not Phase.INDEX
+
+    @property
     def is_done(self) -> bool:
-        """Nothing is missing."""
-        while self._missing and not self._lacks(self._missing[0]):
+        """True if the index and the data of all sections have arrived."""
+        while self._missing and not self._is_missing(self._missing[0]):
             self._missing.popleft()
         return self.has_index and not self._missing
 
-    def _lacks(self, key: bytes) -> bool:
+    def _is_missing(self, key: bytes) -> bool:
         section = self._checkpoint.sections.get(key)
         return section is not None and section.data is None
 
     def restart(self) -> None:
-        """Answers that were under way will not be completed; what is here remains good."""
+        """Abandon the answers in flight after a ring change. Data that has already arrived stays valid."""
         self._stop_listing()
         self._stop_fetching()
-        self.announced = False
+        if self.phase is Phase.ANNOUNCED:
+            self.phase = Phase.DATA
 
-    # The list of sections.
+    # The section index.
 
-    def list_asked(self, tag: Tag) -> None:
-        """From here on operations have to be kept."""
+    def on_index_requested(self, tag: Tag) -> None:
+        """Start buffering operations, because the index will show the state at this point."""
         if not self.has_index and self._tag is None:
             self._tag = tag
 
     def hold(self, function: int, nodeid: int, message: bytes) -> None:
-        """An operation on a checkpoint whose sections are not known yet."""
+        """Buffer an operation that is delivered before the index has arrived."""
+        assert self.phase is Phase.INDEX
         if self._tag is None:
-            return  # the list will be of a later moment
+            return  # the index will be requested later and will include it
         self._held_bytes += len(message)
         if self._held_bytes > CKPT_HELD_BYTES_MAX:
             self._stop_listing()
@@ -75,7 +91,7 @@ class Incoming:
         self._held, self._held_bytes, self._listed = [], 0, {}
 
     def add_entries(self, tag: Tag, entries: Iterable[Entry]) -> None:
-        """A part of the list."""
+        """Add one part of the index."""
         if tag != self._tag or self.has_index:
             return
         for entry in entries:
@@ -84,10 +100,10 @@ class Incoming:
             self._listed[entry.key] = section
         if len(self._listed) > self._checkpoint.attributes.max_sections:
             self._stop_listing()
-            raise AnomalyError("a list of more sections than the checkpoint may have")
+            raise AnomalyError("the section index exceeds the checkpoint's max_sections")
 
     def _known(self, entry: Entry) -> Buffer | None:
-        """The section's data, if it has not changed since we had it."""
+        """Return the section's data from the previous local copy, or None if it must be fetched."""
         previous = self._checkpoint.previous
         section = previous.sections.get(entry.key) if previous is not None else None
         if not entry.size:
@@ -96,8 +112,8 @@ class Incoming:
             return None
         return bytes(section.data) if isinstance(section.data, bytearray) else section.data
 
-    def end_list(self, tag: Tag, summary: Summary) -> None:
-        """All sections are known: what was kept is carried out."""
+    def end_index(self, tag: Tag, summary: Summary) -> None:
+        """Install the complete index and replay the buffered operations."""
         if tag != self._tag or self.has_index:
             return
         checkpoint, held = self._checkpoint, self._held
@@ -107,22 +123,22 @@ class Incoming:
         checkpoint.next_section = summary.next_section
         checkpoint.last_update = max(summary.last_update, checkpoint.last_update)
         checkpoint.version = dict(summary.version)
-        self.has_index = True
+        self.phase = Phase.DATA
         self._stop_listing()
         for function, nodeid, message in held:
-            *_, serial, time = CKPT_OP.struct.unpack_from(message)
+            *_, serial, time = unpack_operation(message)
             OPERATIONS[function](checkpoint, message, nodeid, serial, time)
         checkpoint.version = merged((checkpoint.version, before))
         self._missing.extend(key for key, section in checkpoint.sections.items() if section.data is None)
 
-    # Their data.
+    # Section data.
 
     def next_keys(self) -> list[bytes]:
-        """Sections to ask for next."""
+        """Return the ids of the sections to request next."""
         keys: list[bytes] = []
         size = ids = 0
         for key in self._missing:
-            if self._lacks(key):
+            if self._is_missing(key):
                 size += self._checkpoint.sections[key].size
                 ids += len(key) + 2
                 if keys and (size > CKPT_FETCH_BYTES or ids > CKPT_FETCH_IDS_BYTES):
@@ -130,8 +146,8 @@ class Incoming:
                 keys.append(key)
         return keys
 
-    def data_asked(self, tag: Tag, keys: Sequence[bytes]) -> None:
-        """From here on partial writes to these sections have to be kept."""
+    def on_data_requested(self, tag: Tag, keys: Sequence[bytes]) -> None:
+        """Start logging partial writes to the requested sections, to replay them on the fetched data."""
         if not self.has_index or self._tag is not None:
             return
         self._tag, self._held_bytes = tag, 0
@@ -144,7 +160,8 @@ class Incoming:
                 self._asked.append((key, section))
 
     def note(self, size: int) -> None:
-        """An operation of so many bytes was carried out, and perhaps kept for a section on its way."""
+        """Count an operation of `size` bytes that may have been logged. Abandon the fetch beyond the limit.
+        """
         if self._tag is not None:
             self._held_bytes += size
             if self._held_bytes > CKPT_HELD_BYTES_MAX:
@@ -158,24 +175,24 @@ class Incoming:
         self._tag, self._held_bytes = None, 0
 
     def add_pieces(self, tag: Tag, pieces: Iterable[Piece]) -> None:
-        """A part of the data."""
+        """Add one part of the requested data."""
         if tag != self._tag:
             return
         for piece in pieces:
             asked = self._asked[piece.ordinal] if piece.ordinal < len(self._asked) else None
             if asked is None or asked[1].log is None or self._checkpoint.sections.get(asked[0]) != asked[1]:
-                continue  # it is here, or was deleted or written as a whole since
-            data = self._put_together(piece)
+                continue  # the section is already here, or has been deleted or overwritten
+            data = self._assemble(piece)
             if data is not None:
                 self._complete(asked[1], data)
 
-    def _put_together(self, piece: Piece) -> Buffer | None:
-        """The whole section, if this was its last piece."""
+    def _assemble(self, piece: Piece) -> Buffer | None:
+        """Add a piece, and return the section's data if it is now complete."""
         if piece.offset == 0 and len(piece.data) == piece.total:
             return piece.data
         known = self._pieces.setdefault(piece.ordinal, bytearray())
         if piece.offset != len(known) or len(known) + len(piece.data) > piece.total:
-            raise AnomalyError(f"piece at {piece.offset} of a section of which {len(known)} bytes are here")
+            raise AnomalyError(f"section piece at offset {piece.offset} does not follow {len(known)} bytes")
         known += piece.data
         return self._pieces.pop(piece.ordinal) if len(known) == piece.total else None
 
@@ -184,70 +201,70 @@ class Incoming:
         for offset, patch in section.log:
             data = patched(data, offset, patch)
         if len(data) != section.size:
-            raise AnomalyError(f"a section of {len(data)} bytes that should have {section.size}")
+            raise AnomalyError(f"fetched section has {len(data)} bytes instead of {section.size}")
         section.data, section.log = data, None
 
     def end_data(self, tag: Tag) -> None:
-        """The answer is complete; what could not be used is asked for again."""
+        """Finish a fetch. Sections that are still missing will be requested again."""
         if tag == self._tag:
             self._stop_fetching()
 
 
 class Receiver:
-    """Asks for what this node lacks, one question at a time."""
+    """Requests the content of incomplete checkpoints, one request at a time."""
 
     def __init__(self, context: Context, table: Table, serial: Callable[[], int]) -> None:
-        """serial: makes numbers for our questions."""
+        """`serial` returns a new serial number for each request."""
         self._context = context
         self._table = table
         self._serial = serial
-        self.lacking: list[Checkpoint] = []
-        """Not whole here, or the others have not heard yet that they are."""
+        self.incomplete: list[Checkpoint] = []
+        """The checkpoints for which this node's COMPLETE message has not been delivered yet."""
         self._epoch = 0
         self.waits_for_room = False
         self._asked: Tag | None = None
 
-    def restart(self, lacking: list[Checkpoint], epoch: int) -> None:
-        """After a ring change."""
-        self.lacking, self._epoch = lacking, epoch
+    def restart(self, incomplete: list[Checkpoint], epoch: int) -> None:
+        """Start again after a ring change."""
+        self.incomplete, self._epoch = incomplete, epoch
         self._asked = None
-        for checkpoint in lacking:
+        for checkpoint in incomplete:
             assert checkpoint.incoming is not None
             checkpoint.incoming.restart()
 
     def answered(self, tag: Tag) -> None:
-        """The last part of an answer has come."""
+        """Send the next request if the answer that has just ended was to ours."""
         if tag == self._asked:
             self._asked = None
-            self.go_on()
+            self.advance()
 
-    def go_on(self) -> None:
-        """Say what has to be said next: first about what programs wait for, then what is smallest."""
+    def advance(self) -> None:
+        """Send the next request or COMPLETE. Checkpoints that clients wait for go first, then the smallest.
+        """
         self.waits_for_room = False
-        self.lacking = [one for one in self.lacking if self._table.get(one.id) is one]
-        for checkpoint in sorted(self.lacking, key=lambda one: (not one.waiting, one.used, one.id)):
+        self.incomplete = [one for one in self.incomplete if self._table.get(one.id) is one]
+        for checkpoint in sorted(self.incomplete, key=lambda one: (not one.waiting, one.used, one.id)):
             incoming = checkpoint.incoming
-            if incoming is None or incoming.announced:
+            if incoming is None or incoming.phase is Phase.ANNOUNCED:
                 continue
             if incoming.is_done:
-                message = pack_fetch(Function.COMPLETE, checkpoint.id, self._epoch)
-                incoming.announced = self._say(message)
-            elif self._asked is None and self._context.nodeid == min(checkpoint.lacking):
-                self._ask(checkpoint, incoming)
+                if self._send(pack_fetch(Complete(checkpoint.id, self._epoch))):
+                    incoming.phase = Phase.ANNOUNCED
+            elif self._asked is None and self._context.nodeid == min(checkpoint.missing_on):
+                self._request(checkpoint, incoming)
             if self.waits_for_room:
                 return
 
-    def _ask(self, checkpoint: Checkpoint, incoming: Incoming) -> None:
+    def _request(self, checkpoint: Checkpoint, incoming: Incoming) -> None:
         serial = self._serial()
         if incoming.has_index:
-            keys = incoming.next_keys()
-            question = pack_fetch(Function.FETCH, checkpoint.id, self._epoch, serial, keys)
+            request = pack_fetch(FetchData(checkpoint.id, self._epoch, serial, incoming.next_keys()))
         else:
-            question = pack_fetch(Function.FETCH_INDEX, checkpoint.id, self._epoch, serial)
-        if self._say(question):
+            request = pack_fetch(FetchIndex(checkpoint.id, self._epoch, serial))
+        if self._send(request):
             self._asked = (self._context.nodeid, serial)
 
-    def _say(self, message: bytes) -> bool:
+    def _send(self, message: bytes) -> bool:
         if not self._context.multicast([message]):
             self.waits_for_room = True
             self._context.want_token()

@@ -1,4 +1,4 @@
-"""Durable checkpoints as keys and values of a journal: the head of each, and its sections."""
+"""The journal format of durable checkpoints: one key for each head and one for each section."""
 
 from __future__ import annotations
 
@@ -7,15 +7,9 @@ from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
 from aisexec.services.ckpt._state import SectionState
-from aisexec.services.ckpt.heads import (
-    NOBODY,
-    flags_of,
-    pack_fields,
-    pack_quorate_change,
-    unpack_heads,
-)
-from aisexec.services.ckpt.messages import CheckpointId, Function
-from aisexec.services.ckpt.ops import AT, expired
+from aisexec.services.ckpt.codec import AT, pack_fields, pack_quorate_change, unpack_expired, unpack_heads
+from aisexec.services.ckpt.heads import flags_of
+from aisexec.services.ckpt.messages import NO_CHECKPOINT, CheckpointId, Function
 from aisexec.services.ckpt.state import Checkpoint, Section
 from aisexec.services.durable.owner import IncompleteError
 from aisexec_ipc.layout import Buffer
@@ -33,48 +27,50 @@ PREFIX: Final = b"ckpt/"
 _ID = struct.Struct("<IQ")
 _NEXT_SECTION = struct.Struct("<Q")
 _SECTION = struct.Struct("<qqQ")
-"""Expiration, last update, revision; the data follows."""
+"""The expiration, last update and revision that precede a section's data."""
 
 ALL: Final = 2**32
-"""More than any section has."""
+"""A size that exceeds that of any section."""
 
 _HEAD: Final = b"h"
 _KEY_AT: Final = len(PREFIX) + _ID.size
 
 
 def head_key(ident: CheckpointId) -> bytes:
-    """Of the head."""
+    """Return the journal key of a checkpoint's head."""
     return PREFIX + _ID.pack(*ident) + _HEAD
 
 
 def section_key(ident: CheckpointId, section: bytes) -> bytes:
-    """Of one of its sections."""
+    """Return the journal key of a section."""
     return b"%ss%s" % (PREFIX + _ID.pack(*ident), section)
 
 
 def parse_key(key: bytes) -> tuple[CheckpointId, bytes | None]:
-    """Which checkpoint, and which section; None: its head."""
+    """Return the checkpoint id and section id of a journal key. The section id is None for a head."""
     ident = CheckpointId(*_ID.unpack(payload(key, len(PREFIX), _ID.size)))
     return ident, None if key[_KEY_AT:] == _HEAD else key[_KEY_AT + 1 :]
 
 
-def pack_whole_head(checkpoint: Checkpoint) -> bytes:
-    """All but the sections, and what is over when nobody runs."""
+def pack_stored_head(checkpoint: Checkpoint) -> bytes:
+    """Return the journal value of a head. It omits the idle time and active replica, which a restart resets.
+    """
     head = pack_fields(
-        checkpoint.id, flags_of(checkpoint), NOBODY, checkpoint.last_update, checkpoint.used,
+        checkpoint.id, flags_of(checkpoint), NO_CHECKPOINT, checkpoint.last_update, checkpoint.used,
         0.0, 0, 0, checkpoint.attributes, checkpoint.name, checkpoint.version,
     )  # fmt: skip
     return head + pack_quorate_change(checkpoint.quorate_change) + _NEXT_SECTION.pack(checkpoint.next_section)
 
 
 def pack_section(section: SectionState) -> bytes:
-    """A section with its data."""
+    """Return the journal value of a section."""
     assert section.data is not None
     return _SECTION.pack(section.expiration, section.last_update, section.revision) + section.data
 
 
 def load_checkpoints(entries: Mapping[bytes, Buffer], now: float) -> Iterator[Checkpoint]:
-    """Those that a journal holds; nobody has them open, from now on.  BadMessageError, IncompleteError."""
+    """Yield the checkpoints in a journal, each idle since `now`. Raises BadMessageError or IncompleteError.
+    """
     found: dict[CheckpointId, Checkpoint] = {}
     for key, value in entries.items():
         ident, section = parse_key(key)
@@ -87,8 +83,8 @@ def load_checkpoints(entries: Mapping[bytes, Buffer], now: float) -> Iterator[Ch
         if len(value):
             found[ident].sections[section] = loaded = _load_section(value)
             found[ident].used += loaded.size
-        elif found[ident].ends_unused:
-            del found[ident]  # it had ended, which versions before 1.3.2 could fail to write
+        elif found[ident].ends_on_last_close:
+            del found[ident]  # journals of releases before 1.3.2 can lack the deletion
         else:
             raise IncompleteError(f"a section of {found[ident].name.decode('utf-8', 'backslashreplace')!r}")
     yield from found.values()
@@ -96,14 +92,14 @@ def load_checkpoints(entries: Mapping[bytes, Buffer], now: float) -> Iterator[Ch
 
 def _load_head(value: bytes, now: float) -> Checkpoint:
     end = len(value) - _NEXT_SECTION.size
-    for head in unpack_heads(value[:end], quorate_changes=True):
+    for head in unpack_heads(value[:end]):
         checkpoint = Checkpoint(head.id, head.name, head.attributes)
         checkpoint.unlinked, checkpoint.version = head.unlinked, head.version
         checkpoint.last_update, checkpoint.quorate_change = head.last_update, head.quorate_change
         checkpoint.next_section = _NEXT_SECTION.unpack_from(value, end)[0]
         checkpoint.idle_since, checkpoint.durable = now, True
         return checkpoint
-    raise BadMessageError("a checkpoint without a head")
+    raise BadMessageError("a checkpoint's head is empty")
 
 
 def _load_section(value: Buffer) -> Section:
@@ -115,7 +111,7 @@ def _load_section(value: Buffer) -> Section:
 
 
 class Touched(NamedTuple):
-    """What an operation may have changed of a section's data."""
+    """The byte range of a section that an operation may have changed."""
 
     key: bytes
     offset: int = 0
@@ -123,17 +119,17 @@ class Touched(NamedTuple):
 
 
 def patches(section: SectionState, offset: int, size: int) -> Iterator[tuple[int, Buffer]]:
-    """What makes the value that a journal has of a section that of now, if only this part is new."""
+    """Yield the offsets and data that update a section's journal value after a write to this range."""
     assert section.data is not None
     yield 0, _SECTION.pack(section.expiration, section.last_update, section.revision)
     data = memoryview(section.data)
     yield _SECTION.size + offset, data[offset : offset + size]
     if offset + size < section.size:
-        yield _SECTION.size + section.size - 1, data[-1:]  # it may have grown to here
+        yield _SECTION.size + section.size - 1, data[-1:]  # the section may have grown to this size
 
 
 def touched(function: int, message: bytes, detail: int | bytes) -> list[Touched]:
-    """The sections that an operation has changed.  detail: what came of it."""
+    """Return the ranges that an operation has changed. `detail` is the detail of its Result."""
     if function == CkptRequest.OVERWRITE:
         head = CKPT_OVERWRITE_REQUEST.unpack(message, AT)
         return [Touched(payload(message, AT + CKPT_OVERWRITE_REQUEST.size, head.section_id_size))]
@@ -147,5 +143,5 @@ def touched(function: int, message: bytes, detail: int | bytes) -> list[Touched]
         head_of_section = CKPT_SECTION_REQUEST.unpack(message, AT)
         return [Touched(payload(message, AT + CKPT_SECTION_REQUEST.size, head_of_section.section_id_size))]
     if function == Function.EXPIRE_SECTIONS:
-        return [Touched(key) for _, key in expired(message)]
+        return [Touched(key) for _, key in unpack_expired(message)]
     return []

@@ -1,13 +1,13 @@
-"""Operations on checkpoints as a whole: opening, closing, names, retention.
+"""Operations on whole checkpoints: open, close, unlink and retention.
 
-As in aisexec.services.ckpt.ops, all nodes come to the same result.
+Like those in aisexec.services.ckpt.ops, they have the same result on all nodes.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
-from aisexec.services.ckpt.heads import Grave
+from aisexec.services.ckpt.heads import Tombstone
 from aisexec.services.ckpt.limits import CKPT_TOMBSTONES_MAX
 from aisexec.services.ckpt.messages import CheckpointId
 from aisexec.services.ckpt.state import Checkpoint, Table, default_section
@@ -16,37 +16,39 @@ from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag, CkptOpenF
 
 
 class Registry:
-    """Which checkpoints there are, and were."""
+    """All checkpoints of a node, and the tombstones of deleted ones."""
 
     def __init__(self) -> None:
         self.table = Table()
-        self.graves: dict[CheckpointId, Grave] = {}
-        """Of the last ones that were deleted, the oldest first."""
+        self.tombstones: dict[CheckpointId, Tombstone] = {}
+        """The most recently deleted checkpoints, oldest first."""
         self.sections = 0
         self.bytes = 0
-        """Of all checkpoints, as far as they are known here."""
+        """Total size of all sections known to this node."""
         self.keeps_idle = False
-        """Others may have them open, and this may be the only copy of what was acknowledged under quorum."""
-        self.goes_on: Callable[[], bool] = lambda: True
-        """Durable checkpoints may change, and end."""
-        self.ended: Callable[[Checkpoint], None] = lambda checkpoint: None
-        """A durable one has."""
+        """True without quorum. Unused checkpoints are kept then: absent nodes may have them open, and this
+        may be the only copy of acknowledged data.
+        """
+        self.is_writable: Callable[[], bool] = lambda: True
+        """Returns True if durable checkpoints may be changed or deleted."""
+        self.on_removed: Callable[[Checkpoint], None] = lambda checkpoint: None
+        """Called when a durable checkpoint is deleted."""
 
     def count(self) -> None:
-        """Sum up anew."""
+        """Recompute `sections` and `bytes`."""
         self.sections = sum(len(checkpoint.sections) for checkpoint in self.table)
         self.bytes = sum(checkpoint.used for checkpoint in self.table)
 
     def open(
         self, ident: CheckpointId, name: bytes, flags: int, attributes: CkptAttributes, time: int
     ) -> tuple[CsError, Checkpoint | None]:
-        """By a program of node `ident.nodeid`; `ident` becomes the id if there is none of that name."""
+        """Open a checkpoint for a client of node `ident.nodeid`. A new checkpoint gets the id `ident`."""
         checkpoint = self.table.named(name)
         if checkpoint is None:
             if not flags & CkptOpenFlag.CREATE:
                 return CsError.NOT_EXIST, None
             checkpoint = self._create(ident, name, attributes)
-        elif flags & CkptOpenFlag.CREATE and not _agree(checkpoint.attributes, attributes):
+        elif flags & CkptOpenFlag.CREATE and not _attributes_match(checkpoint.attributes, attributes):
             return CsError.EXIST, None
         checkpoint.opens[ident.nodeid] = checkpoint.opens.get(ident.nodeid, 0) + 1
         checkpoint.idle_since = None
@@ -62,25 +64,26 @@ class Registry:
         return checkpoint
 
     def close(self, checkpoint: Checkpoint, nodeid: int, mark: int, now: float) -> None:
-        """Once, by a program of that node.  mark: see Checkpoint.idle_mark."""
+        """Release one open of the given node. `mark` becomes Checkpoint.idle_mark."""
         count = checkpoint.opens.get(nodeid, 0)
         if count > 1:
             checkpoint.opens[nodeid] = count - 1
         else:
             checkpoint.opens.pop(nodeid, None)
-        self.settle(checkpoint, mark, now)
+        self.update_retention(checkpoint, mark, now)
 
-    def settle(self, checkpoint: Checkpoint, mark: int, now: float) -> None:
-        """If nobody has it open any more, its retention begins, or it ends."""
+    def update_retention(self, checkpoint: Checkpoint, mark: int, now: float) -> None:
+        """Delete a checkpoint that no client has open, or start its retention timer."""
+        ends = checkpoint.ends_on_last_close and not self.keeps_idle
         if checkpoint.opens:
             checkpoint.idle_since = None
-        elif checkpoint.ends_unused and not self.keeps_idle and (self.goes_on() or not checkpoint.durable):
+        elif ends and (self.is_writable() or not checkpoint.durable):
             self.remove(checkpoint)
         elif checkpoint.idle_since is None:
             checkpoint.idle_since, checkpoint.idle_mark = now, mark
 
     def unlink(self, name: bytes, nodeid: int, serial: int, time: int) -> CsError:
-        """Its name is free; programs that have it open keep it."""
+        """Free a checkpoint's name. Clients that have the checkpoint open can still use it."""
         checkpoint = self.table.named(name)
         if checkpoint is None:
             return CsError.NOT_EXIST
@@ -91,7 +94,7 @@ class Registry:
         return CsError.OK
 
     def set_retention(self, checkpoint: Checkpoint, duration: int, nodeid: int, serial: int) -> CsError:
-        """duration: nanoseconds."""
+        """Set the retention duration, in nanoseconds."""
         if checkpoint.unlinked:
             return CsError.BAD_OPERATION
         checkpoint.attributes = checkpoint.attributes._replace(retention_duration=duration)
@@ -99,7 +102,7 @@ class Registry:
         return CsError.OK
 
     def set_active(self, checkpoint: Checkpoint, nodeid: int, serial: int) -> CsError:
-        """The replica at that node is the active one."""
+        """Make the replica on the given node the active one."""
         if not checkpoint.chooses_replica:
             return CsError.BAD_OPERATION
         checkpoint.set_active(nodeid)
@@ -107,25 +110,25 @@ class Registry:
         return CsError.OK
 
     def remove(self, checkpoint: Checkpoint) -> None:
-        """It has ended; that is remembered for nodes that were away."""
+        """Delete a checkpoint and leave a tombstone."""
         if checkpoint.durable:
-            self.ended(checkpoint)
+            self.on_removed(checkpoint)
         self.table.remove(checkpoint)
         self.sections -= len(checkpoint.sections)
         self.bytes -= checkpoint.used
-        self.graves[checkpoint.id] = Grave(
+        self.tombstones[checkpoint.id] = Tombstone(
             checkpoint.id,
             checkpoint.unlinked,
             checkpoint.last_update,
             checkpoint.version,
             checkpoint.quorate_change,
         )
-        if len(self.graves) > CKPT_TOMBSTONES_MAX:
-            del self.graves[next(iter(self.graves))]
+        if len(self.tombstones) > CKPT_TOMBSTONES_MAX:
+            del self.tombstones[next(iter(self.tombstones))]
 
 
-def _agree(ours: CkptAttributes, wanted: CkptAttributes) -> bool:
-    """The retention duration does not count, since programs may change it."""
+def _attributes_match(ours: CkptAttributes, wanted: CkptAttributes) -> bool:
+    """Compare creation attributes, ignoring the retention duration, which clients can change."""
     return ours._replace(retention_duration=0) == wanted._replace(retention_duration=0)
 
 
@@ -137,7 +140,7 @@ UPDATE_FLAGS = (
 
 
 def check_attributes(attributes: CkptAttributes) -> CsError:
-    """May a checkpoint be created with them?"""
+    """Return OK if the attributes are valid for a new checkpoint, and INVALID_PARAM otherwise."""
     if attributes.creation_flags & ~int(CkptCreationFlag.COLLOCATED) not in UPDATE_FLAGS:
         return CsError.INVALID_PARAM
     if attributes.checkpoint_size > attributes.max_sections * attributes.max_section_size:

@@ -1,6 +1,6 @@
-"""What programs ask of the checkpoint service: checked here, then answered or ordered of all nodes.
+"""Validates client requests, then answers them locally or submits them as operations.
 
-Requests of one connection are carried out one after the other.
+The requests of one connection are served one at a time, in order.
 """
 
 from __future__ import annotations
@@ -9,9 +9,9 @@ from collections.abc import Callable, Mapping
 
 from aisexec.services.base import Client, Context, Request
 from aisexec.services.calls import for_program, request_table
-from aisexec.services.ckpt.keeping import Keeping
 from aisexec.services.ckpt.limits import CKPT_QUEUE_BYTES_MAX, CKPT_QUEUE_MAX, Limits
 from aisexec.services.ckpt.outbox import Outbox
+from aisexec.services.ckpt.persistence import Persistence
 from aisexec.services.ckpt.queries import (
     Queries,
     requested_checkpoint,
@@ -56,7 +56,7 @@ Handler = Callable[[User, bytes], None]
 Query = Callable[[User, Checkpoint, bytes], None]
 
 OPEN_FLAGS = int(CkptOpenFlag.READ | CkptOpenFlag.WRITE | CkptOpenFlag.CREATE | CkptOpenFlag.DURABLE)
-"""A plain number: the complement of an IntFlag has only bits that are known."""
+"""All valid open flags. This is an int, because the complement of an IntFlag omits unknown bits."""
 
 _DONE = {number: pack_response(number, CsError.OK) for number in CkptRequest}
 _WRITTEN = CKPT_WRITE_RESPONSE.pack(
@@ -65,11 +65,11 @@ _WRITTEN = CKPT_WRITE_RESPONSE.pack(
 _overwrite_head = CKPT_OVERWRITE_REQUEST.struct.unpack_from
 _one_vector = ONE_VECTOR.unpack_from
 _ONE_SIZE = ONE_VECTOR.size
-_WRITE = int(CkptOpenFlag.WRITE)  # quicker than the flag
+_WRITE = int(CkptOpenFlag.WRITE)  # an int is faster than the flag
 
 
 class Requests:
-    """Those of all clients."""
+    """Serves the requests of all local clients."""
 
     def __init__(self, context: Context, registry: Registry, outbox: Outbox, limits: Limits) -> None:
         self._context = context
@@ -77,11 +77,11 @@ class Requests:
         self._outbox = outbox
         self.limits = limits
         self.users: dict[int, User] = {}
-        self.wanted: Callable[[], None] = lambda: None
-        """Called when a program waits for a checkpoint that is on its way here."""
-        self.keeping: Keeping | None = None
-        """None: nothing can be durable."""
-        self.put_off = 0
+        self.on_client_waiting: Callable[[], None] = lambda: None
+        """Called when a client starts waiting for a checkpoint that is being transferred to this node."""
+        self.persistence: Persistence | None = None
+        """None if no checkpoint can be durable on this node."""
+        self.deferred = 0
         queries = Queries(context)
         self._queries = queries
         self._handlers: dict[int, Handler] = {
@@ -112,18 +112,18 @@ class Requests:
             CkptRequest.SYNCHRONIZE_ASYNC: self._synchronize,
         }
 
-    # Order.
+    # Queueing.
 
     def table(self) -> Mapping[int, Request]:
-        """All calls of saCkpt."""
+        """Return the handlers of all saCkpt calls."""
         served = {
-            number: for_program(self._context, self.users.__getitem__, self._in_turn(handler))
+            number: for_program(self._context, self.users.__getitem__, self._serialised(handler))
             for number, handler in self._handlers.items()
         }
         return request_table(served, CALLS)
 
-    def _in_turn(self, handler: Handler) -> Handler:
-        """Behind the request that the program waits for."""
+    def _serialised(self, handler: Handler) -> Handler:
+        """Wrap a handler so that a request is queued while the connection's previous one is in progress."""
 
         def handle(user: User, message: bytes) -> None:
             if user.busy:
@@ -138,7 +138,8 @@ class Requests:
         user.queued_bytes += len(message)
         if len(user.queue) > CKPT_QUEUE_MAX or user.queued_bytes > CKPT_QUEUE_BYTES_MAX:
             user.queue.clear()
-            self._context.close(user.id, f"more than {CKPT_QUEUE_MAX} requests without waiting for answers")
+            reason = f"more than {CKPT_QUEUE_MAX} requests or {CKPT_QUEUE_BYTES_MAX} bytes are unanswered"
+            self._context.close(user.id, reason)
 
     def _serve(self, user: User, message: bytes) -> None:
         try:
@@ -146,8 +147,8 @@ class Requests:
         except (BadMessageError, ShortBufferError) as error:
             self._context.close(user.id, f"bad request: {error}")
 
-    def _go_on(self, user: User) -> None:
-        """The present request is done."""
+    def _serve_queued(self, user: User) -> None:
+        """Finish the connection's current request and serve its queued ones."""
         user.busy = False
         while user.queue and not user.busy and user.id in self.users:
             message = user.queue.popleft()
@@ -161,39 +162,39 @@ class Requests:
         else:
             self._context.respond(user.id, pack_response(request, error))
 
-    def _put_off(self, user: User, checkpoint: Checkpoint, message: bytes) -> None:
-        """Until we have the checkpoint."""
-        user.busy, user.put_off = True, message
+    def _defer(self, user: User, checkpoint: Checkpoint, message: bytes) -> None:
+        """Defer a request until the checkpoint has been transferred to this node."""
+        user.busy, user.deferred = True, message
         checkpoint.waiting.add(user.id)
-        self.put_off += 1
-        self.wanted()
+        self.deferred += 1
+        self.on_client_waiting()
 
     def retry(self, users: list[int]) -> None:
-        """What they wait for may be here."""
+        """Serve the deferred requests of the given clients again."""
         for number in users:
             user = self.users.get(number)
-            if user is not None and user.put_off:
-                message, user.put_off = user.put_off, b""
+            if user is not None and user.deferred:
+                message, user.deferred = user.deferred, b""
                 user.busy = False
                 self._serve(user, message)
                 if not user.busy:
-                    self._go_on(user)
+                    self._serve_queued(user)
 
     # Clients.
 
     def connected(self, client: Client) -> None:
-        """A program has connected."""
+        """Register a new connection."""
         self.users[client.id] = User(client.id)
 
     def disconnected(self, client: Client) -> None:
-        """It is gone, and closes what it had open."""
+        """Forget a connection and close the checkpoints that it had open."""
         user = self.users.pop(client.id)
         for handle in user.handles.values():
             self._release(None, handle.checkpoint)
 
     def _release(self, user: User | None, checkpoint: Checkpoint | None) -> None:
         if checkpoint is not None:
-            self._outbox.order(Pending(user, CkptRequest.CHECKPOINT_CLOSE, checkpoint, b""))
+            self._outbox.submit(Pending(user, CkptRequest.CHECKPOINT_CLOSE, checkpoint, b""))
 
     # Checkpoints.
 
@@ -215,20 +216,20 @@ class Requests:
             self._context.respond(user.id, _DONE[CkptRequest.CHECKPOINT_OPEN_ASYNC])
         else:
             user.busy = True
-        self._outbox.order(Pending(user, request.id, None, message, request.checkpoint))
+        self._outbox.submit(Pending(user, request.id, None, message, request.checkpoint))
 
     def _is_durable(self, name: bytes, flags: int) -> bool:
         if flags & CkptOpenFlag.DURABLE:
             return True
         known = self._registry.table.named(name)
-        return self.keeping is not None and (
-            (known is not None and known.durable) or self.keeping.is_durable(name)
+        return self.persistence is not None and (
+            (known is not None and known.durable) or self.persistence.is_durable(name)
         )
 
     def _check_durable(self, name: bytes) -> CsError:
-        if self.keeping is None:
+        if self.persistence is None:
             return CsError.NOT_SUPPORTED
-        return CsError.OK if self.keeping.may_open(name) else CsError.TRY_AGAIN
+        return CsError.OK if self.persistence.may_open(name) else CsError.TRY_AGAIN
 
     def _check_open(self, user: User, flags: int, number: int, name: bytes | None) -> CsError:
         if flags & ~OPEN_FLAGS:
@@ -263,14 +264,14 @@ class Requests:
             self._refuse(user, message, CsError.INVALID_PARAM)
         else:
             user.busy = True
-            self._outbox.order(Pending(user, CkptRequest.CHECKPOINT_UNLINK, None, message))
+            self._outbox.submit(Pending(user, CkptRequest.CHECKPOINT_UNLINK, None, message))
 
     def _opened(
-        self, user: User, message: bytes, number: int, flags: int = 0, *, whole: bool = True
+        self, user: User, message: bytes, number: int, flags: int = 0, *, complete: bool = True
     ) -> Checkpoint | None:
-        """The checkpoint, opened with all these flags; None when the request has been dealt with.
+        """Return the checkpoint behind a handle, or None if the request was refused or deferred.
 
-        whole: its content is needed, too.
+        The handle must have all of `flags`. With `complete`, the request needs the checkpoint's content.
         """
         handle = user.handles.get(number)
         if handle is None:
@@ -279,8 +280,8 @@ class Requests:
             self._refuse(user, message, CsError.ACCESS)
         elif handle.checkpoint is None:
             self._refuse(user, message, CsError.NOT_EXIST)
-        elif whole and handle.checkpoint.incoming is not None:
-            self._put_off(user, handle.checkpoint, message)
+        elif complete and handle.checkpoint.incoming is not None:
+            self._defer(user, handle.checkpoint, message)
         elif handle.checkpoint.durable and not self._admits(user, handle.checkpoint, message, flags & _WRITE):
             return None
         else:
@@ -288,36 +289,36 @@ class Requests:
         return None
 
     def _admits(self, user: User, checkpoint: Checkpoint, message: bytes, writes: int) -> bool:
-        """May a durable one be used now?  False when the request has been dealt with."""
-        keeping = self.keeping
-        if keeping is None:
+        """Return True if a durable checkpoint may be used now. Otherwise refuse or defer the request."""
+        persistence = self.persistence
+        if persistence is None:
             return True
-        if not (keeping.may_change() if writes else keeping.may_read()):
+        if not (persistence.may_change() if writes else persistence.may_read()):
             self._refuse(user, message, CsError.TRY_AGAIN)
             return False
-        if not writes and keeping.waits(checkpoint, user.id):
-            user.busy, user.put_off = True, message
+        if not writes and persistence.waits(checkpoint, user.id):
+            user.busy, user.deferred = True, message
             return False
         return True
 
-    def _order(self, user: User, checkpoint: Checkpoint, message: bytes) -> None:
+    def _submit(self, user: User, checkpoint: Checkpoint, message: bytes) -> None:
         user.busy = True
-        self._outbox.order(Pending(user, REQUEST_HEADER.unpack(message).id, checkpoint, message))
+        self._outbox.submit(Pending(user, REQUEST_HEADER.unpack(message).id, checkpoint, message))
 
     def _retention_duration_set(self, user: User, message: bytes) -> None:
         request = CKPT_RETENTION_REQUEST.unpack(message)
-        checkpoint = self._opened(user, message, request.checkpoint, whole=False)
+        checkpoint = self._opened(user, message, request.checkpoint, complete=False)
         if checkpoint is not None:
             if request.retention_duration < 0:
                 self._refuse(user, message, CsError.INVALID_PARAM)
             else:
-                self._order(user, checkpoint, message)
+                self._submit(user, checkpoint, message)
 
     def _active_replica_set(self, user: User, message: bytes) -> None:
         number = requested_checkpoint(message)
-        checkpoint = self._opened(user, message, number, CkptOpenFlag.WRITE, whole=False)
+        checkpoint = self._opened(user, message, number, CkptOpenFlag.WRITE, complete=False)
         if checkpoint is not None:
-            self._order(user, checkpoint, message)
+            self._submit(user, checkpoint, message)
 
     def _synchronize(self, user: User, message: bytes) -> None:
         number = CKPT_SYNCHRONIZE_REQUEST.unpack(message).checkpoint if _is_async(message) else None
@@ -329,9 +330,9 @@ class Requests:
             self._refuse(user, message, CsError.BAD_OPERATION)
         elif _is_async(message):
             self._context.respond(user.id, _DONE[CkptRequest.SYNCHRONIZE_ASYNC])
-            self._outbox.order(Pending(user, CkptRequest.SYNCHRONIZE_ASYNC, checkpoint, message))
+            self._outbox.submit(Pending(user, CkptRequest.SYNCHRONIZE_ASYNC, checkpoint, message))
         else:
-            self._order(user, checkpoint, message)
+            self._submit(user, checkpoint, message)
 
     # Sections.
 
@@ -359,7 +360,7 @@ class Requests:
         self._refuse(user, message, CsError.OK if known is not None else CsError.BAD_HANDLE)
 
     def _grows(self, checkpoint: Checkpoint, key: bytes, size: int) -> bool:
-        """Would that size of a section take more memory than all checkpoints may have?"""
+        """Return True if growing a section to `size` would exceed the limit ckpt.bytes."""
         limit = self.limits.bytes
         if self._registry.bytes + size <= limit:
             return False
@@ -379,7 +380,7 @@ class Requests:
             self._refuse(user, message, CsError.NO_RESOURCES)
             return
         user.busy = True
-        self._outbox.order(Pending(user, CkptRequest.OVERWRITE, checkpoint, message))
+        self._outbox.submit(Pending(user, CkptRequest.OVERWRITE, checkpoint, message))
 
     def _write(self, user: User, message: bytes) -> None:
         if len(message) >= _ONE_SIZE:
@@ -388,7 +389,7 @@ class Requests:
                 checkpoint = self._opened(user, message, number, _WRITE)
                 if checkpoint is not None:
                     end = offset + (total if total > data_size else data_size)
-                    self._order_write(
+                    self._submit_write(
                         user, checkpoint, message, [(message[_ONE_SIZE : _ONE_SIZE + id_size], end)]
                     )
                 return
@@ -399,18 +400,18 @@ class Requests:
         checkpoint = self._opened(user, message, head.checkpoint, _WRITE)
         if checkpoint is not None:
             ends = [(key, v.data_offset + max(v.total_size, v.data_size)) for v, key in vectors]
-            self._order_write(user, checkpoint, message, ends)
+            self._submit_write(user, checkpoint, message, ends)
 
-    def _order_write(
+    def _submit_write(
         self, user: User, checkpoint: Checkpoint, message: bytes, ends: list[tuple[bytes, int]]
     ) -> None:
-        """ends: of every vector the section and the size that it has to have at least."""
+        """Submit a write. `ends` has the section id and the end offset of each vector."""
         for index, (key, end) in enumerate(ends):
             if end <= checkpoint.attributes.max_section_size and self._grows(checkpoint, key, end):
                 self._context.respond(user.id, _write_response(CsError.NO_RESOURCES, index))
                 return
         user.busy = True
-        self._outbox.order(Pending(user, CkptRequest.WRITE, checkpoint, message))
+        self._outbox.submit(Pending(user, CkptRequest.WRITE, checkpoint, message))
 
     def _section_create(self, user: User, message: bytes) -> None:
         request = CKPT_SECTION_CREATE_REQUEST.unpack(message)
@@ -427,10 +428,10 @@ class Requests:
         ):
             self._refuse(user, message, CsError.NO_RESOURCES)
         else:
-            self._order(user, checkpoint, message)
+            self._submit(user, checkpoint, message)
 
     def _section_change(self, user: User, message: bytes) -> None:
-        """SECTION_DELETE and EXPIRATION_TIME_SET."""
+        """Handle SECTION_DELETE and EXPIRATION_TIME_SET."""
         request = CKPT_SECTION_REQUEST.unpack(message)
         if CKPT_SECTION_REQUEST.size + request.section_id_size != len(message):
             raise BadMessageError(f"the id does not fill a message of {len(message)} bytes")
@@ -440,14 +441,14 @@ class Requests:
         if request.id == CkptRequest.EXPIRATION_TIME_SET and request.expiration_time < 0:
             self._refuse(user, message, CsError.INVALID_PARAM)
         else:
-            self._order(user, checkpoint, message)
+            self._submit(user, checkpoint, message)
 
-    # What came of an operation.
+    # Responses.
 
-    def carried_out(
+    def on_applied(
         self, pending: Pending, error: CsError, detail: int | bytes = 0, opened: Checkpoint | None = None
     ) -> None:
-        """It had its effect, or was refused.  opened: what CHECKPOINT_OPEN has led to."""
+        """Send an operation's result to its client. `opened` is the checkpoint that an open has returned."""
         user = pending.user
         if user is None:
             return
@@ -466,11 +467,11 @@ class Requests:
         self._context.respond(user.id, _response(function, error, detail))
         user.busy = False
         if user.queue:
-            self._go_on(user)
+            self._serve_queued(user)
 
 
 def _name(name: SaName) -> bytes | None:
-    """None when it is too long, or empty."""
+    """Return the bytes of a name, or None if it is empty or too long."""
     try:
         return name_of(name) or None
     except ValueError:

@@ -1,25 +1,17 @@
-"""What a node knows of checkpoints: their sections, who has them open, and which version this is."""
+"""The in-memory state of checkpoints: their sections, open counts and versions."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
 from aisexec.services.ckpt._state import CheckpointState, SectionState
-from aisexec.services.ckpt.messages import CheckpointId
+from aisexec.services.ckpt.messages import CheckpointId, Version
 from aisexec.services.precedence import NEVER, QuorateChange
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag
 from aisexec_ipc.layouts.sa import TIME_END
 
-Version = dict[int, int]
-"""A version vector: by node the serial number of its last operation that went in.
-
-Operations of a node are delivered in their order, so this says exactly which ones went in; and what is
-delivered to several nodes is delivered in one order, so equal versions are equal contents.  (D. S. Parker
-et al., Detection of Mutual Inconsistency in Distributed Systems, 1983.)
-"""
-
-# Plain numbers are quicker than flags.
+# Plain ints are faster than flags.
 _COLLOCATED = int(CkptCreationFlag.COLLOCATED)
 _WR_ALL_REPLICAS = int(CkptCreationFlag.WR_ALL_REPLICAS)
 
@@ -28,12 +20,12 @@ _WORD = (1 << 64) - 1
 
 
 def includes(newer: Mapping[int, int], older: Mapping[int, int]) -> bool:
-    """Has everything gone into `newer` that went into `older`?"""
+    """Return True if version `newer` includes every operation of version `older`."""
     return all(newer.get(nodeid, 0) >= serial for nodeid, serial in older.items())
 
 
 def merged(versions: Iterable[Mapping[int, int]]) -> Version:
-    """The oldest version that includes them all."""
+    """Return the smallest version that includes all the given versions."""
     result: Version = {}
     for version in versions:
         for nodeid, serial in version.items():
@@ -43,19 +35,22 @@ def merged(versions: Iterable[Mapping[int, int]]) -> Version:
 
 
 def newest_change(known: QuorateChange, version: Mapping[int, int], ring_seq: int) -> QuorateChange:
-    """After all of `version` was there in a ring with quorum.  known: the newest such change before."""
-    # Grows with each operation, since a node's serial numbers do.
+    """Return the newest change under quorum, given that a quorate ring had `version`.
+
+    `known` is the previous result, which stands if the version has not changed since.
+    """
+    # The sum grows with each operation, because each node's serial numbers do.
     progress = sum(version.values()) & _WORD
     return known if progress == known.progress else QuorateChange(ring_seq, progress)
 
 
 def next_revision(revision: int, nodeid: int, serial: int) -> int:
-    """That of a section after an operation has changed part of it; from 0 on, after one that set it all."""
+    """Return a section's revision after a write. Pass revision 0 if the write replaces the whole section."""
     return ((revision ^ serial) * _MIX + nodeid) & _WORD
 
 
 class Section(SectionState):
-    """A named piece of a checkpoint; its id is the key it is listed under."""
+    """One section of a checkpoint. Its id is its key in `Checkpoint.sections`."""
 
     __slots__ = ()
 
@@ -69,14 +64,13 @@ class Section(SectionState):
 
 
 class Checkpoint(CheckpointState):
-    """One of them, linked to its name or not."""
+    """This node's replica of a checkpoint, which may be linked to its name or unlinked."""
 
     __slots__ = (
         "active",
         "changed_at",
         "idle_mark",
         "idle_since",
-        "moved",
         "name",
         "next_section",
         "opens",
@@ -95,78 +89,76 @@ class Checkpoint(CheckpointState):
         self.sections = {}
         self.used = 0
         self.next_section = 1
-        """Where the search for the next generated id begins."""
+        """The number at which the search for the next generated section id starts."""
         self.version = {}
         self.quorate_change = NEVER
-        """Brought up to date when quorum ends, see aisexec.services.ckpt.quorum."""
+        """The newest change made under quorum, updated when quorum or the ring ends: see `quorum.Quorum`."""
         self.last_update = 0
         self.opens: dict[int, int] = {}
-        """How often it is open, by node."""
+        """The open count on each node."""
         self.idle_since: float | None = None
-        """Seconds on the executive's clock; None while it is open."""
+        """Monotonic time at which the checkpoint became unused, or None while it is open."""
         self.idle_mark = 0
-        """Tells this time without users from others before."""
+        """Identifies the current idle period, so that an expiry for an earlier one is ignored."""
         self.active = 0
-        """Node of the active replica, if programs have to choose one."""
+        """The node of the active replica, or 0 if no client has chosen one."""
         self.inactive = self.chooses_replica
         self.durable = False
         self.changed_at = 0
-        """Position of its last durable change: see aisexec.services.durable."""
-        self.lacking = frozenset()
+        """Position of the checkpoint's last durable change: see aisexec.services.durable.engine."""
+        self.missing_on = frozenset()
         self.incoming = None
         self.previous: Checkpoint | None = None
-        """What we had before: good again should all who have the new one be lost before we have it."""
-        self.moved: Checkpoint | None = None
-        """Another one has taken its place."""
+        """The copy from before a transfer. It is the fallback if all nodes with the new version are lost."""
         self.waiting: set[int] = set()
-        """Clients whose requests are put off until we have it."""
+        """The clients whose requests are deferred until the transfer is complete."""
         self.watched = False
-        """aisexec.services.ckpt.expiry knows when its sections expire."""
-        self.told = 0
+        """True once Expiry has scheduled the expiration of the sections."""
+        self.snapshots = 0
 
     @property
     def chooses_replica(self) -> bool:
-        """Collocated and updated asynchronously: programs say where the active replica is."""
+        """True if clients must choose the active replica: the checkpoint is collocated and asynchronous."""
         return self.attributes.creation_flags & (_COLLOCATED | _WR_ALL_REPLICAS) == _COLLOCATED
 
     @property
-    def ends_unused(self) -> bool:
-        """With the last close."""
+    def ends_on_last_close(self) -> bool:
+        """True if the checkpoint is deleted as soon as no client has it open."""
         return self.unlinked or not self.attributes.retention_duration
 
     def set_active(self, nodeid: int) -> None:
-        """Node of the active replica, 0 none."""
+        """Set the node of the active replica; 0 means none."""
         self.active = nodeid
         self.inactive = self.chooses_replica and not nodeid
 
     def replaced(self, key: bytes) -> Section:
-        """A section like the present one in its place, to be changed."""
+        """Replace a section with a copy and return the copy, so that snapshots keep the original."""
         old = self.sections[key]
         new = self.sections[key] = Section(old.data, old.size, old.expiration)
         new.last_update, new.revision = old.last_update, old.revision
         return new
 
     def changed(self, nodeid: int, serial: int, time: int) -> None:
-        """An operation went in."""
+        """Record an applied operation in the version and the time of the last update."""
         self.version[nodeid] = serial
         self.last_update = time
 
 
 def default_section() -> Section:
-    """The only one of a checkpoint that has room for one."""
+    """Return the section that a checkpoint with max_sections 1 has from its creation."""
     return Section(b"", 0, TIME_END)
 
 
 class Table:
-    """All checkpoints of a node."""
+    """A node's checkpoints, indexed by id and by name."""
 
     def __init__(self) -> None:
         self._all: dict[tuple[int, int], Checkpoint] = {}
         self._linked: dict[bytes, Checkpoint] = {}
         self.get = self._all.get
-        """By id."""
+        """Returns the checkpoint with an id, or None."""
         self.named = self._linked.get
-        """By name; unlinked ones have none."""
+        """Returns the linked checkpoint with a name, or None."""
 
     def __len__(self) -> int:
         return len(self._all)
@@ -175,25 +167,23 @@ class Table:
         return iter(list(self._all.values()))
 
     def add(self, checkpoint: Checkpoint) -> None:
-        """A new one; if it is linked, no other has its name."""
+        """Add a checkpoint. Invariant: no two linked checkpoints have the same name."""
         self._all[checkpoint.id] = checkpoint
         if not checkpoint.unlinked:
             assert checkpoint.name not in self._linked
             self._linked[checkpoint.name] = checkpoint
 
     def unlink(self, checkpoint: Checkpoint) -> None:
-        """Its name is free."""
+        """Free a checkpoint's name."""
         if not checkpoint.unlinked:
             del self._linked[checkpoint.name]
             checkpoint.unlinked = True
 
     def remove(self, checkpoint: Checkpoint) -> None:
-        """Forget it."""
         del self._all[checkpoint.id]
         if not checkpoint.unlinked:
             del self._linked[checkpoint.name]
 
     def clear(self) -> None:
-        """Forget all."""
         self._all.clear()
         self._linked.clear()

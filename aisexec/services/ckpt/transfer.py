@@ -1,205 +1,206 @@
-"""Sending a checkpoint's content to nodes that lack it, while programs go on changing it.
+"""State transfer: copies a checkpoint's content to the nodes that lack it, while clients keep changing it.
 
-A node that lacks it asks for the list of its sections, then for the data of some sections after the other.
-The place of the question in the total order is the moment whose state is sent: who lacks the checkpoint keeps
-the operations that follow until the answer is complete, and carries them out then.  An answer goes out in
-parts of CKPT_PART_BYTES; when one has been delivered the sender rests as long as that took, then comes the
-next.  So the token is never held up, and programs keep half of what the ring and the nodes can do at least.
+A node with an incomplete copy requests the section index, and then the section data in batches. Each answer
+shows the state at its request's point in the total order. The receivers buffer later operations and replay
+them when the answer is complete.
+
+An answer is sent in parts of CKPT_PART_BYTES. After each part is delivered, the sender pauses for as long as
+the delivery took. A transfer thus never holds up the token, and leaves clients at least half of the capacity.
 """
 
 from __future__ import annotations
 
-import struct
-from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Final
 
-from aisexec.services.base import Context
-from aisexec.services.ckpt.heads import checked
+from aisexec.services.base import Context, Message
+from aisexec.services.ckpt import codec
+from aisexec.services.ckpt.expiry import Expiry
 from aisexec.services.ckpt.limits import CKPT_PART_BYTES
-from aisexec.services.ckpt.messages import (
-    CKPT_ANSWER,
-    CKPT_FETCH,
-    SERVICE,
-    CheckpointId,
-    CkptAnswer,
-    CkptFetch,
-    Function,
-)
-from aisexec.services.ckpt.state import Checkpoint, Section, Version
+from aisexec.services.ckpt.messages import CheckpointId, Entry, Function, IndexEnd, Piece, Summary, Tag
+from aisexec.services.ckpt.outbox import Outbox
+from aisexec.services.ckpt.receiver import Receiver
+from aisexec.services.ckpt.registry import Registry
+from aisexec.services.ckpt.state import Checkpoint, Section
 from aisexec.services.exchange import parts
-from aisexec.services.messages import ExecHeader, exec_id
 from aisexec.services.part_sender import PartSender
+from aisexec.totem.types import LOG_INFO
 from aisexec_ipc.layout import Buffer
-from aisexec_ipc.layouts.calls import BadMessageError, payload
+from aisexec_ipc.layouts.calls import BadMessageError
 
-Tag = tuple[int, int]
-"""The node that asks, and the serial number of its question."""
-
-
-def pack_fetch(
-    function: Function, ident: CheckpointId, epoch: int, serial: int = 0, keys: Sequence[bytes] = ()
-) -> bytes:
-    """FETCH_INDEX, FETCH with the ids of sections, and COMPLETE."""
-    sizes = struct.pack(f"<{len(keys)}H", *map(len, keys)) if keys else b""
-    tail = (struct.pack("<I", len(keys)) + sizes + b"".join(keys)) if keys else b""
-    header = ExecHeader(exec_id(SERVICE, function), CKPT_FETCH.size + len(tail))
-    return CKPT_FETCH.pack(CkptFetch(header, ident.nodeid, epoch, ident.serial, serial)) + tail
+PENDING_ANSWERS_MAX: Final = 1024
+PAUSE_MAX: Final = 0.1
+"""The longest pause between two parts of an answer, in seconds."""
 
 
-def fetched_keys(message: bytes) -> list[bytes]:
-    """The section ids in a FETCH; BadMessageError when counts do not fit."""
-    at = CKPT_FETCH.size + 4
-    (count,) = struct.unpack("<I", payload(message, CKPT_FETCH.size, 4))
-    sizes = struct.unpack(f"<{count}H", payload(message, at, 2 * count))
-    at += 2 * count
-    keys = []
-    for size in sizes:
-        keys.append(payload(message, at, size))
-        at += size
-    return keys
+class Transfer:
+    """Handles the state-transfer messages on one node, as a sender and as a receiver."""
 
+    def __init__(
+        self,
+        context: Context,
+        registry: Registry,
+        outbox: Outbox,
+        expiry: Expiry,
+        on_complete: Callable[[Checkpoint], None],
+    ) -> None:
+        """`on_complete` is called when the transfer of a checkpoint to this node has finished."""
+        self._context = context
+        self._registry = registry
+        self._outbox = outbox
+        self._expiry = expiry
+        self._notify_complete = on_complete
+        self.sender = PartSender(context, PAUSE_MAX)
+        self.receiver = Receiver(context, registry.table, outbox.next_serial)
 
-class Entry(NamedTuple):
-    """A section in the list, without its data."""
+    def messages(self) -> Mapping[int, Message]:
+        """Return the message handlers by function number."""
+        return {
+            Function.FETCH_INDEX: Message(self._on_fetch_index, codec.CKPT_FETCH.size),
+            Function.FETCH: Message(self._on_fetch_data, codec.CKPT_FETCH.size),
+            Function.INDEX: Message(self._on_index, codec.CKPT_ANSWER.size),
+            Function.DATA: Message(self._on_data, codec.CKPT_ANSWER.size),
+            Function.COMPLETE: Message(self._on_complete, codec.CKPT_FETCH.size),
+        }
 
-    key: bytes
-    size: int
-    expiration: int
-    last_update: int
-    revision: int
+    def on_client_waiting(self) -> None:
+        """Send the next request, but not during a sync: a node that is still merging would drop it."""
+        if not self._outbox.closed:
+            self.receiver.advance()
 
+    def _requested(self, ident: CheckpointId, epoch: int, tag: Tag) -> Checkpoint | None:
+        """Return the checkpoint that a request names, or None if it is deleted or the request is stale."""
+        if epoch != self._outbox.epoch:
+            return None
+        checkpoint = self._registry.table.get(ident)
+        if checkpoint is None:
+            self.receiver.answered(tag)  # no node will answer
+        return checkpoint
 
-class Summary(NamedTuple):
-    """Ends the list: what else is to be known at that moment."""
+    def _on_fetch_index(self, nodeid: int, message: bytes) -> None:
+        request = codec.unpack_fetch_index(message)
+        tag = nodeid, request.serial
+        checkpoint = self._requested(request.checkpoint, request.epoch, tag)
+        if checkpoint is None:
+            return
+        if checkpoint.incoming is not None:
+            checkpoint.incoming.on_index_requested(tag)
+        elif self._expiry.is_coordinator(checkpoint):
+            self._answer(Function.INDEX, checkpoint.id, tag, index_bodies(checkpoint))
 
-    next_section: int
-    last_update: int
-    version: Version
+    def _on_fetch_data(self, nodeid: int, message: bytes) -> None:
+        request = codec.unpack_fetch_data(message)
+        tag = nodeid, request.serial
+        checkpoint = self._requested(request.checkpoint, request.epoch, tag)
+        if checkpoint is None:
+            return
+        if checkpoint.incoming is not None:
+            checkpoint.incoming.on_data_requested(tag, request.keys)
+        elif self._expiry.is_coordinator(checkpoint):
+            self._answer(Function.DATA, checkpoint.id, tag, data_bodies(checkpoint, request.keys))
 
+    def _answer(self, function: Function, ident: CheckpointId, tag: Tag, bodies: Iterator[bytes]) -> None:
+        if self.sender.unfinished >= PENDING_ANSWERS_MAX:
+            raise BadMessageError(f"more than {PENDING_ANSWERS_MAX} fetch requests are unanswered")
+        self.sender.tell(_answer_messages(function, ident, tag, bodies))
 
-class Piece(NamedTuple):
-    """Bytes of a section that was asked for: its place in the question, its whole size, where they belong."""
+    def _on_index(self, nodeid: int, message: bytes) -> None:
+        if nodeid == self._context.nodeid:
+            self.sender.delivered()
+        part = codec.unpack_index(message)
+        checkpoint = self._registry.table.get(part.checkpoint)
+        if checkpoint is not None and checkpoint.incoming is not None:
+            if isinstance(part, IndexEnd):
+                checkpoint.incoming.end_index(part.tag, part.summary)
+                self._registry.count()
+                self._expiry.watch_all(checkpoint)
+            else:
+                checkpoint.incoming.add_entries(part.tag, part.entries)
+        if isinstance(part, IndexEnd):
+            self.receiver.answered(part.tag)
 
-    ordinal: int
-    total: int
-    offset: int
-    data: bytes
+    def _on_data(self, nodeid: int, message: bytes) -> None:
+        if nodeid == self._context.nodeid:
+            self.sender.delivered()
+        part = codec.unpack_data(message)
+        checkpoint = self._registry.table.get(part.checkpoint)
+        if checkpoint is not None and checkpoint.incoming is not None:
+            checkpoint.incoming.add_pieces(part.tag, part.pieces)
+            if part.last:
+                checkpoint.incoming.end_data(part.tag)
+        if part.last:
+            self.receiver.answered(part.tag)
 
-
-_ENTRY = struct.Struct("<QqqQH")
-_SUMMARY = struct.Struct("<QqI")
-_COUNT = struct.Struct("<IQ")
-_PIECE = struct.Struct("<IQQI")
-
-
-def read_entries(body: Buffer) -> Iterator[Entry]:
-    """The sections in a part of the list; BadMessageError when it ends in the middle of one."""
-    at = 0
-    while at < len(body):
-        size, expiration, last_update, revision, key_size = _ENTRY.unpack(payload(body, at, _ENTRY.size))
-        key = payload(body, at + _ENTRY.size, key_size)
-        yield Entry(key, size, expiration, last_update, revision)
-        at += _ENTRY.size + key_size
-
-
-def read_summary(body: Buffer) -> Summary:
-    """Its last part; BadMessageError when the counts do not fit."""
-    next_section, last_update, count = _SUMMARY.unpack(payload(body, 0, _SUMMARY.size))
-    entries = payload(body, _SUMMARY.size, count * _COUNT.size)
-    return Summary(next_section, last_update, checked(dict(_COUNT.iter_unpack(entries))))
-
-
-def read_pieces(body: Buffer) -> Iterator[Piece]:
-    """The pieces in a part of the data; BadMessageError when it ends in the middle of one."""
-    at = 0
-    while at < len(body):
-        ordinal, total, offset, size = _PIECE.unpack(payload(body, at, _PIECE.size))
-        yield Piece(ordinal, total, offset, payload(body, at + _PIECE.size, size))
-        at += _PIECE.size + size
+    def _on_complete(self, nodeid: int, message: bytes) -> None:
+        ident, epoch = codec.unpack_complete(message)
+        checkpoint = self._registry.table.get(ident)
+        if checkpoint is None or epoch != self._outbox.epoch:
+            return
+        checkpoint.missing_on -= {nodeid}
+        receiver = self.receiver
+        if nodeid == self._context.nodeid and checkpoint.incoming is not None:
+            checkpoint.incoming = checkpoint.previous = None
+            receiver.incomplete = [one for one in receiver.incomplete if one is not checkpoint]
+            self._notify_complete(checkpoint)
+            if not receiver.incomplete:
+                self._context.log(LOG_INFO, "All checkpoints are complete on this node")
+        receiver.advance()
 
 
 def index_bodies(checkpoint: Checkpoint) -> Iterator[bytes]:
-    """The list of its sections as they are now, in parts; the last one is the summary."""
-    version = checkpoint.version.items()
-    summary = _SUMMARY.pack(checkpoint.next_section, checkpoint.last_update, len(version))
-    checkpoint.told += 1
-    sections = list(checkpoint.sections.items())
-    return _index_bodies(checkpoint, sections, summary + b"".join(_COUNT.pack(*entry) for entry in version))
+    """Snapshot the section index and return its message bodies. The last body is the summary."""
+    summary = Summary(checkpoint.next_section, checkpoint.last_update, checkpoint.version)
+    checkpoint.snapshots += 1
+    return _index_bodies(checkpoint, list(checkpoint.sections.items()), codec.pack_summary(summary))
 
 
 def _index_bodies(
     checkpoint: Checkpoint, sections: Sequence[tuple[bytes, Section]], summary: bytes
 ) -> Iterator[bytes]:
-    entries = (
-        _ENTRY.pack(one.size, one.expiration, one.last_update, one.revision, len(key)) + key
-        for key, one in sections
-    )
+    entries = (Entry(key, one.size, one.expiration, one.last_update, one.revision) for key, one in sections)
     try:
-        yield from parts(entries, CKPT_PART_BYTES)
+        yield from parts(map(codec.pack_entry, entries), CKPT_PART_BYTES)
     finally:
-        checkpoint.told -= 1
+        checkpoint.snapshots -= 1
     yield summary
 
 
 def data_bodies(checkpoint: Checkpoint, keys: Sequence[bytes]) -> Iterator[bytes]:
-    """The data of those sections as it is now, in parts; the last one is empty."""
+    """Snapshot the data of the given sections and return its message bodies. The last body is empty."""
     snapshot: list[tuple[int, Buffer]] = []
     for ordinal, key in enumerate(keys):
         section = checkpoint.sections.get(key)
         if section is not None and section.data is not None:
             if isinstance(section.data, bytearray):
-                # The next write to it will make a copy.
+                # A read-only view forces the next write to copy the data.
                 section.data = memoryview(section.data).toreadonly()
             snapshot.append((ordinal, section.data))
     return _data_bodies(snapshot)
 
 
 def _data_bodies(snapshot: Sequence[tuple[int, Buffer]]) -> Iterator[bytes]:
-    parts: list[Buffer] = []
+    chunks: list[Buffer] = []
     room = CKPT_PART_BYTES
     for ordinal, data in snapshot:
         total, at = len(data), 0
         while at < total:
             some = memoryview(data)[at : at + room]
-            parts += (_PIECE.pack(ordinal, total, at, len(some)), some)
+            chunks += codec.pack_piece(Piece(ordinal, total, at, some))
             at += len(some)
-            room -= len(some) + _PIECE.size
+            room -= len(some) + codec.PIECE_OVERHEAD
             if room <= 0:
-                yield b"".join(parts)
-                parts, room = [], CKPT_PART_BYTES
-    if parts:
-        yield b"".join(parts)
+                yield b"".join(chunks)
+                chunks, room = [], CKPT_PART_BYTES
+    if chunks:
+        yield b"".join(chunks)
     yield b""
 
 
-PENDING_ANSWERS_MAX: Final = 1024
-
-LONGEST_REST: Final = 0.1
-"""Seconds."""
-
-
-class StateSender(PartSender):
-    """Answers of this node on their way."""
-
-    def __init__(self, context: Context) -> None:
-        super().__init__(context, LONGEST_REST)
-
-    def answer(self, function: Function, ident: CheckpointId, tag: Tag, bodies: Iterator[bytes]) -> None:
-        """Begin an answer, behind those that are under way."""
-        if self.unfinished >= PENDING_ANSWERS_MAX:
-            raise BadMessageError(f"more than {PENDING_ANSWERS_MAX} questions at a time")
-        self.tell(_messages(function, ident, tag, bodies))
-
-
-def _messages(
+def _answer_messages(
     function: Function, ident: CheckpointId, tag: Tag, bodies: Iterator[bytes]
 ) -> Iterator[Sequence[bytes]]:
-    body = next(bodies)
+    body: bytes | None = next(bodies)
     while body is not None:
         following = next(bodies, None)
-        header = ExecHeader(exec_id(SERVICE, function), CKPT_ANSWER.size + len(body))
-        head = CkptAnswer(header, ident.nodeid, tag[0], ident.serial, tag[1], following is None)
-        yield [CKPT_ANSWER.pack(head), body]
-        if following is None:
-            return
+        yield codec.pack_answer(function, ident, tag, body, last=following is None)
         body = following

@@ -1,4 +1,4 @@
-"""What the executive knows of one connection to the checkpoint service."""
+"""The state of one client connection to the checkpoint service."""
 
 from __future__ import annotations
 
@@ -10,38 +10,38 @@ from aisexec.services.ckpt.state import Checkpoint
 
 
 class Handle:
-    """A checkpoint that the program has opened."""
+    """A client's handle of an open checkpoint."""
 
     __slots__ = ("checkpoint", "flags")
 
     def __init__(self, checkpoint: Checkpoint, flags: int) -> None:
         self.checkpoint: Checkpoint | None = checkpoint
-        """None: its last copy was lost with the nodes that had it."""
+        """None if all nodes with a complete copy have been lost."""
         self.flags = flags
 
 
 @dataclass(slots=True)
 class Iteration:
-    """A walk over sections; those that are deleted meanwhile are passed over."""
+    """An open iteration over sections. It skips sections that are deleted in the meantime."""
 
     checkpoint: int
-    """The number that the client knows it by."""
+    """The client's handle number for the checkpoint."""
     keys: deque[bytes]
 
 
 @dataclass(slots=True)
 class User:
-    """State of one connection."""
+    """One client connection."""
 
     id: int
     busy: bool = False
-    """A request is being carried out; the next ones wait."""
+    """True while a request is in progress. Further requests are queued."""
     queue: deque[bytes] = field(default_factory=deque)
     queued_bytes: int = 0
-    put_off: bytes = b""
-    """The present request, if it is about a checkpoint that is on its way here."""
+    deferred: bytes = b""
+    """The current request, if it is waiting for a state transfer or for a commit."""
     handles: dict[int, Handle] = field(default_factory=dict)
     opening: set[int] = field(default_factory=set)
-    """Numbers of checkpoints that are being opened."""
+    """The handle numbers of the opens in progress."""
     iterations: dict[int, Iteration] = field(default_factory=dict)
     last_iteration: int = 0

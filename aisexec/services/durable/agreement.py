@@ -1,215 +1,211 @@
-"""What the nodes of a ring have agreed on about durable state: the same on all, as it follows from what is
-delivered to all in the same order.  Pure.
+"""The replicated state machine of durable state: the current view, and how far changes are committed.
+
+It depends only on messages delivered in total order, so it is the same on all nodes of a ring.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
-from typing import NamedTuple
+from dataclasses import dataclass, field
 
-from aisexec.services.durable.messages import Told
-from aisexec.services.durable.succession import (
-    NOBODY,
-    Electorate,
-    Number,
-    Standing,
-    Verdict,
+from aisexec.services.durable.messages import DiskProgress, Status
+from aisexec.services.durable.view_change import (
+    NO_NODES,
+    Decision,
+    ReplicaStatus,
     View,
+    ViewNumber,
+    VoterSet,
     decide,
-    in_era,
-    is_known,
-    is_stored,
+    is_change_committed,
+    is_view_committed,
     needs_renewal,
+    next_view,
+    number_in_epoch,
     renewed,
-    succeeding,
 )
-
-
-class Saved(NamedTuple):
-    """What is on a node's disk."""
-
-    number: Number
-    position: int
-    """Changes of durable state."""
-    whole: bool
-    """All other state, too."""
 
 
 @dataclass(slots=True)
 class Agreement:
-    """In one ring, from the moment on when all have told what they bring along."""
+    """The agreed state of one ring, from the moment when every node's status has been delivered.
+
+    Durable state is unavailable while `view` is None. A new view accepts changes at once, but they are
+    committed only after the view itself is. Invariant: `view_committed` implies a view.
+    """
 
     ring_seq: int
     present: frozenset[int]
-    told: dict[int, Told]
-    """By the nodes that may hold durable state."""
+    statuses: dict[int, Status]
+    """The latest status of each node that runs the durable-state service."""
     position: int
-    """Changes in this cluster so far."""
-    renew: Callable[[View, bool], None]
-    """Called when there is another view, and whether there was none before."""
-    mute: frozenset[int] = NOBODY
-    """These have state of the cluster, too, and know of no durable one: their version is older, or no quorum
-    provider is configured there."""
-    sources: frozenset[int] = NOBODY
-    awaited: frozenset[int] = NOBODY
-    """Without these the others do not go on."""
+    """Position of the last durable change. Positions count the changes over the life of the cluster."""
+    on_view: Callable[[View, bool], None]
+    """Called with each new view, and with True if durable state was unavailable before it."""
+    unconfigured: frozenset[int] = NO_NODES
+    """Members that run aisexec without a quorum provider, and so without this service. They block any view.
+    """
+    sources: frozenset[int] = NO_NODES
+    awaited: frozenset[int] = NO_NODES
+    """The absent nodes that durable state is waiting for."""
     view: View | None = None
-    """None: nothing durable changes."""
-    known: bool = False
-    """Nobody can go on without this view any more."""
-    saved: dict[int, Saved] | None = None
+    """The current view, or None while durable state may not change."""
+    view_committed: bool = False
+    """True once the view is on so many disks that no partition can resume without knowing it."""
+    saved: dict[int, DiskProgress] = field(default_factory=dict)
+    """The latest disk progress of each node."""
     stored: int = 0
-    """Up to this one, nobody can go on without the changes."""
-    has_room: bool = False
-    """There are enough disks that take something."""
+    """The commit position: no partition can resume without the changes up to here. It never decreases."""
+    has_disk_quorum: bool = False
+    """True if enough disks are working to commit a change."""
 
     @property
     def wanted(self) -> bool:
-        """There is something durable, or is to be."""
-        return any(one.wanted or one.standing.view is not None for one in self.told.values())
+        """True if any node has durable state or is configured to have some."""
+        return any(one.wanted or one.replica.view is not None for one in self.statuses.values())
 
     @property
     def quorate(self) -> bool:
-        """Somebody has quorum."""
-        return any(one.quorate for one in self.told.values())
+        """True if any node reports quorum."""
+        return any(one.quorate for one in self.statuses.values())
 
     @property
     def waits(self) -> bool:
-        """For nodes that may have something newer."""
-        return self.wanted and self.quorate and self.view is None and not self.mute
+        """True if durable state is blocked only by absent nodes that may have newer state."""
+        return self.wanted and self.quorate and self.view is None and not self.unconfigured
 
     @property
-    def _configured(self) -> frozenset[Electorate]:
-        return frozenset(one.electorate for one in self.told.values())
+    def _configured(self) -> frozenset[VoterSet]:
+        return frozenset(one.voters for one in self.statuses.values())
 
-    def judge(self) -> Verdict:
-        """Of what has been told."""
-        standings = {nodeid: one.standing for nodeid, one in self.told.items()}
-        verdict = decide(standings, self.present, self._configured)
-        if not verdict.may_go_on and self._forced:
-            return Verdict(verdict.sources or _newest(self.told), NOBODY, may_go_on=True)
-        return verdict
+    def decide(self) -> Decision:
+        """Decide from the nodes' statuses whose state is authoritative, and whether the ring may resume."""
+        replicas = {nodeid: one.replica for nodeid, one in self.statuses.items()}
+        decision = decide(replicas, self.present, self._configured)
+        if not decision.may_resume and self._forced:
+            return Decision(decision.sources or _newest(self.statuses), NO_NODES, may_resume=True)
+        return decision
 
     @property
     def _forced(self) -> bool:
-        """An operator has given up who is missing."""
-        return any(one.forced for one in self.told.values())
+        """True if an operator has given up the absent nodes with `aisexec-state go-on`."""
+        return any(one.forced for one in self.statuses.values())
 
-    def hear_told(self, nodeid: int, told: Told) -> None:
-        """A node has told something new; what it has of the state is known better here than it was there."""
-        known = self.told.get(nodeid)
+    def on_status(self, nodeid: int, status: Status) -> None:
+        """Apply a changed status. Keep the view and position known here, which are newer than the sender's.
+        """
+        known = self.statuses.get(nodeid)
         if known is not None:
-            standing = known.standing._replace(unbroken=told.standing.unbroken, off=told.standing.off)
-            self.told[nodeid] = told._replace(standing=standing)
-            self._look_at_disks()
-            self.consider()
+            replica = known.replica._replace(kept_quorum=status.replica.kept_quorum, off=status.replica.off)
+            self.statuses[nodeid] = status._replace(replica=replica)
+            self._update_disk_quorum()
+            self.evaluate()
 
-    def consider(self) -> None:
-        """May they go on now, or must they stop?"""
+    def evaluate(self) -> None:
+        """Start, renew or end the view, as the current statuses require."""
         if self.view is not None:
             if not self.quorate:
                 self._stop(self.view)
-            elif self.known and needs_renewal(self.view, self._configured):
+            elif self.view_committed and needs_renewal(self.view, self._configured):
                 self._begin(renewed(self.view, self.view.members, self._configured))
             return
-        verdict = self.judge()
-        self.awaited = verdict.awaited
-        if not (self.quorate and self.wanted and verdict.may_go_on) or self.mute:
+        decision = self.decide()
+        self.awaited = decision.awaited
+        if not (self.quorate and self.wanted and decision.may_resume) or self.unconfigured:
             return
-        standings = {nodeid: one.standing for nodeid, one in self.told.items()}
-        verdict = verdict._replace(sources=self.sources & verdict.sources or verdict.sources)
+        replicas = {nodeid: one.replica for nodeid, one in self.statuses.items()}
+        decision = decision._replace(sources=self.sources & decision.sources or decision.sources)
         self.position += 1
-        view = succeeding(self._next_number(), standings, verdict, self._configured)
+        view = next_view(self._next_number(), replicas, decision, self._configured)
         if self._forced:
-            view = view._replace(former=view.former & self.present)
-            self.told = {nodeid: one._replace(forced=False) for nodeid, one in self.told.items()}
+            view = view._replace(previous=view.previous & self.present)
+            self.statuses = {nodeid: one._replace(forced=False) for nodeid, one in self.statuses.items()}
         self._begin(view)
 
-    def _next_number(self) -> Number:
-        told = self.told.values()
-        known = [one.standing.view.number for one in told if one.standing.view is not None]
-        number = Number(
+    def _next_number(self) -> ViewNumber:
+        statuses = self.statuses.values()
+        known = [one.replica.view.number for one in statuses if one.replica.view is not None]
+        number = ViewNumber(
             max([self.ring_seq, *(one.ring_seq for one in known)]),
-            max([*(one.time for one in told), *(one.time + 1 for one in known)]),
+            max([*(one.time for one in statuses), *(one.time + 1 for one in known)]),
         )
-        return in_era(number, self.ring_seq, begins=self._forced) if all(one.eras for one in told) else number
+        return number_in_epoch(number, self.ring_seq, begins=self._forced)
 
     def _stop(self, view: View) -> None:
-        for nodeid, one in self.told.items():
-            if nodeid in view.members or nodeid in self.knowing:
-                standing = Standing(view, nodeid in view.members, self.position, off=one.standing.off)
-                self.told[nodeid] = one._replace(standing=standing)
-        self.sources, self.view, self.known = view.members, None, False
-        self._look_at_disks()
+        for nodeid, one in self.statuses.items():
+            if nodeid in view.members or nodeid in self.recorded_by:
+                replica = ReplicaStatus(view, nodeid in view.members, self.position, off=one.replica.off)
+                self.statuses[nodeid] = one._replace(replica=replica)
+        self.sources, self.view, self.view_committed = view.members, None, False
+        self._update_disk_quorum()
 
     def _begin(self, view: View) -> None:
-        resumes, self.view, self.known = self.view is None, view, False
-        self.saved = self.saved or {}
-        self._look_at_disks()
-        self.renew(view, resumes)
+        assert self.view is None or self.view_committed, "only a committed view is renewed"
+        resumes, self.view, self.view_committed = self.view is None, view, False
+        self._update_disk_quorum()
+        self.on_view(view, resumes)
 
-    def hear_saved(self, nodeid: int, saved: Saved) -> None:
-        """A disk has got further."""
+    def on_saved(self, nodeid: int, saved: DiskProgress) -> None:
+        """Apply a node's disk progress, which may commit the view or more changes."""
         view = self.view
-        if view is None or self.saved is None or nodeid not in self.told:
+        if view is None or nodeid not in self.statuses:
             return
         before, self.saved[nodeid] = self.saved.get(nodeid), saved
-        if self.known and before is not None and before[::2] == saved[::2]:
-            if saved.position > self.stored:  # as mostly, only that is new
-                self._count()
+        if self.view_committed and before is not None and before[::2] == saved[::2]:
+            if saved.position > self.stored:  # the common case: only the position has advanced
+                self._advance_stored()
             return
-        if not self.known:
-            self.known = is_known(view, self.knowing, frozenset(self.told))
-        if not self.known:
+        if not self.view_committed:
+            self.view_committed = is_view_committed(view, self.recorded_by, frozenset(self.statuses))
+        if not self.view_committed:
             return
-        joined = {n for n, one in self.saved.items() if one.whole and one.number == view.number}
+        joined = {n for n, one in self.saved.items() if one.complete and one.number == view.number}
         if not joined <= view.members or needs_renewal(view, self._configured):
             self._begin(renewed(view, view.members | joined, self._configured))
             return
-        self._count()
+        self._advance_stored()
 
     @property
-    def knowing(self) -> frozenset[int]:
-        """Whose disks say that there is this view."""
-        if self.view is None or self.saved is None:
-            return NOBODY
+    def recorded_by(self) -> frozenset[int]:
+        """The nodes that have the current view on disk."""
+        if self.view is None:
+            return NO_NODES
         return frozenset(n for n, one in self.saved.items() if one.number == self.view.number)
 
     @property
-    def members_know(self) -> bool:
-        """All who have the state, but for those whose disks take nothing."""
-        able = NOBODY if self.view is None else self.view.members - self._failing
-        return bool(able) and able <= self.knowing
+    def members_recorded(self) -> bool:
+        """True if every member of the view with a working disk has the view on disk."""
+        able = NO_NODES if self.view is None else self.view.members - self._failing
+        return bool(able) and able <= self.recorded_by
 
     @property
     def _failing(self) -> frozenset[int]:
-        return frozenset(nodeid for nodeid, one in self.told.items() if one.failing)
+        return frozenset(nodeid for nodeid, one in self.statuses.items() if one.failing)
 
-    def _count(self) -> None:
-        """How far has it been stored?"""
+    def _advance_stored(self) -> None:
+        """Advance `stored` to the highest position that is on enough disks."""
         assert self.view is not None
-        assert self.saved is not None
-        stored, having = self.stored, NOBODY
-        ahead = [(at, nodeid) for nodeid, (_, at, whole) in self.saved.items() if whole and at > stored]
+        assert self.view_committed
+        stored, having = self.stored, NO_NODES
+        ahead = [(at, nodeid) for nodeid, (_, at, complete) in self.saved.items() if complete and at > stored]
         for position, nodeid in sorted(ahead, reverse=True):
             having |= {nodeid}
-            if is_stored(self.view, having):
+            if is_change_committed(self.view, having):
                 self.stored = position
                 return
 
-    def _look_at_disks(self) -> None:
+    def _update_disk_quorum(self) -> None:
         view = self.view
-        self.has_room = view is not None and (
-            view.is_first or is_stored(view, view.members & self.told.keys() - self._failing)
+        self.has_disk_quorum = view is not None and (
+            view.is_first or is_change_committed(view, view.members & self.statuses.keys() - self._failing)
         )
 
 
-def _newest(told: dict[int, Told]) -> frozenset[int]:
-    """Who knows most, if nobody knows enough: all that there is left."""
+def _newest(statuses: dict[int, Status]) -> frozenset[int]:
+    """Return the nodes with the best remaining state. A forced resume uses them if none is complete."""
     def rank(nodeid: int) -> tuple[bool, tuple[int, ...], int]:
-        standing = told[nodeid].standing
-        return standing.whole, standing.view.number if standing.view else (), standing.position
+        replica = statuses[nodeid].replica
+        return replica.complete, replica.view.number if replica.view else (), replica.position
 
-    best = max(map(rank, told))
-    return frozenset(nodeid for nodeid in told if rank(nodeid) == best)
+    best = max(map(rank, statuses))
+    return frozenset(nodeid for nodeid in statuses if rank(nodeid) == best)

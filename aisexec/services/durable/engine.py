@@ -1,12 +1,15 @@
-"""Durable state: what outlives a power cut of all nodes, for all services that have any.
+"""The durable-state service: it lets other services keep state across a power cut of all nodes.
 
-A service tells here which of its changes are durable.  All nodes carry these out in the same order, so the
-n-th names the same change everywhere.  Each node writes them to its journal (aisexec.journal), many with one
-sync, and tells the others how far its disk is.  Who waits for an answer gets it when nobody could go on
-without the change: aisexec.services.durable.succession.
+A service reports each of its durable changes here. All nodes apply the changes in the same order, so a
+position names the same change everywhere. Each node writes them to its journal (aisexec.journal), many per
+sync, and multicasts its disk progress. A client is answered when its change is committed, which means that no
+partition can resume without it. See docs/protocol/services.md.
 
-    agreement       what the nodes of a ring have agreed on
-    saving          what this node's disk has
+    view_change, voters     the rules: which nodes may resume, and when a change is committed
+    agreement               the replicated state of one ring
+    writer                  this node's journal
+    owner                   the interface of a service with durable state
+    messages, codec         the messages and their encodings
 """
 
 from __future__ import annotations
@@ -16,33 +19,21 @@ from typing import ClassVar
 
 from aisexec.icmap import Change, text
 from aisexec.services.base import Context, Message, Service
-from aisexec.services.durable.agreement import Agreement, Saved
-from aisexec.services.durable.electorate import electorate
-from aisexec.services.durable.messages import (
-    DURABLE_SAVED,
-    DURABLE_TOLD,
-    SERVICE,
-    Function,
-    Told,
-    pack_saved,
-    pack_told,
-    unpack_told,
-)
+from aisexec.services.durable import codec
+from aisexec.services.durable.agreement import Agreement
+from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
 from aisexec.services.durable.owner import Owner
-from aisexec.services.durable.saving import Saving
-from aisexec.services.durable.succession import NOBODY, Number, Standing, View
-from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
+from aisexec.services.durable.view_change import NO_NODES, ReplicaStatus, View
+from aisexec.services.durable.voters import voters
+from aisexec.services.durable.writer import Writer
+from aisexec.services.messages import EXEC_HEADER
 from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, GO_ON_KEY, OTHERS, in_words
 
-# For each commit of each disk.
-_unpack_saved = DURABLE_SAVED.struct.unpack_from
-_new = tuple.__new__
-
 
 class Durable(Service):
-    """The engine of one node."""
+    """The durable-state service of one node."""
 
     id: ClassVar[int] = SERVICE
     name: ClassVar[str] = "aisexec durable state"
@@ -52,373 +43,376 @@ class Durable(Service):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._owners: list[Owner] = []
-        self._saving = Saving(context, self._owners, self._saved, self._disk_changed)
-        self._agreement = Agreement(0, NOBODY, {}, 0, self._renewed)
-        self._heard: dict[int, Told] = {}
+        self._writer = Writer(context, self._owners, self._on_disk_progress, self._on_disk_changed)
+        self._agreement = Agreement(0, NO_NODES, {}, 0, self._on_view)
+        self._statuses: dict[int, Status] = {}
         self._ring_seq = 0
-        self._unbroken = self._refused = False
-        self._off: frozenset[int] = NOBODY
+        self._kept_quorum = False
+        """See ReplicaStatus.kept_quorum."""
+        self._device_refused = False
+        """True while the quorum device withholds its vote from this node."""
+        self._off: frozenset[int] = NO_NODES
         self._wanted = self._forced = False
-        self._told: Told | None = None
-        """What the others know of us."""
-        self._untold = False
-        """That is not up to date."""
-        self._said = False
-        self._unsent: Saved | None = None
-        """What they do not know yet of our disk."""
-        self._said_last = ""
-        self._went_on_until = 0.0
-        self._in_step = self._leaves = False
+        self._sent_status: Status | None = None
+        """The last status that this node multicast."""
+        self._status_pending = False
+        """True if a newer status is waiting for room in the send queue."""
+        self._sync_sent = False
+        self._unsent_progress: DiskProgress | None = None
+        """Disk progress that has not been multicast yet."""
+        self._last_warning = ""
+        self._writable_until = 0.0
+        self._synchronised = self._is_leaving = False
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service | None:
-        """None without a quorum provider: then nobody can say which state is the newest."""
+        """Return None without a quorum provider, because no node could then tell which state is the newest.
+        """
         return cls(context) if context.options.votequorum else None
 
-    # ------------------------------------------------------------- for services
+    # ------------------------------------------------------------- interface for other services
 
     def join(self, owner: Owner) -> None:
-        """It has durable state."""
+        """Register a service that has durable state."""
         self._owners.append(owner)
 
     def want(self) -> None:
-        """There is to be something durable."""
+        """Announce that a client wants to create durable state."""
         self._wanted = True
-        self._tell()
+        self._send_status()
 
     @property
     def goes_on(self) -> bool:
-        """Durable state may change: the same on all nodes at the same place in the order of messages."""
+        """True if durable state may change. All nodes agree on this at each point in the total order."""
         return self._agreement.view is not None
 
-    def _take_off_the_wait(self) -> None:
-        """Before nodes tell each other for how long things have been unused, and when they go on."""
+    def _pause_retention(self) -> None:
+        """Exclude the time without a view from retention timers. This runs before a sync and on resuming."""
         for owner in self._owners:
-            owner.waited(self._went_on_until)
-        self._went_on_until = self.context.now
+            owner.waited(self._writable_until)
+        self._writable_until = self.context.now
 
-    def _note_time(self) -> None:
-        if self._in_step and self.goes_on:
-            self._went_on_until = self.context.now
+    def _note_writable(self) -> None:
+        if self._synchronised and self.goes_on:
+            self._writable_until = self.context.now
 
     @property
     def waits(self) -> bool:
-        """There is durable state, and it may be newer elsewhere."""
+        """True if durable state is in use but unavailable, because another node may have newer state."""
         return self._agreement.wanted and not self.goes_on
 
     @property
     def takes_changes(self) -> bool:
-        """Programs may ask for some now."""
-        return self._agreement.has_room and self.context.quorate
+        """True if this node may accept durable changes from its clients now."""
+        return self._agreement.has_disk_quorum and self.context.quorate
 
     @property
     def is_source(self) -> bool:
-        """In this ring the state that this node came with counts; others are about to take it over."""
+        """True if the state that this node brought into the ring is authoritative."""
         return not self._agreement.sources or self.context.nodeid in self._agreement.sources
 
     @property
     def sources(self) -> frozenset[int]:
-        """All of whom that is true; empty: everybody's counts."""
+        """The nodes whose state is authoritative. If the set is empty, every node's state is."""
         return self._agreement.sources
 
     @property
     def position(self) -> int:
-        """Number of the last change."""
+        """Position of the last durable change."""
         return self._agreement.position
 
     @property
     def stored(self) -> int:
-        """Up to this one, they are there for good."""
+        """Position of the last committed change."""
         return self._agreement.stored
 
     def changed(self) -> int:
-        """A durable change has been carried out on all nodes, and its keys are in the journal; its number."""
+        """Count a durable change that the owner has applied and written to the journal. Return its position.
+        """
         position = self._agreement.position = self._agreement.position + 1
-        self._saving.changed(position)
+        self._writer.changed(position)
         return position
 
     @property
-    def journal(self) -> Saving | None:
-        """Where this node's changes are written; None: not now, all is compared later."""
-        return self._saving if self._saving.writes else None
+    def journal(self) -> Writer | None:
+        """The writer for this node's changes, or None while writing is paused (see `Owner.compare`)."""
+        return self._writer if self._writer.writes else None
 
     def progress(self) -> None:
-        """A service has got something that was missing here."""
-        self._saving.go_on()
+        """Report that an owner has received state that this node was missing."""
+        self._writer.advance()
 
-    # ------------------------------------------------------------- life
+    # ------------------------------------------------------------- local events
 
     def start(self) -> None:
-        """What the disk holds."""
-        self._show(AWAITED_KEY, "")
-        self._show(DISK_KEY, "")
-        self.context.map.track(GO_ON_KEY, self._ordered)
-        self._went_on_until = self.context.now
-        self._saving.load()
+        """Publish the status keys and load the journal."""
+        self._publish(AWAITED_KEY, "")
+        self._publish(DISK_KEY, "")
+        self.context.map.track(GO_ON_KEY, self._on_go_on_key)
+        self._writable_until = self.context.now
+        self._writer.load()
 
-    def _show(self, key: str, value: str) -> None:
+    def _publish(self, key: str, value: str) -> None:
         if self.context.map.get(key) != text(value):
             self.context.map.set(key, text(value))
 
-    def _ordered(self, change: Change) -> None:
+    def _on_go_on_key(self, change: Change) -> None:
         nodes = self.context.map.text(GO_ON_KEY)
-        self._show(GO_ON_KEY, "")  # the same order once more would be no change
+        self._publish(GO_ON_KEY, "")  # otherwise repeating the command would not change the key
         if nodes and nodes == self._awaited:
             self._forced = True
-            self.context.log(LOG_WARNING, f"Durable state goes on without {in_words(nodes)}, as ordered")
-            self._tell()
+            line = f"Resuming durable state without {in_words(nodes)} (forced by aisexec-state go-on)"
+            self.context.log(LOG_WARNING, line)
+            self._send_status()
 
     def messages(self) -> Mapping[int, Message]:
-        """By function number."""
         return {
-            Function.STANDING: Message(self._hear, DURABLE_TOLD.size),
-            Function.SAVED: Message(self._hear_saved, DURABLE_SAVED.size),
-            Function.LEAVE: Message(self._hear_leave, EXEC_HEADER.size),
+            Function.STATUS: Message(self._on_status, codec.DURABLE_STATUS.size),
+            Function.SAVED: Message(self._on_saved, codec.DURABLE_SAVED.size),
+            Function.LEAVE: Message(self._on_leave, EXEC_HEADER.size),
         }
 
     def counters(self) -> Mapping[str, int]:
-        """Statistics by name."""
-        agreement, saving = self._agreement, self._saving
+        agreement, writer = self._agreement, self._writer
         return {
             "waits_for_nodes": int(agreement.waits),
-            "disk_failing": int(bool(saving.failure)),
+            "disk_failing": int(bool(writer.failure)),
             "changes_unsaved": max(0, agreement.position - agreement.stored) if self.goes_on else 0,
-            "bytes": saving.size,
+            "bytes": writer.size,
         }
 
     def leaving(self) -> bool:
-        """The others need not wait for us."""
-        self._leaves = True
-        if self._saving.view is not None:
-            ident = exec_id(SERVICE, Function.LEAVE)
-            return self.context.multicast([EXEC_HEADER.pack(ExecHeader(ident, EXEC_HEADER.size))])
+        """Multicast LEAVE, so that the other nodes need not wait for this one."""
+        self._is_leaving = True
+        if self._writer.view is not None:
+            return self.context.multicast([codec.LEAVE])
         return False
 
-    def _hear_leave(self, nodeid: int, message: bytes) -> None:
+    def _on_leave(self, nodeid: int, message: bytes) -> None:
         if nodeid != self.context.nodeid:
             self._off |= {nodeid}
 
     def node_off(self, nodeid: int) -> None:
-        """It has been switched off."""
+        """Note that an absent node has been fenced."""
         if nodeid not in self.context.members:
             self._off |= {nodeid}
-            self._tell()
+            self._send_status()
 
     def device_voted(self, votes: bool) -> None:
-        """If not for us, others may have gone on with its vote, although we have not lost quorum."""
+        """Clear `kept_quorum` if the device withholds its vote: another partition may have resumed with it.
+        """
         if not votes:
-            self._refused, self._unbroken = True, False
-            self._tell()
-        elif self._refused:
-            self._refused, self._told = False, None  # to be said again: see _reassure
-            self._tell()
+            self._device_refused, self._kept_quorum = True, False
+            self._send_status()
+        elif self._device_refused:
+            self._device_refused, self._sent_status = False, None  # force a resend; see _restore_kept_quorum
+            self._send_status()
 
-    def _reassure(self, told: Told) -> None:
-        """What we have said since the device refused us has come round: so nobody had left this ring."""
+    def _restore_kept_quorum(self, status: Status) -> None:
+        """Set `kept_quorum` again when our own status, sent after the device withheld its vote, is delivered.
+
+        The delivery proves that no node had left this ring in the meantime.
+        """
         agreement, here = self._agreement, self.context.nodeid
         view = agreement.view
-        if self._refused or self._unbroken or told.standing.unbroken or view is None or not agreement.known:
+        if self._device_refused or self._kept_quorum or status.replica.kept_quorum:
+            return
+        if view is None or not agreement.view_committed:
             return
         if here in view.members and not view.others_may_have_quorum(agreement.present):
-            self._unbroken, self._off = self.context.quorate, NOBODY
-            self._tell()
+            self._kept_quorum, self._off = self.context.quorate, NO_NODES
+            self._send_status()
 
     def quorum_changed(self) -> None:
-        """What we have to say is another thing."""
-        self._unbroken &= self.context.quorate
-        self._tell()
+        self._kept_quorum &= self.context.quorate
+        self._send_status()
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """Perhaps others vote."""
-        self._tell()
+        """Announce the voter set, which may have changed."""
+        self._send_status()
 
-    # ------------------------------------------------------------- telling the others
+    # ------------------------------------------------------------- sending
 
-    def _own(self) -> Told:
-        saving = self._saving
-        standing = Standing(saving.view, saving.whole, saving.position, self._unbroken, self._off)
-        return Told(
-            standing,
-            electorate(self.context),
+    def _own_status(self) -> Status:
+        writer = self._writer
+        replica = ReplicaStatus(writer.view, writer.complete, writer.position, self._kept_quorum, self._off)
+        return Status(
+            replica,
+            voters(self.context),
             self.context.wall_time // 1_000_000_000,
             self.context.quorate,
             self._wanted or any(owner.wants for owner in self._owners),
             self._forced,
-            bool(saving.failure),
-            eras=True,
+            bool(writer.failure),
         )
 
-    def _tell(self) -> None:
-        """What is new, as soon as there is room; in a synchronisation all is told anyway."""
-        if not self._in_step:
+    def _send_status(self) -> None:
+        """Multicast this node's status if it has changed. During a sync, `sync_process` sends it instead."""
+        if not self._synchronised:
             return
-        own = self._own()
-        self._untold = self._told is None or _news(own) != _news(self._told)
-        if self._untold and self.context.multicast([pack_told(self._ring_seq, own)]):
-            self._untold, self._told = False, own
-        elif self._untold:
+        own = self._own_status()
+        self._status_pending = self._sent_status is None or _comparable(own) != _comparable(self._sent_status)
+        if self._status_pending and self.context.multicast([codec.pack_status(self._ring_seq, own)]):
+            self._status_pending, self._sent_status = False, own
+        elif self._status_pending:
             self.context.want_token()
 
-    def _saved(self, saved: Saved) -> None:
-        """Our disk has got further."""
-        self._unsent = saved
-        self._flush()
+    def _on_disk_progress(self, saved: DiskProgress) -> None:
+        self._unsent_progress = saved
+        self._send_progress()
 
-    def _disk_changed(self) -> None:
-        """It takes nothing, or something again."""
-        self._show(DISK_KEY, self._saving.failure)
-        self._tell()
+    def _on_disk_changed(self) -> None:
+        """Publish that the disk has started or stopped failing."""
+        self._publish(DISK_KEY, self._writer.failure)
+        self._send_status()
 
-    def _flush(self) -> None:
-        saved, agreement = self._unsent, self._agreement
-        if saved is None or not self._in_step:
+    def _send_progress(self) -> None:
+        saved, agreement = self._unsent_progress, self._agreement
+        if saved is None or not self._synchronised:
             return
-        known = (agreement.saved or {}).get(self.context.nodeid)
+        known = agreement.saved.get(self.context.nodeid)
         if known is not None and saved[::2] == known[::2] and saved.position <= agreement.stored:
-            self._unsent = None  # nobody waits for it
-        elif self.context.multicast([pack_saved(self._ring_seq, *saved)]):
-            self._unsent = None
+            self._unsent_progress = None  # no client is waiting for it
+        elif self.context.multicast([codec.pack_saved(self._ring_seq, saved)]):
+            self._unsent_progress = None
         else:
             self.context.want_token()
 
     @property
     def wants_token(self) -> bool:
-        """Something could not be said."""
-        return self._in_step and (self._untold or self._unsent is not None)
+        return self._synchronised and (self._status_pending or self._unsent_progress is not None)
 
     def token_passed(self) -> None:
-        """There may be room."""
         if self.wants_token:
-            self._flush()
-            self._tell()
+            self._send_progress()
+            self._send_status()
 
-    # ------------------------------------------------------------- what they say
+    # ------------------------------------------------------------- receiving
 
-    def _hear(self, nodeid: int, message: bytes) -> None:
-        if DURABLE_TOLD.unpack(message).ring_seq != self._ring_seq:
+    def _on_status(self, nodeid: int, message: bytes) -> None:
+        ring_seq, status = codec.unpack_status(message)
+        if ring_seq != self._ring_seq:
             return
-        told = unpack_told(message)
-        if self._in_step:
-            self._note_time()
-            self._agreement.hear_told(nodeid, told)
+        if status is None:
+            self.context.refuse_outdated(nodeid)
+        elif self._synchronised:
+            self._note_writable()
+            self._agreement.on_status(nodeid, status)
             if nodeid == self.context.nodeid:
-                self._reassure(told)
-            self._look_at_members()
+                self._restore_kept_quorum(status)
+            self._check_members_recorded()
             self._report()
         else:
-            self._heard[nodeid] = told
+            self._statuses[nodeid] = status
 
-    def _hear_saved(self, nodeid: int, message: bytes) -> None:
-        _, _, ring_seq, number_seq, number_time, position, whole = _unpack_saved(message)
-        if ring_seq != self._ring_seq or not self._in_step:
+    def _on_saved(self, nodeid: int, message: bytes) -> None:
+        ring_seq, progress = codec.unpack_saved(message)
+        if ring_seq != self._ring_seq or not self._synchronised:
             return
         agreement = self._agreement
-        before, known = agreement.stored, agreement.known
-        number = _new(Number, (number_seq, number_time))
-        agreement.hear_saved(nodeid, _new(Saved, (number, position, whole != 0)))
-        if agreement.known and not known:
-            self._known()
-        if not self._saving.members_know:
-            self._look_at_members()
+        before, known = agreement.stored, agreement.view_committed
+        agreement.on_saved(nodeid, progress)
+        if agreement.view_committed and not known:
+            self._on_view_committed()
+        if not self._writer.members_recorded:
+            self._check_members_recorded()
         if agreement.stored > before:
             for owner in self._owners:
                 owner.stored()
 
-    def _look_at_members(self) -> None:
-        if not self._saving.members_know and self._agreement.members_know:
-            self._saving.members_have_saved()
+    def _check_members_recorded(self) -> None:
+        if not self._writer.members_recorded and self._agreement.members_recorded:
+            self._writer.on_members_recorded()
 
-    def _known(self) -> None:
-        """Nobody can go on without this view."""
+    def _on_view_committed(self) -> None:
+        """Set `kept_quorum` if this node is a member of the view that was just committed."""
         view = self._agreement.view
-        if view is not None and self.context.nodeid in view.members and not self._unbroken:
-            self._unbroken, self._off = self.context.quorate, NOBODY
+        if view is not None and self.context.nodeid in view.members and not self._kept_quorum:
+            self._kept_quorum, self._off = self.context.quorate, NO_NODES
 
-    def _renewed(self, view: View, resumes: bool) -> None:
-        """There is another view.  resumes: for some time there was none."""
+    def _on_view(self, view: View, resumes: bool) -> None:
+        """Start writing for a new view. `resumes` is True if durable state was unavailable before it."""
         self._forced = False
-        self._unbroken &= self.context.nodeid in view.members  # its members would not wait for this node
-        self._saving.begin(view, self._agreement.position)
+        self._kept_quorum &= self.context.nodeid in view.members  # the members would not wait for this node
+        self._writer.begin(view, self._agreement.position)
         if resumes:
-            self._take_off_the_wait()
+            self._pause_retention()
             for owner in self._owners:
                 owner.went_on()
 
     @property
     def _awaited(self) -> str:
-        """Nodes that may have something newer."""
+        """The value of AWAITED_KEY: the ids of the absent nodes that may have newer state."""
         if not self._agreement.waits:
             return ""
         return " ".join(map(str, sorted(self._agreement.awaited))) or OTHERS
 
     def _report(self) -> None:
-        """What operators have to know."""
+        """Publish and log why durable state is unavailable, or that it is available again."""
         agreement, nodes = self._agreement, self._awaited
-        self._show(AWAITED_KEY, nodes)
+        self._publish(AWAITED_KEY, nodes)
         if nodes:
-            said = (
-                f"Durable state waits for {in_words(nodes)}, which may have a newer one."
-                " If that is gone for good: aisexec-state go-on"
+            warning = (
+                f"Durable state is waiting for {in_words(nodes)}, which may have newer data."
+                " If that data is permanently lost, run: aisexec-state go-on"
             )
-        elif agreement.mute and agreement.wanted:
-            mute = in_words(" ".join(map(str, sorted(agreement.mute))))
-            said = (
-                f"Durable state waits until {mute} can have it: the version there is older, or no quorum"
-                " provider is configured"
-            )
+        elif agreement.unconfigured and agreement.wanted:
+            nodes = in_words(" ".join(map(str, sorted(agreement.unconfigured))))
+            warning = f"Durable state is unavailable until a quorum provider is configured on {nodes}"
         else:
-            said = ""
-        if said and said != self._said_last:
-            self.context.log(LOG_WARNING, said)
-        elif self._said_last and agreement.view is not None:
-            self.context.log(LOG_NOTICE, "Durable state goes on")
-        if said or agreement.view is not None:
-            self._said_last = said
+            warning = ""
+        if warning and warning != self._last_warning:
+            self.context.log(LOG_WARNING, warning)
+        elif self._last_warning and agreement.view is not None:
+            self.context.log(LOG_NOTICE, "Durable state is available again")
+        if warning or agreement.view is not None:
+            self._last_warning = warning
 
     # ------------------------------------------------------------- synchronisation
 
     def configuration(self, change: Configuration) -> None:
-        """From the transitional one on members may get different messages."""
-        self._note_time()
-        self._in_step = self._forced = False
-        self._saving.stop()
+        """Stop writing: from the transitional configuration on, members may deliver different messages."""
+        self._note_writable()
+        self._synchronised = self._forced = False
+        self._writer.stop()
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """All tell what they bring along."""
         self._ring_seq = ring_id.seq
-        self._heard, self._said, self._unsent, self._told = {}, False, None, None
+        self._statuses, self._sync_sent, self._unsent_progress, self._sent_status = {}, False, None, None
         self._off -= set(members)
-        self._take_off_the_wait()
+        self._pause_retention()
 
     def sync_process(self) -> bool:
-        """Say it."""
-        own = self._own()
-        if not self._said and self.context.multicast([pack_told(self._ring_seq, own)]):
-            self._said, self._told = True, own
-        return self._said
+        """Multicast this node's status once."""
+        own = self._own_status()
+        if not self._sync_sent and self.context.multicast([codec.pack_status(self._ring_seq, own)]):
+            self._sync_sent, self._sent_status = True, own
+        return self._sync_sent
 
     def sync_activate(self) -> None:
-        """Services behind this one need to know whose state counts."""
-        position = max((told.standing.position for told in self._heard.values()), default=0)
+        """Decide whose state is authoritative. The services that synchronise after this one depend on it."""
+        position = max((status.replica.position for status in self._statuses.values()), default=0)
         present = frozenset(self.context.members)
-        mute = self.context.aisexec_members - self._heard.keys()
-        self._agreement = Agreement(self._ring_seq, present, self._heard, position, self._renewed, mute)
-        verdict = self._agreement.judge()
-        self._agreement.sources, self._agreement.awaited = verdict.sources, verdict.awaited
+        unconfigured = self.context.aisexec_members - self._statuses.keys()
+        self._agreement = Agreement(
+            self._ring_seq, present, self._statuses, position, self._on_view, unconfigured
+        )
+        decision = self._agreement.decide()
+        self._agreement.sources, self._agreement.awaited = decision.sources, decision.awaited
         if not self.is_source:
-            self._saving.replaced(position)
+            self._writer.replaced(position)
 
     def synchronised(self) -> None:
-        """Now changes are the same everywhere."""
-        self._in_step = True
-        self._agreement.consider()
+        """Start a view if the ring may resume."""
+        self._synchronised = True
+        self._agreement.evaluate()
         self._report()
-        self._tell()
-        if self._leaves:
-            self.leaving()  # who is in the ring again counts as being there
+        self._send_status()
+        if self._is_leaving:
+            self.leaving()  # rejoining the ring cancelled the earlier LEAVE
 
 
-def _news(told: Told) -> Told:
-    """What others have to be told when it is another."""
-    standing = Standing(unbroken=told.standing.unbroken, off=told.standing.off)
-    return told._replace(standing=standing, time=0)
+def _comparable(status: Status) -> Status:
+    """Return a status without the fields whose change needs no announcement."""
+    replica = ReplicaStatus(kept_quorum=status.replica.kept_quorum, off=status.replica.off)
+    return status._replace(replica=replica, time=0)

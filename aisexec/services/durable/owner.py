@@ -1,4 +1,4 @@
-"""What a service has to have that keeps durable state."""
+"""The interface that a service implements in order to keep durable state."""
 
 from __future__ import annotations
 
@@ -9,39 +9,40 @@ from aisexec_ipc.layout import Buffer
 
 
 class IncompleteError(Exception):
-    """A journal was copied while something was on its way to this node; says what."""
+    """A journal lacks data, because it was compacted during a state transfer. The message names the data."""
 
 
 class Owner(Protocol):
-    """Of all keys with its prefix."""
+    """A service with durable state. It owns all journal keys that start with its prefix."""
 
     prefix: ClassVar[bytes]
 
     @property
     def wants(self) -> bool:
-        """It has durable state, or is configured to have some."""
+        """True if the service has durable state or is configured to have some."""
 
     @property
     def whole(self) -> bool:
-        """Nothing of it is on its way here."""
+        """True if no durable state of the service is still being transferred to this node."""
 
     def load(self, entries: Mapping[bytes, Buffer]) -> None:
-        """What the disk held when the node started."""
+        """Restore the service's state from its journal entries at start-up."""
 
     def value_of(self, key: bytes) -> Buffer | None:
-        """As it is now."""
+        """Return the current value of a journal key, or None if the key does not exist."""
 
     def compare(self) -> Iterator[None]:
-        """Tell the journal all that differs from what it was told last, in steps."""
+        """Write every difference between the service's state and the journal, yielding between steps."""
 
     def finish_batch(self) -> None:
-        """Tell the journal what was put off since this was last called: a commit is about to end."""
+        """Write the entries that are deferred to the end of a batch, because a commit is about to be built.
+        """
 
     def waited(self, since: float) -> None:
-        """Nobody could use durable state from then until now: retention has not run."""
+        """Exclude the time from `since` until now from retention timers: durable state was unavailable."""
 
     def went_on(self) -> None:
-        """Durable state changes from here on, after a time in which it did not."""
+        """Called when durable state becomes writable after it was unavailable."""
 
     def stored(self) -> None:
-        """More changes are there for good."""
+        """Called when more changes have been committed."""

@@ -1,4 +1,4 @@
-"""A simulated disk: what was not synced is there until the power goes, and then any part of it may be."""
+"""A simulated disk. Unsynced data is readable until a power cut, which keeps an arbitrary part of it."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from aisexec.journal.records import SECTOR
 from aisexec.journal.steps import Commit, DropSegments, NewSegment, Step, Stored
 
 SYNC_TIME = 0.002
-"""Seconds, at most, that a disk takes when nothing is wrong with it."""
+"""Maximum duration of a sync on a healthy disk, in seconds."""
 
 ROT_BYTES = 64
-"""That are spoilt in a row."""
+"""Number of consecutive bytes that `rot` corrupts."""
 
 FULL = "No space left on device (28)"
 
 
 class Clock(Protocol):
-    """Of the network."""
+    """The part of the simulated network that the disk uses for time."""
 
     @property
     def now(self) -> float: ...
@@ -27,48 +27,48 @@ class Clock(Protocol):
 
 
 class Disk:
-    """Of one node; it outlives the node's lives."""
+    """The disk of one simulated node. It persists across the node's restarts."""
 
     def __init__(self, clock: Clock, seed: str) -> None:
         self.ring_seq = 0
         self._clock = clock
         self._random = random.Random(seed)
         self._synced: dict[int, bytearray] = {}
-        """Segments by number, as they are on the disk, without the zeros at their ends."""
+        """The synced content of each segment, without trailing zeros."""
         self._cached: dict[int, list[tuple[int, bytes]]] = {}
-        """What was written into them since, with its place."""
+        """The unsynced writes to each segment, as offset and data."""
         self._slow_until = self._full_until = float("-inf")
-        self._lives = 0
-        """Of the machine: it ends with the power."""
-        self._executives = 0
-        """That have read it."""
+        self._power_cuts = 0
+        """Number of power cuts so far. A sync completes only if this has not changed since it began."""
+        self._starts = 0
+        """Number of daemon starts so far. A step completes only if this has not changed since it began."""
         self._files: dict[str, bytes] = {}
         self._synced_files: dict[str, bytes] = {}
 
     # Faults.
 
     def stall(self, seconds: float) -> None:
-        """Nothing is synced for so long."""
+        """Delay all syncs for the given time."""
         self._slow_until = self._clock.now + seconds
 
     def fill(self, seconds: float) -> None:
-        """There is no room for new files for so long."""
+        """Make the creation of segments fail with ENOSPC for the given time."""
         self._full_until = self._clock.now + seconds
 
     def rot(self) -> None:
-        """Some of what was synced, and is in use, changes."""
+        """Corrupt some synced bytes of a random segment."""
         if self._synced:
             data = self._synced[self._random.choice(sorted(self._synced))]
             at = self._random.randrange(len(data))
             data[at : at + ROT_BYTES] = bytes(byte ^ 0xFF for byte in data[at : at + ROT_BYTES])
 
     def heal(self) -> None:
-        """What is spoilt stays so."""
+        """End a stall and free the disk's space. Corrupted data stays corrupted."""
         self._slow_until = self._full_until = float("-inf")
 
     def lose_power(self) -> None:
-        """Each sector that was not synced is there or not."""
-        self._lives += 1  # what is being synced never is
+        """Simulate a power cut, which keeps or loses each unsynced sector at random."""
+        self._power_cuts += 1  # this cancels the syncs in progress
         self._files = dict(self._synced_files)
         cached, self._cached = self._cached, {}
         for number, writes in cached.items():
@@ -77,40 +77,40 @@ class Disk:
                     if self._random.random() < 0.5:
                         self._write(number, offset + at, data[at : at + SECTOR])
 
-    # Use.
+    # Reading and writing.
 
     def load(self, name: str) -> bytes:
-        """A small file; empty without it."""
+        """Return the content of a small file, which is empty if the file does not exist."""
         return self._files.get(name, b"")
 
     def store(self, name: str, content: bytes) -> None:
-        """It outlives the power some moments later."""
+        """Write a small file. It survives a power cut only after its sync, a moment later."""
         self._files[name] = content
-        life = self._lives
+        power_cuts = self._power_cuts
 
         def sync() -> None:
-            if self._lives == life:
+            if self._power_cuts == power_cuts:
                 self._synced_files[name] = content
 
         self._clock.later(max(0.0, self._slow_until - self._clock.now) + SYNC_TIME, sync)
 
     def read(self) -> Stored:
-        """For a node that starts; all of it is synced by that."""
-        self._executives += 1
+        """Sync and return the journal, as a starting daemon does."""
+        self._starts += 1
         for number in list(self._cached):
             self._sync(number)
         segments = {number: bytes(data) for number, data in self._synced.items()}
         return Stored(segments, self._random.getrandbits(64))
 
     def carry_out(self, step: Step, done: Callable[[str | None], None]) -> None:
-        """done: called when it is on the disk, unless the power has gone or the node has started anew."""
+        """Perform a journal step and then call `done`, unless a power cut or a restart comes first."""
         delay = max(0.0, self._slow_until - self._clock.now) + self._random.uniform(0.0, SYNC_TIME)
-        executive, life = self._executives, self._lives
+        starts, power_cuts = self._starts, self._power_cuts
         if isinstance(step, Commit):
             self._cached.setdefault(step.segment, []).append((step.offset, step.data))
 
         def finish() -> None:
-            if (self._executives, self._lives) == (executive, life):
+            if (self._starts, self._power_cuts) == (starts, power_cuts):
                 done(self._finish(step))
 
         self._clock.later(delay, finish)

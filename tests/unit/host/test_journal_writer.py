@@ -1,4 +1,4 @@
-"""A journal's steps on a real disk, beside a real loop."""
+"""The journal writer on a real disk and a real gevent loop."""
 
 import os
 import stat
@@ -29,16 +29,16 @@ class Node:
     def put(self, key, value):
         self.values[key] = value
         self.journal.put(key, value)
-        self.go_on()
+        self.pump()
 
-    def go_on(self):
+    def pump(self):
         step = self.journal.take()
         if step is not None:
             self.writer.start(step)
 
     def _done(self, error):
         self.journal.done(error)
-        self.go_on()
+        self.pump()
         self.change.set()
 
     def wait(self, condition):
@@ -48,7 +48,7 @@ class Node:
                 self.change.clear()
 
     def wait_for_disk(self):
-        self.wait(lambda: self.journal.synced == self.journal.mark)
+        self.wait(lambda: self.journal.synced == self.journal.lsn)
 
 
 @pytest.fixture
@@ -64,7 +64,7 @@ def start(tmp_path):
         node.writer.close()
 
 
-def test_what_was_written_is_there_after_a_start(start, tmp_path):
+def test_written_values_are_recovered_after_a_restart(start, tmp_path):
     node = start()
     assert not list(tmp_path.iterdir())
     for number in range(30):
@@ -79,7 +79,7 @@ def test_what_was_written_is_there_after_a_start(start, tmp_path):
     assert (again.values, again.damage) == (node.values, "")
 
 
-def test_nobody_else_can_read_it(start, tmp_path):
+def test_files_are_readable_by_their_owner_only(start, tmp_path):
     node = start()
     node.put(b"a", b"secret")
     node.wait_for_disk()
@@ -87,7 +87,7 @@ def test_nobody_else_can_read_it(start, tmp_path):
     assert {stat.S_IMODE(path.stat().st_mode) for path in (tmp_path / JOURNAL_FOLDER).iterdir()} == {0o600}
 
 
-def test_a_disk_that_refuses_is_told_and_tried_again(start, tmp_path):
+def test_write_error_is_reported_and_retried(start, tmp_path):
     node = start()
     (tmp_path / JOURNAL_FOLDER).write_text("in the way")
     node.put(b"a", b"one")
@@ -97,12 +97,12 @@ def test_a_disk_that_refuses_is_told_and_tried_again(start, tmp_path):
     assert node.journal.synced == 0
     (tmp_path / JOURNAL_FOLDER).unlink()
     node.journal.retry()
-    node.go_on()
+    node.pump()
     node.wait_for_disk()
     assert start().values == node.values
 
 
-def test_a_newer_format_is_not_touched(start, tmp_path):
+def test_newer_format_is_refused(start, tmp_path):
     (tmp_path / JOURNAL_FOLDER).mkdir()
     header = SegmentHeader(MAGIC, FORMAT + 1, FORMAT + 1 ^ 0xFFFF, 1, 1, 0, 0, 0, 0, 1)
     (tmp_path / JOURNAL_FOLDER / "1").write_bytes(pack_segment_header(header))
@@ -110,19 +110,19 @@ def test_a_newer_format_is_not_touched(start, tmp_path):
         start()
 
 
-def test_a_folder_that_cannot_be_read(start, tmp_path):
+def test_unreadable_segment_is_reported_with_its_path(start, tmp_path):
     (tmp_path / JOURNAL_FOLDER / "1").mkdir(parents=True)
     with pytest.raises(StateError, match=f"{JOURNAL_FOLDER}/1"):
         start()
 
 
 def scheduling_of_new_thread(start):
-    """Its nice value, real-time priority and policy."""
+    """Return the nice value, real-time priority and policy of the writer's thread."""
     before = set(os.listdir("/proc/self/task"))
     node = start()
     node.put(b"a", b"one")
     node.wait_for_disk()
-    # The one that has made the segment may not have gone yet.
+    # The thread that created the segment may still be running.
     wait_until(lambda: len(set(os.listdir("/proc/self/task")) - before) == 1, 30, "one thread is left")
     (thread,) = set(os.listdir("/proc/self/task")) - before
     with open(f"/proc/self/task/{thread}/stat") as file:
@@ -130,11 +130,11 @@ def scheduling_of_new_thread(start):
     return tuple(int(fields[number - 3]) for number in (19, 40, 41))  # proc(5)
 
 
-def test_the_thread_is_as_nice_as_the_loop(start):
+def test_thread_has_the_nice_value_of_the_loop(start):
     assert scheduling_of_new_thread(start) == (os.getpriority(os.PRIO_PROCESS, 0), 0, os.SCHED_OTHER)
 
 
-def test_the_thread_of_a_real_time_loop_stands_behind_it(start):
+def test_thread_has_a_lower_real_time_priority_than_the_loop(start):
     try:
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(2))
     except PermissionError:
@@ -145,12 +145,12 @@ def test_the_thread_of_a_real_time_loop_stands_behind_it(start):
         os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
 
 
-def test_a_turn_that_waits_for_the_token_learns_that_a_commit_is_done(start):
+def test_finished_commit_interrupts_the_wait_for_the_token(start):
     node = start()
     node.put(b"a", b"1")
     node.wait_for_disk()
     node.put(b"a", b"2")
     wait_until(lambda: node.environment.called_away, 30, "the commit is done", 0)
-    assert node.journal.synced < node.journal.mark
+    assert node.journal.synced < node.journal.lsn
     node.wait_for_disk()
     assert not node.environment.called_away

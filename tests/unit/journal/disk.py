@@ -1,4 +1,4 @@
-"""Files in memory, as a disk that does what it is told."""
+"""An in-memory disk that performs journal steps without faults."""
 
 from aisexec.journal.journal import Journal
 from aisexec.journal.recovery import recover
@@ -36,7 +36,7 @@ class Disk:
 
 
 class Owner:
-    """Has values, and a journal that knows of them."""
+    """Holds values and reports each change to its journal."""
 
     def __init__(self, disk=None, salt=1):
         self.disk = disk or Disk()

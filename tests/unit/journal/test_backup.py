@@ -1,4 +1,4 @@
-"""A backup is a journal by itself."""
+"""The backup format, which is also a valid journal."""
 
 from contextlib import suppress
 
@@ -18,12 +18,12 @@ def content(monkeypatch):
     return b"".join(pack_backup(ENTRIES, 5))
 
 
-def test_all_is_in_it(content):
+def test_backup_round_trip(content):
     assert unpack_backup(content) == ENTRIES
     assert unpack_backup(b"".join(pack_backup({}, 5))) == {}
 
 
-def test_a_node_can_begin_with_it(content):
+def test_backup_can_be_used_as_a_journal(content):
     disk = Disk()
     disk.files[NUMBER] = bytearray(content)
     owner = Owner(disk)
@@ -33,7 +33,7 @@ def test_a_node_can_begin_with_it(content):
     assert Owner(disk).values == {**ENTRIES, b"d": b"new"}
 
 
-def test_one_that_is_not_whole_is_refused(content):
+def test_truncated_or_corrupt_backup_is_refused(content):
     for size in range(0, len(content), 100):
         with pytest.raises(DamageError):
             unpack_backup(content[:size])

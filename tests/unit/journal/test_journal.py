@@ -1,9 +1,9 @@
-"""A journal on a disk that works."""
+"""The journal on a disk without faults."""
 
 from tests.unit.journal.disk import Owner
 
 
-def test_values_are_there_after_a_start():
+def test_values_are_recovered_after_a_restart():
     owner = Owner()
     owner.put(b"a", b"one")
     owner.put(b"b", b"two")
@@ -12,16 +12,16 @@ def test_values_are_there_after_a_start():
     owner.put(b"", b"")
     assert owner.journal.synced == 0
     owner.sync()
-    assert owner.journal.synced == owner.journal.mark == 5
+    assert owner.journal.synced == owner.journal.lsn == 5
     again = Owner(owner.disk)
     assert again.values == {b"a": b"one\0\0more", b"": b""}
-    assert (again.damage, again.journal.mark, again.journal.synced) == ("", 5, 5)
+    assert (again.damage, again.journal.lsn, again.journal.synced) == ("", 5, 5)
     again.put(b"c", b"three")
     again.sync()
     assert Owner(owner.disk).values == again.values
 
 
-def test_changes_of_one_moment_share_a_commit():
+def test_queued_changes_share_one_commit():
     owner = Owner()
     for number in range(100):
         owner.put(b"key %d" % number, b"value")
@@ -39,7 +39,7 @@ def test_nothing_is_written_when_nothing_changes():
     assert Owner(owner.disk).journal.take() is None
 
 
-def test_the_log_does_not_grow_with_the_number_of_changes():
+def test_compaction_bounds_the_size_of_the_log():
     owner = Owner()
     for number in range(50):
         owner.put(b"constant %d" % number, b"x" * 10_000)

@@ -1,4 +1,4 @@
-"""What a journal's files hold after a power cut, wherever that comes: all that was synced, in order."""
+"""After a power cut at any point, recovery finds a prefix of the changes that includes all synced ones."""
 
 import pytest
 from hypothesis import given, settings
@@ -13,7 +13,7 @@ from tests.unit.journal.disk import Disk, Owner
 
 @pytest.fixture(autouse=True)
 def small(monkeypatch):
-    """Segments, so that there are many in a short test."""
+    """Shrink the segments, so that a short test uses many."""
     for name, size in (("SEGMENT_BYTES_MIN", 8192), ("COPY_BYTES_MAX", 2000), ("KEY_BYTES_MAX", 64)):
         assert getattr(limits, name) > size
         monkeypatch.setattr(module, name, size)
@@ -23,8 +23,8 @@ def state(values):
     return {key: bytes(value) for key, value in values.items()}
 
 
-def test_torn_at_every_byte():
-    """Of three changes in two commits."""
+def test_commit_torn_at_any_byte_is_all_or_nothing():
+    """The torn commit holds two changes."""
     owner = Owner()
     owner.put(b"a", b"one")
     owner.sync()
@@ -43,7 +43,7 @@ def test_torn_at_every_byte():
         assert state(found.values) == (after if cut >= used else before)
 
 
-def test_a_change_of_any_byte_that_was_synced_is_seen():
+def test_corruption_of_any_synced_byte_is_detected():
     owner = Owner()
     for value in b"one", b"two" * 200:
         owner.put(b"a", value)
@@ -62,7 +62,7 @@ def test_a_change_of_any_byte_that_was_synced_is_seen():
     assert harmless < 3 * SECTOR
 
 
-def test_a_segment_that_is_missing_is_seen():
+def test_missing_segment_is_detected():
     owner = Owner()
     for number in range(200):
         owner.put(b"%d" % number, b"x" * 100)
@@ -94,53 +94,53 @@ ACTIONS = st.one_of(
 
 
 class Trial:
-    """Does what it is told, and knows what each change had led to."""
+    """Applies generated actions to a journal, and remembers the expected values after each change."""
 
     def __init__(self):
         self.owner = Owner()
         self.history = {0: {}}
         self.step = None
         self.ends = {0}
-        """Changes behind which a commit may end."""
+        """The LSNs at which a commit may end."""
 
     def act(self, what, key, amount):
         owner = self.owner
         if what in ("put", "patch", "delete"):
-            data = b"%d " % owner.journal.mark * (amount // 3 * (10 if key == b"large" else 1))
+            data = b"%d " % owner.journal.lsn * (amount // 3 * (10 if key == b"large" else 1))
             {
                 "put": lambda: owner.put(key, data),
                 "patch": lambda: owner.patch(key, amount, data[:50]),
                 "delete": lambda: owner.delete(key),
             }[what]()
-            self.history[owner.journal.mark] = state(owner.values)
+            self.history[owner.journal.lsn] = state(owner.values)
         elif what == "batch":
             owner.journal.end_batch()
-            self.ends.add(owner.journal.mark)
+            self.ends.add(owner.journal.lsn)
         elif what == "step":
             for _ in range(amount):
                 self.advance()
         elif what == "fail" and not isinstance(self.step, DropSegments | None):
-            if amount:  # nobody can know
+            if amount:  # a failed step may still have reached the disk
                 owner.disk.carry_out(self.step)
             owner.journal.done("no space")
             assert owner.journal.take() is None
             owner.journal.retry()
             self.step = None
         elif what in ("cut", "end"):
-            self.start_anew(what, amount)
+            self.restart(what, amount)
 
     def advance(self):
-        """One step begins, or ends."""
+        """Take the next step, or complete the one in flight."""
         if self.step is None:
             self.step = self.owner.journal.take()
-            self.ends.add(self.owner.journal.mark)
+            self.ends.add(self.owner.journal.lsn)
         else:
             self.owner.disk.carry_out(self.step)
             self.owner.journal.done()
             self.step = None
 
-    def start_anew(self, what, amount):
-        """The power is cut, or only the process ends."""
+    def restart(self, what, amount):
+        """Recover after a power cut ("cut") or a process exit ("end"), and check the result."""
         disk, synced = self.owner.disk, self.owner.journal.synced
         if isinstance(self.step, Commit):
             for sector in range(0, len(self.step.data), SECTOR):
@@ -150,31 +150,31 @@ class Trial:
         self.step = None
         self.owner = found = Owner(disk, salt=amount)
         assert found.damage == ""
-        assert found.journal.mark >= synced
-        assert found.journal.mark in self.ends
-        self.ends = {mark for mark in self.ends if mark <= found.journal.mark}
-        assert state(found.values) == self.history[found.journal.mark]
-        self.history = {mark: values for mark, values in self.history.items() if mark <= found.journal.mark}
+        assert found.journal.lsn >= synced
+        assert found.journal.lsn in self.ends
+        self.ends = {mark for mark in self.ends if mark <= found.journal.lsn}
+        assert state(found.values) == self.history[found.journal.lsn]
+        self.history = {mark: values for mark, values in self.history.items() if mark <= found.journal.lsn}
 
     def finish(self):
         for _ in range(200):
             self.advance()
-        assert self.owner.journal.synced == self.owner.journal.mark
+        assert self.owner.journal.synced == self.owner.journal.lsn
         assert len(self.owner.disk.files) <= 2
 
 
 @settings(deadline=None, max_examples=150)
 @given(st.lists(ACTIONS, max_size=60))
-def test_what_was_synced_is_there_whatever_happens(actions):
+def test_synced_changes_survive_any_sequence_of_faults(actions):
     trial = Trial()
     for action in actions:
         trial.act(*action)
     trial.finish()
-    trial.start_anew("cut", 0)
-    assert trial.owner.journal.mark == max(trial.history)
+    trial.restart("cut", 0)
+    assert trial.owner.journal.lsn == max(trial.history)
 
 
-def test_the_disk_of_these_tests_is_one():
+def test_in_memory_disk_performs_steps():
     disk = Disk()
     disk.carry_out(NewSegment(1, b"head", 10))
     disk.carry_out(Commit(1, 4, b"ab", b"c"))

@@ -1,9 +1,9 @@
 """The checkpoint service in simulated clusters."""
 
 from aisexec.sim.services.ckpt import agreement, durability, failover, merging, once, power, quorum, retention
-from aisexec.sim.services.ckpt.holdings import REFERENCES, hold, left_behind
 from aisexec.sim.services.ckpt.mutations import MUTATIONS
 from aisexec.sim.services.ckpt.program import CkptProgram
+from aisexec.sim.services.ckpt.snapshot import REFERENCES, hold, left_behind
 from aisexec.sim.services.ckpt.work import draw_work
 from aisexec.sim.services.simulated import SimulatedService
 
@@ -14,7 +14,7 @@ CKPT = SimulatedService(
     hold,
     left_behind,
     REFERENCES,
-    power.waits_in_the_end,
+    power.is_unavailable_at_end,
     checkers=(
         agreement.check,
         durability.check,

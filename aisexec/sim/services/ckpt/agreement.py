@@ -1,7 +1,7 @@
-"""A checkpoint is the same on all nodes: sections, bytes, attributes and references.
+"""Checks that a checkpoint has the same sections, data, attributes and open counts on all nodes.
 
-After each configuration, as soon as the services are in step, of nodes that have all of it; and of all nodes
-when everything is healed and the transfers had their time.
+Complete copies are compared after each synchronisation. All copies are compared at the end of a run, when the
+faults are healed and the transfers have had time to finish.
 """
 
 from __future__ import annotations
@@ -9,27 +9,27 @@ from __future__ import annotations
 from aisexec.sim.checkers.index import name
 from aisexec.sim.checkers.stays import together
 from aisexec.sim.cluster.history import Held, History, Violation
-from aisexec.sim.services.ckpt.holdings import CheckpointHeld
+from aisexec.sim.services.ckpt.snapshot import CheckpointSnapshot
 
 PROPERTY = "checkpoint agreement"
 
 
 def check(history: History) -> None:
-    """All that nodes held at the same place in the order of messages."""
+    """Compare the snapshots that nodes took at the same point in the total order."""
     if history.corrupted:
         return
     for records in together(history, "ckpt"):
         first = records[0]
         for record in records:
             if record.moment != "in step":
-                _check_whole(record)
+                _check_complete(record)
             if record.content.checkpoints.keys() != first.content.checkpoints.keys():
                 raise _differ(first, record, "which checkpoints there are")
         for ident in first.content.checkpoints:
             _compare(records, ident)
 
 
-def _check_whole(record: Held) -> None:
+def _check_complete(record: Held) -> None:
     for held in record.content.checkpoints.values():
         if not held.whole:
             what = f"{name(record.life)} still lacks part of {held.name!r} at {record.at:.6f}"
@@ -37,14 +37,14 @@ def _check_whole(record: Held) -> None:
 
 
 def _compare(records: list[Held], ident: tuple[int, int]) -> None:
-    """Heads of all nodes, and sections of those that have them."""
+    """Compare one checkpoint's metadata on all nodes, and its sections on the nodes with a complete copy."""
     first = records[0]
     head = _head(first.content.checkpoints[ident])
     whole: Held | None = None
     for record in records:
-        held: CheckpointHeld = record.content.checkpoints[ident]
+        held: CheckpointSnapshot = record.content.checkpoints[ident]
         if _head(held) != head:
-            raise _differ(first, record, f"what {held.name!r} is: {head} and {_head(held)}")
+            raise _differ(first, record, f"the metadata of {held.name!r}: {head} and {_head(held)}")
         if not held.whole:
             continue
         whole = whole or record
@@ -55,7 +55,7 @@ def _compare(records: list[Held], ident: tuple[int, int]) -> None:
             raise _differ(whole, record, what)
 
 
-def _head(held: CheckpointHeld) -> tuple[object, ...]:
+def _head(held: CheckpointSnapshot) -> tuple[object, ...]:
     return held.name, held.unlinked, held.attributes, held.opens
 
 

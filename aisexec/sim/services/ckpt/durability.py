@@ -1,7 +1,7 @@
-"""What a call has written is there when it has come back, until somebody else writes, deletes or lets it end.
+"""Checks that an acknowledged write stays until it is overwritten or deleted, or its section expires.
 
-At the node of the caller, in later reads of the same program and in what the node takes along from the ring;
-that others have the same, and what happens when rings merge, is for other checkers.
+The check covers the writer's later reads, and the state of the writer's node when it leaves the ring. Other
+checkers cover the other nodes and merges.
 """
 
 from __future__ import annotations
@@ -9,17 +9,17 @@ from __future__ import annotations
 from aisexec.sim.checkers.calls import programs
 from aisexec.sim.checkers.stays import Stay, stays
 from aisexec.sim.cluster.history import History, Violation
-from aisexec.sim.services.ckpt.holdings import CheckpointHeld
+from aisexec.sim.services.ckpt.snapshot import CheckpointSnapshot
 from aisexec.sim.services.ckpt.writes import Write, Writes
 
 PROPERTY = "checkpoint durability"
 
 Latest = dict[tuple[int, int, bytes], Write]
-"""By program, its number for the checkpoint, and section."""
+"""The last write for each combination of pid, handle number and section id."""
 
 
 def check(history: History) -> None:
-    """All calls that came back with OK."""
+    """Check all writes that returned OK."""
     if history.corrupted or not programs(history, "ckpt"):
         return
     writes = Writes(history)
@@ -44,10 +44,10 @@ def _check_end(stay: Stay, latest: Latest, writes: Writes) -> None:
     for (pid, number, key), write in latest.items():
         ident = end.content.handles.get((pid, number))
         if ident is None:
-            continue  # closed since
-        held: CheckpointHeld | None = end.content.checkpoints.get(ident)
+            continue  # the client has closed the checkpoint
+        held: CheckpointSnapshot | None = end.content.checkpoints.get(ident)
         if held is None:
-            raise Violation(PROPERTY, f"{write.program} has {write.name!r} open, which is not there", (end,))
+            raise Violation(PROPERTY, f"{write.program} has the missing {write.name!r} open", (end,))
         section = held.sections.get(key)
         data = None if section is None else section.data
         if held.whole and (why := writes.lost(write, data, end.at)):

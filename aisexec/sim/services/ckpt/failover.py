@@ -1,4 +1,6 @@
-"""What a node had answered for when it failed is with those who go on, if the guarantee is `safe`."""
+"""Checks that with ckpt.guarantee `safe`, the surviving nodes have every write that a failed node
+acknowledged.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +9,7 @@ from aisexec.sim.checkers.calls import held, programs
 from aisexec.sim.checkers.index import index, name
 from aisexec.sim.checkers.stays import Stay, stays
 from aisexec.sim.cluster.history import Held, History, Violation
-from aisexec.sim.services.ckpt.holdings import CheckpointHeld
+from aisexec.sim.services.ckpt.snapshot import CheckpointSnapshot
 from aisexec.sim.services.ckpt.writes import Write, Writes
 
 PROPERTY = "checkpoint failover"
@@ -17,12 +19,12 @@ SAFE = text("safe")
 
 
 def guarantee(seed: int) -> dict[str, Value]:
-    """In every other pair of runs."""
+    """Return the configuration keys of a run: half of all seeds use the guarantee `safe`."""
     return {GUARANTEE: SAFE if seed % 4 < 2 else text("agreed")}
 
 
 def check(history: History) -> None:
-    """Of each node that ended, its last ring."""
+    """Check the last ring of each node that failed."""
     if history.corrupted or history.keys.get(GUARANTEE) != SAFE or not programs(history, "ckpt"):
         return
     writes = Writes(history)
@@ -40,7 +42,8 @@ def check(history: History) -> None:
 
 
 def _is_open(write: Write) -> bool:
-    """The program had the checkpoint open until its node ended: so it cannot be another of that name."""
+    """Return True if the writer kept the checkpoint open until its node failed, which rules out a namesake.
+    """
     program = write.program
     closed = any(
         call.request == "ckpt.close" and call.about[0] == write.call.about[0]
@@ -50,13 +53,13 @@ def _is_open(write: Write) -> bool:
 
 
 def _survivors(history: History, stay: Stay, left: list[Held]) -> list[Held]:
-    """What those had who went on from the same ring, just before they did."""
+    """Return the snapshots that the survivors of the failed node's last ring took when they left it."""
     indexed = index(history)
     if stay.ring is None:
         return []
     passages = indexed.rings[stay.ring]
     if any(p.life == stay.life and p.transitional is not None for p in passages):
-        return []  # some of them were lost to it before its end
+        return []  # the node was partitioned from some members before it failed
     lives = {passage.life for passage in passages if passage.follower is not None}
     return [record for record in left if record.life in lives and record.ring == stay.begin.ring]
 
@@ -69,12 +72,12 @@ def _check(stay: Stay, record: Held, latest: dict[tuple[str, bytes], Write], wri
         section = one.sections.get(write.key)
         why = writes.lost(write, None if section is None else section.data, record.at)
         if why:
-            what = f"{name(stay.life)} has ended, and {name(record.life)} goes on: {why}"
+            what = f"{name(stay.life)} has failed, and {name(record.life)} survives: {why}"
             raise Violation(PROPERTY, what, (write.call.called, record))
 
 
-def _find(record: Held, checkpoint: str, nodeid: int) -> CheckpointHeld | None:
-    """The one of that name that programs of the node have open, if it is clear which."""
+def _find(record: Held, checkpoint: str, nodeid: int) -> CheckpointSnapshot | None:
+    """Return the checkpoint of this name that the node has open, or None unless there is exactly one."""
     found = [
         one for one in record.content.checkpoints.values() if one.name == checkpoint and nodeid in one.opens
     ]

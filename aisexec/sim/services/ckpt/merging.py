@@ -1,8 +1,8 @@
-"""When nodes meet, each checkpoint becomes what one of them had, and never what was replaced before.
+"""Checks that a merge keeps a version that some member had, and never one that was already superseded.
 
-Where both sides have changed it while they were apart, one of them is lost; which one is documented, and that
-it is the same everywhere is for another checker.  If all who had the newest version are gone before others
-have got it, what those had before is good again.
+If several partitions have changed a checkpoint, all versions but one are lost; another checker verifies that
+all nodes keep the same one. If all nodes with the newest version fail before it is transferred, the older
+copies become valid again.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from aisexec.sim.checkers.calls import programs
 from aisexec.sim.checkers.index import Passage, Ring, index, name
 from aisexec.sim.checkers.stays import stays
 from aisexec.sim.cluster.history import Held, History, Life, Violation
-from aisexec.sim.services.ckpt.holdings import CheckpointHeld
+from aisexec.sim.services.ckpt.snapshot import CheckpointSnapshot
 
 PROPERTY = "checkpoint merging"
 
@@ -32,29 +32,29 @@ class Change(NamedTuple):
     begin: float
     end: float
     ring: Ring | None
-    """That its node was in, in the end."""
+    """The ring that the caller's node was in when the call ended."""
 
 
 def check(history: History) -> None:
-    """Ring by ring."""
+    """Check the merge of each ring."""
     if history.corrupted or not programs(history, "ckpt"):
         return
     before = _brought(history)
-    judge = _Judge(history, before)
+    checker = _MergeChecker(history, before)
     for stay in stays(history, "ckpt"):
         brought = before.get(stay.ring, [])
         for ident, held in stay.begin.content.checkpoints.items():
-            if held.whole and not held.durable:  # what was there before a power cut is for another checker
-                judge.check(stay.begin, ident, held, brought)
+            if held.whole and not held.durable:  # the checker in power.py covers durable checkpoints
+                checker.check(stay.begin, ident, held, brought)
         _check_names(stay.begin, brought)
 
 
 def _check_names(now: Held, brought: list[Held]) -> None:
-    """What nobody has deleted stays, unless another one has its name."""
+    """Check that a checkpoint which was not deleted survives the merge, or that a namesake does."""
     names = {one.name for one in now.content.checkpoints.values() if not one.unlinked}
     deleted = set().union(*(record.content.deleted for record in brought))
     all_of = [(by, ident, one) for by in brought for ident, one in by.content.checkpoints.items()]
-    # The one that was kept has ended at once, as nobody has it open.
+    # The winner of a name may have been deleted at once, because no client had it open.
     names |= {one.name for _, ident, one in all_of if ident in now.content.deleted - deleted}
     deleted |= {ident for _, ident, one in all_of if one.unlinked or one.durable}
     for record, ident, one in all_of:
@@ -62,14 +62,14 @@ def _check_names(now: Held, brought: list[Held]) -> None:
         if one.whole and lasts and one.name not in names:
             raise Violation(
                 PROPERTY,
-                f"{name(now.life)} has no {one.name!r} at {now.at:.6f}, which {name(record.life)} has"
-                " brought, and nobody has deleted",
+                f"{name(now.life)} has no {one.name!r} at {now.at:.6f}, although {name(record.life)} had it"
+                " before the merge and it was not deleted",
                 (now, record),
             )
 
 
 def _brought(history: History) -> dict[Ring | None, list[Held]]:
-    """By ring, what each life had when it came to it."""
+    """Return, for each ring, the snapshots that its members took just before they joined it."""
     found: dict[Ring | None, list[Held]] = {}
     passages = {
         (life, passage.ring.id): passage
@@ -85,19 +85,19 @@ def _brought(history: History) -> dict[Ring | None, list[Held]]:
     return found
 
 
-class _Judge:
+class _MergeChecker:
     def __init__(self, history: History, brought: dict[Ring | None, list[Held]]) -> None:
         self._passages = index(history).passages
         self._choices: dict[Ident, set[Ring | None]] = {}
-        """Rings whose members came with different versions of a checkpoint."""
+        """For each checkpoint, the rings whose members joined with different versions of it."""
         for ring, records in brought.items():
-            versions: dict[Ident, CheckpointHeld] = {}
+            versions: dict[Ident, CheckpointSnapshot] = {}
             for one in records:
                 for ident, held in one.content.checkpoints.items():
                     if held.whole and _state(versions.setdefault(ident, held)) != _state(held):
                         self._choices.setdefault(ident, set()).add(ring)
         self._changes = list(self._find_changes(history))
-        self._had: dict[tuple[Life, Ident], list[tuple[float, CheckpointHeld]]] = {}
+        self._had: dict[tuple[Life, Ident], list[tuple[float, CheckpointSnapshot]]] = {}
         for record in index(history).for_services:
             if isinstance(record, Held) and record.service == "ckpt":
                 for ident, held in record.content.checkpoints.items():
@@ -115,22 +115,22 @@ class _Judge:
     def _passage(self, life: Life, at: float) -> Passage:
         return next(p for p in reversed(self._passages[life]) if p.at <= at)
 
-    def check(self, now: Held, ident: Ident, held: CheckpointHeld, brought: list[Held]) -> None:
-        """What a node has of one checkpoint after a synchronisation."""
+    def check(self, now: Held, ident: Ident, held: CheckpointSnapshot, brought: list[Held]) -> None:
+        """Check one node's copy of one checkpoint after a synchronisation."""
         others = [
             (record, other)
             for record in brought
             if (other := record.content.checkpoints.get(ident)) is not None and other.whole
         ]
         fetching = (record for record in brought if _fetches(record, held.name))
-        kept = (held, held._replace(unlinked=False))  # another side may have unlinked it
+        kept = (held, held._replace(unlinked=False))  # another partition may have unlinked it
         if any(self._had_before(record, ident, one) for record in fetching for one in kept):
             return
         if all(other.sections != held.sections for _, other in others):
             raise Violation(
                 PROPERTY,
                 f"{name(now.life)} has {held.name!r} at {now.at:.6f} with sections"
-                f" {_brief(held)}; it was brought as {[_brief(other) for _, other in others]}",
+                f" {_brief(held)}; before the merge it had {[_brief(other) for _, other in others]}",
                 (now, *(record for record, _ in others)),
             )
         for record, other in others:
@@ -144,29 +144,29 @@ class _Judge:
                 )
 
     def _replaced(
-        self, record: Held, ident: Ident, other: CheckpointHeld, held: CheckpointHeld
+        self, record: Held, ident: Ident, other: CheckpointSnapshot, held: CheckpointSnapshot
     ) -> float | None:
-        """When the node that has now `other` had `held` before; None: never."""
+        """Return when the node that now has `other` had the version `held`, or None if it never did."""
         if _state(other) == _state(held) or any(
             section.expiration != FOREVER and key not in held.sections
             for key, section in other.sections.items()
         ):
-            return None  # a section may have ended elsewhere
+            return None  # a section may have expired in another partition
         return self._had_before(record, ident, held)
 
-    def _had_before(self, record: Held, ident: Ident, held: CheckpointHeld) -> float | None:
-        """When the node of the record had a checkpoint like `held` before; None: never."""
+    def _had_before(self, record: Held, ident: Ident, held: CheckpointSnapshot) -> float | None:
+        """Return when the record's node had the same state as `held`, or None if it never did."""
         had = self._had.get((record.life, ident), [])
         return next((at for at, one in had if at < record.at and _state(one) == _state(held)), None)
 
     def _changed_elsewhere(self, record: Held, ident: Ident, checkpoint: str, since: float) -> bool:
-        """Has anybody called for a change of it since then, in a ring that this node has not been in?
+        """Return True if the checkpoint may have changed, after `since`, in a ring without this node.
 
-        Or have others chosen between versions of it?  Their choice is a version of its own.
+        A merge that chooses between versions counts as a change, because it creates a new version.
         """
         passages = self._passages[record.life]
         own = {passage.ring for passage in passages}
-        # Others may have left that ring long before this node did.
+        # Other nodes may have left that ring long before this node did.
         since = max((one.at for one in passages if one.at < since), default=since)
         return bool(self._choices.get(ident, set()) - own) or any(
             change.name == checkpoint and change.end >= since and change.begin <= record.at
@@ -176,13 +176,14 @@ class _Judge:
 
 
 def _fetches(record: Held, checkpoint: str) -> bool:
-    """Then it keeps what it had by that name, also another checkpoint."""
+    """Return True if the node is fetching a checkpoint of this name, and so keeps its old copy as a fallback.
+    """
     return any(one.name == checkpoint and not one.whole for one in record.content.checkpoints.values())
 
 
-def _state(held: CheckpointHeld) -> tuple[object, ...]:
+def _state(held: CheckpointSnapshot) -> tuple[object, ...]:
     return held.sections, held.attributes, held.unlinked
 
 
-def _brief(held: CheckpointHeld) -> dict[str, bytes]:
+def _brief(held: CheckpointSnapshot) -> dict[str, bytes]:
     return {key.decode(): (section.data or b"")[:14] for key, section in held.sections.items()}

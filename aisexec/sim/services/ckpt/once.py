@@ -1,8 +1,8 @@
-"""A change happens once or, if the call was refused, not at all.
+"""Checks that a change is applied at most once, and never if its call failed.
 
-All data of a run differs, so it tells which call it came with: it is in one section, and in none if the
-answer was an error.  Nobody reads that either.  A durable checkpoint may have it for a while where nobody can
-read it: until it is known which changes of a ring that broke are there for good.
+The data of every write in a run is unique, so it identifies its call. It must appear in at most one section.
+If the call failed, it must appear in no section and no read. A durable checkpoint may hold such data while it
+is unreadable, until the nodes have decided which changes of a broken ring survive.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ PROPERTY = "checkpoint changes once"
 _SERIALS = re.compile(rb"message (\d+) ")
 
 _MESSAGE_AT = {"ckpt.create": 3, "ckpt.overwrite": 3, "ckpt.write": 4}
-"""Where calls say what they write."""
+"""For each kind of call, the index of the written message in `Call.about`."""
 
 
 def check(history: History) -> None:
-    """All that nodes ever held."""
+    """Check all snapshots and all reads."""
     using = programs(history, "ckpt")
     if history.corrupted or not using:
         return
@@ -38,12 +38,12 @@ def check(history: History) -> None:
         for call in program.calls.values():
             if call.request == "ckpt.read" and call.answer is not None and call.done:
                 for number in _numbers(call.answer.result[0]) & refused.keys():
-                    what = f"{program} reads at {call.until:.6f} what was refused"
+                    what = f"{program} reads its data at {call.until:.6f}"
                     raise _violation(number, refused[number], what, call.called)
 
 
 def _numbers(data: bytes | None) -> set[int]:
-    """Of the messages that are in it."""
+    """Return the numbers of the messages that the data contains."""
     return {int(found) for found in _SERIALS.findall(data or b"")}
 
 

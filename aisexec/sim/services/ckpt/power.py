@@ -1,6 +1,6 @@
-"""What was answered about a durable checkpoint is there whenever nodes go on with durable state.
+"""Checks that a node with writable durable state has every acknowledged write to a durable checkpoint.
 
-So no two parts of a cluster go on from different states: one of them would lack what the other has answered.
+Two partitions thus cannot resume from different states: one would lack the other's acknowledged writes.
 """
 
 from __future__ import annotations
@@ -10,23 +10,23 @@ from collections.abc import Iterator
 from aisexec.sim.checkers.calls import held, held_since, programs
 from aisexec.sim.checkers.index import name
 from aisexec.sim.cluster.history import Held, History, Started, Violation
-from aisexec.sim.services.ckpt.holdings import CheckpointHeld
+from aisexec.sim.services.ckpt.snapshot import CheckpointSnapshot
 from aisexec.sim.services.ckpt.writes import Write, Writes
 
 PROPERTY = "durable checkpoints"
 
 CHANGES = frozenset({"ckpt.unlink", "ckpt.delete", "ckpt.expire", "ckpt.retain"})
-"""Calls after which something may rightly be gone."""
+"""The calls that can legitimately remove data. A run with any of them is not checked."""
 
 
-def waits_in_the_end(history: History) -> bool:
-    """Nodes do not go on with durable state, as a newer one may be where nobody is heard from."""
+def is_unavailable_at_end(history: History) -> bool:
+    """Return True if durable state is still unavailable on some node at the end of the run."""
     ends = held(history, "ckpt", "end")
     return bool(history.keys.get("ckpt.durable")) and any(not one.content.goes_on for one in ends)
 
 
 def check(history: History) -> None:
-    """Whenever a node came in step, and in the end."""
+    """Check the snapshots taken after each synchronisation and at the end."""
     using = programs(history, "ckpt")
     if history.corrupted or not history.keys.get("ckpt.durable") or not using:
         return
@@ -34,7 +34,7 @@ def check(history: History) -> None:
         return
     nodes = {record.life[0] for record in history.records if isinstance(record, Started)}
     if history.disks_lost and history.disks_lost >= nodes:
-        return  # nobody can know any more that there was something
+        return  # all disks were lost, so no node can know of the earlier state
     writes = Writes(history)
     answered = sorted(writes.by_call.values(), key=lambda write: write.call.until)
     for record, since in held_since(history, "ckpt"):
@@ -53,13 +53,13 @@ def _check(record: Held, since: float, answered: list[Write], writes: Writes) ->
         section = None if one is None else one.sections.get(write.key)
         why = writes.lost(write, None if section is None else section.data, record.at)
         if why:
-            raise Violation(PROPERTY, f"{name(record.life)} goes on: {why}", (write.call.called, record))
+            raise Violation(PROPERTY, f"{name(record.life)} resumed: {why}", (write.call.called, record))
 
 
 def _sections(
-    latest: dict[tuple[str, bytes], Write], durable: dict[str, CheckpointHeld]
+    latest: dict[tuple[str, bytes], Write], durable: dict[str, CheckpointSnapshot]
 ) -> Iterator[Write]:
-    """Those that the node has, or should have."""
+    """Yield the writes that the node must have, which excludes checkpoints that it is still fetching."""
     for write in latest.values():
         one = durable.get(write.name)
         if one is None or one.whole:

@@ -1,4 +1,4 @@
-"""A program that uses the checkpoint service: one checkpoint at a time, all of whose sections are small."""
+"""A simulated client of the checkpoint service. It has at most one checkpoint open at a time."""
 
 from __future__ import annotations
 
@@ -14,39 +14,44 @@ from aisexec_ipc.layouts.ckpt import CkptCreationFlag, CkptOpenFlag, CkptRequest
 from aisexec_ipc.layouts.sa import TIME_END, pack_name
 
 SECTION_SIZE = 65_536
-"""Bytes of the longest section."""
+"""Maximum size of a section in bytes."""
 
 SECTIONS = 32
-"""Sections of a checkpoint."""
+"""Maximum number of sections of a checkpoint."""
 
 GENERATED = "-"
-"""In a plan: a section whose id the service makes up."""
+"""In a plan, the section id that asks the service to generate one."""
 
 FOREVER = "end"
-"""In a plan: a time that never comes."""
+"""In a plan, the time that means "never"."""
 
 
 class CkptProgram(Caller):
-    """Calls are about the program's number for the open checkpoint and its name, and then
+    """A checkpoint client that is driven by the `ckpt.*` steps of a plan.
 
-    open: the retention duration; retain: the same; create: section id, message, expiration;
-    write: section id, offset, message; overwrite: section id, message; read, delete: section id;
-    expire: section id, expiration.  unlink is about the name alone.
+    A call's `about` holds the handle number and the checkpoint's name, followed by:
 
-    Durations and wall times are nanoseconds.  create has the section's id for a result, read what it read.
+    * open, retain: the retention duration
+    * create: section id, message, expiration time
+    * write: section id, offset, message
+    * overwrite: section id, message
+    * read, delete: section id
+    * expire: section id, expiration time
+
+    For unlink it holds only the name. Durations and times are in nanoseconds.
     """
 
     service: ClassVar[str] = ckpt.SERVICE_NAME
     verbs: ClassVar[Mapping[str, str]] = {
-        "open": "NODE PID NAME TIME: a checkpoint, retained for TIME seconds after the last close, or `end`",
+        "open": "NODE PID NAME TIME: open a checkpoint with a retention of TIME seconds, or `end` (forever)",
         "close": "NODE PID",
         "unlink": "NODE PID NAME",
-        "retain": "NODE PID TIME: another retention duration",
-        "create": "NODE PID SECTION SIZE TIME: for TIME seconds, or to the `end`; `-` for SECTION: any id",
+        "retain": "NODE PID TIME: set the retention duration",
+        "create": "NODE PID SECTION SIZE TIME: lasts TIME seconds, or `end`; SECTION `-` generates an id",
         "delete": "NODE PID SECTION",
-        "expire": "NODE PID SECTION TIME: another expiration time",
-        "write": "NODE PID SECTION OFFSET COUNT SIZE: COUNT times SIZE bytes at one place",
-        "overwrite": "NODE PID SECTION COUNT SIZE: COUNT times the whole section",
+        "expire": "NODE PID SECTION TIME: set the expiration time",
+        "write": "NODE PID SECTION OFFSET COUNT SIZE: write SIZE bytes at OFFSET, COUNT times",
+        "overwrite": "NODE PID SECTION COUNT SIZE: replace the section with SIZE bytes, COUNT times",
         "read": "NODE PID SECTION",
     }
 
@@ -54,14 +59,14 @@ class CkptProgram(Caller):
         super().__init__(recorder, life, client, pid)
         self._number = 0
         self._name = ""
-        """Of the checkpoint that will be open when all that is to do is done."""
+        """The name of the checkpoint that will be open once all queued calls have completed."""
         self._refused = 0
-        """Number of the last checkpoint that could not be opened."""
+        """The handle number of the last open that failed."""
 
-    # What the plan wants of it.
+    # Plan verbs.
 
     def want_open(self, name: str, retention: str) -> None:
-        """For everything, created if it is not there."""
+        """Open a checkpoint for reading and writing, and create it if necessary."""
         if self._name:
             return
         self._number += 1
@@ -85,42 +90,42 @@ class CkptProgram(Caller):
         self._with("open", request, duration)
 
     def want_close(self) -> None:
-        """The checkpoint, not the connection."""
+        """Close the checkpoint but keep the connection."""
         if self._name:
             layout = ckpt.CKPT_CHECKPOINT_REQUEST
             self._with("close", pack(layout, CkptRequest.CHECKPOINT_CLOSE, layout.size, self._number))
             self._name = ""
 
     def want_unlink(self, name: str) -> None:
-        """Whether or not it has it open."""
+        """Unlink a checkpoint, whether or not this client has it open."""
         layout = ckpt.CKPT_UNLINK_REQUEST
         request = pack(layout, CkptRequest.CHECKPOINT_UNLINK, layout.size, pack_name(name.encode()))
         self.call("unlink", request, name)
 
     def want_retain(self, time: str) -> None:
-        """After the last close."""
+        """Set the retention duration of the open checkpoint."""
         layout, duration = ckpt.CKPT_RETENTION_REQUEST, _nanoseconds(time)
         request = pack(layout, CkptRequest.RETENTION_DURATION_SET, layout.size, duration, self._number)
         self._with("retain", request, duration)
 
     def want_create(self, section: str, size: str, time: str) -> None:
-        """A section that lasts for `time` from now on."""
+        """Create a section that expires `time` seconds from now."""
         key = b"" if section == GENERATED else section.encode()
         data, expiration = self.recorder.new_message(int(size)), self._expiration(time)
         request = self._creation(key, data, expiration)
         self._with("create", request, key, self.recorder.intern(data), expiration)
 
     def note(self, key: bytes, data: bytes) -> None:
-        """A section of which checkers of checkpoints know nothing."""
+        """Create a section that the checkpoint checkers ignore."""
         self._with("note", self._creation(key, data, TIME_END), key)
 
     def _creation(self, key: bytes, data: bytes, expiration: int) -> bytes:
         layout = ckpt.CKPT_SECTION_CREATE_REQUEST
-        whole = layout.size + len(key) + len(data)
+        total = layout.size + len(key) + len(data)
         head = pack(
             layout,
             CkptRequest.SECTION_CREATE,
-            whole,
+            total,
             expiration,
             len(data),
             self._number,
@@ -130,11 +135,11 @@ class CkptProgram(Caller):
         return head + key + data
 
     def want_delete(self, section: str) -> None:
-        """A section."""
+        """Delete a section."""
         self._section("delete", CkptRequest.SECTION_DELETE, section, 0)
 
     def want_expire(self, section: str, time: str) -> None:
-        """It is to last for `time` from now on."""
+        """Make a section expire `time` seconds from now."""
         expiration = self._expiration(time)
         self._section("expire", CkptRequest.EXPIRATION_TIME_SET, section, expiration, expiration)
 
@@ -145,7 +150,7 @@ class CkptProgram(Caller):
         self._with(what, head + key, key, *about)
 
     def want_write(self, section: str, offset: str, count: str, size: str) -> None:
-        """At one place, again and again."""
+        """Write `count` times at the same offset of a section."""
         key, at = section.encode(), int(offset)
         for _ in range(int(count)):
             data = self.recorder.new_message(int(size))
@@ -154,25 +159,25 @@ class CkptProgram(Caller):
             self._with("write", request, key, at, self.recorder.intern(data))
 
     def want_overwrite(self, section: str, count: str, size: str) -> None:
-        """All of a section, again and again."""
+        """Overwrite a section `count` times."""
         layout, key = ckpt.CKPT_OVERWRITE_REQUEST, section.encode()
         for _ in range(int(count)):
             data = self.recorder.new_message(int(size))
-            whole = layout.size + len(key) + len(data)
-            head = pack(layout, CkptRequest.OVERWRITE, whole, len(data), self._number, len(key), len(data))
+            total = layout.size + len(key) + len(data)
+            head = pack(layout, CkptRequest.OVERWRITE, total, len(data), self._number, len(key), len(data))
             self._with("overwrite", head + key + data, key, self.recorder.intern(data))
 
     def want_read(self, section: str) -> None:
-        """All of a section."""
+        """Read a whole section."""
         self.look_up(section.encode(), "read")
 
     def look_up(self, key: bytes, what: str = "look up") -> None:
-        """All of a section, or of a note."""
+        """Read a whole section. By default the checkpoint checkers ignore the call."""
         vector = Vector(key, 0, SECTION_SIZE, SECTION_SIZE)
         self._with(what, b"".join(ckpt.pack_vectors(CkptRequest.READ, self._number, [vector])), key)
 
     def _with(self, what: str, request: bytes, *about: Any) -> None:
-        """A call with the open checkpoint."""
+        """Queue a call on the open checkpoint, if there is one."""
         if self._name:
             self.call(what, request, self._number, self._name, *about)
 
@@ -181,14 +186,14 @@ class CkptProgram(Caller):
             return TIME_END
         return self.recorder.wall_time(self.life[0]) + _nanoseconds(time)
 
-    # Between it and the executive.
+    # Communication with the daemon.
 
     def ready(self, pending: Pending) -> Pending | None:
-        """Nothing can be done with what could not be opened."""
+        """Drop a call on a checkpoint whose open has failed."""
         return None if pending.about.about[0] == self._refused else pending
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
-        """A call has come back."""
+        """Record an answer, and remember a failed open."""
         super().answered(pending, error, answer)
         if pending.what == "open" and error != CsError.OK:
             self._refused = pending.about.about[0]
@@ -196,7 +201,7 @@ class CkptProgram(Caller):
                 self._name = ""
 
     def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
-        """See the class."""
+        """Return the section id for a create, and the data for a read."""
         if error == CsError.OK and pending.what == "create":
             return (answer[ckpt.CKPT_SECTION_CREATE_RESPONSE.size :],)
         if error == CsError.OK and pending.what in ("read", "look up"):

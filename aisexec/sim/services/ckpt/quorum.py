@@ -1,7 +1,7 @@
-"""What was done under quorum stays, however nodes part and meet, if the guarantee is `safe`.
+"""Checks that with ckpt.guarantee `safe`, a write acknowledged under quorum survives partitions and merges.
 
-All who were in the ring know it, and all who meet one of them later.  What others write replaces nothing.
-It may be forgotten only when a ring has quorum in which nobody knows it: those who did have failed.
+All members of its ring have the write, and so does every node that later merges with one of them. Writes in
+other partitions do not replace it. It may be lost only if a ring gains quorum without any node that has it.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ PROPERTY = "checkpoint quorum"
 
 
 @dataclass(slots=True)
-class _Meeting:
-    """The nodes that came in step in one ring."""
+class _SyncedRing:
+    """A ring and the nodes that completed its synchronisation."""
 
     ring: Ring
     stays: list[Stay]
     passages: list[Passage]
-    """Also of those that did not."""
+    """The passages of all members, including those that did not complete the synchronisation."""
 
     @property
     def quorate(self) -> bool:
@@ -34,27 +34,27 @@ class _Meeting:
 
 
 def check(history: History) -> None:
-    """Each program's last write to a section in each ring."""
+    """Check each client's last write to each section in each quorate ring."""
     if history.corrupted or not history.one_quorum:
         return
     if history.keys.get(GUARANTEE) != SAFE or not programs(history, "ckpt"):
         return
     writes = Writes(history)
-    meetings = _meetings(history)
-    for place, meeting in enumerate(meetings):
-        if meeting.quorate:
-            for stay in meeting.stays:
+    rings = _synced_rings(history)
+    for place, ring in enumerate(rings):
+        if ring.quorate:
+            for stay in ring.stays:
                 for write in _acknowledged(stay, writes):
-                    _follow(write, stay, meeting, meetings[place + 1 :], writes)
+                    _follow(write, stay, ring, rings[place + 1 :], writes)
 
 
-def _meetings(history: History) -> list[_Meeting]:
-    """In order of time."""
-    found: dict[Ring, _Meeting] = {}
+def _synced_rings(history: History) -> list[_SyncedRing]:
+    """Return the synchronised rings in chronological order."""
+    found: dict[Ring, _SyncedRing] = {}
     for stay in stays(history, "ckpt"):
         if stay.ring is not None:
             passages = index(history).rings[stay.ring]
-            found.setdefault(stay.ring, _Meeting(stay.ring, [], passages)).stays.append(stay)
+            found.setdefault(stay.ring, _SyncedRing(stay.ring, [], passages)).stays.append(stay)
     return list(found.values())
 
 
@@ -67,30 +67,30 @@ def _acknowledged(stay: Stay, writes: Writes) -> Iterator[Write]:
     yield from latest.values()
 
 
-def _follow(write: Write, stay: Stay, meeting: _Meeting, later: list[_Meeting], writes: Writes) -> None:
-    """Through all rings that come, until it may be forgotten."""
-    knowing = {one.life for one in meeting.stays if _has_all(one, write)}
-    since = {passage.life: write.call.called.at for passage in meeting.passages}
-    for one in meeting.stays:
+def _follow(write: Write, stay: Stay, ring: _SyncedRing, later: list[_SyncedRing], writes: Writes) -> None:
+    """Check a write in all later rings, until one has quorum without any node that has the write."""
+    knowing = {one.life for one in ring.stays if _has_all(one, write)}
+    since = {passage.life: write.call.called.at for passage in ring.passages}
+    for one in ring.stays:
         _check_member(one, stay, write, writes)
-    _judge(write, stay.end, [], since, writes)
-    for next_meeting in later:
-        members = {one.life for one in next_meeting.stays}
+    _check_write(write, stay.end, [], since, writes)
+    for next_ring in later:
+        members = {one.life for one in next_ring.stays}
         if not members & knowing:
-            if next_meeting.quorate:
+            if next_ring.quorate:
                 return
             continue
-        for passage in next_meeting.passages:
+        for passage in next_ring.passages:
             since.setdefault(passage.life, passage.at)
-        knowing |= {one.life for one in next_meeting.stays if _has_all(one, write)}
-        for one in next_meeting.stays:
+        knowing |= {one.life for one in next_ring.stays if _has_all(one, write)}
+        for one in next_ring.stays:
             if one.life == stay.life:
-                _judge(write, one.begin, [other.begin for other in next_meeting.stays], since, writes)
-                _judge(write, one.end, [], since, writes)
+                _check_write(write, one.begin, [other.begin for other in next_ring.stays], since, writes)
+                _check_write(write, one.end, [], since, writes)
 
 
 def _check_member(one: Stay, own: Stay, write: Write, writes: Writes) -> None:
-    """Nobody leaves the ring without a safe change that was answered in it."""
+    """Check that a member has a write that was acknowledged in its ring when it leaves that ring."""
     if one.end is None or own.end is None:
         return
     ident = own.end.content.handles.get((write.program.connected.pid, write.call.about[0]))
@@ -104,18 +104,18 @@ def _check_member(one: Stay, own: Stay, write: Write, writes: Writes) -> None:
 
 
 def _has_all(stay: Stay, write: Write) -> bool:
-    """When it left the ring, it had got all checkpoints of that name."""
+    """Return True if the node left the ring with complete copies of all checkpoints of the write's name."""
     if stay.end is None:
         return False
     return all(one.whole for one in stay.end.content.checkpoints.values() if one.name == write.name)
 
 
-def _judge(
+def _check_write(
     write: Write, record: Held | None, others: list[Held], since: dict[Life, float], writes: Writes
 ) -> None:
-    """Has the program's node what it wrote, as long as it has the checkpoint open?
+    """Check that the writer's node has the write while the writer keeps the checkpoint open.
 
-    others: of nodes from which it gets what it lacks.
+    `others` are the snapshots of the nodes from which it would fetch an incomplete copy.
     """
     handle = write.program.connected.pid, write.call.about[0]
     if record is None or handle not in record.content.handles:
@@ -123,7 +123,7 @@ def _judge(
     ident = record.content.handles[handle]
     one = record.content.checkpoints.get(ident)
     if one is not None and not one.whole:
-        copies = [copy for other in others if (copy := other.content.checkpoints.get(ident)) and copy.whole]
+        copies = [c for other in others if (c := other.content.checkpoints.get(ident)) and c.whole]
         if not copies:
             return
         one = copies[0]

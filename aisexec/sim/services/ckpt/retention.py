@@ -1,4 +1,4 @@
-"""A checkpoint that was in use stays for its retention duration at least, unless it is unlinked."""
+"""Checks that a checkpoint is kept for at least its retention duration after use, unless it is unlinked."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from aisexec.sim.cluster.history import Held, History, Life, Violation
 
 PROPERTY = "checkpoint retention"
 
-HASTE = 0.12
-"""Clocks differ by up to a twentieth each, so much of a time may be missing."""
+CLOCK_TOLERANCE = 0.12
+"""The fraction by which a measured duration may fall short, as each clock may drift by up to 5 %."""
 
 
 def check(history: History) -> None:
-    """From the beginning of a node's stay in a ring to its end, what becomes of it in a merge is another
-    matter; and when the last programs have gone."""
+    """Check each node's stay in each ring, and the time after the last clients exit. Merges are not covered.
+    """
     using = programs(history, "ckpt")
     if history.corrupted or not using:
         return
@@ -41,10 +41,10 @@ def _check(begin: Held, end: Held, unlinked: set[str], durations: dict[str, list
         if not one.opens or one.name in unlinked or ident in end.content.checkpoints:
             continue
         least = min(one.attributes.retention_duration, *durations.get(one.name, [2**63]))
-        if lasted < least / 1e9 * (1 - HASTE):
+        if lasted < least / 1e9 * (1 - CLOCK_TOLERANCE):
             raise Violation(
                 PROPERTY,
-                f"{name(begin.life)} has {one.name!r} at {begin.at:.6f}, open at {dict(one.opens)}, and no"
-                f" more at {end.at:.6f}; it is to be retained for {least / 1e9} s",
+                f"{name(begin.life)} had {one.name!r} at {begin.at:.6f}, open at {dict(one.opens)}, but it is"
+                f" gone at {end.at:.6f} despite a retention of {least / 1e9} s",
                 (begin, end),
             )

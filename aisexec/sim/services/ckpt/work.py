@@ -1,4 +1,4 @@
-"""What is drawn for a program to do."""
+"""Generates random workloads for checkpoint clients."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ WEIGHTS = (6, 4, 3, 3, 1, 1, 2, 1, 1)
 
 
 def draw_work(worker: Worker) -> list[Step]:
-    """Opens a checkpoint, now and then more than once, and uses it between."""
+    """Return the steps of a client that opens a checkpoint, uses it, and sometimes reopens it."""
     draw = worker.random
 
     def opened(at: float) -> Step:
@@ -51,7 +51,7 @@ def draw_work(worker: Worker) -> list[Step]:
 
 
 def draw_same_checkpoints(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
-    """Programs on all nodes that keep the same checkpoints open and write now and then, wherever they are."""
+    """Return the steps of one client per node. They share checkpoints and keep writing during partitions."""
     steps: list[Step] = []
     for pid, node in enumerate(nodes, 5001):
         worker = Worker(draw, str(node), str(pid), times, round(draw.uniform(0.02, 0.1) * times.end, 4), True)
@@ -70,7 +70,7 @@ def draw_same_checkpoints(draw: random.Random, nodes: Sequence[int], times: Time
 
 
 def draw_durable_checkpoints(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
-    """Programs that come at any time, write, and read what others have left."""
+    """Return the steps of clients that start at random times, and write and read durable checkpoints."""
     steps: list[Step] = []
     for pid in range(6001, 6001 + 3 * len(nodes)):
         begin = round(draw.uniform(0.02, 0.95) * times.end, 4)
@@ -94,7 +94,7 @@ def draw_durable_checkpoints(draw: random.Random, nodes: Sequence[int], times: T
 def draw_last_writes(
     draw: random.Random, nodes: Sequence[int], times: Times, cut: float, pid: int
 ) -> list[Step]:
-    """A program writes one thing after the other when the power goes: disks are in the middle of commits."""
+    """Return the steps of a client that writes just before the power cut at `cut`, to interrupt commits."""
     begin = round(max(0.0, cut - draw.uniform(0.1, 0.3)), 4)
     worker = Worker(draw, str(draw.choice(nodes)), str(pid), times, begin, True)
     section, last = draw.choice(SECTIONS), round(max(begin, cut - draw.uniform(0.0, 0.03)), 4)

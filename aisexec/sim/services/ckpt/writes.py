@@ -1,4 +1,4 @@
-"""Calls that change sections of checkpoints, and what may be read after them: shared by checkers."""
+"""Helpers for the checkers: the calls that change sections, and which data may be read after them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ FOREVER = 2**63 - 1
 
 
 class Write(NamedTuple):
-    """A call that was to change a section."""
+    """A call that tried to change a section."""
 
     program: UsingProgram
     call: Call
@@ -21,27 +21,27 @@ class Write(NamedTuple):
     key: bytes
     offset: int = 0
     data: bytes | None = None
-    """None: it writes nothing."""
+    """The written data, or None if the call writes none."""
     ends: bool = False
-    """The section is to end some time later."""
+    """True if the call gives the section an expiration time."""
 
     @property
-    def whole(self) -> bool:
-        """It sets all of the section."""
+    def replaces_section(self) -> bool:
+        """True if the call sets the whole section and not just a range."""
         return self.call.request != "ckpt.write"
 
     def shows_in(self, data: bytes) -> bool:
-        """Is this what it has written?"""
+        """Return True if a section's data contains this write at its offset."""
         return self.data is not None and data[self.offset : self.offset + len(self.data)] == self.data
 
 
 class Writes:
-    """Those of all programs."""
+    """An index of the writes of all clients in a run."""
 
     def __init__(self, history: History) -> None:
         self._by_section: dict[tuple[str, bytes], list[Write]] = {}
         self.by_call: dict[int, Write] = {}
-        """By the identity of the call; only those that came back with OK and wrote something."""
+        """The successful calls that wrote data, by `id(call)`."""
         for program in programs(history, "ckpt"):
             for write in _writes(history, program):
                 self._by_section.setdefault((write.name, write.key), []).append(write)
@@ -51,10 +51,10 @@ class Writes:
     def lost(
         self, write: Write, data: bytes | None, at: float, since: Mapping[Life, float] | None = None
     ) -> str:
-        """Why a section cannot have this data at a time after `write` came back; empty if it can.
+        """Explain why `data` shows that `write` was lost by time `at`. Return an empty string if it does not.
 
-        data: None when there is no section.  since: only changes by these nodes, from then on, may have
-        replaced it.
+        `data` is None if the section is missing. With `since`, only changes by the listed nodes, from their
+        listed times on, may have replaced the write.
         """
         known = [
             other
@@ -70,8 +70,8 @@ class Writes:
         if data is None:
             if any(other.ends for other in known) or any(o.call.request == "ckpt.delete" for o in others):
                 return ""
-        elif not all(other.data is None or other.whole for other in others):
-            return ""  # any mixture
+        elif not all(other.data is None or other.replaces_section for other in others):
+            return ""  # partial writes allow any mixture
         elif any(one.shows_in(data) for one in (write, *others)):
             return ""
         return (

@@ -1,4 +1,4 @@
-"""Checkpoint engines on a little total order, and programs that talk to them."""
+"""Test support: checkpoint engines joined by a minimal total order, and clients for them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from typing import Any
 
 from aisexec.services.base import AnomalyError, Client
 from aisexec.services.ckpt.engine import Ckpt
-from aisexec.services.ckpt.messages import Function
 from aisexec.services.messages import EXEC_HEADER
 from aisexec.totem.types import Configuration, RingId
 from aisexec_ipc.errors import CsError
@@ -32,7 +31,7 @@ ATTRIBUTES = CkptAttributes(
 
 
 class CkptContext(StageContext):
-    """Messages wait for their turn, those of a synchronisation apart."""
+    """A context that queues multicasts, with a separate queue for those of a synchronisation."""
 
     def __init__(self, nodeid: int, now: float) -> None:
         super().__init__(nodeid)
@@ -50,7 +49,7 @@ class CkptContext(StageContext):
 
 
 class CkptNode:
-    """One engine."""
+    """One node's checkpoint engine."""
 
     def __init__(self, nodeid: int, now: float = 0.0) -> None:
         self.nodeid = nodeid
@@ -62,7 +61,7 @@ class CkptNode:
         self.clients = 0
 
     def deliver(self, nodeid: int, message: bytes) -> None:
-        """As the executive does it."""
+        """Dispatch a message as the daemon does, recording any anomaly."""
         entry = self.handlers.get(EXEC_HEADER.unpack(message).id & 0xFFFF)
         try:
             assert entry is not None
@@ -72,25 +71,15 @@ class CkptNode:
             self.anomalies.append(str(error))
 
     def content(self) -> dict[bytes, dict[bytes, bytes]]:
-        """Everything that programs could read here."""
+        """Return the data of all sections, by checkpoint name and section id."""
         return {
             one.name: {key: bytes(section.data or b"") for key, section in one.sections.items()}
             for one in self.ckpt.registry.table
         }
 
 
-class FirstReleaseNode(CkptNode):
-    """It says, and understands, nothing of quorum."""
-
-    def __init__(self, nodeid: int, now: float = 0.0) -> None:
-        super().__init__(nodeid, now)
-        digest = self.ckpt._digest
-        self.ckpt._digest = lambda *hashes: digest(*hashes)._replace(standing=None)  # type: ignore[method-assign]
-        del self.handlers[Function.QUORUM]
-
-
 class Ring:
-    """Nodes that hear each other, in one order."""
+    """A set of nodes that deliver each other's messages in one order."""
 
     def __init__(
         self, *nodes: CkptNode, seq: int, synchronise: bool = True, quorate: bool = False
@@ -104,7 +93,7 @@ class Ring:
             self.synchronise()
 
     def install(self) -> None:
-        """The regular configuration."""
+        """Install the ring on all its nodes and start the synchronisation."""
         members = tuple(node.nodeid for node in self.nodes)
         for node in self.nodes:
             node.context.members = members
@@ -115,7 +104,7 @@ class Ring:
             node.ckpt.sync_init((), members, RingId(min(members), self.seq))
 
     def synchronise(self) -> None:
-        """Until all have said and heard everything."""
+        """Run the synchronisation to its end."""
         unfinished = list(self.nodes)
         while unfinished:
             unfinished = [node for node in unfinished if not node.ckpt.sync_process()]
@@ -128,8 +117,8 @@ class Ring:
             node.context.synchronising = False
             node.ckpt.synchronised()
 
-    def break_off(self, steps: int, hearing: Sequence[CkptNode]) -> None:
-        """A ring that ends while the nodes still settle, the last messages heard by some of them only."""
+    def abort_sync(self, steps: int, hearing: Sequence[CkptNode]) -> None:
+        """Run some steps of the synchronisation, then deliver one last round to `hearing` only."""
         for _ in range(steps):
             for node in self.nodes:
                 node.ckpt.sync_process()
@@ -138,39 +127,39 @@ class Ring:
         self.step(urgent=True)
 
     def step(self, *, urgent: bool = False) -> bool:
-        """One visit of the token to each: a message of everybody; was there any?"""
+        """Simulate one token rotation, with one message per node. Return False if there was nothing to send.
+        """
         some = False
         for sender in self.nodes:
             queue = sender.context.urgent if urgent else sender.context.ordinary
             if queue:
                 some = True
-                self.order(sender.nodeid, queue.popleft())
+                self.deliver_to_all(sender.nodeid, queue.popleft())
             if not urgent and sender.ckpt.wants_token:
                 sender.ckpt.token_passed()
         for node in self.nodes:
             node.context.pass_time(0)
         return some or any(not urgent and node.context.ordinary for node in self.nodes)
 
-    def order(self, nodeid: int, message: bytes) -> None:
-        """Deliver it to everybody."""
+    def deliver_to_all(self, nodeid: int, message: bytes) -> None:
         self.delivered += 1
         for node in self.nodes:
             node.deliver(nodeid, message)
 
     def run(self) -> None:
-        """Until nobody has anything to say."""
+        """Rotate the token until no node has anything to send."""
         while self.step():
             pass
 
     def pass_time(self, seconds: float) -> None:
-        """On all clocks."""
+        """Advance all clocks, then run the ring."""
         for node in self.nodes:
             node.context.pass_time(seconds)
         self.run()
 
 
 class Program:
-    """A client of one node that works through requests, whose answers come when `ring` runs."""
+    """A client of one node. Its calls run `ring` until they are answered."""
 
     def __init__(self, ring: Ring, node: CkptNode) -> None:
         self.ring = ring
@@ -181,17 +170,17 @@ class Program:
         self.last = 0
 
     def send(self, request: CkptRequest, *parts: Buffer) -> None:
-        """Hand in a request; the size in its header is put right."""
+        """Submit a request, with the size in its header corrected."""
         message = bytearray(b"".join(parts))
         message[8:12] = len(message).to_bytes(4, "little")
         self.node.requests[request].handler(self.client, bytes(message))
 
     def answers(self) -> list[bytes]:
-        """All so far."""
+        """Return all responses so far."""
         return [message for client, message in self.node.context.answers if client == self.client.id]
 
     def call(self, request: CkptRequest, *parts: Buffer) -> bytes:
-        """The answer."""
+        """Submit a request, run the ring and return the response."""
         before = len(self.answers())
         self.send(request, *parts)
         self.ring.run()
@@ -202,7 +191,7 @@ class Program:
         return found[0]
 
     def error(self, request: CkptRequest, *parts: Buffer) -> CsError:
-        """Only what came of it."""
+        """Make a call and return only its error code."""
         return CsError(RESPONSE_HEADER.unpack(self.call(request, *parts)).error)
 
     def open_request(
@@ -217,13 +206,13 @@ class Program:
         return layouts.CKPT_OPEN_REQUEST.pack(fields)
 
     def open(self, name: bytes, flags: int = EVERYTHING, attributes: CkptAttributes = ATTRIBUTES) -> int:
-        """The number of the checkpoint."""
+        """Open a checkpoint and return its handle number."""
         request = self.open_request(name, flags, attributes)
         assert self.error(CkptRequest.CHECKPOINT_OPEN, request) == CsError.OK
         return self.last
 
     def numbered(self, request: CkptRequest, checkpoint: int) -> CsError:
-        """A request that says nothing but the checkpoint."""
+        """Make a call whose only argument is the handle number."""
         return self.error(request, checkpoint_request(request, checkpoint))
 
     def close(self, checkpoint: int) -> CsError:
@@ -236,13 +225,13 @@ class Program:
     def create(
         self, checkpoint: int, key: bytes, data: bytes = b"", expiration: int = TIME_END
     ) -> tuple[CsError, bytes]:
-        """What came of it, and the section's id."""
+        """Create a section, and return the error code and the section's id."""
         answer = self.call(CkptRequest.SECTION_CREATE, create_request(checkpoint, key, data, expiration))
         error = CsError(RESPONSE_HEADER.unpack(answer).error)
         return error, answer[layouts.CKPT_SECTION_CREATE_RESPONSE.size :]
 
     def section(self, request: CkptRequest, checkpoint: int, key: bytes, expiration: int = 0) -> CsError:
-        """SECTION_DELETE and EXPIRATION_TIME_SET."""
+        """Make a SECTION_DELETE or EXPIRATION_TIME_SET call."""
         head = layouts.CkptSectionRequest(request, 0, expiration, checkpoint, len(key))
         return self.error(request, layouts.CKPT_SECTION_REQUEST.pack(head), key)
 
@@ -250,20 +239,23 @@ class Program:
         return self.error(CkptRequest.OVERWRITE, overwrite_request(checkpoint, key, data))
 
     def write(self, checkpoint: int, *vectors: tuple[bytes, int, bytes]) -> tuple[CsError, int]:
-        """Section id, offset and data of each; the error and which vector is to blame."""
+        """Write vectors of section id, offset and data. Return the error code and the failing vector's index.
+        """
         elements = [Vector(key, offset, len(data), len(data), data) for key, offset, data in vectors]
         answer = self.call(CkptRequest.WRITE, *layouts.pack_vectors(CkptRequest.WRITE, checkpoint, elements))
         response = layouts.CKPT_WRITE_RESPONSE.unpack(answer)
         return CsError(response.error), response.erroneous_vector
 
     def read(self, checkpoint: int, *vectors: tuple[bytes, int, int]) -> Any:
-        """The data read by section id, offset and size; or the error and which vector is to blame."""
+        """Read vectors of section id, offset and size. Return their data, or the error code and failing
+        index.
+        """
         elements = [Vector(key, offset, size, size) for key, offset, size in vectors]
         answer = self.call(CkptRequest.READ, *layouts.pack_vectors(CkptRequest.READ, checkpoint, elements))
         return read_answer(answer)
 
     def value(self, checkpoint: int, key: bytes) -> Any:
-        """A whole section."""
+        """Read a whole section."""
         return self.read(checkpoint, (key, 0, 1 << 40))[0]
 
     def status(self, checkpoint: int) -> layouts.CkptStatusResponse:
@@ -312,12 +304,12 @@ def read_answer(answer: bytes) -> Any:
 
 
 def agree(nodes: Iterable[CkptNode]) -> bool:
-    """Have all the same content, and no anomalies?"""
+    """Return True if all nodes have the same complete content and no anomalies."""
     listed = list(nodes)
     contents = [node.content() for node in listed]
-    whole = all(checkpoint.incoming is None for node in listed for checkpoint in node.ckpt.registry.table)
+    complete = all(checkpoint.incoming is None for node in listed for checkpoint in node.ckpt.registry.table)
     return (
-        whole
+        complete
         and all(content == contents[0] for content in contents)
         and not any(node.anomalies for node in listed)
     )

@@ -1,4 +1,4 @@
-"""The checkpoint engine: what its calls do, on one node and on three."""
+"""The calls of the checkpoint service in a stable ring."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def program(ring: Ring) -> Program:
     return Program(ring, ring.nodes[0])
 
 
-def test_what_one_program_writes_another_reads_on_another_node(ring: Ring, program: Program) -> None:
+def test_write_is_readable_on_another_node(ring: Ring, program: Program) -> None:
     mine = program.open(b"state")
     assert program.create(mine, b"a", b"first") == (CsError.OK, b"a")
     assert program.overwrite(mine, b"a", b"second") == CsError.OK
@@ -45,7 +45,7 @@ def test_what_one_program_writes_another_reads_on_another_node(ring: Ring, progr
     assert agree(ring.nodes)
 
 
-def test_creation_attributes_are_compared_but_for_the_retention(ring: Ring, program: Program) -> None:
+def test_open_compares_all_creation_attributes_except_retention(ring: Ring, program: Program) -> None:
     program.open(b"c")
     other = Program(ring, ring.nodes[1])
     same = ATTRIBUTES._replace(retention_duration=5)
@@ -67,7 +67,7 @@ def test_creation_attributes_are_compared_but_for_the_retention(ring: Ring, prog
         ({"retention_duration": -1}, EVERYTHING, CsError.INVALID_PARAM),
     ],
 )
-def test_wrong_arguments_of_open(
+def test_open_rejects_invalid_arguments(
     ring: Ring, program: Program, changes: dict[str, int], flags: int, error: CsError
 ) -> None:
     request = program.open_request(b"c", flags, ATTRIBUTES._replace(**changes))
@@ -88,7 +88,7 @@ def test_asynchronous_open_is_answered_at_once_and_ends_with_an_event(ring: Ring
     assert program.create(1, b"a")[0] == CsError.OK
 
 
-def test_a_single_section_is_there_from_the_beginning_and_has_no_id(program: Program) -> None:
+def test_single_section_checkpoint_has_a_default_section(program: Program) -> None:
     mine = program.open(b"one", attributes=ATTRIBUTES._replace(max_sections=1))
     assert program.value(mine, b"") == b""
     assert program.overwrite(mine, b"", b"data") == CsError.OK
@@ -97,7 +97,7 @@ def test_a_single_section_is_there_from_the_beginning_and_has_no_id(program: Pro
     assert program.section(CkptRequest.SECTION_DELETE, mine, b"") == CsError.INVALID_PARAM
 
 
-def test_sections_have_the_limits_of_their_checkpoint(program: Program) -> None:
+def test_sections_obey_the_limits_of_their_checkpoint(program: Program) -> None:
     attributes = ATTRIBUTES._replace(
         max_sections=3, max_section_size=10, checkpoint_size=15, max_section_id_size=2
     )
@@ -120,13 +120,13 @@ def test_sections_have_the_limits_of_their_checkpoint(program: Program) -> None:
     assert (status.memory_used, status.section_count, status.attributes) == (15, 3, attributes)
 
 
-def test_generated_ids_are_free_ones(program: Program) -> None:
+def test_generated_section_ids_skip_existing_ones(program: Program) -> None:
     mine = program.open(b"c")
     assert program.create(mine, b"2") == (CsError.OK, b"2")
     assert [program.create(mine, b"")[1] for _ in range(3)] == [b"1", b"3", b"4"]
 
 
-def test_writes_go_anywhere_in_a_section_all_or_none(ring: Ring, program: Program) -> None:
+def test_vectored_write_is_atomic(ring: Ring, program: Program) -> None:
     mine = program.open(b"c")
     program.create(mine, b"a", b"abcdef")
     program.create(mine, b"b", b"")
@@ -139,7 +139,7 @@ def test_writes_go_anywhere_in_a_section_all_or_none(ring: Ring, program: Progra
     assert agree(ring.nodes)
 
 
-def test_long_data_is_written_over_without_changing_what_others_read(ring: Ring, program: Program) -> None:
+def test_partial_writes_to_a_large_section_agree_on_all_nodes(ring: Ring, program: Program) -> None:
     mine = program.open(b"c")
     program.create(mine, b"a", bytes(100_000))
     program.write(mine, (b"a", 50_000, b"x"))
@@ -149,7 +149,7 @@ def test_long_data_is_written_over_without_changing_what_others_read(ring: Ring,
     assert agree(ring.nodes)
 
 
-def test_answers_are_cut_where_a_message_ends(program: Program) -> None:
+def test_read_is_truncated_to_the_maximum_message_size(program: Program) -> None:
     attributes = ATTRIBUTES._replace(checkpoint_size=1 << 22, max_section_size=1 << 21)
     mine = program.open(b"c", attributes=attributes)
     half = bytes(600_000)
@@ -174,7 +174,7 @@ def test_unlinked_checkpoints_live_until_they_are_closed(ring: Ring, program: Pr
     assert all(len(node.ckpt.registry.table) == 1 for node in ring.nodes)
 
 
-def test_a_dead_program_closes_what_it_had_open(ring: Ring, program: Program) -> None:
+def test_disconnect_closes_the_open_checkpoints(ring: Ring, program: Program) -> None:
     attributes = ATTRIBUTES._replace(retention_duration=0)
     program.open(b"a", attributes=attributes)
     program.open(b"b", attributes=attributes)
@@ -185,7 +185,7 @@ def test_a_dead_program_closes_what_it_had_open(ring: Ring, program: Program) ->
     assert ring.nodes[0].ckpt.counters()["operations_under_way"] == 0
 
 
-def test_requests_wait_for_the_one_before(ring: Ring, program: Program) -> None:
+def test_requests_of_one_connection_are_served_in_order(ring: Ring, program: Program) -> None:
     program.open(b"c")
     program.create(1, b"a", b"0")
     for text in (b"1", b"2", b"3"):
@@ -198,7 +198,7 @@ def test_requests_wait_for_the_one_before(ring: Ring, program: Program) -> None:
     assert program.value(1, b"a") == b"3"
 
 
-def test_no_room_in_the_send_queue_is_waited_out(ring: Ring, program: Program) -> None:
+def test_operation_waits_for_room_in_the_send_queue(ring: Ring, program: Program) -> None:
     program.open(b"c")
     program.node.context.room = 0
     program.send(CkptRequest.SECTION_CREATE, create_request(1, b"a", b"x"))
@@ -212,10 +212,10 @@ def test_no_room_in_the_send_queue_is_waited_out(ring: Ring, program: Program) -
     assert agree(ring.nodes)
 
 
-# Clocks.
+# Timers.
 
 
-def test_an_unused_checkpoint_is_kept_as_long_as_it_says(ring: Ring, program: Program) -> None:
+def test_unused_checkpoint_is_kept_for_its_retention_duration(ring: Ring, program: Program) -> None:
     mine = program.open(b"c", attributes=ATTRIBUTES._replace(retention_duration=5 * SECOND))
     program.close(mine)
     ring.pass_time(4)
@@ -256,7 +256,7 @@ def test_sections_expire_at_their_time(ring: Ring, program: Program) -> None:
         (CkptSectionsChosen.ANY, {b"a", b"b", b"c", b"d"}),
     ],
 )
-def test_iterations_choose_by_expiration(program: Program, chosen: int, keys: set[bytes]) -> None:
+def test_iteration_filters_by_expiration_time(program: Program, chosen: int, keys: set[bytes]) -> None:
     mine = program.open(b"c")
     for key, expiration in ((b"a", 100), (b"b", 200), (b"c", 300), (b"d", TIME_END)):
         assert program.create(mine, key, key * 3, expiration * SECOND if expiration < 999 else expiration)

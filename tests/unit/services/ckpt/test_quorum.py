@@ -1,4 +1,4 @@
-"""Checkpoints when nodes meet of which some have had quorum."""
+"""Merges of checkpoints between partitions of which some had quorum."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.sa import TIME_END, pack_name
 from tests.unit.services.ckpt.support import (
     CkptNode,
-    FirstReleaseNode,
     Program,
     Ring,
     agree,
@@ -33,7 +32,7 @@ def cluster(*nodeids: int) -> tuple[Ring, list[CkptNode]]:
 
 
 def filled(ring: Ring, nodes: list[CkptNode]) -> list[tuple[Program, int]]:
-    """A program on each node that has the checkpoint open, which all have."""
+    """Return a client and handle on each node, all for one checkpoint with one section."""
     users = [(program := Program(ring, node), program.open(b"c")) for node in nodes]
     users[0][0].create(users[0][1], b"s", b"old")
     ring.run()
@@ -46,7 +45,7 @@ def overwrite(ring: Ring, user: tuple[Program, int], data: bytes) -> None:
     assert program.overwrite(number, b"s", data) == CsError.OK
 
 
-def meet(*nodes: CkptNode, seq: int, quorate: bool = True) -> Ring:
+def heal(*nodes: CkptNode, seq: int, quorate: bool = True) -> Ring:
     ring = Ring(*nodes, seq=seq, quorate=quorate)
     ring.run()
     assert agree(nodes)
@@ -57,8 +56,8 @@ def data(node: CkptNode) -> bytes:
     return node.content()[b"c"][b"s"]
 
 
-def test_what_two_of_three_have_acknowledged_stays_when_all_have_been_alone() -> None:
-    """The third, which has never seen it, has written last."""
+def test_write_under_quorum_survives_after_all_nodes_were_isolated() -> None:
+    """The third node, which never saw the write, writes last."""
     ring, nodes = cluster(1, 2, 3)
     users = filled(ring, nodes)
     one, two, three = nodes
@@ -68,12 +67,12 @@ def test_what_two_of_three_have_acknowledged_stays_when_all_have_been_alone() ->
     overwrite(alone[0], users[0], b"acknowledged, and more")
     three.context.now += 5
     overwrite(alone[2], users[2], b"never heard of it")
-    meet(*nodes, seq=16)
+    heal(*nodes, seq=16)
     assert data(one) == b"acknowledged, and more"
-    assert any("kept that of node 1, dropped that of node 3" in line for line in two.context.lines)
+    assert any("kept the copy of node 1, dropped the copy of node 3" in line for line in two.context.lines)
 
 
-def test_three_of_four_win_though_one_of_them_is_a_write_ahead() -> None:
+def test_descendant_of_the_quorate_version_wins() -> None:
     ring, nodes = cluster(1, 2, 3, 4)
     users = filled(ring, nodes)
     one, two, three, four = nodes
@@ -81,33 +80,33 @@ def test_three_of_four_win_though_one_of_them_is_a_write_ahead() -> None:
     overwrite(Ring(one, seq=8), users[0], b"not")
     Ring(two, three, seq=12)
     overwrite(Ring(four, seq=12), users[3], b"one ahead")
-    meet(*nodes, seq=16)
+    heal(*nodes, seq=16)
     assert data(one) == b"one ahead"
 
 
-def test_the_newest_quorum_counts_not_the_largest_side() -> None:
+def test_newest_quorum_wins_over_the_largest_partition() -> None:
     ring, nodes = cluster(1, 2, 3, 4, 5)
     users = filled(ring, nodes)
     overwrite(Ring(*nodes[2:], seq=8, quorate=True), users[4], b"second")
     overwrite(Ring(*nodes[:2], seq=8), users[0], b"without quorum")
-    # Only one of those who were there goes on with quorum, together with the others.
-    overwrite(meet(*nodes[:3], seq=12), users[0], b"third")
+    # Only one member of that quorum forms the next one, together with the other two nodes.
+    overwrite(heal(*nodes[:3], seq=12), users[0], b"third")
     overwrite(Ring(*nodes[3:], seq=12), users[4], b"second, and more")
-    meet(*nodes, seq=16)
+    heal(*nodes, seq=16)
     assert data(nodes[0]) == b"third"
 
 
-def test_a_side_that_alone_has_written_wins_without_quorum_too() -> None:
+def test_only_changed_version_wins_even_without_quorum() -> None:
     ring, nodes = cluster(1, 2, 3)
     users = filled(ring, nodes)
     Ring(*nodes[:2], seq=8, quorate=True)
     overwrite(Ring(nodes[2], seq=8), users[2], b"only change")
-    meet(*nodes, seq=12)
+    heal(*nodes, seq=12)
     assert data(nodes[0]) == b"only change"
 
 
-def test_changes_without_quorum_on_the_same_ground_are_equals() -> None:
-    """A later quorum in which nothing was changed gives no side precedence: the larger one counts."""
+def test_changes_without_quorum_to_the_same_version_rank_equally() -> None:
+    """A later quorum without changes gives no precedence, so the larger partition wins."""
     ring, nodes = cluster(1, 2, 3, 4, 5)
     users = filled(ring, nodes)
     Ring(*nodes[2:], seq=8, quorate=True)
@@ -115,19 +114,19 @@ def test_changes_without_quorum_on_the_same_ground_are_equals() -> None:
     overwrite(Ring(*nodes[:2], seq=12), users[0], b"of two")
     overwrite(Ring(nodes[4], seq=12), users[4], b"of one")
     Ring(*nodes[2:4], seq=12)
-    meet(nodes[0], nodes[1], nodes[4], seq=16, quorate=False)
+    heal(nodes[0], nodes[1], nodes[4], seq=16, quorate=False)
     assert data(nodes[4]) == b"of two"
 
 
-def test_without_a_provider_nobody_knows_of_quorum() -> None:
+def test_no_quorate_change_is_recorded_without_a_quorum_provider() -> None:
     nodes = [CkptNode(nodeid, 10.0) for nodeid in (1, 2)]
     users = filled(Ring(*nodes, seq=4), nodes)
     overwrite(Ring(nodes[0], seq=8), users[0], b"one")
-    meet(*nodes, seq=12, quorate=False)
+    heal(*nodes, seq=12, quorate=False)
     assert all(one.quorate_change == NEVER for node in nodes for one in node.ckpt.registry.table)
 
 
-def test_deleted_under_quorum_is_deleted_whatever_others_write() -> None:
+def test_deletion_under_quorum_overrides_writes_without_quorum() -> None:
     ring, nodes = cluster(1, 2, 3)
     users = filled(ring, nodes)
     majority, alone = Ring(*nodes[:2], seq=8, quorate=True), Ring(nodes[2], seq=8)
@@ -136,25 +135,25 @@ def test_deleted_under_quorum_is_deleted_whatever_others_write() -> None:
         program.ring = alone if program.node is nodes[2] else majority
         assert program.close(number) == CsError.OK
     assert users[0][0].unlink(b"c") == CsError.OK
-    meet(*nodes, seq=12)
+    heal(*nodes, seq=12)
     assert not nodes[0].content()
     assert any("was deleted under quorum" in line for line in nodes[0].context.lines)
 
 
-def test_deleted_without_quorum_is_not_deleted_if_a_majority_has_written() -> None:
+def test_write_under_quorum_overrides_deletion_without_quorum() -> None:
     ring, nodes = cluster(1, 2, 3)
     users = filled(ring, nodes)
     overwrite(Ring(*nodes[:2], seq=8, quorate=True), users[0], b"acknowledged")
     users[2][0].ring = Ring(nodes[2], seq=8)
-    assert users[2][0].unlink(b"c") == CsError.OK  # the program still has it open
-    meet(*nodes, seq=12)
+    assert users[2][0].unlink(b"c") == CsError.OK  # the client still has it open
+    heal(*nodes, seq=12)
     assert data(nodes[2]) == b"acknowledged"
     assert not next(iter(nodes[2].ckpt.registry.table)).unlinked
 
 
 @pytest.mark.parametrize("lost", ["overwrite", "unlink", "delete"])
-def test_what_lost_to_a_quorum_is_no_change(lost: str) -> None:
-    """Who was away when it lost has written last, and nobody else since."""
+def test_change_that_lost_to_a_quorum_leaves_no_trace(lost: str) -> None:
+    """A node that missed the first merge makes the only later write, which must win."""
     ring, nodes = cluster(1, 2, 3)
     users = filled(ring, nodes)
     one, two, three = nodes
@@ -167,16 +166,15 @@ def test_what_lost_to_a_quorum_is_no_change(lost: str) -> None:
         assert program.unlink(b"c") == CsError.OK
     overwrite(Ring(one, two, seq=8, quorate=True), users[1], b"acknowledged")
     alone = Ring(two, seq=12)
-    assert data(meet(one, three, seq=12).nodes[1]) == b"acknowledged"
+    assert data(heal(one, three, seq=12).nodes[1]) == b"acknowledged"
     overwrite(alone, users[1], b"acknowledged, and more")
-    meet(*nodes, seq=16)
+    heal(*nodes, seq=16)
     assert data(three) == b"acknowledged, and more"
 
 
-@pytest.mark.parametrize(("kind", "last"), [(CkptNode, b"and more"), (FirstReleaseNode, b"written")])
-def test_a_deletion_in_vain_is_no_change(kind: type[CkptNode], last: bytes) -> None:
-    """Without quorum too; nodes of version 0.1.0 take it for one, and all have to decide the same."""
-    nodes = [kind(1, 10.0), CkptNode(2, 10.0), CkptNode(3, 10.0)]
+def test_overridden_deletion_leaves_no_trace() -> None:
+    """This also holds without quorum."""
+    nodes = [CkptNode(1, 10.0), CkptNode(2, 10.0), CkptNode(3, 10.0)]
     users = filled(Ring(*nodes, seq=4), nodes)
     one, two, three = nodes
     program, number = users[2]
@@ -184,13 +182,13 @@ def test_a_deletion_in_vain_is_no_change(kind: type[CkptNode], last: bytes) -> N
     assert (program.close(number), program.unlink(b"c")) == (CsError.OK, CsError.OK)
     overwrite(Ring(one, two, seq=8), users[1], b"written")
     alone = Ring(two, seq=12)
-    meet(one, three, seq=12, quorate=False)
+    heal(one, three, seq=12, quorate=False)
     overwrite(alone, users[1], b"and more")
-    meet(*nodes, seq=16, quorate=False)
-    assert data(three) == last
+    heal(*nodes, seq=16, quorate=False)
+    assert data(three) == b"and more"
 
 
-def test_of_two_checkpoints_of_one_name_that_written_under_quorum_stays() -> None:
+def test_namesake_written_under_quorum_wins() -> None:
     nodes = [CkptNode(nodeid, 10.0) for nodeid in (1, 2, 3, 4, 5)]
     majority, minority = Ring(*nodes[2:], seq=4, quorate=True), Ring(*nodes[:2], seq=4)
     filled(minority, nodes[:2])
@@ -199,12 +197,12 @@ def test_of_two_checkpoints_of_one_name_that_written_under_quorum_stays() -> Non
     overwrite(majority, users[0], b"acknowledged")
     for node in nodes[3:]:
         Ring(node, seq=8)
-    meet(*nodes[:3], seq=12)
+    heal(*nodes[:3], seq=12)
     assert data(nodes[0]) == b"acknowledged"
 
 
-def test_quorum_that_comes_and_goes_without_a_ring_change() -> None:
-    """As a quorum device or an operator brings it about; all nodes mean the same changes."""
+def test_quorum_changes_without_a_ring_change_are_tracked() -> None:
+    """A quorum device or an operator can cause them. All nodes must mark the same changes."""
     ring, nodes = cluster(1, 2, 3)
     users = filled(ring, nodes)
     for quorate, text in ((False, b"without"), (True, b"with"), (False, b"without again")):
@@ -221,7 +219,7 @@ def test_quorum_that_comes_and_goes_without_a_ring_change() -> None:
     assert change.progress < sum(checkpoint.version.values())
 
 
-def test_a_verdict_that_found_no_room_is_told_later() -> None:
+def test_quorum_report_waits_for_room_in_the_send_queue() -> None:
     ring, nodes = cluster(1, 2)
     nodes[0].context.room = 0
     for node in nodes:
@@ -233,35 +231,8 @@ def test_a_verdict_that_found_no_room_is_told_later() -> None:
     assert not nodes[0].ckpt.wants_token
 
 
-@pytest.mark.parametrize("old", [1, 2, 3])
-def test_with_a_node_of_the_first_release_its_rules_count(old: int) -> None:
-    """All decide the same, and what was done under quorum meanwhile counts when it has gone."""
-    nodes = [(FirstReleaseNode if nodeid == old else CkptNode)(nodeid, 10.0) for nodeid in (1, 2, 3)]
-    users = filled(Ring(*nodes, seq=4, quorate=True), nodes)
-    Ring(nodes[2], seq=8)
-    overwrite(Ring(*nodes[:2], seq=8, quorate=True), users[0], b"acknowledged")
-    alone = [Ring(node, seq=12) for node in nodes]
-    overwrite(alone[0], users[0], b"more")
-    nodes[2].context.now += 5
-    overwrite(alone[2], users[2], b"latest")
-    meet(*nodes, seq=16)
-    assert data(nodes[0]) == b"latest"
-
-
-def test_after_an_upgrade_the_last_quorum_with_an_old_node_counts() -> None:
-    one, two, three = CkptNode(1, 10.0), CkptNode(2, 10.0), FirstReleaseNode(3, 10.0)
-    nodes = [one, two, three]
-    users = filled(Ring(*nodes, seq=4, quorate=True), nodes)
-    overwrite(Ring(two, three, seq=8, quorate=True), users[1], b"acknowledged")
-    one.context.now += 5
-    overwrite(Ring(one, seq=8), users[0], b"not")
-    Ring(three, seq=12)
-    meet(one, two, seq=12)
-    assert data(one) == b"acknowledged"
-
-
 def break_ring(ring: Ring, *sides: tuple[CkptNode, ...]) -> None:
-    """Each side gets what its own nodes have sent, in a transitional configuration."""
+    """Deliver to each partition only its own nodes' messages, in a transitional configuration."""
     sent = {node: node.context.ordinary.popleft() for node in ring.nodes if node.context.ordinary}
     for side in sides:
         members = tuple(node.nodeid for node in side)
@@ -272,8 +243,8 @@ def break_ring(ring: Ring, *sides: tuple[CkptNode, ...]) -> None:
                 node.deliver(sender.nodeid, message)
 
 
-def test_a_change_in_the_moment_of_the_break_is_answered_when_it_is_sure_to_stay() -> None:
-    """Two sides have got different changes at the end of one ring; in the next both are done."""
+def test_transitional_change_is_answered_only_after_the_merge() -> None:
+    """Two partitions deliver different changes at the end of a ring. Both are applied in the next ring."""
     ring, nodes = cluster(1, 2, 3)
     users = filled(ring, nodes)
     before = [len(program.answers()) for program, _ in users]
@@ -282,18 +253,18 @@ def test_a_change_in_the_moment_of_the_break_is_answered_when_it_is_sure_to_stay
     break_ring(ring, (nodes[0], nodes[1]), (nodes[2],))
     assert [len(program.answers()) for program, _ in users] == before
     assert (data(nodes[0]), data(nodes[2])) == (b"one", b"three")
-    meet(*nodes, seq=12)
+    heal(*nodes, seq=12)
     assert [len(program.answers()) for program, _ in users] == [before[0] + 1, before[1], before[2] + 1]
-    assert data(nodes[0]) == b"three"  # that of the smaller side was done once more, after the other
+    assert data(nodes[0]) == b"three"  # the smaller partition's change was resent after the merge
 
 
-def test_a_change_in_the_moment_of_the_break_that_stays_is_not_done_again() -> None:
+def test_transitional_change_that_survives_is_not_resent() -> None:
     ring, nodes = cluster(1, 2, 3)
     users = filled(ring, nodes)
     program, number = users[0]
     program.send(CkptRequest.OVERWRITE, overwrite_request(number, b"s", b"one"))
     break_ring(ring, (nodes[0], nodes[1]), (nodes[2],))
-    meet(*nodes, seq=12)
+    heal(*nodes, seq=12)
     assert data(nodes[2]) == b"one"
     assert nodes[0].ckpt.counters()["operations_repeated"] == 0
 
@@ -308,8 +279,8 @@ def retention_request(number: int) -> bytes:
     )
 
 
-def test_names_and_retention_in_the_moment_of_the_break_follow_the_same_rule() -> None:
-    """The others have written under quorum meanwhile: so both are done once more, and only then answered."""
+def test_transitional_unlink_and_retention_change_are_resent_if_they_lose() -> None:
+    """The other partition has written under quorum, so both are resent and only then answered."""
     ring, nodes = cluster(1, 2, 3)
     users = filled(ring, nodes)
     (first, number), (second, _), _ = users
@@ -322,7 +293,7 @@ def test_names_and_retention_in_the_moment_of_the_break_follow_the_same_rule() -
     assert (len(first.answers()), len(other.answers())) == before
     overwrite(Ring(*nodes[1:], seq=8, quorate=True), users[1], b"acknowledged")
     assert second.status(users[1][1]).attributes.retention_duration == TIME_END
-    meet(*nodes, seq=12)
+    heal(*nodes, seq=12)
     assert (len(first.answers()), len(other.answers())) == (before[0] + 1, before[1] + 1)
     (checkpoint,) = nodes[2].ckpt.registry.table
     assert checkpoint.unlinked
@@ -330,7 +301,7 @@ def test_names_and_retention_in_the_moment_of_the_break_follow_the_same_rule() -
     assert data(nodes[2]) == b"acknowledged"
 
 
-def test_an_unlink_that_ended_a_checkpoint_in_the_moment_of_the_break_is_done() -> None:
+def test_transitional_unlink_that_deleted_the_checkpoint_succeeds() -> None:
     ring, nodes = cluster(1, 2, 3)
     for program, number in filled(ring, nodes):
         program.close(number)
@@ -338,13 +309,13 @@ def test_an_unlink_that_ended_a_checkpoint_in_the_moment_of_the_break_is_done() 
     program.send(CkptRequest.CHECKPOINT_UNLINK, unlink_request(b"c"))
     break_ring(ring, (nodes[0],), nodes[1:])
     assert not program.answers()
-    meet(*nodes, seq=12)
+    heal(*nodes, seq=12)
     assert not nodes[2].content()
     assert RESPONSE_HEADER.unpack(program.answers()[0]).error == CsError.OK
 
 
-def test_what_others_may_have_open_does_not_end_without_quorum() -> None:
-    """A node that is alone has no program that uses it, and then meets one that has missed the last write."""
+def test_unused_checkpoint_is_kept_without_quorum() -> None:
+    """An isolated node has no client that uses the checkpoint, then merges with one that missed a write."""
     nodes = [CkptNode(nodeid, 10.0) for nodeid in (1, 2, 3)]
     for node in nodes:
         node.context.options = ExecutiveOptions(votequorum=True)
@@ -354,7 +325,7 @@ def test_what_others_may_have_open_does_not_end_without_quorum() -> None:
     assert users[1][0].unlink(b"c") == CsError.OK
     overwrite(Ring(*nodes[:2], seq=8, quorate=True), users[1], b"acknowledged")
     Ring(nodes[0], seq=12)
-    meet(nodes[0], nodes[2], seq=16)
+    heal(nodes[0], nodes[2], seq=16)
     assert data(nodes[2]) == b"acknowledged"
     users[2][0].ring = Ring(nodes[2], seq=20)
     assert users[2][0].close(users[2][1]) == CsError.OK
@@ -363,8 +334,8 @@ def test_what_others_may_have_open_does_not_end_without_quorum() -> None:
     assert not nodes[2].content()
 
 
-def test_sections_end_at_their_time_without_quorum() -> None:
-    """Though the checkpoint, which nobody here has open, has to stay."""
+def test_sections_expire_without_quorum() -> None:
+    """The checkpoint itself must be kept, although no local client has it open."""
     nodes = [CkptNode(nodeid, 10.0) for nodeid in (1, 2, 3)]
     for node in nodes:
         node.context.options = ExecutiveOptions(votequorum=True)

@@ -1,4 +1,4 @@
-"""Checkpoints when nodes join, die, part and meet again."""
+"""Checkpoints when nodes join and fail, and when partitions form and heal."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def lines(node: CkptNode) -> list[str]:
 # Joining.
 
 
-def test_a_node_that_joins_gets_everything() -> None:
+def test_joining_node_receives_all_checkpoints() -> None:
     ring, (one, two) = cluster(1, 2)
     program = Program(ring, one)
     number = program.open(b"c")
@@ -55,8 +55,8 @@ def test_a_node_that_joins_gets_everything() -> None:
     assert three.content()[b"c"][b"long"] == b"short"
 
 
-def test_programs_go_on_while_a_node_is_brought_up_to_date() -> None:
-    """Every kind of operation, between any two messages of the transfer."""
+def test_clients_keep_writing_during_a_state_transfer() -> None:
+    """Operations of every kind are interleaved with the messages of the transfer."""
     chance = random.Random(7)
     ring, (one, two) = cluster(1, 2)
     writer, other = Program(ring, one), Program(ring, two)
@@ -84,7 +84,7 @@ def test_programs_go_on_while_a_node_is_brought_up_to_date() -> None:
 
 
 def random_change(program: Program, chance: random.Random, key: bytes, data: bytes) -> None:
-    """Only sent; the answer comes whenever it does."""
+    """Submit a random change without waiting for its response."""
     kind = chance.randrange(3)
     if kind == 0:
         vector = layouts.Vector(key, chance.randrange(4000), len(data), len(data), data)
@@ -98,7 +98,7 @@ def random_change(program: Program, chance: random.Random, key: bytes, data: byt
         program.send(CkptRequest.SECTION_CREATE, create_request(1, key, data, expiration))
 
 
-def test_requests_for_a_checkpoint_that_is_on_its_way_wait_for_it() -> None:
+def test_requests_wait_for_the_transfer_of_their_checkpoint() -> None:
     ring, (one,) = cluster(1)
     program = Program(ring, one)
     program.open(b"c")
@@ -118,7 +118,7 @@ def test_requests_for_a_checkpoint_that_is_on_its_way_wait_for_it() -> None:
     assert one.content()[b"c"][b"a"] == b"mine"
 
 
-def test_a_request_before_the_others_have_settled_does_not_stop_the_transfer() -> None:
+def test_request_while_others_still_merge_does_not_stall_the_transfer() -> None:
     ring, (one, two) = cluster(1, 2)
     writer, reader = Program(ring, one), Program(ring, two)
     writer.create(writer.open(b"c"), b"a", b"old")
@@ -143,7 +143,7 @@ def test_a_request_before_the_others_have_settled_does_not_stop_the_transfer() -
     assert two.content()[b"c"][b"a"] == b"new"
 
 
-def test_when_the_only_node_that_had_all_of_it_dies_the_old_version_counts() -> None:
+def test_old_version_is_restored_if_the_only_complete_copy_is_lost() -> None:
     ring, (one, two) = cluster(1, 2)
     program, stale = Program(ring, one), Program(ring, two)
     program.open(b"c")
@@ -165,7 +165,7 @@ def test_when_the_only_node_that_had_all_of_it_dies_the_old_version_counts() -> 
     assert lost.open(b"c") == 1
 
 
-def test_a_transfer_goes_on_after_a_membership_change() -> None:
+def test_transfer_resumes_after_a_membership_change() -> None:
     ring, (one, two) = cluster(1, 2)
     program = Program(ring, one)
     program.open(b"c")
@@ -185,7 +185,7 @@ def test_a_transfer_goes_on_after_a_membership_change() -> None:
     assert ring.delivered - before < 200 - here
 
 
-def test_an_equal_section_is_not_sent_again() -> None:
+def test_unchanged_sections_are_not_transferred() -> None:
     ring, (one, two) = cluster(1, 2)
     program = Program(ring, one)
     program.open(b"c")
@@ -202,17 +202,17 @@ def test_an_equal_section_is_not_sent_again() -> None:
     assert not lines(one)
 
 
-# Operations under way.
+# Operations in flight.
 
 
-def test_an_operation_on_its_way_while_the_ring_changes_happens_once() -> None:
+def test_operation_in_flight_during_a_ring_change_is_applied_once() -> None:
     ring, (one, two) = cluster(1, 2)
     program = Program(ring, one)
     program.open(b"c")
     program.send(CkptRequest.SECTION_CREATE, create_request(1, b"a", b"x"))
     before = len(program.answers())
     ring = program.ring = Ring(one, two, seq=8, synchronise=False)
-    ring.order(1, one.context.ordinary.popleft())  # delivered when it must not count
+    ring.deliver_to_all(1, one.context.ordinary.popleft())  # delivered during the sync, so it is discarded
     ring.synchronise()
     ring.run()
     assert len(program.answers()) == before + 1
@@ -221,7 +221,7 @@ def test_an_operation_on_its_way_while_the_ring_changes_happens_once() -> None:
     assert one.content() == {b"c": {b"a": b"x"}}
 
 
-def test_an_operation_of_a_node_that_has_fallen_behind_waits_until_it_is_there_again() -> None:
+def test_operation_of_a_stale_node_waits_for_the_transfer() -> None:
     ring, (one, two) = cluster(1, 2)
     program, other = Program(ring, one), Program(ring, two)
     program.open(b"c")
@@ -239,10 +239,10 @@ def test_an_operation_of_a_node_that_has_fallen_behind_waits_until_it_is_there_a
     assert one.content() == {b"c": {b"a": b"2"}}
 
 
-# References and clocks.
+# Open counts and timers.
 
 
-def test_references_of_dead_nodes_vanish_and_retention_begins() -> None:
+def test_opens_of_a_failed_node_are_released_and_retention_starts() -> None:
     ring, (one, two) = cluster(1, 2)
     short = ATTRIBUTES._replace(retention_duration=5 * SECOND)
     Program(ring, two).open(b"kept", attributes=short)
@@ -258,7 +258,7 @@ def test_references_of_dead_nodes_vanish_and_retention_begins() -> None:
     assert one.content() == {}
 
 
-def test_clocks_go_on_across_membership_changes() -> None:
+def test_timers_keep_running_across_membership_changes() -> None:
     ring, (one, two) = cluster(1, 2)
     program = Program(ring, one)
     program.open(b"c", attributes=ATTRIBUTES._replace(retention_duration=10 * SECOND))
@@ -266,7 +266,7 @@ def test_clocks_go_on_across_membership_changes() -> None:
     program.create(1, b"b", b"x")
     program.close(1)
     ring.pass_time(4)
-    three = CkptNode(3, 500.0)  # its clock counts from elsewhere
+    three = CkptNode(3, 500.0)  # its clock starts at another value
     three.context.now = one.context.now
     ring = Ring(one, two, three, seq=8)
     ring.run()
@@ -279,7 +279,7 @@ def test_clocks_go_on_across_membership_changes() -> None:
     assert [two.content(), three.content()] == [{}, {}]
 
 
-def test_the_active_replica_goes_with_its_node() -> None:
+def test_active_replica_is_cleared_when_its_node_fails() -> None:
     ring, (one, two) = cluster(1, 2)
     collocated = ATTRIBUTES._replace(creation_flags=2 | 8)
     active, standby = Program(ring, two), Program(ring, one)
@@ -293,10 +293,10 @@ def test_the_active_replica_goes_with_its_node() -> None:
     assert standby.create(1, b"b")[0] == CsError.OK
 
 
-# Meeting again.
+# Merges.
 
 
-def test_only_one_side_has_written_and_that_one_counts_even_if_it_is_the_smaller() -> None:
+def test_only_partition_that_wrote_wins_even_if_it_is_smaller() -> None:
     ring, nodes = cluster(1, 2, 3)
     program = Program(ring, nodes[0])
     program.open(b"c")
@@ -311,7 +311,7 @@ def test_only_one_side_has_written_and_that_one_counts_even_if_it_is_the_smaller
     assert not any(lines(node) for node in nodes)
 
 
-def test_both_sides_have_written_and_the_larger_one_counts() -> None:
+def test_larger_partition_wins_if_both_wrote() -> None:
     ring, nodes = cluster(1, 2, 3)
     small, large = Program(ring, nodes[0]), Program(ring, nodes[1])
     small.open(b"c")
@@ -326,15 +326,15 @@ def test_both_sides_have_written_and_the_larger_one_counts() -> None:
     ring.run()
     assert agree(nodes)
     assert small.value(1, b"a") == b"large"
-    story = "Checkpoint 'c' was changed on several sides while they were apart:"
+    warning = "Checkpoint 'c' was changed in several partitions:"
     assert [lines(node) for node in nodes] == [
-        [f"{story} kept that of nodes 2 3, dropped that of node 1"]
+        [f"{warning} kept the copy of nodes 2 3, dropped the copy of node 1"]
     ] * 3
     assert small.overwrite(1, b"a", b"again") == CsError.OK
     assert large.value(1, b"a") == b"again"
 
 
-def test_checkpoints_of_one_name_from_both_sides_become_one() -> None:
+def test_namesakes_from_two_partitions_merge_into_one() -> None:
     one, two = CkptNode(1, 10.0), CkptNode(2, 20.0)
     first, second = Program(Ring(one, seq=4), one), Program(Ring(two, seq=5), two)
     first.open(b"c")
@@ -347,12 +347,12 @@ def test_checkpoints_of_one_name_from_both_sides_become_one() -> None:
     ring.run()
     assert agree([one, two])
     assert set(one.content()) == {b"c", b"alone"}
-    assert "was created on several sides" in lines(one)[0]
+    assert "was created in several partitions" in lines(one)[0]
     assert second.close(1) == first.close(1) == CsError.OK
     assert one.ckpt.registry.table.named(b"c").opens == {}  # type: ignore[union-attr]
 
 
-def test_an_empty_checkpoint_of_a_program_that_was_early_gives_way_silently() -> None:
+def test_empty_namesake_loses_without_a_warning() -> None:
     one, two, three = (CkptNode(nodeid, 10.0 + nodeid) for nodeid in (1, 2, 3))
     program = Program(Ring(three, seq=4), three)
     program.open(b"c")
@@ -364,7 +364,7 @@ def test_an_empty_checkpoint_of_a_program_that_was_early_gives_way_silently() ->
     assert not lines(one)
 
 
-def test_what_one_side_has_deleted_does_not_come_back() -> None:
+def test_checkpoint_deleted_in_one_partition_does_not_come_back() -> None:
     ring, (one, two) = cluster(1, 2)
     program = Program(ring, one)
     for name in (b"deleted", b"used", b"changed"):
@@ -390,19 +390,19 @@ def test_what_one_side_has_deleted_does_not_come_back() -> None:
     )
 
 
-def test_deleted_checkpoints_are_remembered_up_to_a_limit() -> None:
+def test_number_of_tombstones_is_limited() -> None:
     ring, (one,) = cluster(1)
     program = Program(ring, one)
     for index in range(CKPT_TOMBSTONES_MAX + 10):
         program.open(b"%d" % index)
         program.close(program.last)
         program.unlink(b"%d" % index)
-    assert len(one.ckpt.registry.graves) == CKPT_TOMBSTONES_MAX
+    assert len(one.ckpt.registry.tombstones) == CKPT_TOMBSTONES_MAX
 
 
 @pytest.mark.parametrize("seed", range(12))
 def test_after_any_history_all_nodes_agree_and_leak_nothing(seed: int) -> None:
-    """Programs write, open, close, unlink and die while nodes part, meet, die and come back."""
+    """Clients write, open, close, unlink and exit while nodes are partitioned, merge, fail and restart."""
     chance = random.Random(seed)
     nodes = [CkptNode(nodeid, 10.0) for nodeid in (1, 2, 3, 4)]
     seq = 4
@@ -430,12 +430,12 @@ def test_after_any_history_all_nodes_agree_and_leak_nothing(seed: int) -> None:
         if chance.random() < 0.3:
             seq += 4
             ring = Ring(*nodes, seq=seq, synchronise=False)
-            ring.break_off(chance.randrange(5), shuffled[cut:])
+            ring.abort_sync(chance.randrange(5), shuffled[cut:])
         rings = []
-        for part in (shuffled[:cut], shuffled[cut:]):
-            if part:
+        for partition in (shuffled[:cut], shuffled[cut:]):
+            if partition:
                 seq += 4
-                rings.append(Ring(*sorted(part, key=lambda node: node.nodeid), seq=seq + len(rings)))
+                rings.append(Ring(*sorted(partition, key=lambda node: node.nodeid), seq=seq + len(rings)))
         for program in programs:
             program.ring = next(ring for ring in rings if program.node in ring.nodes)
         for node in nodes:

@@ -1,4 +1,4 @@
-"""Overwrites and reads on their short way against the engine's own handlers: same answers and checkpoints."""
+"""The compiled overwrite and read paths give the same responses and state as the Python handlers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ONE = ATTRIBUTES._replace(max_sections=1)
 
 
 def request(draw: random.Random, checkpoint: int) -> bytes:
-    """Mostly one that is in order."""
+    """Return a random overwrite request, which is usually valid."""
     key = draw.choice(KEYS[1:3] if draw.random() < 0.8 else KEYS)
     data = bytes(draw.choice((0, 1, 100, 2048, 2049, 5900, 6001)))
     total = draw.choice((0, len(data), len(data), len(data), 5950, 1 << 63))
@@ -32,7 +32,7 @@ def request(draw: random.Random, checkpoint: int) -> bytes:
 
 
 def read_request(draw: random.Random, checkpoint: int) -> bytes:
-    """Mostly of one section, and of bytes that are there."""
+    """Return a random read request, usually for existing bytes of one section."""
     vectors = [
         Vector(draw.choice(KEYS), draw.choice((0, 0, 0, 1, 99, 101, 7000)), size, size)
         for size in draw.choices((0, 1, 50, 6000, 1 << 63), k=draw.choice((1, 1, 1, 1, 0, 2)))
@@ -41,8 +41,8 @@ def read_request(draw: random.Random, checkpoint: int) -> bytes:
     return message if draw.random() < 0.98 else message[:-1]
 
 
-def life(seed: int) -> list[object]:
-    """What two programs on two nodes are told, and what is on the nodes in the end."""
+def run_workload(seed: int) -> list[object]:
+    """Run random requests on two nodes, and return all responses and the final state."""
     draw = random.Random(seed)
     nodes = (CkptNode(1, 5.0), CkptNode(2, 5.0))
     ring = Ring(*nodes, seq=4)
@@ -72,30 +72,30 @@ def life(seed: int) -> list[object]:
             programs[1].node.context.room = draw.choice((0, 1000))
     nodes[1].context.room = 1000
     ring.run()
-    told: list[object] = [(node.context.answers, node.context.closed, node.anomalies) for node in nodes]
+    results: list[object] = [(node.context.answers, node.context.closed, node.anomalies) for node in nodes]
     for node in nodes:
         registry = node.ckpt.registry
-        told += [node.content(), registry.bytes, node.ckpt.counters()]
-        told += [
+        results += [node.content(), registry.bytes, node.ckpt.counters()]
+        results += [
             (one.used, one.version, one.last_update, key, section.size, section.revision, section.last_update)
             for one in registry.table
             for key, section in one.sections.items()
         ]
-    return told
+    return results
 
 
 @pytest.mark.parametrize("seed", range(15))
-def test_same_life(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    ours = life(seed)
+def test_compiled_and_python_handlers_agree(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    ours = run_workload(seed)
     monkeypatch.setattr(ckpt, "OverwriteRequests", lambda *parts: parts[-1])
     monkeypatch.setattr(ckpt, "OverwriteMessages", lambda *parts: parts[-1])
     monkeypatch.setattr(ckpt, "ReadRequests", lambda *parts: parts[-1])
-    theirs = life(seed)
+    theirs = run_workload(seed)
     for mine, other in zip(ours, theirs, strict=True):
         assert mine == other
 
 
-def test_ordinary_ones_do_not_take_the_long_way(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ordinary_overwrites_take_the_compiled_path(monkeypatch: pytest.MonkeyPatch) -> None:
     left: list[bytes] = []
 
     def watched(*parts: object) -> Callable[[int, bytes], None]:

@@ -1,4 +1,4 @@
-"""All later versions read what the first one with durable state has written: these files never change."""
+"""Every release must read the journal of the first release with durable state. Never change these files."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ from pathlib import Path
 from aisexec.journal.recovery import recover
 from aisexec.journal.steps import Stored
 from aisexec.services.ckpt.records import PREFIX, load_checkpoints
-from aisexec.services.durable.messages import unpack_record
-from aisexec.services.durable.saving import VIEW
+from aisexec.services.durable.codec import unpack_record
+from aisexec.services.durable.writer import VIEW
 
 JOURNAL = Path(__file__).with_name("first_format")
 
 
-def test_it_is_read() -> None:
+def test_journal_of_the_first_release_is_readable() -> None:
     found = recover(Stored({int(path.name): path.read_bytes() for path in JOURNAL.iterdir()}))
     assert not found.damage
-    view, position, whole = unpack_record(found.entries[VIEW])
-    assert (view.members, position, whole) == (frozenset({1}), 1, True)
+    view, position, complete = unpack_record(found.entries[VIEW])
+    assert (view.members, position, complete) == (frozenset({1}), 1, True)
     [one] = load_checkpoints({k: v for k, v in found.entries.items() if k.startswith(PREFIX)}, 0.0)
     assert (one.name, one.id.nodeid, one.attributes.max_sections) == (b"one", 1, 32)
     assert {key: section.size for key, section in one.sections.items()} == {b"a": 20, b"b": 700}

@@ -1,4 +1,4 @@
-"""What this node's disk has of durable state, and how it gets the rest."""
+"""Writes views and durable changes to this node's journal, and reports the disk's progress."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from aisexec.journal.journal import Journal
 from aisexec.journal.recovery import recover
 from aisexec.journal.steps import Step
 from aisexec.services.base import Context
-from aisexec.services.durable.agreement import Saved
-from aisexec.services.durable.messages import pack_record, unpack_record
+from aisexec.services.durable.codec import pack_record, unpack_record
+from aisexec.services.durable.messages import DiskProgress
 from aisexec.services.durable.owner import IncompleteError, Owner
-from aisexec.services.durable.succession import View
+from aisexec.services.durable.view_change import View
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE
 from aisexec_ipc.layout import Buffer
 
@@ -21,55 +21,57 @@ VIEW: Final = b"durable/view"
 POSITION: Final = b"durable/position"
 
 RETRY_AFTER: Final = 1.0
-"""Seconds after which a disk that took nothing is tried again."""
+"""Seconds between attempts to write to a failing disk."""
 
 STEP_BYTES: Final = 1024 * 1024
-"""Of what is written to catch up: more waits until some of it is on the disk."""
+"""While a node catches up, it pauses when this many bytes are waiting for the disk."""
 
 
-class Saving:
-    """Of one node.  Has `put`, `patch` and `delete` of its journal."""
+class Writer:
+    """The journal writer of one node. Owners write through its `put`, `patch` and `delete`."""
 
     def __init__(
         self,
         context: Context,
         owners: Sequence[Owner],
-        tell: Callable[[Saved], None],
-        disk_changed: Callable[[], None],
+        on_progress: Callable[[DiskProgress], None],
+        on_disk_changed: Callable[[], None],
     ) -> None:
-        """tell: the disk has got so far.  disk_changed: see `failure`."""
+        """`on_progress` is called when more is on disk, and `on_disk_changed` when `failure` changes."""
         self._context = context
         self._owners = owners
-        self._tell = tell
-        self._disk_changed = disk_changed
+        self._on_progress = on_progress
+        self._on_disk_changed = on_disk_changed
         self._journal: Journal | None = None
         self.view: View | None = None
-        """The newest that this node knows."""
-        self.whole = False
-        """It has all of its state."""
+        """The newest view that this node has recorded."""
+        self.complete = False
+        """True if this node has all the state of that view."""
         self.position = 0
         self.failure = ""
-        """Why the disk takes nothing."""
+        """The current write error, or empty if the disk works."""
         self.writes = False
-        """Changes are written as they come."""
-        self._own: dict[bytes, bytes] = {}
+        """True while changes are written as they are applied. False from a ring change until catching up
+        starts.
+        """
+        self._own_entries: dict[bytes, bytes] = {}
         self._target: View | None = None
-        """The view that is to be on the disk."""
+        """The ring's current view, which is to be recorded. None during a ring change."""
         self._comparing: Iterator[None] | None = None
         self._unfinished = False
-        """There are changes of which the journal has not been told all."""
+        """True if changes have been applied since the owners last finished a batch."""
         self._busy = False
-        """A step is under way, or about to be asked for."""
-        self._marks: deque[tuple[int, Saved]] = deque()
-        """What is true when changes up to that number are synced."""
+        """True while a disk step is in flight or has been requested."""
+        self._progress_queue: deque[tuple[int, DiskProgress]] = deque()
+        """Pairs of a journal LSN and the progress to report once that LSN is synced."""
         self._recorded: tuple[View, bool] | None = None
-        self.members_know = False
-        """Those who have the state have saved the view."""
+        self.members_recorded = False
+        """True once the members of the target view have recorded it."""
         self._latest = 0
-        """Position of the ring, whatever this node has."""
+        """The ring's position, which is ahead of `position` while this node catches up."""
 
     def load(self) -> None:
-        """What an earlier life has left."""
+        """Recover the journal and pass its entries to their owners."""
         stored = self._context.machine.journal()
         if not stored.segments:
             return
@@ -77,13 +79,13 @@ class Saving:
         self._journal = Journal(self._value_of, found.start)
         record = found.entries.get(VIEW)
         if found.damage:
-            text = f"The journal of durable state is damaged: {found.damage}. This node takes it from others"
+            text = f"The journal is damaged: {found.damage}. Fetching durable state from the other nodes"
             self._context.log(LOG_ERR, text)
         elif record is not None:
-            self.view, self.position, self.whole = unpack_record(record)
+            self.view, self.position, self.complete = unpack_record(record)
             self.position = max(self.position, int.from_bytes(found.entries.get(POSITION, b""), "little"))
-            self._own = {key: bytes(value) for key, value in found.entries.items() if key in (VIEW, POSITION)}
-        self._load_owners(found.entries if self.whole else {})
+            self._own_entries = {k: bytes(v) for k, v in found.entries.items() if k in (VIEW, POSITION)}
+        self._load_owners(found.entries if self.complete else {})
         if not found.damage:
             for key in found.entries:
                 if self._value_of(key) is None:
@@ -94,47 +96,47 @@ class Saving:
             try:
                 owner.load({key: value for key, value in entries.items() if key.startswith(owner.prefix)})
             except IncompleteError as error:
-                self.whole = False
-                text = f"The journal of durable state lacks {error}. This node takes it from others"
+                self.complete = False
+                text = f"The journal lacks {error}. Fetching durable state from the other nodes"
                 self._context.log(LOG_ERR, text)
 
     def _value_of(self, key: bytes) -> Buffer | None:
-        if key in self._own:
-            return self._own[key]
+        if key in self._own_entries:
+            return self._own_entries[key]
         return next((owner.value_of(key) for owner in self._owners if key.startswith(owner.prefix)), None)
 
     @property
     def size(self) -> int:
-        """Bytes of all that this node keeps."""
-        return 0 if self._journal is None else self._journal.bytes_living
+        """Size of this node's live durable data in bytes."""
+        return 0 if self._journal is None else self._journal.live_bytes
 
     @property
     def is_compared(self) -> bool:
-        """The journal has been told of all there is: changes may be told as such."""
+        """True if the journal has caught up with the owners, so that a change may be written as a patch."""
         return self.writes and self._comparing is None
 
-    # What services write.
+    # Writes of the owners.
 
     def put(self, key: bytes, value: Buffer) -> None:
-        """See Journal."""
+        """Write a whole value. The first write creates the journal."""
         if self._journal is None:
             self._journal = Journal(self._value_of, recover(self._context.machine.journal()).start)
         self._journal.put(key, value)
 
     def patch(self, key: bytes, offset: int, data: Buffer) -> None:
-        """See Journal."""
+        """Write part of a value."""
         assert self._journal is not None
         self._journal.patch(key, offset, data)
 
     def delete(self, key: bytes) -> None:
-        """See Journal."""
+        """Delete a key."""
         if self._journal is not None:
             self._journal.delete(key)
 
     def changed(self, position: int) -> None:
-        """They have written a change."""
+        """Note that an owner has written the change at `position`, and schedule a commit."""
         self._latest = position
-        if self.whole and self.view is self._target:
+        if self.complete and self.view is self._target:
             self.position = position
         if self.writes:
             self._unfinished = True
@@ -145,62 +147,63 @@ class Saving:
                 self._pump()
 
     def _finish_batch(self) -> None:
-        """What each change would write anew is written once, behind all that go into one commit."""
+        """Write the entries that every change would rewrite, such as the position, once per commit."""
         if self._unfinished:
             self._unfinished = False
             for owner in self._owners:
                 owner.finish_batch()
             self._put_own(POSITION, self._latest.to_bytes(8, "little"))
             if self._recorded is not None and self._recorded[0] is self._target:
-                self._mark()
+                self._queue_progress()
 
     def _put_own(self, key: bytes, value: bytes) -> None:
-        self._own[key] = value
+        self._own_entries[key] = value
         self.put(key, value)
 
-    # What is to be there.
+    # Views.
 
     def stop(self) -> None:
-        """The ring breaks: what comes now may not stay."""
+        """Pause writing at a ring change, because later changes may be rolled back."""
         self._finish_batch()
         self.writes = False
         self._target, self._comparing = None, None
-        self._marks.clear()
+        self._progress_queue.clear()
 
     def begin(self, view: View, position: int) -> None:
-        """There is a new view, after so many changes."""
+        """Start recording a new view that begins at `position`."""
         self._finish_batch()
         self._target, self._recorded = view, None
-        self.members_know = False
+        self.members_recorded = False
         self._latest = position
         if self._context.nodeid not in view.members:
-            self.whole = False
-        self.go_on()
+            self.complete = False
+        self.advance()
 
     def replaced(self, position: int) -> None:
-        """What this node has makes room for a state with so many changes."""
-        self.whole, self.position = False, position
+        """Mark this node's state as incomplete: state that has reached `position` is replacing it."""
+        self.complete, self.position = False, position
 
-    def members_have_saved(self) -> None:
-        """Those who have the state know the view.  Only now may others forget what was before it."""
-        self.members_know = True
-        self.go_on()
+    def on_members_recorded(self) -> None:
+        """Note that the members have recorded the view. Only now may a non-member overwrite its older state.
+        """
+        self.members_recorded = True
+        self.advance()
 
-    def go_on(self) -> None:
-        """As far as possible now."""
+    def advance(self) -> None:
+        """Record the target view and catch up, as far as is possible now."""
         view = self._target
         if view is None or (self._recorded is not None and self._recorded == (view, True)):
             return
         if self._context.nodeid not in view.members:
-            if not self.members_know:
+            if not self.members_recorded:
                 return
             if self._recorded is None:
                 self.view, self.position = view, self._latest
-                self._record(view, whole=False)
+                self._record(view, complete=False)
         if all(owner.whole for owner in self._owners):
             self._catch_up(view)
         elif self._context.nodeid in view.members:
-            return  # until it has got what others had from the end of the last ring, it stands as it stood
+            return  # keep the old record until the last changes of the previous ring have arrived
         self._pump()
 
     def _catch_up(self, view: View) -> None:
@@ -211,66 +214,69 @@ class Saving:
             if not is_member and self._journal is not None and self._journal.bytes_waiting > STEP_BYTES:
                 return
         self._comparing = None
-        self.view, self.whole, self.position = view, self.whole or is_member, self._latest
-        self._record(view, whole=True)
+        self.view, self.complete, self.position = view, self.complete or is_member, self._latest
+        self._record(view, complete=True)
 
     def _compare(self) -> Iterator[None]:
         for owner in self._owners:
             yield from owner.compare()
 
-    def _record(self, view: View, *, whole: bool) -> None:
-        self._recorded = view, whole
-        self._put_own(VIEW, pack_record(view, self.position, whole=whole))
-        self._mark()
+    def _record(self, view: View, *, complete: bool) -> None:
+        self._recorded = view, complete
+        self._put_own(VIEW, pack_record(view, self.position, complete=complete))
+        self._queue_progress()
 
-    def _mark(self) -> None:
+    def _queue_progress(self) -> None:
         assert self._journal is not None
         assert self._recorded is not None
-        view, whole = self._recorded
-        self._marks.append((self._journal.mark, tuple.__new__(Saved, (view.number, self.position, whole))))
+        view, complete = self._recorded
+        progress = tuple.__new__(DiskProgress, (view.number, self.position, complete))
+        self._progress_queue.append((self._journal.lsn, progress))
 
-    # The disk.
+    # Disk steps.
 
     def _pump(self) -> None:
         if not self._busy:
             self._busy = True
-            self._context.write_journal(self._next_step, self._done)
+            self._context.write_journal(self._next_step, self._on_step_done)
 
     def _next_step(self) -> Step | None:
-        """Until the next view is recorded, what services have may be more than they have told, or less."""
+        """Return the next disk step. There is none before the view is recorded, as owners may differ from the
+        journal until then.
+        """
         self._finish_batch()
-        is_told = self._target is not None and self._recorded is not None
-        step = self._journal.take() if is_told and self._journal is not None else None
+        is_consistent = self._target is not None and self._recorded is not None
+        step = self._journal.take() if is_consistent and self._journal is not None else None
         self._busy = step is not None
         return step
 
-    def _done(self, error: str | None) -> None:
+    def _on_step_done(self, error: str | None) -> None:
         journal = self._journal
         assert journal is not None
         journal.done(error)
         self._busy = False
         if self.failure != journal.failure:
-            self._disk_is(journal.failure)
+            self._set_failure(journal.failure)
         if self.failure:
             self._context.call_later(RETRY_AFTER, self._retry)
             return
-        saved: Saved | None = None
-        while self._marks and self._marks[0][0] <= journal.synced:
-            saved = self._marks.popleft()[1]
+        saved: DiskProgress | None = None
+        while self._progress_queue and self._progress_queue[0][0] <= journal.synced:
+            saved = self._progress_queue.popleft()[1]
         if self._comparing is not None:
-            self.go_on()
+            self.advance()
         self._pump()
         if saved is not None:
-            self._tell(saved)
+            self._on_progress(saved)
 
-    def _disk_is(self, failure: str) -> None:
+    def _set_failure(self, failure: str) -> None:
         if not failure:
-            self._context.log(LOG_NOTICE, "The disk of this node takes durable changes again")
+            self._context.log(LOG_NOTICE, "The journal is writable again")
         elif not self.failure:
-            text = f"Durable changes wait, as the disk of this node takes nothing: {failure}"
+            text = f"Cannot write the journal: {failure}. Durable writes are blocked here; retrying"
             self._context.log(LOG_ERR, text)
         self.failure = failure
-        self._disk_changed()
+        self._on_disk_changed()
 
     def _retry(self) -> None:
         assert self._journal is not None

@@ -1,4 +1,4 @@
-"""The checkpoint engine against nonsense from programs and other nodes, and its limits."""
+"""The checkpoint service's limits, and its handling of malformed requests and messages."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ import pytest
 
 from aisexec.icmap import text, u32, u64
 from aisexec.services.ckpt import limits
-from aisexec.services.ckpt.heads import all_heads, pack_head, unpack_heads
-from aisexec.services.ckpt.messages import CKPT_ANSWER, CKPT_OP, CkptAnswer, CkptOp, Function
+from aisexec.services.ckpt.codec import CKPT_ANSWER, CKPT_OP, CkptAnswer, CkptOp, pack_heads, unpack_heads
+from aisexec.services.ckpt.heads import all_heads
+from aisexec.services.ckpt.messages import Function
 from aisexec.services.messages import ExecHeader, exec_id
 from aisexec.services.options import ExecutiveOptions
 from aisexec_ipc.errors import CsError
@@ -41,7 +42,7 @@ def configure(node: CkptNode, **values: int) -> None:
     node.ckpt.reconfigured(ExecutiveOptions(), ExecutiveOptions())
 
 
-def test_limits_of_the_configuration(ring: Ring) -> None:
+def test_configured_limits_are_enforced(ring: Ring) -> None:
     node = ring.nodes[0]
     configure(node, checkpoints=2, sections=3, bytes=100, opens=3)
     program = Program(ring, node)
@@ -63,7 +64,7 @@ def test_limits_of_the_configuration(ring: Ring) -> None:
     assert agree(ring.nodes)
 
 
-def test_a_section_has_a_size_that_no_checkpoint_may_exceed(ring: Ring) -> None:
+def test_section_size_has_a_hard_limit(ring: Ring) -> None:
     program = Program(ring, ring.nodes[0])
     huge = 1 << 50
     configure(program.node, bytes=1 << 60)
@@ -73,7 +74,7 @@ def test_a_section_has_a_size_that_no_checkpoint_may_exceed(ring: Ring) -> None:
     assert program.write(mine, too_far) == (CsError.NO_RESOURCES, 0)
 
 
-def test_an_id_has_a_length_that_no_checkpoint_may_exceed(ring: Ring) -> None:
+def test_section_id_length_has_a_hard_limit(ring: Ring) -> None:
     program = Program(ring, ring.nodes[0])
     mine = program.open(b"c", attributes=ATTRIBUTES._replace(max_section_id_size=1 << 20))
     assert program.create(mine, b"x" * layouts.SECTION_ID_MAX)[0] == CsError.OK
@@ -83,16 +84,16 @@ def test_an_id_has_a_length_that_no_checkpoint_may_exceed(ring: Ring) -> None:
 @pytest.mark.parametrize(
     "changes", [{"idle": float("nan")}, {"idle": -2.0}, {"version": {2: 1 << 63}}, {"name": bytes(257)}]
 )
-def test_heads_with_numbers_that_would_do_harm_are_refused(ring: Ring, changes: dict[str, Any]) -> None:
+def test_heads_with_out_of_range_fields_are_refused(ring: Ring, changes: dict[str, Any]) -> None:
     program = Program(ring, ring.nodes[0])
     program.open(b"c")
     (head,) = all_heads(ring.nodes[0].ckpt.registry.table, (), 0.0)
-    assert list(unpack_heads(pack_head(head))) == [head]
+    assert list(unpack_heads(pack_heads([head]))) == [head]
     with pytest.raises(BadMessageError):
-        list(unpack_heads(pack_head(head._replace(**changes))))
+        list(unpack_heads(pack_heads([head._replace(**changes)])))
 
 
-def test_safe_guarantee_concerns_every_operation(ring: Ring) -> None:
+def test_safe_guarantee_applies_to_every_operation(ring: Ring) -> None:
     node = ring.nodes[0]
     guarantees: list[bool] = []
     multicast = node.context.multicast
@@ -107,7 +108,7 @@ def test_safe_guarantee_concerns_every_operation(ring: Ring) -> None:
     assert guarantees == [False, True]
 
 
-def test_a_program_that_never_waits_is_closed_before_it_takes_much_memory(ring: Ring) -> None:
+def test_client_with_too_many_queued_requests_is_disconnected(ring: Ring) -> None:
     program = Program(ring, ring.nodes[0])
     program.open(b"c")
     for _ in range(limits.CKPT_QUEUE_MAX + 2):
@@ -138,7 +139,7 @@ REQUESTS = [
 
 
 def broken(message: bytes, chance: random.Random) -> bytes:
-    """A few bytes changed, cut or added."""
+    """Return the message with a few bytes changed, and sometimes truncated."""
     mutable = bytearray(message)
     for _ in range(chance.randint(1, 4)):
         mutable[chance.randrange(len(mutable))] = chance.choice(
@@ -148,7 +149,7 @@ def broken(message: bytes, chance: random.Random) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_broken_requests_are_refused_or_end_the_connection(ring: Ring, seed: int) -> None:
+def test_malformed_request_is_answered_or_closes_the_connection(ring: Ring, seed: int) -> None:
     chance = random.Random(seed)
     node = ring.nodes[0]
     program = Program(ring, node)
@@ -158,7 +159,7 @@ def test_broken_requests_are_refused_or_end_the_connection(ring: Ring, seed: int
         message = broken(chance.choice(REQUESTS), chance)
         number = int.from_bytes(message[:4], "little")
         if number not in node.requests or len(message) < node.requests[number].size:
-            continue  # the executive's affair
+            continue  # the dispatcher rejects these
         before = len(node.context.answers), len(node.context.closed)
         node.requests[number].handler(program.client, message)
         ring.run()
@@ -168,7 +169,7 @@ def test_broken_requests_are_refused_or_end_the_connection(ring: Ring, seed: int
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_broken_messages_of_other_nodes_are_dropped_by_all_alike(ring: Ring, seed: int) -> None:
+def test_malformed_messages_leave_all_nodes_in_agreement(ring: Ring, seed: int) -> None:
     chance = random.Random(seed)
     writer, joined = ring.nodes[0], CkptNode(3, 9.0)
     program = Program(ring, writer)
@@ -176,14 +177,14 @@ def test_broken_messages_of_other_nodes_are_dropped_by_all_alike(ring: Ring, see
     for key in (b"a", b"b", b"d"):
         program.create(1, key, chance.randbytes(9000))
     seen: list[bytes] = []
-    order = ring.order
+    deliver_to_all = ring.deliver_to_all
 
     def listen(nodeid: int, message: bytes) -> None:
         seen.append(message)
-        order(nodeid, message)
+        deliver_to_all(nodeid, message)
 
     ring = program.ring = Ring(*ring.nodes, joined, seq=8, synchronise=False)
-    order, ring.order = ring.order, listen  # type: ignore[method-assign]
+    deliver_to_all, ring.deliver_to_all = ring.deliver_to_all, listen  # type: ignore[method-assign]
     ring.synchronise()
     ring.run()
     for message in REQUESTS:
@@ -193,7 +194,7 @@ def test_broken_messages_of_other_nodes_are_dropped_by_all_alike(ring: Ring, see
         message = broken(chance.choice(seen), chance)
         function = int.from_bytes(message[:2], "little")
         if function in writer.handlers and len(message) >= writer.handlers[function].size:
-            order(chance.choice((1, 2, 3, 77)), message)
+            deliver_to_all(chance.choice((1, 2, 3, 77)), message)
     ring.run()
     contents = [node.content() for node in ring.nodes]
     assert contents[0] == contents[1] == contents[2]
@@ -203,26 +204,26 @@ def test_broken_messages_of_other_nodes_are_dropped_by_all_alike(ring: Ring, see
     assert program.create(1, b"all", b"well")[0] == CsError.OK
 
 
-def test_answers_that_nobody_asked_for_are_ignored(ring: Ring) -> None:
+def test_unrequested_transfer_answers_are_ignored(ring: Ring) -> None:
     program = Program(ring, ring.nodes[0])
     program.open(b"c")
     ident = ring.nodes[0].ckpt.registry.table.named(b"c").id  # type: ignore[union-attr]
     header = ExecHeader(exec_id(19, Function.DATA), CKPT_ANSWER.size)
     answer = CKPT_ANSWER.pack(CkptAnswer(header, ident.nodeid, 1, ident.serial, 5, True))
-    ring.order(2, answer)
-    ring.order(2, answer[:2] + bytes([Function.INDEX]) + answer[3:])
+    ring.deliver_to_all(2, answer)
+    ring.deliver_to_all(2, answer[:2] + bytes([Function.INDEX]) + answer[3:])
     assert program.create(1, b"a")[0] == CsError.OK
     assert agree(ring.nodes)
 
 
 def test_an_operation_on_an_unknown_checkpoint_changes_nothing(ring: Ring) -> None:
     head = CkptOp(ExecHeader(exec_id(19, CkptRequest.OVERWRITE), 0), 5, 0, 5, 5, 5)
-    ring.order(2, CKPT_OP.pack(head) + overwrite_request(1, b"a", b"x"))
+    ring.deliver_to_all(2, CKPT_OP.pack(head) + overwrite_request(1, b"a", b"x"))
     assert agree(ring.nodes)
     assert ring.nodes[0].content() == {}
 
 
-def test_a_node_that_talks_nonsense_in_a_synchronisation_counts_as_empty(ring: Ring) -> None:
+def test_node_with_a_malformed_digest_counts_as_empty(ring: Ring) -> None:
     one, two = ring.nodes
     program = Program(ring, one)
     program.open(b"c")
@@ -230,10 +231,10 @@ def test_a_node_that_talks_nonsense_in_a_synchronisation_counts_as_empty(ring: R
     ring = Ring(one, two, seq=8, synchronise=False)
     while not one.ckpt.sync_process():
         if one.context.urgent:
-            ring.order(1, one.context.urgent.popleft())
+            ring.deliver_to_all(1, one.context.urgent.popleft())
         if not two.ckpt.sync_process() and two.context.urgent:
             message = two.context.urgent.popleft()
-            ring.order(2, message[:48])
+            ring.deliver_to_all(2, message[:48])
     ring.synchronise()
     ring.run()
     assert any("announced" in text for text in one.anomalies)
@@ -244,7 +245,19 @@ def test_a_node_that_talks_nonsense_in_a_synchronisation_counts_as_empty(ring: R
     assert agree(ring.nodes)
 
 
-def test_errors_without_a_body_have_a_header(ring: Ring) -> None:
+def test_error_response_has_a_header(ring: Ring) -> None:
     program = Program(ring, ring.nodes[0])
     answer = program.call(CkptRequest.STATUS_GET, checkpoint_request(CkptRequest.STATUS_GET, 9))
     assert RESPONSE_HEADER.unpack(answer).error == CsError.BAD_HANDLE
+
+
+@pytest.mark.parametrize(("cut", "added"), [(18, b""), (1, b""), (1, b"\x01")], ids=["0.1.0", "1.3.2", "v1"])
+def test_node_with_an_outdated_digest_is_refused(ring: Ring, cut: int, added: bytes) -> None:
+    one, two = ring.nodes
+    ring = Ring(one, two, seq=8, synchronise=False)
+    for node in ring.nodes:
+        node.ckpt.sync_process()
+    ring.deliver_to_all(1, one.context.urgent.popleft())
+    one.deliver(2, two.context.urgent.popleft()[:-cut] + added)
+    assert (one.context.outdated, one.anomalies) == ([2], [])
+    assert not any(one.ckpt.sync_process() for _ in range(10))

@@ -1,4 +1,4 @@
-"""Durable checkpoints: what outlives a power cut, and who waits until it does (aisexec.services.durable)."""
+"""Writes durable checkpoints to the journal, and delays answers until changes are committed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from aisexec.services.ckpt.records import (
     head_key,
     load_checkpoints,
     pack_section,
-    pack_whole_head,
+    pack_stored_head,
     parse_key,
     patches,
     section_key,
@@ -28,33 +28,35 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
 
 UNDECIDED: Final = 2**63
-"""Position of a change that may not stay."""
+"""The position of a change that a ring change may still roll back."""
 
 NOTHING: Final = (0, -1)
-"""No section has this revision and expiration."""
+"""A revision and expiration that no section has. It marks a journal entry as invalid."""
 
 PART: Final = 4
-"""A change of less than a fourth of a section is written alone."""
+"""A write of at most 1/PART of a section is journalled as a patch, and a larger one as the whole section."""
 
 COMPARED_AT_ONCE: Final = 256
-"""Sections between two looks at how much the disk has to write."""
+"""Number of sections that `compare` handles between two checks of the disk's backlog."""
 
 
 class Waiting(NamedTuple):
-    """An answer that is given when a change is there for good."""
+    """An answer that is held back until the change at `position` is committed."""
 
     position: int
     one: Undecided
     error: CsError
 
 
-def is_on_its_way(checkpoint: Checkpoint | None) -> bool:
-    """Then it cannot become durable: a node that lacks it has said that its disk has all there is."""
-    return checkpoint is not None and not checkpoint.durable and bool(checkpoint.lacking)
+def is_being_transferred(checkpoint: Checkpoint | None) -> bool:
+    """Return True if a volatile checkpoint is incomplete on some node. It cannot become durable then, because
+    that node has already reported its disk as complete.
+    """
+    return checkpoint is not None and not checkpoint.durable and bool(checkpoint.missing_on)
 
 
-class Keeping:
-    """Of one node.  Owner of durable state."""
+class Persistence:
+    """The checkpoint service's implementation of aisexec.services.durable.owner.Owner."""
 
     prefix: ClassVar[bytes] = PREFIX
 
@@ -62,7 +64,7 @@ class Keeping:
         self, context: Context, registry: Registry, outbox: Outbox, service: Durable,
         answer: Callable[[Undecided, CsError], None], retry: Callable[[list[int]], None],
     ) -> None:  # fmt: skip
-        """answer: tell the program.  retry: serve these clients again, who wait to read."""
+        """`answer` responds to a client. `retry` serves the deferred reads of the given clients."""
         self._context = context
         self._registry = registry
         self._outbox = outbox
@@ -70,71 +72,71 @@ class Keeping:
         self._answer = answer
         self._retry = retry
         self._written: dict[CheckpointId, dict[bytes, tuple[int, int]]] = {}
-        """What the journal has: revisions and expirations of sections."""
+        """The revision and expiration of each section as the journal has it."""
         self._heads: dict[CheckpointId, bytes] = {}
         self._changed: dict[CheckpointId, Checkpoint] = {}
-        """Those whose heads it gets at the end of the batch."""
+        """The checkpoints whose heads must be written at the end of the batch."""
         self._packed: tuple[tuple[bytes, int, int], bytes] = (b"", 0, 0), b""
-        """The last value that a journal has asked for: of a long one it asks for part after part."""
+        """The last value that the journal asked for. It asks repeatedly while it copies a long value."""
         self._waiting: deque[Waiting] = deque()
         self._readers: deque[tuple[int, int]] = deque()
-        """Position, client."""
-        self._went_on = False
-        """In this life, so that what is here was the newest state once."""
-        registry.goes_on, registry.ended = lambda: service.goes_on, self.removed
+        """The deferred reads, as pairs of the awaited position and the client."""
+        self._was_writable = False
+        """True once durable state has been writable since the daemon started."""
+        registry.is_writable, registry.on_removed = lambda: service.goes_on, self.removed
         service.join(self)
 
-    # What programs may do.
+    # Admission of client requests.
 
     def is_durable(self, name: bytes) -> bool:
-        """By the configuration."""
+        """Return True if the name matches a pattern in ckpt.durable."""
         patterns = self._context.map.text("ckpt.durable").replace(",", " ").split()
         shown = name.decode("utf-8", "surrogateescape")
         return any(fnmatchcase(shown, pattern) for pattern in patterns)
 
     @property
-    def speaks(self) -> bool:
-        """When nodes meet, the state that this one has counts, or nobody's does."""
+    def is_authoritative(self) -> bool:
+        """True if this node's durable checkpoints take part in the merge."""
         return self._service.is_source
 
-    def drop_unless_it_counts(self) -> None:
-        """Those whose state counts have nothing durable."""
-        if not self.speaks:
+    def drop_unless_authoritative(self) -> None:
+        """Drop all local durable checkpoints if this node is not a source. The sources have none."""
+        if not self.is_authoritative:
             for one in self._registry.table:
                 if one.durable:
                     self._registry.table.remove(one)
             self._registry.count()
             self._outbox.decide({one.id: one.version for one in self._registry.table})
 
-    def complete(self) -> None:
-        """One that was on its way is here."""
+    def on_transfer_complete(self) -> None:
+        """Report that a durable checkpoint has been transferred to this node."""
         self._service.progress()
 
     @property
-    def goes_on(self) -> bool:
-        """At this place in the order of messages, changes count."""
+    def is_writable(self) -> bool:
+        """True if durable changes take effect at this point in the total order."""
         return self._service.goes_on
 
     def may_open(self, name: bytes) -> bool:
-        """Now?"""
+        """Return True if a client may open this name as a durable checkpoint now."""
         known = self._registry.table.named(name)
         if self._service.goes_on and self._service.takes_changes:
-            return not is_on_its_way(known)
+            return not is_being_transferred(known)
         self._service.want()
-        return known is not None and known.durable and self._went_on
+        return known is not None and known.durable and self._was_writable
 
     def may_change(self) -> bool:
-        """Programs of this node, now?"""
+        """Return True if local clients may change durable checkpoints now."""
         return self._service.takes_changes
 
     def may_read(self) -> bool:
-        """What is here was the state of all once."""
-        return self._went_on
+        """Return True if the local copy has been the cluster's current state at some time since start-up."""
+        return self._was_writable
 
     def waits(self, checkpoint: Checkpoint, client: int) -> bool:
-        """What the client would read could yet be lost: then it is served later.
+        """Defer a read and return True if it could see a change that is not committed.
 
-        While durable state does not go on, what is here may be a change that nobody has been told of.
+        While durable state is unavailable, any local data may be an unacknowledged change.
         """
         changed_at = checkpoint.changed_at if self._service.goes_on else UNDECIDED
         if changed_at <= self._service.stored:
@@ -142,12 +144,13 @@ class Keeping:
         self._readers.append((changed_at, client))
         return True
 
-    # Changes, in the total order.
+    # Changes, in total order.
 
-    def carried_out(
+    def on_applied(
         self, checkpoint: Checkpoint, function: int, message: bytes, error: CsError, detail: int | bytes
     ) -> None:
-        """An operation on sections.  It counts also if it has changed nothing: not all nodes know that."""
+        """Journal an operation on sections. A failed one also takes a position: not all nodes know it failed.
+        """
         if self._outbox.transitional:
             checkpoint.changed_at = UNDECIDED
             return
@@ -158,14 +161,14 @@ class Keeping:
         self._count(checkpoint)
 
     def overwritten(self, checkpoint: Checkpoint, key: bytes) -> None:
-        """As `carried_out`, of a section that has other data now, in a ring that does not break."""
+        """Journal an overwrite, like `on_applied`. The fast path calls this outside ring changes only."""
         if self._service.journal is not None:
             self._write_section(checkpoint, key)
             self._changed[checkpoint.id] = checkpoint
         checkpoint.changed_at = self._service.changed()
 
     def changed(self, checkpoint: Checkpoint) -> None:
-        """Something of its head, or it is on its way here and others have changed it."""
+        """Count a change to a checkpoint's head, or to a checkpoint that is still being transferred here."""
         if self._outbox.transitional:
             checkpoint.changed_at = UNDECIDED
             return
@@ -177,7 +180,7 @@ class Keeping:
         checkpoint.changed_at = self._service.changed()
 
     def add(self, checkpoint: Checkpoint) -> None:
-        """It is durable from now on."""
+        """Make a checkpoint durable."""
         checkpoint.durable = True
         if self._service.journal is not None and not self._outbox.transitional:
             for _ in self._compare(checkpoint):
@@ -185,7 +188,8 @@ class Keeping:
         self.changed(checkpoint)
 
     def removed(self, checkpoint: Checkpoint) -> None:
-        """It has ended: perhaps in `went_on`, before the checkpoints of a new ring count their changes."""
+        """Delete a checkpoint from the journal. `went_on` can trigger this before a ring change is complete.
+        """
         if self._service.journal is not None and self._service.goes_on:
             self._forget(checkpoint.id)
         if not self._outbox.transitional and self._service.goes_on:
@@ -194,7 +198,7 @@ class Keeping:
     # Answers.
 
     def wait(self, one: Undecided, error: CsError = CsError.OK) -> None:
-        """Answer when all that has been done is there for good."""
+        """Answer the client once all changes made so far are committed."""
         position = self._service.position if self._service.goes_on else UNDECIDED
         if position <= self._service.stored:
             self._answer(one, error)
@@ -202,7 +206,7 @@ class Keeping:
             self._waiting.append(Waiting(position, one, error))
 
     def stored(self) -> None:
-        """See Owner."""
+        """Release the answers and reads whose changes are now committed."""
         stored, waiting = self._service.stored, self._waiting
         while waiting and waiting[0].position <= stored:
             _, one, error = waiting.popleft()
@@ -214,39 +218,35 @@ class Keeping:
             self._retry(readers)
 
     def stop(self) -> None:
-        """The ring breaks: the nodes have to agree on what stays."""
+        """Hand the held answers to the outbox at a ring change. The merge decides which changes survive."""
         waiting, self._waiting = self._waiting, deque()
-        self._readers.clear()  # all are served again behind the synchronisation
+        self._readers.clear()  # all deferred requests are retried after the sync
         for _, one, error in waiting:
             if error is CsError.OK:
                 self._outbox.undecided.append(one)
             else:
                 self._answer(one, error)
 
-    # Owner.
+    # The Owner interface.
 
     @property
     def wants(self) -> bool:
-        """See Owner."""
         return bool(self._context.map.text("ckpt.durable")) or any(c.durable for c in self._registry.table)
 
     @property
     def whole(self) -> bool:
-        """See Owner."""
         return all(one.incoming is None for one in self._registry.table if one.durable)
 
     def load(self, entries: Mapping[bytes, Buffer]) -> None:
-        """See Owner."""
         for checkpoint in load_checkpoints(entries, self._context.now):
             self._registry.table.add(checkpoint)
-            self._heads[checkpoint.id] = pack_whole_head(checkpoint)
+            self._heads[checkpoint.id] = pack_stored_head(checkpoint)
             self._written[checkpoint.id] = {
                 key: (section.revision, section.expiration) for key, section in checkpoint.sections.items()
             }
         self._registry.count()
 
     def value_of(self, key: bytes) -> Buffer | None:
-        """See Owner."""
         ident, section = parse_key(key)
         checkpoint = self._registry.table.get(ident)
         if section is None:
@@ -259,30 +259,27 @@ class Keeping:
             if self._packed[0] != state:
                 self._packed = state, pack_section(now)
             return self._packed[1]
-        # It is about to be deleted, or on its way here: what is there is good for nothing.
+        # The section is about to be deleted or is being transferred, so its journal entry is invalid.
         self._written[ident][section] = NOTHING
         return b""
 
     def finish_batch(self) -> None:
-        """See Owner."""
         for checkpoint in self._changed.values():
             self._write_head(checkpoint)
         self._changed.clear()
 
     def waited(self, since: float) -> None:
-        """See Owner."""
         for checkpoint in self._registry.table:
             if checkpoint.durable and checkpoint.idle_since is not None:
                 checkpoint.idle_since += self._context.now - max(since, checkpoint.idle_since)
 
     def went_on(self) -> None:
-        """See Owner."""
-        self._went_on = True
+        self._was_writable = True
         position = self._service.position
         for checkpoint in self._registry.table:
             if checkpoint.durable:
                 checkpoint.changed_at = position
-                self._registry.settle(checkpoint, position, self._context.now)
+                self._registry.update_retention(checkpoint, position, self._context.now)
         self._waiting = deque(
             entry._replace(position=position) if entry.position == UNDECIDED else entry
             for entry in self._waiting
@@ -290,7 +287,6 @@ class Keeping:
         self._readers = deque((min(at, position), client) for at, client in self._readers)
 
     def compare(self) -> Iterator[None]:
-        """See Owner."""
         for ident in list(self._written.keys() | self._heads.keys()):
             checkpoint = self._registry.table.get(ident)
             if checkpoint is None or not checkpoint.durable:
@@ -311,7 +307,7 @@ class Keeping:
         self._write_head(checkpoint)
         yield
 
-    # The journal.
+    # Journal writes.
 
     def _write_part(self, checkpoint: Checkpoint, key: bytes, offset: int, size: int) -> None:
         journal, written = self._service.journal, self._written.setdefault(checkpoint.id, {})
@@ -338,7 +334,7 @@ class Keeping:
     def _write_head(self, checkpoint: Checkpoint) -> None:
         journal = self._service.journal
         assert journal is not None
-        head = pack_whole_head(checkpoint)
+        head = pack_stored_head(checkpoint)
         if head != self._heads.get(checkpoint.id):
             self._heads[checkpoint.id] = head
             journal.put(head_key(checkpoint.id), head)

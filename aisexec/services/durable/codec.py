@@ -1,0 +1,161 @@
+"""Encodes the messages of the durable-state service, and the journal's view record, as 1.3.4 does."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator, Sequence
+from typing import Annotated, Final, NamedTuple
+
+from aisexec.services.durable.messages import SERVICE, DiskProgress, Function, Status
+from aisexec.services.durable.view_change import ReplicaStatus, View, ViewNumber, VoterSet
+from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
+from aisexec_ipc.layout import U32, U64, Buffer, Layout, Nested
+from aisexec_ipc.layouts.calls import BadMessageError
+
+VERSION_MARKER: Final = 0
+"""A node id that no node has. Since 1.3.4 every STATUS lists it among the nodes that are off."""
+
+VOTER_SETS_MAX: Final = 64
+"""Maximum number of voter sets that are decoded for one view."""
+
+
+class _StatusHeader(NamedTuple):
+    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
+    ring_seq: U64
+
+
+class _Saved(NamedTuple):
+    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
+    ring_seq: U64
+    view_seq: U64
+    view_time: U64
+    position: U64
+    complete: U32
+
+
+DURABLE_STATUS = Layout(_StatusHeader, align=0)
+DURABLE_SAVED = Layout(_Saved, align=0)
+LEAVE: Final = EXEC_HEADER.pack(ExecHeader(exec_id(SERVICE, Function.LEAVE), EXEC_HEADER.size))
+
+# Shortcuts for SAVED, which every node sends for every commit.
+_SAVED_ID = exec_id(SERVICE, Function.SAVED)
+_unpack_saved = DURABLE_SAVED.struct.unpack_from
+_new = tuple.__new__
+
+
+def pack_saved(ring_seq: int, progress: DiskProgress) -> bytes:
+    """Encode a SAVED message."""
+    number, position, complete = progress
+    return DURABLE_SAVED.struct.pack(_SAVED_ID, DURABLE_SAVED.size, ring_seq, *number, position, complete)
+
+
+def unpack_saved(message: bytes) -> tuple[int, DiskProgress]:
+    """Return the ring sequence number and the content of a SAVED message."""
+    _, _, ring_seq, view_seq, view_time, position, complete = _unpack_saved(message)
+    return ring_seq, _new(DiskProgress, (_new(ViewNumber, (view_seq, view_time)), position, complete != 0))
+
+
+def pack_status(ring_seq: int, status: Status) -> bytes:
+    """Encode a STATUS message: a header followed by 64-bit numbers."""
+    replica = status.replica
+    numbers = [
+        status.time, status.quorate, status.wanted, status.forced, status.failing,
+        replica.complete, replica.position, replica.kept_quorum,
+        *_listed(sorted(replica.off | {VERSION_MARKER})),
+        *_voter_numbers(status.voters),
+        *(() if replica.view is None else _view_numbers(replica.view)),
+    ]  # fmt: skip
+    body = _packed(numbers)
+    header = ExecHeader(exec_id(SERVICE, Function.STATUS), DURABLE_STATUS.size + len(body))
+    return DURABLE_STATUS.pack(_StatusHeader(header, ring_seq)) + body
+
+
+def unpack_status(message: bytes) -> tuple[int, Status | None]:
+    """Return the ring sequence number and the content of a STATUS message. Raises BadMessageError.
+
+    The content is None if the sender is older than 1.3.4.
+    """
+    ring_seq = DURABLE_STATUS.unpack(message).ring_seq
+    read = _Reader(memoryview(message)[DURABLE_STATUS.size :])
+    time, quorate, wanted, forced, failing, complete, position, kept_quorum = read.some(8)
+    off = frozenset(read.list())
+    voters = _read_voters(read)
+    view = _read_view(read) if read.more else None
+    if VERSION_MARKER not in off:
+        return ring_seq, None
+    replica = ReplicaStatus(view, bool(complete), position, bool(kept_quorum), off - {VERSION_MARKER})
+    return ring_seq, Status(replica, voters, time, *map(bool, (quorate, wanted, forced, failing)))
+
+
+def pack_record(view: View, position: int, *, complete: bool) -> bytes:
+    """Encode the journal's record of the newest view that this node was in."""
+    return _packed([complete, position, *_view_numbers(view)])
+
+
+def unpack_record(record: Buffer) -> tuple[View, int, bool]:
+    """Return the view, position and completeness in a view record. Raises BadMessageError."""
+    read = _Reader(record)
+    complete, position = read.some(2)
+    return _read_view(read), position, bool(complete)
+
+
+# Sequences of 64-bit numbers. A list is preceded by its length.
+
+
+def _packed(numbers: Sequence[int]) -> bytes:
+    return struct.pack(f"<{len(numbers)}Q", *numbers)
+
+
+class _Reader:
+    def __init__(self, body: Buffer) -> None:
+        if len(body) % 8:
+            raise BadMessageError(f"a body of {len(body)} bytes is not a sequence of 8-byte numbers")
+        self._numbers: Sequence[int] = struct.unpack(f"<{len(body) // 8}Q", body)
+        self._at = 0
+
+    @property
+    def more(self) -> bool:
+        return self._at < len(self._numbers)
+
+    def some(self, count: int) -> Sequence[int]:
+        numbers = self._numbers[self._at : self._at + count]
+        if len(numbers) < count:
+            raise BadMessageError(f"{count} numbers announced, but only {len(numbers)} present")
+        self._at += count
+        return numbers
+
+    def list(self) -> Sequence[int]:
+        return self.some(self.some(1)[0])
+
+
+def _listed(numbers: Sequence[int]) -> Iterator[int]:
+    yield len(numbers)
+    yield from numbers
+
+
+def _voter_numbers(one: VoterSet) -> Iterator[int]:
+    yield from (one.expected, one.needed, one.device, one.two_node)
+    yield from _listed([number for pair in one.votes for number in pair])
+
+
+def _read_voters(read: _Reader) -> VoterSet:
+    expected, needed, device, two_node = read.some(4)
+    flat = read.list()
+    votes = tuple(zip(flat[::2], flat[1::2], strict=False))
+    return VoterSet(votes, expected, needed, device, bool(two_node))
+
+
+def _view_numbers(view: View) -> Iterator[int]:
+    yield from (*view.number, view.is_first)
+    yield from _listed(sorted(view.members))
+    yield from _listed(sorted(view.previous))
+    yield len(view.voter_sets)
+    for one in view.voter_sets:
+        yield from _voter_numbers(one)
+
+
+def _read_view(read: _Reader) -> View:
+    ring_seq, time, is_first = read.some(3)
+    members, previous = frozenset(read.list()), frozenset(read.list())
+    voter_sets = tuple(_read_voters(read) for _ in range(min(read.some(1)[0], VOTER_SETS_MAX)))
+    return View(ViewNumber(ring_seq, time), members, previous, voter_sets, bool(is_first))

@@ -1,0 +1,225 @@
+"""The rules that decide which nodes may resume durable state after a ring change or a power cut.
+
+Nodes that resume form a *view*, and write it to their disks before any of its changes is committed. A node
+remembers the newest view that it was in, even if it has not received all of that view's state. The newest
+view known in a ring is therefore the newest of all, provided that no newer one can have been formed without
+these nodes: see `decide`. A change is committed when it is on so many disks that no partition can resume
+without it: see `is_change_committed`.
+
+This follows B. Liskov and J. Cowling, Viewstamped Replication Revisited, 2012. It adds a quorum device, which
+votes but stores nothing, and two-node clusters in which each node has quorum alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Set as AbstractSet
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+Nodes = AbstractSet[int]
+NO_NODES: Final = frozenset[int]()
+
+CACHE_SIZE: Final = 64
+"""Number of results that `is_change_committed` caches."""
+
+EPOCH_RINGS: Final = 1 << 40
+"""Ring sequence numbers per epoch: see `number_in_epoch`."""
+EPOCH_SECONDS: Final = 256
+EPOCH_MAX: Final = (1 << 24) - 1
+
+
+class VoterSet(NamedTuple):
+    """The votes and the quorum threshold according to one configuration."""
+
+    votes: tuple[tuple[int, int], ...]
+    """Pairs of node id and votes, sorted by node id."""
+    expected: int
+    """Expected votes of the whole cluster, including those of a quorum device."""
+    needed: int
+    """The smallest number of votes that can ever be a quorum."""
+    device: int = 0
+    two_node: bool = False
+    """True if each of two nodes has quorum alone."""
+
+    @property
+    def nodes(self) -> frozenset[int]:
+        """The ids of all configured nodes."""
+        return frozenset(nodeid for nodeid, _ in self.votes)
+
+    def of(self, nodes: Nodes) -> int:
+        """Return the total votes of the given nodes. An unknown node has one vote."""
+        known = dict(self.votes)
+        return sum(known.get(nodeid, 1) for nodeid in nodes)
+
+    @property
+    def total(self) -> int:
+        """The largest number of votes that the cluster can have."""
+        return max(self.expected, self.of(self.nodes) + self.device)
+
+    def others_may_have_quorum(self, nodes: Nodes) -> bool:
+        """Return True if all other nodes, together with the quorum device, could form a quorum."""
+        return self.total - self.of(nodes) >= self.needed
+
+
+class ViewNumber(NamedTuple):
+    """The number of a view. A newer view has a higher number."""
+
+    ring_seq: int
+    time: int
+    """Seconds since 1970. This breaks ties, as ring numbers are not synced and can repeat after a power cut.
+    """
+
+
+class View(NamedTuple):
+    """A set of nodes that change durable state together."""
+
+    number: ViewNumber
+    members: frozenset[int]
+    """The nodes that have the complete state on disk."""
+    previous: frozenset[int]
+    """Members of earlier views, which could resume with one of those unless they learn of this view."""
+    voter_sets: tuple[VoterSet, ...]
+    """Every quorum condition on this view must hold under each of these configurations."""
+    is_first: bool = False
+    """True for a cluster's first view, which commits nothing. Once all nodes have recorded it, a node that
+    has no view must have lost its disk.
+    """
+
+    def others_may_have_quorum(self, nodes: Nodes) -> bool:
+        """Return True if the nodes outside `nodes` could form a quorum under any of the voter sets."""
+        return any(one.others_may_have_quorum(nodes) for one in self.voter_sets)
+
+
+class ReplicaStatus(NamedTuple):
+    """A node's newest view and log position, exchanged in a view change."""
+
+    view: View | None = None
+    """The newest view that the node has recorded."""
+    complete: bool = False
+    """True if the node has all the state of that view."""
+    position: int = 0
+    """Position of the node's last change. If it is not complete: the position of the state it is fetching."""
+    kept_quorum: bool = False
+    """True if the node has neither restarted nor lost quorum since a view with it as a member was committed.
+    """
+    off: frozenset[int] = NO_NODES
+    """Nodes that have left cleanly or been fenced, and so have done nothing since that view."""
+
+
+class Decision(NamedTuple):
+    """The outcome of comparing the replica statuses in a ring."""
+
+    sources: frozenset[int]
+    """The nodes with the authoritative state. The other nodes fetch it from them."""
+    awaited: frozenset[int]
+    """The nodes to wait for. Empty if `may_resume` is True, or if their ids are unknown."""
+    may_resume: bool
+
+
+def decide(
+    replicas: Mapping[int, ReplicaStatus], present: Nodes, configured: Collection[VoterSet]
+) -> Decision:
+    """Decide whether these nodes have the newest state and so may resume, provided that they have quorum.
+
+    `replicas` covers the nodes that can hold durable state. `present` is the whole ring.
+    """
+    views = [one.view for one in replicas.values() if one.view is not None]
+    newest = max((view.number for view in views), default=None)
+    voter_sets = {e for view in views if view.number == newest for e in view.voter_sets} | set(configured)
+    if newest is None:
+        return _first_view(frozenset(replicas), present, voter_sets)
+    members = frozenset[int]().union(*(view.members for view in views if view.number == newest))
+    previous = frozenset[int]().union(*(view.previous for view in views if view.number == newest))
+    current = {n: one for n, one in replicas.items() if one.view is not None and one.view.number == newest}
+    best = max((one.position for one in current.values() if one.complete), default=-1)
+    sources = frozenset(n for n, one in current.items() if one.complete and one.position == best)
+    with_view = frozenset(n for n, one in replicas.items() if one.view is not None)
+    missing = (members | previous) - with_view
+    # A committed change may exist only on absent members, or on members that had begun to fetch newer state.
+    ahead = {nodeid for nodeid, one in current.items() if one.position > best}
+    behind = members - (with_view - ahead)
+    may_resume = (
+        bool(sources)
+        and (not behind or any(one.others_may_have_quorum(behind) for one in voter_sets))
+        and (
+            not missing
+            or not any(one.others_may_have_quorum(with_view) for one in voter_sets)
+            or any(_rules_out_newer_view(one, missing, voter_sets) for one in current.values())
+        )
+    )
+    if not may_resume and all(view.is_first for view in views):
+        return _first_view(frozenset(replicas), present, voter_sets)
+    return Decision(sources, NO_NODES if may_resume else missing, may_resume)
+
+
+def _first_view(nodes: frozenset[int], present: Nodes, configured: Collection[VoterSet]) -> Decision:
+    """Decide for a ring that knows of no committed state. It waits for all nodes, since any could have some.
+    """
+    complete = all(one.total - one.device <= one.of(present) for one in configured)
+    missing = frozenset[int]().union(*(one.nodes for one in configured)) - present
+    return Decision(nodes, NO_NODES if complete else missing, complete)
+
+
+def _rules_out_newer_view(one: ReplicaStatus, missing: Nodes, voter_sets: Iterable[VoterSet]) -> bool:
+    """Return True if this replica proves that no other partition has used a quorum since its view."""
+    alone = any(voters.two_node for voters in voter_sets)
+    return one.kept_quorum and one.complete and (not alone or missing <= one.off)
+
+
+def is_view_committed(view: View, recorded_by: Nodes, present: Nodes) -> bool:
+    """Return True if no partition can resume without knowing this view.
+
+    `recorded_by` has the view on disk. `present` is the ring's nodes that can hold durable state.
+    """
+    return not view.others_may_have_quorum(recorded_by) or (present | view.previous) <= recorded_by
+
+
+@lru_cache(maxsize=CACHE_SIZE)
+def is_change_committed(view: View, having: frozenset[int]) -> bool:
+    """Return True if a change of a committed view is safe once it is on the disks of `having`.
+
+    In a view with several members one disk is never enough, even if its node is needed for quorum, because
+    the disk may be replaced. The result is cached: this runs for each commit of each disk.
+    """
+    enough = len(having) > 1 and not view.others_may_have_quorum(having)
+    return not view.is_first and (view.members <= having or enough)
+
+
+def number_in_epoch(known: ViewNumber, ring_seq: int, *, begins: bool) -> ViewNumber:
+    """Return the number for a new view in this ring. `known` is above all view numbers that the ring knows.
+
+    A new epoch `begins` when an operator gives up absent nodes. Their ring numbers may be arbitrarily high,
+    yet their view must be the older one if they return. Epochs follow the wall clock, because replacement
+    machines know no earlier epoch.
+    """
+    epoch = known.ring_seq // EPOCH_RINGS
+    if begins:
+        epoch = min(max(epoch + 1, known.time // EPOCH_SECONDS), EPOCH_MAX)
+    return known._replace(ring_seq=max(known.ring_seq, epoch * EPOCH_RINGS + ring_seq % EPOCH_RINGS))
+
+
+def next_view(
+    number: ViewNumber, replicas: Mapping[int, ReplicaStatus], decision: Decision, by: Iterable[VoterSet]
+) -> View:
+    """Return the view with which a ring resumes. `number` must be above all view numbers that it knows."""
+    views = [one.view for one in replicas.values() if one.view is not None]
+    newest = max((view.number for view in views), default=None)
+    before = [view for view in views if view.number == newest]
+    previous = NO_NODES
+    if not any(replicas[nodeid].kept_quorum for nodeid in decision.sources):
+        previous = previous.union(*(view.members | view.previous for view in before))
+    voter_sets = {*by, *(one for view in before for one in view.voter_sets)}
+    is_first = all(view.is_first for view in views)
+    return View(number, decision.sources, previous, tuple(sorted(voter_sets)), is_first)
+
+
+def renewed(view: View, members: frozenset[int], by: Iterable[VoterSet]) -> View:
+    """Return the successor of a committed view in the same ring. It drops all references to earlier views."""
+    number = view.number._replace(time=view.number.time + 1)
+    return View(number, members, NO_NODES, tuple(sorted(set(by))))
+
+
+def needs_renewal(view: View, by: Iterable[VoterSet]) -> bool:
+    """Return True if the view is a first view, or still refers to earlier members or configurations."""
+    return view.is_first or not view.previous <= view.members or set(view.voter_sets) != set(by)

@@ -1,0 +1,59 @@
+"""The durable-state codec against bytes that release 1.3.4 produced."""
+
+import struct
+
+from aisexec.services.durable import codec
+from aisexec.services.durable.engine import Durable
+from aisexec.services.durable.messages import DiskProgress, Function, Status
+from aisexec.services.durable.view_change import ReplicaStatus, View, ViewNumber, VoterSet
+from aisexec.totem.types import RingId
+from tests.unit.services.support import StageContext
+
+
+def numbers(*values: int) -> bytes:
+    return struct.pack(f"<{len(values)}Q", *values)
+
+
+VOTERS = VoterSet(((1, 1), (2, 1)), 2, 2)
+VIEW = View(ViewNumber(8, 9), frozenset({1, 2}), frozenset({3}), (VOTERS,))
+STATUS = Status(ReplicaStatus(VIEW, True, 7, True, frozenset({3})), VOTERS, 5, quorate=True, wanted=True)
+
+VOTERS_BYTES = numbers(2, 2, 0, 0, 4, 1, 1, 2, 1)
+VIEW_BYTES = numbers(8, 9, 0, 2, 1, 2, 1, 3, 1) + VOTERS_BYTES
+FIELDS = numbers(4, 5, 1, 1, 0, 0, 1, 7, 1)
+REST = VOTERS_BYTES + VIEW_BYTES
+STATUS_1_3_4 = bytes.fromhex("00000f0000000000 4801000000000000") + FIELDS + numbers(2, 0, 3) + REST
+STATUS_1_3_3 = bytes.fromhex("00000f0000000000 4001000000000000") + FIELDS + numbers(1, 3) + REST
+
+
+def test_status_round_trip() -> None:
+    assert codec.pack_status(4, STATUS) == STATUS_1_3_4
+    assert codec.unpack_status(STATUS_1_3_4) == (4, STATUS)
+
+
+def test_saved_round_trip() -> None:
+    message = bytes.fromhex("01000f0000000000 3800000000000000") + numbers(4, 8, 9, 7, 1)
+    progress = DiskProgress(ViewNumber(8, 9), 7, complete=True)
+    assert codec.pack_saved(4, progress) == message
+    assert codec.unpack_saved(message) == (4, progress)
+
+
+def test_leave_is_a_bare_header() -> None:
+    assert codec.LEAVE.hex() == "02000f00000000001000000000000000"
+
+
+def test_view_record_round_trip() -> None:
+    record = numbers(1, 7) + VIEW_BYTES
+    assert codec.pack_record(VIEW, 7, complete=True) == record
+    assert codec.unpack_record(record) == (VIEW, 7, True)
+
+
+def test_node_with_an_outdated_status_is_refused() -> None:
+    context = StageContext(1)
+    durable = Durable(context)
+    durable.sync_init((), (1, 2, 3), RingId(1, 4))
+    on_status = durable.messages()[Function.STATUS].handler
+    on_status(2, STATUS_1_3_3)
+    on_status(3, STATUS_1_3_4)
+    assert context.outdated == [2]
+    assert list(durable._statuses) == [3]
