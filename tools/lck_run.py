@@ -1,6 +1,7 @@
-"""`aisexec-lck run`: a command, and all that it starts, while this node has a lock.
+"""Runs the command of `aisexec-lck run`, and stops all its processes when the lock is lost.
 
-It runs under a guard, see guard.foreground: whoever of us two is killed, the other ends all of it.
+The command runs under a guard process (see guard.foreground). If this process or the guard is killed, the
+other one stops the command.
 """
 
 from __future__ import annotations
@@ -25,37 +26,37 @@ from libais.errors import BadHandleError, LibraryError
 
 from .lck_lease import LeaseWatch
 
-PASSED_ON: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+FORWARDED: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 END_TIME: Final = STOP_TIME + 0.2
-"""Seconds for the guard to end everything when the lock is lost; then it hangs."""
+"""Seconds that the guard gets to stop everything after the lock is lost, before it is considered hung."""
 
 
 class LostError(Exception):
-    """The command was ended, and with it all that it had started: others may have the lock."""
+    """The lock was lost, so the command and all its child processes were stopped."""
 
 
 class GuardKilledError(Exception):
-    """The same, since nobody would have done so if we had been killed, too."""
+    """The guard was killed, so the command was stopped: it would otherwise survive if we were killed too."""
 
 
 class Command:
-    """From its start until nothing is left of it."""
+    """A command running under a lock, from its start until its last process has exited."""
 
     def __init__(
         self, argv: Sequence[str], environment: Mapping[str, str], lock: lck.Lock, lease: LeaseWatch
     ) -> None:
-        """Raises LostError if it is too late to begin."""
+        """Start the command. Raise LostError if the lock is already lost."""
         if not lease.ask() or lock.lost:
             raise LostError
         self.refused = ""
-        """Ids of processes that are still there, since other users' may not be ended."""
+        """The pids of surviving processes, which belong to other users and could not be signalled."""
         self._lock = lock
         self._lease = lease
         self._status: int | None = None
         self._error = 0
         self._channel, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        adopt_orphans()  # those of the guard, if it is killed
+        adopt_orphans()  # inherit the guard's children if it is killed
         with other, os.fdopen(os.memfd_create("command"), "w+b") as arguments:
             arguments.write(b"\0".join(map(os.fsencode, argv)))
             arguments.seek(0)
@@ -64,26 +65,27 @@ class Command:
                 launch("foreground", *passed, os.getpgrp()),
                 env=environment,
                 pass_fds=passed,
-                process_group=0,  # what a terminal tells all in the foreground is not for it
+                process_group=0,  # keep terminal signals away from the guard
             )
 
     def signal(self, number: int) -> None:
-        """Pass it on to the command; or END."""
+        """Have the guard forward a signal to the command, or stop everything if `number` is END."""
         with contextlib.suppress(OSError):
             self._channel.send(bytes([number]))
 
     def wait(self) -> int:
-        """Until all has ended: the command's status, as waitstatus_to_exitcode() gives it.
+        """Wait until all processes have exited, and return the status as waitstatus_to_exitcode() does.
 
-        Raises OSError if it cannot be executed, LostError, GuardKilledError.
+        Raise OSError if the command cannot be executed, or else LostError or GuardKilledError if it was
+        stopped.
         """
         try:
             self._lease.start()
-            lost = self._hear_until_lost()
+            lost = self._receive_until_lost()
             status = self._status
             if lost:
                 self.signal(END)
-                self._hear_until(time.monotonic() + END_TIME)
+                self._receive_until(time.monotonic() + END_TIME)
         finally:
             self._lease.stop()
             self._guard.kill()
@@ -96,26 +98,26 @@ class Command:
             raise LostError if lost else GuardKilledError
         return status
 
-    def _hear_until_lost(self) -> bool:
-        """False when the guard has ended."""
+    def _receive_until_lost(self) -> bool:
+        """Process the guard's messages. Return True when the lock is lost, or False when the guard exits."""
         poller = select.poll()
         poller.register(self._channel, select.POLLIN)
         try:
             poller.register(self._lock.fileno(), select.POLLIN)
-            while not self._lock.lost and (patience := self._lease.patience()):
-                ready = dict(poller.poll(1000 * patience))
-                if self._channel.fileno() in ready and not self._hear():
+            while not self._lock.lost and (next_check := self._lease.next_check()):
+                ready = dict(poller.poll(1000 * next_check))
+                if self._channel.fileno() in ready and not self._receive():
                     return False
         except (BadHandleError, LibraryError):
-            pass  # the executive is gone
+            pass  # the daemon has exited
         return True
 
-    def _hear_until(self, end: float) -> None:
-        """Or until the guard has ended."""
-        while select.select([self._channel], [], [], max(0.0, end - time.monotonic()))[0] and self._hear():
+    def _receive_until(self, end: float) -> None:
+        """Process the guard's messages until the time `end`, or until the guard exits."""
+        while select.select([self._channel], [], [], max(0.0, end - time.monotonic()))[0] and self._receive():
             pass
 
-    def _hear(self) -> bool:
+    def _receive(self) -> bool:
         try:
             message = self._channel.recv(MESSAGE_MAX)
         except OSError:
@@ -133,8 +135,8 @@ class Command:
 
 
 @contextlib.contextmanager
-def passing_on_signals() -> Iterator[list[Command]]:
-    """To the command, as far as there is one."""
+def forwarding_signals() -> Iterator[list[Command]]:
+    """Forward termination signals to the command in the yielded list, or exit if there is none yet."""
     commands: list[Command] = []
 
     def pass_on(number: int, frame: FrameType | None) -> None:
@@ -142,8 +144,8 @@ def passing_on_signals() -> Iterator[list[Command]]:
             raise SystemExit(128 + number)
         commands[0].signal(number)
 
-    # What nohup and shells have us ignore the command ignores, too.
-    numbers = [number for number in PASSED_ON if signal.getsignal(number) is not signal.SIG_IGN]
+    # Signals that nohup or a shell made us ignore stay ignored for the command.
+    numbers = [number for number in FORWARDED if signal.getsignal(number) is not signal.SIG_IGN]
     before = {number: signal.signal(number, pass_on) for number in numbers}
     try:
         yield commands

@@ -6,8 +6,8 @@ cdef class MulticastAdmission:
     cdef public Py_ssize_t waiting_max
     cdef Py_ssize_t overhead
     cdef public unsigned long long cpg_taken
-    # No events wait in memory for programs: on a ring of one long messages need no token, which would wait
-    # for readers.
+    # True if no events are queued in memory for clients. In a ring of one node, long messages may then bypass
+    # the token, which would otherwise wait for slow readers.
     cdef bint prompt
     cdef Py_ssize_t whole_room
     cdef public object watch

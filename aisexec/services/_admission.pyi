@@ -4,34 +4,34 @@ from aisexec.totem.core import Core
 from aisexec.totem.stack import Totem
 
 class MulticastAdmission:
-    """When clients' requests may go into the send queue; takes ordinary multicasts in one go into the packer.
+    """Admits client requests to the send queue, and passes batches of ordinary multicasts to the packer.
 
-    Clients have to wait long before the send queue is full: what they have in their rings is taken in turn,
-    but what is in the send queue stands in the way of everybody who comes later.
+    Clients are held back long before the send queue is full. Their request rings are served in turn, whereas
+    anything in the send queue delays every later message.
 
-    Ordinary is a request to which nothing can be said: it has the size that its header says, its payload
-    is all there and not longer than receivers take.  waiting_max: frames in the send queue from which
-    clients have to wait; overhead: bytes that the message may be longer than its request.
+    A multicast is ordinary if its size matches its header and its payload is complete and within the
+    receivers' limit. `waiting_max` is the number of queued frames at which clients must wait. `overhead` is
+    the number of bytes by which a message may exceed its request.
     """
 
     waiting_max: int
     watch: Callable[[bytes, list[bytes]], object] | None
-    """Told of the requests that were taken together, and their head."""
+    """An observer that is called with the header and the requests of each batch."""
     cpg_taken: int
-    """How many messages of closed process groups so far."""
+    """The number of CPG multicasts admitted so far."""
 
     def __init__(self, group: bytes, waiting_max: int, overhead: int) -> None: ...
     def has_room(self, core: Core, size: int) -> bool:
-        """May a request of `size` bytes be handed in?"""
+        """Return True if a request of `size` bytes may be submitted now."""
     def begin(self, prompt: bool) -> int:
-        """A turn in which requests are taken begins.
+        """Start a turn of the event loop in which requests are admitted.
 
-        prompt: nothing waits in memory for this node's programs, so long messages need no token, which would
-        wait for readers: on a ring of one they go past the packets (see Mailbox).
+        `prompt` means that no events are queued for local clients. In a ring of one node, long messages may
+        then bypass framing and the token (see Mailbox).
         """
     def take(self, totem: Totem, head: bytes, messages: list[bytes], first: int) -> int:
-        """Multicast from `messages[first]` on, until the end, one without room or one that is not ordinary.
+        """Multicast from `messages[first]` on, and return the number of messages taken.
 
-        Returns how many.  head: what goes in front of the client's messages, a CPG_MCAST or an EVS_MCAST with
-        its groups; its sizes are filled in for each message.
+        Stop at the first one that has no room or is not ordinary. `head` is the CPG_MCAST header, or the
+        EVS_MCAST header with its groups; its size fields are filled in for each message.
         """

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Multicast requests into the packer (see _admission.pyi)."""
+"""Compiled path from clients' multicast requests to Totem's packer (see _admission.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_GET_SIZE
 from cpython.list cimport PyList_GET_ITEM, PyList_GET_SIZE
@@ -54,9 +54,9 @@ cdef enum:
     PARTS = 4
     EXEC_HEADER = 16
     HEAD_MAX = 2048
-    # Bytes from which on a ring of one delivers a message as it is and not in frames.
+    # Message size from which a ring of one node delivers a message whole, without framing.
     WHOLE_MIN = 16384
-    # ... and so many bytes of them in a turn.
+    # Maximum total bytes of such messages in one turn.
     WHOLE_TOGETHER = 1048576
 
 cdef Py_ssize_t REQUEST_MAX = stack.EXECUTIVE_MESSAGE_MAX
@@ -81,7 +81,7 @@ cdef class MulticastAdmission:
         return len(core.send_queue) < self.waiting_max + _visits * core.grown and core.has_room(size + self.overhead)
 
     cdef bint lacks_room(self, CoreState core, message) except -1:
-        """Is it a multicast that has to wait?  Questions are answered at any time."""
+        """Return True for a multicast that must wait for room. Other requests never wait."""
         return (ordinary(message, max(CPG_PAYLOAD_MAX, EVS_PAYLOAD_MAX)) is not NULL
                 and not self.has_room(core, PyBytes_GET_SIZE(message)))
 

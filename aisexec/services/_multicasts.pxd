@@ -5,7 +5,7 @@ from aisexec_ipc._event_batch cimport Batches, EventBatch
 
 
 cdef class Target:
-    # Programs that get the messages of one node to one group, and the head of the event for them.
+    # The local receivers of one node's messages to one group, and the event header for them.
     cdef uint32_t nodeid
     cdef bytes group
     cdef tuple receivers

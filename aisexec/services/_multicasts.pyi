@@ -1,4 +1,4 @@
-"""Delivery of multicasts to the programs of this node, from the frame to the event in one go."""
+"""Compiled delivery of multicasts to local clients, straight from the frame to the event."""
 
 from collections.abc import Callable, Sequence
 
@@ -6,23 +6,23 @@ from aisexec.totem.assembly import Sink
 from aisexec_ipc._event_batch import Batches, EventBatch
 
 class Multicasts(Sink):
-    """Takes ordinary cpg and evs multicasts; what is wrong with one is found out and said by the engine."""
+    """Delivers ordinary CPG and EVS multicasts. Malformed ones are left to the engine, which reports them."""
 
     batch: EventBatch | None
-    """Where events go; to be set to None when something else is said to a client."""
+    """The open batch of events. It must be reset to None when anything else is sent to a client."""
     watch: Callable[[int, bytes], object] | None
-    """Told of each message that is taken: its sender, and the executive message."""
+    """An observer that is called with the sender and the bytes of each message taken."""
     taken: int
-    """How many messages of cpg so far."""
+    """The number of CPG multicasts delivered so far."""
     evs_receivers: Callable[[bytes], tuple[int, ...]] | None
-    """Clients of evs in any of the groups, whose keys stand one behind the other; None leaves evs alone."""
+    """Returns the EVS clients in any of the concatenated group names. None disables the EVS fast path."""
 
     def __init__(
         self,
         batches: Batches,
         receivers: Callable[[int, bytes], Sequence[int]],
     ) -> None:
-        """receivers: clients that get the messages of a node to a group; raises AnomalyError."""
+        """`receivers` returns the clients that get a node's messages to a group, or raises AnomalyError."""
 
     def forget(self) -> None:
-        """Groups or their members have changed: ask for the receivers again."""
+        """Drop the cached receivers, because groups or their members have changed."""

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Delivery of multicasts to the programs of this node (see _multicasts.pyi)."""
+"""Compiled delivery of multicasts to local clients (see _multicasts.pyi)."""
 
 from libc.stdint cimport int32_t, uint16_t, uint32_t
 from libc.string cimport memcmp, memcpy
@@ -17,9 +17,9 @@ from aisexec_ipc.layouts import evs as evs_layouts
 from aisexec_ipc.layouts.cpg import DELIVER_EVENT, DELIVER_MAX, pack_deliver
 
 cdef enum:
-    TARGETS_MAX = 4096  # groups times nodes that are remembered
+    TARGETS_MAX = 4096  # cached (node, group) pairs
 
-# In front of an executive message: one group name of one byte.
+# Each service message is prefixed with a list of one Totem group, whose name is one byte long.
 cdef uint16_t GROUP_COUNT = 1
 cdef uint16_t GROUP_LENGTH = len(GROUP_SERVICES)
 cdef unsigned char GROUP_BYTE = GROUP_SERVICES[0]
@@ -111,7 +111,7 @@ cdef class Multicasts(Sink):
         return self.take_message(nodeid, message + PREFIX, size - PREFIX)
 
     cdef int take_message(self, uint32_t nodeid, const unsigned char *message, size_t size) except -1:
-        """Without the group in front of it."""
+        """Deliver a message whose Totem group prefix has been removed. Return 1 if it was taken."""
         cdef int32_t ident
         cdef uint32_t msglen
         cdef uint32_t event_size

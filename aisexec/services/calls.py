@@ -1,4 +1,4 @@
-"""Library calls: what the layouts say of each, and who handles it."""
+"""Helpers that build a service's table of client request handlers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ P = TypeVar("P")
 def request_table(
     handlers: Mapping[Any, Callable[[Client, bytes], None]], calls: Mapping[Any, Call]
 ) -> dict[int, Request]:
-    """For Service.requests(); both by the request's id."""
+    """Combine handlers and call layouts, both keyed by request id, into the table for Service.requests()."""
     return {
         number: Request(handler, call.request.size, call.flow_control, call.answered, call.settled)
         for number, handler in handlers.items()
@@ -26,9 +26,9 @@ def request_table(
 def for_program(
     context: Context, find: Callable[[int], P], handler: Callable[[P, bytes], None]
 ) -> Callable[[Client, bytes], None]:
-    """A handler gets what its service knows of the program, by the client's id.
+    """Wrap `handler` so that it receives the service's state for the client, which `find` looks up by id.
 
-    A program whose request contradicts itself is disconnected.
+    A client that sends a malformed request is disconnected.
     """
 
     def handle(client: Client, message: bytes) -> None:

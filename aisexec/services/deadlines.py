@@ -1,4 +1,4 @@
-"""Many deadlines behind one alarm."""
+"""Multiplexes many deadlines onto a single timer."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from aisexec.services.timers import Alarm
 
 T = TypeVar("T", bound=Hashable)
 
-SPARE: Final = 1024
-"""Deadlines that are over before they are due, and are kept without looking."""
+STALE_MAX: Final = 1024
+"""Number of cancelled or replaced entries that the heap tolerates before it is compacted."""
 
 
 class Deadlines(Generic[T]):
-    """What is due is handed to `due`.  Each thing has one deadline, the last that was set."""
+    """Calls `due` for each item whose deadline passes. An item has one deadline: the last one set."""
 
     def __init__(self, context: Context, due: Callable[[T], None]) -> None:
         self._context = context
@@ -27,20 +27,20 @@ class Deadlines(Generic[T]):
         self._alarm: Alarm | None = None
 
     def set(self, delay: float, what: T) -> None:
-        """In so many seconds."""
+        """Set the item's deadline to `delay` seconds from now."""
         self._count += 1
         self._current[what] = self._count
         heapq.heappush(self._heap, (self._context.now + delay, self._count, what))
-        if len(self._heap) > 2 * len(self._current) + SPARE:
+        if len(self._heap) > 2 * len(self._current) + STALE_MAX:
             self._heap = [entry for entry in self._heap if self._current.get(entry[2]) == entry[1]]
             heapq.heapify(self._heap)
-        self._watch()
+        self._arm()
 
     def cancel(self, what: T) -> None:
-        """There is no need any more.  Harmless when there was none."""
+        """Cancel the item's deadline, if it has one."""
         self._current.pop(what, None)
 
-    def _watch(self) -> None:
+    def _arm(self) -> None:
         if not self._heap:
             return
         first = self._heap[0][0]
@@ -48,12 +48,12 @@ class Deadlines(Generic[T]):
             if self._alarm.due <= first:
                 return
             self._alarm.cancel()
-        self._alarm = self._context.call_later(max(0.0, first - self._context.now), self._ring)
+        self._alarm = self._context.call_later(max(0.0, first - self._context.now), self._on_timer)
 
-    def _ring(self) -> None:
+    def _on_timer(self) -> None:
         while self._heap and self._heap[0][0] <= self._context.now:
             _, number, what = heapq.heappop(self._heap)
             if self._current.get(what) == number:
                 del self._current[what]
                 self._due(what)
-        self._watch()
+        self._arm()

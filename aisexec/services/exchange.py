@@ -1,7 +1,7 @@
-"""What the nodes of a replicated service tell each other when the ring has changed.
+"""The state exchange that replicated services run after each membership change.
 
-Each says whose version of the common state it has; of those who have the same the lowest tells it, if there
-are others.  What the state is made of is the service's affair.
+Every member announces the origin of its state. If the origins differ, the member with the lowest id of each
+origin multicasts its whole state. The service defines the entries and how they are merged.
 """
 
 from __future__ import annotations
@@ -15,33 +15,33 @@ from aisexec_ipc.layout import U32, U64, Layout, Nested
 E = TypeVar("E")
 
 STATE_PART_BYTES: Final = 32 * 1024
-"""Of a message in which nodes tell each other what they know, from which on it gets no further entry."""
+"""Size in bytes at which a state message is full and gets no further entry."""
 
 
 class Origin(NamedTuple):
-    """Whose state a node has: of those who were in step in that ring and have come along together since.
+    """Identifies a replica's state: the ring in which it was last synchronised, and the nodes that share it.
 
-    A node that was never in step has one of its own.
+    A node that has never been synchronised has an origin of its own.
     """
 
     ring_seq: int
     nodeid: int
-    """The lowest of them."""
+    """The lowest id among the nodes that have stayed together since that ring."""
 
 
 class State(NamedTuple):
-    """What a node says; a message of the synchronisation has it in front of entries."""
+    """A member's announcement in the state exchange. It also precedes the entries in each message."""
 
     ring_seq: int
     quorate_ring: int
-    """Number of the newest ring with quorum that it knows of."""
+    """Epoch of the newest quorate ring that the sender knows of."""
     latest: int
-    """A number of the service: what it counts, or of which version its configuration is."""
+    """A value defined by the service, such as its highest counter or its configuration version."""
     origin: Origin
 
 
 class StateHead(NamedTuple):
-    """Its form on the wire."""
+    """The wire layout of a State."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     ring_seq: U64
@@ -55,29 +55,29 @@ STATE_HEAD = Layout(StateHead, align=0)
 
 
 class Version(NamedTuple, Generic[E]):
-    """What nodes say that know the same."""
+    """One distinct state in an exchange, and the members that have it."""
 
     quorate_ring: int
-    """Number of the newest ring with quorum that they know of."""
+    """Epoch of the newest quorate ring that any of these members knows of."""
     members: frozenset[int]
     entries: Sequence[E]
 
 
 def pack_state(ident: int, state: State, entries: bytes = b"") -> bytes:
-    """ident: the executive message's."""
+    """Return a state message with the executive message id `ident`."""
     header = ExecHeader(ident, STATE_HEAD.size + len(entries))
     return STATE_HEAD.pack(StateHead(header, *state[:3], *state.origin)) + entries
 
 
 def unpack_state(message: bytes) -> tuple[State, bytes]:
-    """Inverse of pack_state."""
+    """Return the announcement and the packed entries of a state message."""
     head = STATE_HEAD.unpack(message)
     state = State(head.ring_seq, head.quorate_ring, head.latest, Origin(head.origin_seq, head.origin_nodeid))
     return state, message[STATE_HEAD.size :]
 
 
 def parts(entries: Iterable[bytes], bytes_max: int = STATE_PART_BYTES) -> Iterator[bytes]:
-    """As many entries together as a message takes: none is added to one that has so many bytes."""
+    """Join packed entries into chunks, ending each chunk once it has reached `bytes_max` bytes."""
     part: list[bytes] = []
     size = 0
     for entry in entries:
@@ -91,7 +91,7 @@ def parts(entries: Iterable[bytes], bytes_max: int = STATE_PART_BYTES) -> Iterat
 
 
 class Exchange(Generic[E]):
-    """In one ring."""
+    """One node's side of the state exchange in one ring."""
 
     def __init__(
         self,
@@ -101,64 +101,65 @@ class Exchange(Generic[E]):
         entries: Callable[[], Iterable[bytes]],
         unpack: Callable[[bytes], Iterable[E]],
     ) -> None:
-        """ident: of the messages.  entries: our state, packed one by one.  unpack: some that are joined."""
+        """`ident` is the message id. `entries` yields our packed entries; `unpack` decodes a chunk of them.
+        """
         self._nodeid = nodeid
         self._ident = ident
         self._own = own
         self._entries = entries
         self._unpack = unpack
-        self._said = False
+        self._announced = False
         self._unsent: Iterator[bytes] | None = None
         self._part = b""
-        self._heard: dict[int, State] = {}
-        self._told: dict[Origin, list[E]] = {}
+        self._states: dict[int, State] = {}
+        self._received: dict[Origin, list[E]] = {}
 
-    def speak(self, partners: frozenset[int], multicast: Callable[[list[bytes]], bool]) -> bool:
-        """The next step, called after every visit of the token; True when there is nothing more to say."""
-        if not self._said:
-            self._said = multicast([pack_state(self._ident, self._own)])
-        if not self._said or not partners <= self._heard.keys():
+    def speak(self, members: frozenset[int], multicast: Callable[[list[bytes]], bool]) -> bool:
+        """Send the next message, if any. Called at each token visit; returns True when all is sent."""
+        if not self._announced:
+            self._announced = multicast([pack_state(self._ident, self._own)])
+        if not self._announced or not members <= self._states.keys():
             return False
         if self._unsent is None:
-            speaks = len(self._origins()) > 1 and self._nodeid == min(self._origins()[self._own.origin])
-            self._unsent = parts(self._entries()) if speaks else iter(())
+            is_sender = len(self._origins()) > 1 and self._nodeid == min(self._origins()[self._own.origin])
+            self._unsent = parts(self._entries()) if is_sender else iter(())
             self._part = next(self._unsent, b"")
         if self._part and multicast([pack_state(self._ident, self._own, self._part)]):
             self._part = next(self._unsent, b"")
         return not self._part
 
     def hear(self, nodeid: int, message: bytes) -> None:
-        """One part."""
+        """Record a delivered state message. Messages from another ring are ignored."""
         state, packed = unpack_state(message)
         entries = list(self._unpack(packed))
         if state.ring_seq == self._own.ring_seq:
-            self._heard.setdefault(nodeid, state)
-            self._told.setdefault(state.origin, []).extend(entries)
+            self._states.setdefault(nodeid, state)
+            self._received.setdefault(state.origin, []).extend(entries)
 
     def _origins(self) -> dict[Origin, list[int]]:
         found: dict[Origin, list[int]] = {}
-        for nodeid, state in self._heard.items():
+        for nodeid, state in self._states.items():
             found.setdefault(state.origin, []).append(nodeid)
         return found
 
     @property
     def heard(self) -> Mapping[int, State]:
-        """What each node has said, without entries."""
-        return self._heard
+        """The announcement of each member received so far, by node id."""
+        return self._states
 
     @property
     def quorate_ring(self) -> int:
-        """Number of the newest ring with quorum that anybody knows of."""
-        return max((state.quorate_ring for state in self._heard.values()), default=0)
+        """The epoch of the newest quorate ring that any member knows of."""
+        return max((state.quorate_ring for state in self._states.values()), default=0)
 
     @property
     def latest(self) -> int:
-        """The highest of what the service counts."""
-        return max((state.latest for state in self._heard.values()), default=0)
+        """The highest `latest` value that any member has announced."""
+        return max((state.latest for state in self._states.values()), default=0)
 
     def versions(self) -> list[Version[E]]:
-        """Those that differ, if there is more than one."""
+        """Return one Version for each origin. Entries are present only if there is more than one."""
         return [
-            Version(max(self._heard[n].quorate_ring for n in nodes), frozenset(nodes), self._told[origin])
-            for origin, nodes in self._origins().items()
+            Version(max(self._states[n].quorate_ring for n in ids), frozenset(ids), self._received[origin])
+            for origin, ids in self._origins().items()
         ]

@@ -1,12 +1,12 @@
-"""How long a lost node keeps what it alone was given, and how it learns that this is over.
+"""The lease that bounds how long a node may use its locks and services without hearing from the others.
 
-A node that has such things, locks or work, tells the others again and again that it is there.  It may rely on
-them for `lease` seconds after it has had the last token that went round all members of a ring with quorum
-since; then its programs are told that they are lost.  That token counts also for what the node gets later: if
-it has stood still, and reads now what had come before, its lease may be over when it begins.  The others give
-its things away only when that time, and `STOPPING` for the programs to end what they do, have passed since
-they had the token of the ring with that node last.
-(C. Gray, D. Cheriton, Leases, 1989.)
+A node that holds something renews its lease periodically. The lease runs for `lease` seconds from the last
+token that went round all members of a quorate ring. When it expires, the node tells its clients that they
+have lost what they held. The same token counts for later grants, so a node that was paused can find its lease
+already expired when it processes an old grant.
+
+The other nodes reassign what it held only after the lease time plus `STOPPING`, counted from the last token
+that they had in a ring with that node. See C. Gray and D. Cheriton, Leases, 1989.
 """
 
 from __future__ import annotations
@@ -19,28 +19,30 @@ from aisexec.services.lease_length import SPARE, lease_length
 from aisexec.services.timers import Alarm
 
 RENEWAL: Final = SPARE / 4
-"""Seconds between two.  What is left when the next one comes to nothing lasts until a new ring is there."""
+"""Seconds between renewals. If one fails, the rest of the lease lasts until a new ring has formed."""
 
-APART, PLACES = RENEWAL / 32, 8
-"""Seconds between nodes, and how many there are before two of them have the same time: the token that one
-makes go round renews the leases of all."""
+STAGGER, STAGGER_SLOTS = RENEWAL / 32, 8
+"""Renewals are staggered by `STAGGER` seconds over `STAGGER_SLOTS` slots, by node id.
+
+The token rotation caused by the first node's renewal then renews the leases of all.
+"""
 
 _MICROSECOND = 1e-6
 
 
 def token_timeout(context: Context) -> float:
-    """Seconds."""
+    """Return Totem's token timeout in seconds."""
     return context.map.number("runtime.config.totem.token", 3000) / 1000
 
 
 def lease(context: Context) -> float:
-    """Its seconds."""
+    """Return the length of a lease in seconds, from the current Totem timeouts."""
     consensus = context.map.number("runtime.config.totem.consensus", 3600)
     return lease_length(token_timeout(context), consensus / 1000)
 
 
 class Lease:
-    """That of this node, renewed as long as it has something."""
+    """This node's lease. It is renewed for as long as `is_needed` returns True."""
 
     def __init__(
         self,
@@ -50,78 +52,81 @@ class Lease:
         over: Callable[[], None],
         lasts: Callable[[float], None] = lambda until: None,
     ) -> None:
-        """renew: tell the others, with a number that comes back to `renewed`: then the token goes round, also
-        on an idle ring.  over: it has ended.  lasts: it goes on until then, at least.
+        """Create a lease that is not running yet.
+
+        `renew` multicasts a number that is later passed to `renewed`; this moves the token even on an idle
+        ring. `over` is called when the lease expires. `lasts` is given each new expiry time.
         """
         self._context = context
         self._is_needed = is_needed
         self._renew = renew
-        self._over = over
-        self._lasts = lasts
+        self._on_expired = over
+        self._on_extended = lasts
         self._alarm: Alarm | None = None
         self._since = 0.0
-        """Of the last token that counts."""
+        """Start of the lease: the time of the last token rotation that counts."""
         self._valid = False
-        self._pause = RENEWAL + context.nodeid % PLACES * APART
+        self._interval = RENEWAL + context.nodeid % STAGGER_SLOTS * STAGGER
 
     @property
     def valid(self) -> bool:
-        """The ring has quorum, or nobody knows of any."""
+        """True while token rotations extend the lease: the ring is quorate, or there is no quorum provider.
+        """
         return self._valid
 
     @valid.setter
     def valid(self, valid: bool) -> None:
-        self._look_at_token()
+        self._count_token()
         self._valid = valid
 
-    def _look_at_token(self) -> None:
+    def _count_token(self) -> None:
         if self._valid:
             self._since = max(self._since, self._context.rotation_began_at)
 
     def needed_again(self) -> None:
-        """All members have just heard that: until now nobody could take anything, lease or no lease."""
+        """Restart the lease once all members know it is needed. Until then no node could have taken over."""
         self._since = max(self._since, self._context.rotation_began_at)
 
     @property
     def seconds(self) -> float:
-        """For how long this node may rely on what it has, or gets now; 0: others may have it already."""
-        self._look_at_token()
+        """Seconds until the lease expires; 0 if other nodes may already have taken over."""
+        self._count_token()
         return max(0.0, self._since + lease(self._context) - self._context.now)
 
     @property
     def left(self) -> float:
-        """The same, and 0 when it does not run."""
+        """Seconds until the lease expires; 0 if it is not being renewed."""
         return self.seconds if self.runs else 0.0
 
     @property
     def runs(self) -> bool:
-        """It is being renewed."""
+        """True while the lease is being renewed."""
         return self._alarm is not None and self._alarm.pending
 
     def watch(self) -> None:
-        """There is something now."""
+        """Start renewing the lease and watching for its expiry, unless that is already happening."""
         if not self.runs:
-            self._go_on()
+            self._renew_or_expire()
 
-    def _go_on(self) -> None:
+    def _renew_or_expire(self) -> None:
         left = self.seconds
         if left <= 0:
-            self._over()
+            self._on_expired()
             return
         now = self._context.now
-        self._lasts(now + left)
-        pause = self._since + self._pause - now
+        self._on_extended(now + left)
+        pause = self._since + self._interval - now
         if pause <= 0:
             self._renew(int(now / _MICROSECOND))
-            pause = self._pause
-        self._alarm = self._context.call_later(min(left, pause), self._look)
+            pause = self._interval
+        self._alarm = self._context.call_later(min(left, pause), self._on_timer)
 
-    def _look(self) -> None:
+    def _on_timer(self) -> None:
         if self._is_needed():
-            self._go_on()
+            self._renew_or_expire()
 
     def renewed(self, number: int) -> None:
-        """All members have got it."""
+        """Extend the lease: all members have received the renewal that carried `number`."""
         if self._valid:
             self._since = max(self._since, number * _MICROSECOND)
-            self._lasts(self._context.now + self.seconds)
+            self._on_extended(self._context.now + self.seconds)

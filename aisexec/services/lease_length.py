@@ -1,16 +1,16 @@
-"""How long a lease is: see aisexec.services.lease."""
+"""The length of a lease; see aisexec.services.lease."""
 
 from __future__ import annotations
 
 from typing import Final
 
 SPARE: Final = 1.0
-"""Seconds by which a lease is longer than a ring needs to form anew."""
+"""Seconds by which a lease exceeds the time that a new ring takes to form."""
 
 STOPPING: Final = 1.0
-"""Seconds for a program to stop that has lost what it relied on."""
+"""Seconds that a client or service gets to stop after its node's lease has expired."""
 
 
 def lease_length(token: float, consensus: float) -> float:
-    """By Totem's timeouts, in seconds."""
+    """Return the lease length for Totem's token and consensus timeouts, all in seconds."""
     return token + consensus + SPARE

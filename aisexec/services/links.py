@@ -1,4 +1,4 @@
-"""What services see of the links between nodes, where the transport has any to tell of (knet)."""
+"""The interface through which services see the transport's redundant links (knet only)."""
 
 from __future__ import annotations
 
@@ -7,49 +7,49 @@ from typing import Protocol
 
 
 class Link(Protocol):
-    """One from this node to another, or to itself."""
+    """A link from this node to another node or to itself."""
 
     @property
     def number(self) -> int:
-        """0 to 7."""
+        """The link number, from 0 to 7."""
 
     @property
     def connected(self) -> bool:
-        """The other node answers on it."""
+        """True if the other node responds on this link."""
 
     @property
     def mtu(self) -> int:
-        """Bytes of a frame that a datagram takes."""
+        """The largest frame, in bytes, that fits into one datagram."""
 
     @property
     def source(self) -> str:
-        """Address of this node."""
+        """This node's address on the link."""
 
     @property
     def destination(self) -> str:
-        """Address of the other; empty for the link to ourselves."""
+        """The other node's address; empty for the loopback link."""
 
 
 class Links(Protocol):
-    """All of them."""
+    """All links of this node, and control of their encryption key."""
 
     def of(self, nodeid: int) -> Sequence[Link]:
-        """Those to a node, by number; none to one that is not in the nodelist."""
+        """Return the links to a node by link number; empty if it is not in the nodelist."""
 
     def local_addresses(self) -> Sequence[tuple[int, str]]:
-        """Links that this node has, with its address."""
+        """Return the number and local address of each link."""
 
     def nodeids(self) -> Sequence[int]:
-        """All nodes of the nodelist, in order."""
+        """Return the ids of all nodes in the nodelist, in order."""
 
     def expect_key(self, crypto: object) -> None:
-        """Others may seal so before we hear of a reload.  crypto: of the file, see ExecutiveOptions."""
+        """Accept packets encrypted as `crypto` specifies, because peers may apply a reload before we do."""
 
     def use_key(self) -> None:
-        """All nodes have the key that was configured last: seal with it."""
+        """Start encrypting with the most recently configured key, which all nodes now have."""
 
     def retire_key(self) -> None:
-        """All nodes use it: the one before is not needed any more."""
+        """Discard the previous key, now that all nodes use the new one."""
 
     def counters(self) -> Iterator[tuple[str, int]]:
-        """stats.knet., as keys and numbers."""
+        """Yield the `stats.knet.*` counters as (key, value) pairs."""

@@ -1,22 +1,16 @@
-"""Who has what when nodes do not hear each other: the rule that locks and services follow.
+"""Decides what a partition may do with the locks and services of nodes that it cannot reach.
 
-**What a part of the cluster has it keeps, as long as nobody else may take it.  Only who could take something
-over needs proof that the other side has let go.**  Proof is
+A partition keeps what it holds for as long as no other may take it over. Taking over requires proof that the
+other side has stopped. There are three kinds of proof:
 
-    its goodbye                                         `left`
-    a quorum that it has not, when its lease is over    `begin_leases`, aisexec.services.lease
-    a fence or an operator who says that it is off      `off`
+    the node's leave message                                  `left`
+    we have quorum, it has not, and its lease has expired     `begin_leases`
+    it was fenced, or an operator declared it down            `off`
 
-A service asks for its `claim` when nodes are in step, and whenever quorum or proofs change; it tells all
-members in the total order, so that they begin with it at the same place:
+A service computes its `claim` after synchronisation and whenever quorum or a proof changes. It multicasts the
+claim, so that all members apply it at the same point in the total order.
 
-    EVERYTHING  nobody else can give out the same.  What lost nodes had is free when their lease is over
-    OWN         with `two_node` both halves have quorum, so neither takes from the other: each goes on with
-                what one of its nodes had when they parted, and gives it to others of its nodes, too.  All
-                else stays as it is until the partner is back or there is proof, however long that takes
-    NOTHING     others may have quorum.  What this part has it may use until its lease is over
-
-Where a partner never takes over by itself nothing ends for want of a lease: see `may_be_replaced`.
+If a two-node peer never takes over by itself, leases do not expire: see `may_be_replaced`.
 """
 
 from __future__ import annotations
@@ -36,107 +30,111 @@ from aisexec_ipc.votes import votes_needed
 
 
 class Claim(IntEnum):
-    """What a part of the cluster may do, see above.  Older versions know zero and everything else."""
+    """What a partition may grant or start. The values go on the wire."""
 
     NOTHING = 0
+    """Another partition may have quorum. What is held here stays usable until the lease expires."""
     EVERYTHING = 1
+    """No other partition can grant anything. What lost nodes held is free once their leases expire."""
     OWN = 3
+    """With `two_node` both halves are quorate, so each may use and pass on only what it held at the split."""
 
 
 class LostNodes:
-    """As one node sees them."""
+    """One service's record of the nodes that are absent and may still hold something."""
 
     def __init__(self, context: Context, over: Callable[[int], None], sure: Callable[[], None]) -> None:
-        """over: the lease of this node is.  sure: the claim may be another one now."""
+        """`over` is called with a node whose lease has expired, and `sure` when the claim may have changed.
+        """
         self._context = context
-        self._over = over
-        self._sure = sure
-        self._doubted_until = 0.0
-        self._leases = Deadlines[int](context, self._due)
+        self._on_expired = over
+        self._on_claim_changed = sure
+        self._grace_until = 0.0
+        self._leases = Deadlines[int](context, self._on_lease_timer)
         self._departed: set[int] = set()
-        """Nodes that have said goodbye."""
-        self._returns: dict[int, float] = {}
-        """Nodes that have said that they are back at once, and until when that is waited for."""
+        """Nodes that have sent a leave message."""
+        self._restart_deadlines: dict[int, float] = {}
+        """For each node that announced a daemon restart, the time until which we wait for it."""
         self.gone: set[int] = set()
-        """Nodes that were switched off, as is known for certain."""
+        """Nodes that are known to be down: fenced, or declared down by an operator."""
         self.since: dict[int, float] = {}
-        """Those that have not, and from when at the latest."""
+        """For each lost node that may still hold something, the time from which its lease is counted."""
         self._left_ring: dict[int, float] = {}
-        """When the last ring ended in which a node was, for those that are away."""
+        """For each absent node, the time at which its last ring with us ended."""
         self._was_without_quorum = False
-        self._unaware: set[int] = set()
-        """Partners that were lost when a reload ended `two_node`: they go on by it."""
+        self._missed_reload: set[int] = set()
+        """Peers that were absent when `two_node` was turned off, and therefore still act on it."""
         self.removed: dict[str, int] = {}
-        """Lost nodes that a reload has taken out of the nodelist, by their names."""
+        """The ids of lost nodes that a reload has removed from the nodelist, by name."""
         context.map.track(TWO_NODE_KEY, self._two_node_changed)
 
     @property
     def two_node(self) -> bool:
-        """A partner may have quorum without this node."""
-        return self._has_two_node(self._context.options) or bool(self._unaware)
+        """True if a peer may be quorate without this node, because of `two_node`."""
+        return self._has_two_node(self._context.options) or bool(self._missed_reload)
 
     def _has_two_node(self, options: ExecutiveOptions) -> bool:
-        """Votequorum follows the map, too, and does not follow all of a reload."""
+        """Return True if `two_node` is set in the options or in effect in votequorum; the two can differ."""
         return options.quorum.two_node or bool(self._context.map.number(TWO_NODE_KEY))
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """A reload reaches members only."""
+        """Record which absent nodes have missed a reload, and which ones it has removed."""
         if self._has_two_node(old):
-            self._unaware |= self._unproven(old.addresses.keys())
-        self._unaware &= new.addresses.keys()
+            self._missed_reload |= self._unproven(old.addresses.keys())
+        self._missed_reload &= new.addresses.keys()
         names = {**self.removed, **{name: nodeid for nodeid, name in old.names.items()}}
         removed = self.since.keys() - new.addresses.keys()
         self.removed = {name: nodeid for name, nodeid in names.items() if nodeid in removed}
 
     def _two_node_changed(self, change: Change) -> None:
         if change.old == u8(1):
-            self._unaware |= self._unproven(self._context.options.addresses.keys())
-        self._sure()
+            self._missed_reload |= self._unproven(self._context.options.addresses.keys())
+        self._on_claim_changed()
 
     def given_up(self, nodeid: int) -> float | None:
-        """All members have heard that what it had is free.  Since when it was lost, if that is known."""
-        if nodeid in self._unaware:
-            self._unaware.remove(nodeid)
-            self._sure()
+        """Forget a lost node whose holdings are now free. Return the time it was lost, if known."""
+        if nodeid in self._missed_reload:
+            self._missed_reload.remove(nodeid)
+            self._on_claim_changed()
         return self.since.pop(nodeid, None)
 
     def _unproven(self, nodes: Set[int]) -> set[int]:
-        """Those that are not here, and may have something."""
+        """Return those of `nodes` that are absent without proof that they have stopped."""
         return set(nodes) - set(self._context.members) - self._departed - self.gone
 
     @property
     def provided(self) -> bool:
-        """Somebody says who has quorum; else every part goes on by itself, and waits for nobody."""
+        """True if a quorum provider is configured. Without one, every partition acts alone and at once."""
         return self._context.options.votequorum
 
     def claim(self, *, takes_over: bool) -> Claim:
-        """takes_over: `two_node_takeover` of the service."""
+        """Return this partition's claim. `takes_over` is the service's `two_node_takeover` setting."""
         if self.may_give(takes_over=takes_over):
             return Claim.EVERYTHING
         return Claim.OWN if self.may_keep() else Claim.NOTHING
 
     def may_be_replaced(self, *, takes_over: bool) -> bool:
-        """Will others take what this node has if they do not hear it for a lease?"""
+        """Return True if other nodes would take over this node's holdings once its lease expires."""
         partner_waits = self.provided and self._has_two_node(self._context.options) and not takes_over
         return not (partner_waits or self.is_only_node)
 
     @property
     def is_only_node(self) -> bool:
-        """The nodelist has no other."""
+        """True if this node is the only one in the nodelist."""
         return self._context.options.addresses.keys() == {self._context.nodeid}
 
     def may_give(self, *, takes_over: bool) -> bool:
-        """Could no other part do the same?
+        """Return True if this partition may grant anything, because no other partition can.
 
-        takes_over: of two nodes that both have quorum alone, one may take the other's place.
+        `takes_over` lets one half of a two-node cluster take over from the other without proof.
         """
         context = self._context
         if self.provided and not context.quorate:
             self._was_without_quorum = True
-        elif self._was_without_quorum and self._has_device and self._somebody_is_away:
-            # The device may have voted for the others until now, who have given out what nobody here knows.
+        elif self._was_without_quorum and self._has_device and self._has_absent_nodes:
+            # Until now the device may have voted for other nodes, whose grants we do not know.
             self._was_without_quorum = False
-            self._doubt_for_a_lease()
+            self._start_grace_period()
         if self.doubts:
             return False
         if not self.provided:
@@ -146,10 +144,7 @@ class LostNodes:
         return takes_over or not self._unproven(context.options.addresses.keys())
 
     def may_keep(self) -> bool:
-        """Could nobody else take over what this part had when it lost its partner?
-
-        Of two nodes that both have quorum alone, neither takes the other's place by itself.
-        """
+        """Return True if this half of a two-node cluster may go on using what it held at the split."""
         return self.provided and not self.doubts and self.two_node and self._context.quorate
 
     @property
@@ -157,58 +152,59 @@ class LostNodes:
         return self._context.options.quorum.device is not None
 
     def left(self, nodeid: int) -> None:
-        """It has said goodbye."""
+        """Record a node's leave message."""
         self._departed.add(nodeid)
 
     def off(self, nodeid: int) -> None:
-        """It cannot do anything, and need not be waited for; all services of this node hear of it."""
+        """Record that a node is known to be down, and report that to all services on this node."""
         if nodeid not in self.gone:
             self.gone.add(nodeid)
-            self._unaware.discard(nodeid)
+            self._missed_reload.discard(nodeid)
             self._context.report_node_off(nodeid)
 
     def suspect(self, nodes: Set[int]) -> None:
-        """They may have something, as was not known."""
+        """Count `nodes` as lost from now on, unless they already are, because they may hold something."""
         for nodeid in nodes if self.provided else ():
             self.since.setdefault(nodeid, self._context.now)
 
     def returns(self, nodeid: int) -> None:
-        """Its executive is about to be started anew: it is not switched off before its lease is over."""
-        patience = lease(self._context) + STOPPING
-        self._returns[nodeid] = self._context.now + patience
-        self._context.call_later(patience, self._sure)
+        """Record that a node's daemon is restarting, so that it is not fenced before its lease expires."""
+        timeout = lease(self._context) + STOPPING
+        self._restart_deadlines[nodeid] = self._context.now + timeout
+        self._context.call_later(timeout, self._on_claim_changed)
 
     def is_awaited(self, nodeid: int) -> bool:
-        """It has said so, and may still be back in time."""
-        return self._context.now < self._returns.get(nodeid, 0.0)
+        """Return True if the node announced a daemon restart and may still rejoin in time."""
+        return self._context.now < self._restart_deadlines.get(nodeid, 0.0)
 
     @property
     def missing(self) -> Set[int]:
-        """Nodes that may still have something, and are not known to be off or about to return."""
+        """The lost nodes that may still hold something and are neither known to be down nor restarting."""
         return {nodeid for nodeid in self.since.keys() - self.gone if not self.is_awaited(nodeid)}
 
     def configuration(self, change: Configuration) -> None:
-        """Who was in a ring had its lease renewed before our last token there came, if at all.
+        """Record when the leases of departed nodes were last renewed at the latest.
 
-        But a quorum device may have given its vote to the others while we looked for a new ring.
+        That is our last token in their ring. With a quorum device it is now, because the device may have
+        voted for them while we were forming the new ring.
         """
         now = self._context.now
         if self._has_device and now > self._context.last_rotation_at + lease(self._context):
-            self._was_without_quorum = True  # for all it knows: who stands still is not told
+            self._was_without_quorum = True  # a paused node is not told that it lost the vote
         ended = now if self._has_device else self._context.ring_ended_at
         self._left_ring.update(dict.fromkeys(change.left, ended))
         for nodeid in change.members:
             self._left_ring.pop(nodeid, None)
 
     def compare(self, known: Set[int], present: Set[int], *, merged: bool) -> list[int]:
-        """There is a new ring.  Nodes come back whose things are free at once.
+        """Update the lost nodes for a new ring. Return the nodes whose holdings are free at once.
 
-        known: nodes that may have something.  merged: others bring what they know, and may have heard of a
-        lost node later than we.
+        `known` holds the nodes that may hold something. `merged` means that other partitions have joined;
+        they may have seen a lost node more recently, so its lease is counted from now.
         """
         now = self._context.now
         self._departed -= present
-        self._unaware.difference_update(self._context.members)
+        self._missed_reload.difference_update(self._context.members)
         self.gone -= present | set(self._context.members)
         before = {} if merged else self.since
         lost = sorted(known - self._departed - present)
@@ -221,30 +217,32 @@ class LostNodes:
         return []
 
     def doubt(self, remembering: int, *, learnt: bool) -> None:
-        """Missing nodes may go on for a lease by what nobody here knows.
+        """Start a grace period of one lease if absent nodes may hold things that no member knows of.
 
-        remembering: how many members know the newest ring with quorum that any of them knows.  If they are
-        too few for quorum, there may have been a later one, with nodes that have forgotten it since.
-        learnt: this node was not among them.  Else a doubt stays: some may only have heard of that ring.
+        `remembering` counts the members that know the newest known quorate ring. If they are too few for
+        quorum, there may have been a later ring whose members have since forgotten it.
+
+        `learnt` means that this node was not among them. Otherwise a running grace period continues, because
+        some of those members may know that ring only at second hand.
         """
         enough = remembering >= votes_needed(self._node_votes + self._device_votes, 0, two_node=self.two_node)
-        if learnt or not self._somebody_is_away:
-            self._doubted_until = 0.0
-        if self.provided and not enough and self._somebody_is_away:
-            self._doubt_for_a_lease()
+        if learnt or not self._has_absent_nodes:
+            self._grace_until = 0.0
+        if self.provided and not enough and self._has_absent_nodes:
+            self._start_grace_period()
 
     @property
     def doubts(self) -> bool:
-        """See `doubt`."""
-        return self._context.now < self._doubted_until
+        """True during the grace period in which absent nodes may hold things that no member knows of."""
+        return self._context.now < self._grace_until
 
     @property
-    def _somebody_is_away(self) -> bool:
+    def _has_absent_nodes(self) -> bool:
         return len(self._context.members) < self._node_votes
 
     @property
     def _node_votes(self) -> int:
-        """What is expected need not include the votes of a device."""
+        """The expected votes of all nodes, without those of a quorum device."""
         options = self._context.options
         listed = len(options.addresses) if self._has_device else 0
         return max(options.quorum.expected_votes - self._device_votes, listed)
@@ -254,28 +252,29 @@ class LostNodes:
         device = self._context.options.quorum.device
         return 0 if device is None else device.votes
 
-    def _doubt_for_a_lease(self) -> None:
-        patience = lease(self._context) + STOPPING
-        self._doubted_until = self._context.now + patience
-        self._context.call_later(patience, self._sure)
+    def _start_grace_period(self) -> None:
+        timeout = lease(self._context) + STOPPING
+        self._grace_until = self._context.now + timeout
+        self._context.call_later(timeout, self._on_claim_changed)
 
     def begin_leases(self) -> dict[int, float]:
-        """Wait for them from now on.  How many seconds each has left.
+        """Start the expiry timers of all lost nodes, and return the seconds left for each.
 
-        What members alone cannot have, quorum that comes back by the vote of a device, others had until now.
+        If a quorum device has just restored our quorum, they may have had it until now, so their leases
+        restart.
         """
         if self._has_device and self._was_without_quorum:
             self.since = dict.fromkeys(self.since, self._context.now)
         self._was_without_quorum = False
-        left = {nodeid: self._left(since) for nodeid, since in sorted(self.since.items())}
+        left = {nodeid: self._seconds_left(since) for nodeid, since in sorted(self.since.items())}
         for nodeid, seconds in left.items():
             self._leases.set(seconds, nodeid)
         return left
 
-    def _left(self, since: float) -> float:
+    def _seconds_left(self, since: float) -> float:
         return max(0.0, since + lease(self._context) + STOPPING - self._context.now)
 
-    def _due(self, nodeid: int) -> None:
-        """Unless it has come and gone again meanwhile."""
-        if self._left(self.since.get(nodeid, self._context.now)) <= STOPPING:
-            self._over(nodeid)
+    def _on_lease_timer(self, nodeid: int) -> None:
+        """Report that a node's lease has expired, unless it has rejoined and been lost again meanwhile."""
+        if self._seconds_left(self.since.get(nodeid, self._context.now)) <= STOPPING:
+            self._on_expired(nodeid)

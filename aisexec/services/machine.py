@@ -1,4 +1,4 @@
-"""What services need of the computer they run on, handed in as everything is."""
+"""The interface through which services use the machine that they run on."""
 
 from __future__ import annotations
 
@@ -10,81 +10,81 @@ from aisexec.services.programs import NoPrograms, Programs
 
 
 class Memory(NamedTuple):
-    """Bytes of main memory and swap space together."""
+    """Total and free bytes of RAM and swap space combined."""
 
     total: int
     free: int
 
 
 class Watchdog(Protocol):
-    """An open watchdog device: the computer is reset when keep_alive() stays away for its time-out."""
+    """An open watchdog device. It resets the machine unless keep_alive() is called within its timeout."""
 
     @property
     def identity(self) -> str:
-        """What the driver calls itself."""
+        """The name that the watchdog driver reports."""
 
     @property
     def timeout(self) -> int:
-        """Seconds."""
+        """The watchdog's timeout in seconds."""
 
     def set_timeout(self, seconds: int) -> bool:
-        """False when the device cannot; it then has the time-out it had."""
+        """Set the timeout. Return False if the device refuses and keeps its old one."""
 
     def keep_alive(self) -> None:
-        """Never waits for the device."""
+        """Feed the watchdog. This never blocks."""
 
 
 class Machine(Protocol):
-    """The computer."""
+    """The host's clocks, state directory, process supervisor and watchdog."""
 
     @property
     def programs(self) -> Programs:
-        """Who starts and ends them."""
+        """The supervisor that starts and stops processes on this machine."""
 
     @property
     def for_agents(self) -> Mapping[str, str]:
-        """Variables with which OCF resource agents find commands that reach this executive."""
+        """Environment variables that let OCF resource agents find the commands that talk to this daemon."""
 
     @property
     def returns(self) -> bool:
-        """The executive was told to end, and is started anew at once."""
+        """True if the daemon is stopping in order to be restarted at once."""
 
     def load(self, name: str) -> bytes:
-        """What was stored under this name, also in an earlier life; empty without it."""
+        """Return the contents of a file in the state directory, or b"" if it does not exist."""
 
     def store(self, name: str, content: bytes) -> str:
-        """Keep it in the state directory.  Empty, or why that is not possible."""
+        """Write a file in the state directory. Return an error text, or "" on success."""
 
     def journal(self) -> Stored:
-        """What the journal's files hold when the executive starts; empty if there are none."""
+        """Return the contents of the journal files at daemon start; empty if there are none."""
 
     def nanoseconds(self) -> int:
-        """On the clock of resources' last_updated keys: CLOCK_MONOTONIC of this computer."""
+        """Return CLOCK_MONOTONIC in nanoseconds, the clock of the resources' `last_updated` keys."""
 
     def wall_time(self, now: float) -> int:
-        """Nanoseconds since 1970, as people set the clock: it may jump.  now: seconds, monotonic."""
+        """Return the wall clock in nanoseconds since 1970 at the monotonic time `now`. It may jump."""
 
     def boot_time(self) -> int:
-        """When the computer was started, in nanoseconds since 1970."""
+        """Return the machine's boot time in nanoseconds since 1970."""
 
     def name(self) -> str:
-        """The host's name."""
+        """Return the host name."""
 
     def memory(self) -> Memory | None:
-        """None when it cannot be told."""
+        """Return the memory usage, or None if it cannot be read."""
 
     def load_15min(self) -> float | None:
-        """Load average of the last 15 minutes."""
+        """Return the 15-minute load average, or None if it cannot be read."""
 
     def open_watchdog(self, path: str) -> Watchdog:
-        """Open and start it.  Raises OSError."""
+        """Open and arm a watchdog device. Raise OSError on failure."""
 
     def end(self, *, power_off: bool) -> None:
-        """Reset or switch off the computer, at once.  Raises OSError."""
+        """Reset or power off the machine immediately. Raise OSError on failure."""
 
 
 class NoMachine:
-    """For executives that run nowhere, as in the simulator."""
+    """A stub Machine for daemons that have no real host, as in the simulator."""
 
     def __init__(self) -> None:
         self.programs: Programs = NoPrograms()
@@ -93,45 +93,35 @@ class NoMachine:
         self.stored: dict[str, bytes] = {}
 
     def load(self, name: str) -> bytes:
-        """See Machine."""
         return self.stored.get(name, b"")
 
     def store(self, name: str, content: bytes) -> str:
-        """See Machine."""
         self.stored[name] = content
         return ""
 
     def journal(self) -> Stored:
-        """See Machine."""
         return EMPTY
 
     def nanoseconds(self) -> int:
-        """See Machine."""
         return 0
 
     def wall_time(self, now: float) -> int:
-        """See Machine."""
         return int(now * 1e9)
 
     def boot_time(self) -> int:
-        """See Machine."""
         return 0
 
     def name(self) -> str:
-        """See Machine."""
         return ""
 
     def memory(self) -> Memory | None:
-        """See Machine."""
         return None
 
     def load_15min(self) -> float | None:
-        """See Machine."""
         return None
 
     def open_watchdog(self, path: str) -> Watchdog:
-        """See Machine."""
         raise FileNotFoundError(2, "no computer", path)
 
     def end(self, *, power_off: bool) -> None:
-        """See Machine."""
+        """Do nothing."""

@@ -1,6 +1,6 @@
-"""Executive messages: what services of different nodes say to each other (docs/protocol/totem.md 11 to 13).
+"""Layouts of the messages that corosync's services send between nodes (docs/protocol/totem.md 11 to 13).
 
-Naturally aligned as corosync's C compilers lay them out, so most fields sit on multiples of eight.
+They follow the alignment of corosync's C structures, so most fields start at multiples of eight.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ GROUP_SYNC: Final = b"sync"
 
 
 class ExecHeader(NamedTuple):
-    """id is service << 16 | function; size counts the whole message."""
+    """The header of every message between services. `id` is service << 16 | function; `size` includes it."""
 
     id: I32
     size: I32
@@ -28,26 +28,26 @@ EXEC_HEADER = Layout(ExecHeader, align=8)
 
 
 def exec_id(service: int, function: int) -> int:
-    """The id of a service's message."""
+    """Return the header id for a service's function number."""
     return service << 16 | function
 
 
 class GroupName(NamedTuple):
-    """A cpg group; only `length` bytes of the value count."""
+    """A CPG group name. Only the first `length` bytes of `value` are significant."""
 
     length: U32
     value: Annotated[bytes, Chars(128)]
 
 
 class Name(NamedTuple):
-    """A cmap key or a reason text."""
+    """A length-prefixed string, used for cmap keys and for the reason of a kill request."""
 
     length: U16
     value: Annotated[bytes, Chars(256)]
 
 
 class Source(NamedTuple):
-    """Who asked: only that node knows what the connection number means."""
+    """The origin of a request. The connection number has a meaning only on that node."""
 
     nodeid: U32
     conn: U64
@@ -61,14 +61,14 @@ SOURCE = Layout(Source, align=8)
 
 
 class SyncMessage:
-    """Ids in group "sync"."""
+    """The message ids of the Totem group "sync"."""
 
     BARRIER: Final = 0
     SERVICE_BUILD: Final = 1
 
 
 class ServiceBuild(NamedTuple):
-    """The services that a member wants synchronised."""
+    """A member's list of the services that it wants to synchronise."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     ring_id: Annotated[RingId, Nested(RING_ID)]
@@ -77,7 +77,7 @@ class ServiceBuild(NamedTuple):
 
 
 class Barrier(NamedTuple):
-    """A member has finished one service's step."""
+    """Announces that a member has sent everything for the service being synchronised."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     ring_id: Annotated[RingId, Nested(RING_ID)]
@@ -86,18 +86,20 @@ class Barrier(NamedTuple):
 SERVICE_BUILD = Layout(ServiceBuild, align=8)
 
 AISEXEC_MARK: Final = (0x58534941, 1)
-"""Ends the array of a service list, behind all entries, where corosync has zeros and never looks: the
-sender is one of us ("AISX"), and what it can do: 1, check its configuration file before a reload."""
+"""Marks the sender of a ServiceBuild as an aisexec node.
+
+It fills the end of the service array, which corosync leaves zero and never reads. The first word is "AISX";
+the 1 means that the sender checks its configuration file before a reload.
+"""
 ARRIVING: Final = 1
-"""In front of that: the sender does not serve programs yet.  Versions before this one have 0 there, as who
-serves some."""
+"""Value of the word before AISEXEC_MARK while the sender is still starting and serves no clients; else 0."""
 BARRIER = Layout(Barrier, align=8)
 
 # cmap, service 0.
 
 
 class CmapMcast(NamedTuple):
-    """Followed by `no_items` items."""
+    """The header of a cmap message, followed by `no_items` items."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     reason: U8
@@ -107,7 +109,7 @@ class CmapMcast(NamedTuple):
 
 
 class CmapItem(NamedTuple):
-    """Followed by `value_len` bytes, padded to a multiple of 8."""
+    """One key of a cmap message, followed by `value_len` bytes that are padded to a multiple of 8."""
 
     key_name: Annotated[Name, Nested(NAME)]
     value_type: U8
@@ -121,7 +123,7 @@ CMAP_ITEM = Layout(CmapItem, align=8)
 
 
 class CfgKillNode(NamedTuple):
-    """The named node has to end at once."""
+    """Tells the daemon on node `nodeid` to exit immediately."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     nodeid: U32
@@ -129,14 +131,14 @@ class CfgKillNode(NamedTuple):
 
 
 class CfgReloadConfig(NamedTuple):
-    """All nodes read their configuration files."""
+    """Tells all nodes to reload their configuration files."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     source: Annotated[Source, Nested(SOURCE)]
 
 
 class CfgCryptoReconfig(NamedTuple):
-    """A step in a change of knet's key, for its sender alone: 1 seal with the new one, 2 forget the old."""
+    """A step of a knet key change, applied only by its sender: 1 uses the new key, 2 discards the old one."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     phase: U32
@@ -146,21 +148,21 @@ CFG_CRYPTO_RECONFIG = Layout(CfgCryptoReconfig, align=8)
 CFG_KILL_NODE = Layout(CfgKillNode, align=8)
 CFG_RELOAD_CONFIG = Layout(CfgReloadConfig, align=8)
 
-# Checking configuration files before a reload, service 16 (ours; corosync drops it unread).
+# Configuration check before a reload, service 16 (aisexec only; corosync drops it unread).
 
 RELOAD_TEXT_MAX: Final = 1024
-"""Bytes of what a node says about its broken configuration file."""
+"""Maximum size in bytes of the error text in a ReloadVerdict."""
 
 
 class ReloadCheck(NamedTuple):
-    """The sender's `round`: check your file and say what came of it."""
+    """Asks every aisexec member to check its configuration file for the sender's reload `round`."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     round: U64
 
 
 class ReloadVerdict(NamedTuple):
-    """The file is good when there are no errors; `text` says what the first ones are."""
+    """The result of a configuration check: the number of errors, and the text of the first ones."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     requester: U32
@@ -176,7 +178,7 @@ RELOAD_VERDICT = Layout(ReloadVerdict, align=8)
 
 
 class CpgProc(NamedTuple):
-    """procjoin and procleave."""
+    """Announces that a process joins or leaves a group (corosync's procjoin and procleave)."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     group: Annotated[GroupName, Nested(GROUP_NAME)]
@@ -185,21 +187,23 @@ class CpgProc(NamedTuple):
 
 
 class CpgJoinlistHead(NamedTuple):
-    """Followed by entries up to the message's size.  Its third word is a response header's error."""
+    """The header of a CPG join list, followed by entries. `error` is there because corosync uses a response
+    header.
+    """
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     error: I32
 
 
 class CpgJoinlistEntry(NamedTuple):
-    """One process of the sender."""
+    """One group membership of a process on the sending node."""
 
     pid: U32
     group: Annotated[GroupName, Nested(GROUP_NAME)]
 
 
 class CpgMcast(NamedTuple):
-    """Followed by `msglen` bytes."""
+    """The header of a CPG multicast, followed by `msglen` bytes of payload."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     group: Annotated[GroupName, Nested(GROUP_NAME)]
@@ -209,7 +213,7 @@ class CpgMcast(NamedTuple):
 
 
 class CpgDownlist(NamedTuple):
-    """Who the sender thinks has left; receivers only log it, but check its size."""
+    """The nodes that the sender saw leave. Receivers check its size but only log it."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     old_members: U32
@@ -218,7 +222,7 @@ class CpgDownlist(NamedTuple):
 
 
 class CpgPartialMcast(NamedTuple):
-    """Followed by `fraglen` bytes of a message of `msglen` bytes."""
+    """The header of one fragment, of `fraglen` bytes, of a CPG message of `msglen` bytes."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     group: Annotated[GroupName, Nested(GROUP_NAME)]
@@ -240,7 +244,8 @@ CPG_PARTIAL_MCAST = Layout(CpgPartialMcast, align=8)
 
 
 class PloadStart(NamedTuple):
-    """Every node sends so many messages of so many bytes.  corosync leaves the header's size to chance."""
+    """Tells every node to send `msg_count` messages of `msg_size` bytes. corosync leaves header.size unset.
+    """
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     msg_count: U32
@@ -253,7 +258,7 @@ PLOAD_START = Layout(PloadStart, align=1, pad_to=8)
 
 
 class VoteNodeInfo(NamedTuple):
-    """What a node says of itself; nodeid 0 is the quorum device."""
+    """A node's votes and flags. Node id 0 stands for the quorum device."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     nodeid: U32
@@ -263,7 +268,7 @@ class VoteNodeInfo(NamedTuple):
 
 
 class VoteReconfigure(NamedTuple):
-    """An operator changed expected votes (1), a node's votes (2), or ended wait_for_all (3)."""
+    """An operator's change: `param` 1 sets expected votes, 2 sets a node's votes, 3 cancels wait_for_all."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     nodeid: U32
@@ -272,7 +277,7 @@ class VoteReconfigure(NamedTuple):
 
 
 class VoteQdeviceReg(NamedTuple):
-    """A quorum device registers (1) or unregisters (0) at the sender; the name ends with a NUL."""
+    """Registers (1) or unregisters (0) the sender's quorum device. The name is NUL-terminated."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     operation: U32
@@ -280,7 +285,7 @@ class VoteQdeviceReg(NamedTuple):
 
 
 class VoteQdeviceReconfigure(NamedTuple):
-    """A quorum device is called otherwise."""
+    """Renames the quorum device."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     oldname: Annotated[bytes, Chars(255)]
@@ -288,7 +293,7 @@ class VoteQdeviceReconfigure(NamedTuple):
 
 
 class VoteExtraInfo(NamedTuple):
-    """What the sender's quorum device keeps with its votes: so many bytes follow."""
+    """The header of a quorum device's extra information, followed by `info_size` bytes."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     nodeid: U32

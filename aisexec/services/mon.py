@@ -1,6 +1,6 @@
-"""mon: memory and load of the computer as keys resources.system.*, watched while a limit is set.
+"""The mon service: publishes memory use and load as `resources.system.*` keys.
 
-Off until somebody sets `max`.  What happens beyond the limit is the affair of the service wd.
+A resource is polled only while its `max` key is set. The watchdog service acts when the limit is exceeded.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from aisexec.totem.types import LOG_DEBUG, LOG_INFO, LOG_WARNING
 PERIOD: Final = 3000
 PERIOD_MIN: Final = 500
 PERIOD_MAX: Final = 120_000
-"""Milliseconds between two looks."""
+"""Default, minimum and maximum poll period in milliseconds."""
 
 RUNNING, STOPPED, FAILED = "running", "stopped", "failed"
 
 
 class Resource:
-    """One of the two: its keys, and whether it is looked at."""
+    """A monitored system resource (memory or load), with its cmap keys and poll timer."""
 
     def __init__(
         self,
@@ -31,7 +31,7 @@ class Resource:
         idle: Value,
         read: Callable[[], Value | None],
     ) -> None:
-        """idle: the value when nobody has looked yet.  read: None when there is nothing to tell."""
+        """`idle` is the value shown before the first poll. `read` returns None if there is no reading."""
         self.name = name
         self._prefix = f"resources.system.{name}."
         self._context = context
@@ -43,42 +43,42 @@ class Resource:
         self._alarm: Alarm | None = None
 
     def start(self) -> None:
-        """Make the keys; watch at once if the configuration has a limit."""
+        """Create the resource's keys, and start polling if a limit is configured."""
         keys = self._context.map
         keys.set(self._prefix + "current", self._idle)
         keys.set(self._prefix + "last_updated", u64(0))
         keys.set(self._prefix + "state", text(STOPPED))
         if not self._take_period():
             keys.set(self._prefix + "poll_period", u64(self._period))
-        self._reconsider()
+        self._apply_limit()
         keys.track(self._prefix, self._changed, prefix=True)
 
     def _changed(self, change: Change) -> None:
         last = change.key.rpartition(".")[2]
         if change.event is TrackEvent.DELETE:
             self._context.log(LOG_WARNING, f'resource "{self.name}" deleted from cmap!')
-            self._reconsider()
+            self._apply_limit()
         elif last in ("max", "poll_period"):
             self._take_period()
-            self._reconsider()
+            self._apply_limit()
 
     def _take_period(self) -> bool:
-        """False when the key is missing or of no use."""
+        """Apply the `poll_period` key. Return False if it is missing or invalid."""
         value = self._context.map.get(self._prefix + "poll_period")
         if value is None:
             return False
         period = _as_number(value)
         if period is None or not PERIOD_MIN <= period <= PERIOD_MAX:
-            said = value.text if value.type is ValueType.STRING else period
-            self._context.log(LOG_WARNING, f"Could NOT use poll_period:{said} ms for resource {self.name}")
+            shown = value.text if value.type is ValueType.STRING else period
+            self._context.log(LOG_WARNING, f"Could NOT use poll_period:{shown} ms for resource {self.name}")
             return False
         if period != self._period:
             self._context.log(LOG_DEBUG, f"poll_period changing from:{self._period} to {int(period)}.")
             self._period = int(period)
         return True
 
-    def _reconsider(self) -> None:
-        """A limit was set, changed or removed."""
+    def _apply_limit(self) -> None:
+        """Start, restart or stop polling according to the `max` key."""
         if self._alarm is not None:
             self._alarm.cancel()
             self._alarm = None
@@ -89,10 +89,10 @@ class Resource:
             return
         self._max = limit
         self._enter(RUNNING)
-        self._look()
+        self._poll()
 
-    def _look(self) -> None:
-        self._alarm = self._context.call_later(self._period / 1000, self._look)
+    def _poll(self) -> None:
+        self._alarm = self._context.call_later(self._period / 1000, self._poll)
         value = self._read()
         if value is None:
             return
@@ -115,7 +115,7 @@ class Resource:
 
 
 class Mon(Service):
-    """Two resources of the computer."""
+    """Monitors the machine's memory use and 15-minute load average."""
 
     id: ClassVar[int] = 6
     name: ClassVar[str] = "corosync resource monitoring service"
@@ -129,7 +129,7 @@ class Mon(Service):
         )
 
     def start(self) -> None:
-        """Make the keys."""
+        """Create the keys of both resources."""
         for resource in self._resources:
             resource.start()
 
@@ -146,7 +146,7 @@ class Mon(Service):
 
 
 def _as_number(value: Value) -> float | None:
-    """A number, or a text that is one; programs may have written anything."""
+    """Return a cmap value as a number, parsing strings; None if it is not a usable number."""
     if value.type is ValueType.STRING:
         try:
             number = float(value.text)

@@ -1,9 +1,9 @@
-"""Of two rings with quorum, which was the later one: what its members know counts more.
+"""Numbers quorate rings with epochs, so that a merge can tell which partition had quorum last.
 
-Rings number themselves, each higher than those that its members have been in.  So the later one has the
-higher number, as it has a member of the earlier one.  A quorum device breaks that: it votes for parts in turn
-that know nothing of each other's rings.  There a ring has another number while it has quorum, one that grows
-with the time since nodes parted: all measure that alike, whatever their clocks show.
+A ring's sequence number is higher than that of any ring its members were in. Two quorate rings normally share
+a member, so the sequence number serves as the epoch. A quorum device breaks this, because it can vote in turn
+for partitions that never see each other. With a device, the epoch therefore also grows with the time since
+the split, which all nodes measure alike whatever their wall clocks show.
 """
 
 from __future__ import annotations
@@ -12,43 +12,43 @@ from collections.abc import Callable
 from typing import Final
 
 TICK: Final = 0.1
-"""Seconds after which the number would be higher by one: a device takes longer to change its mind."""
+"""Seconds per epoch increment. A quorum device takes longer than this to move its vote."""
 
 AHEAD_MAX: Final = 2**32 - 2
 
 
 class NewestQuorum:
-    """One for all services of a node; the lock service tells all members the same."""
+    """A node's quorum epoch, shared by its services. The lock service multicasts it to all members."""
 
     def __init__(self, now: Callable[[], float], has_device: Callable[[], bool]) -> None:
         self._now = now
         self._has_device = has_device
         self._ring_seq = 0
         self._number = 0
-        """Of that ring, since it has quorum."""
+        """The epoch of ring `_ring_seq`, set when it gained quorum."""
         self._begin = 0
-        """What a ring would have got ..."""
+        """The epoch that a ring would have been given at the time `_since`."""
         self._since = 0.0
-        """... then."""
 
     def _next(self) -> int:
         return self._begin + int((self._now() - self._since) / TICK) if self._begin else 0
 
     def ahead(self, ring_seq: int) -> int:
-        """What to tell the members when the ring has quorum: how much higher its number is than the ring's,
-        and one more."""
+        """Return the offset to announce for a ring that has gained quorum: its epoch minus `ring_seq`, plus
+        1.
+        """
         return 1 + (min(max(0, self._next() - ring_seq), AHEAD_MAX) if self._has_device() else 0)
 
     def heard(self, ring_seq: int, ahead: int) -> None:
-        """All members have."""
+        """Set the ring's epoch from the offset that was delivered to all members."""
         self._ring_seq, self._number = ring_seq, ring_seq + ahead - 1
         self.known(self._number)
 
     def known(self, number: int) -> None:
-        """Some ring had that one."""
+        """Record that some ring had the epoch `number`, so that later epochs are not lower."""
         if number > self._next():
             self._begin, self._since = number, self._now()
 
     def of(self, ring_seq: int) -> int:
-        """The number of the ring in which this node is."""
+        """Return the epoch of the current ring, whose sequence number is `ring_seq`."""
         return self._number if self._ring_seq == ring_seq else ring_seq

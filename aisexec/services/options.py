@@ -1,4 +1,4 @@
-"""What the services need of the configuration, and what a configuration read at run time brings."""
+"""The parts of the configuration that services use, and the result of reading it again at run time."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from aisexec.totem.settings import Settings
 
 
 class Right(StrEnum):
-    """Of users who may not do everything: a key of section rights."""
+    """A permission for a restricted user. Each value is a key of the `rights` section."""
 
     LOOK = "look"
     LOCK = "lock"
@@ -22,7 +22,7 @@ class Right(StrEnum):
 
 
 class Named(NamedTuple):
-    """Users and groups."""
+    """A set of user ids and group ids."""
 
     uids: frozenset[int] = frozenset()
     gids: frozenset[int] = frozenset()
@@ -30,34 +30,34 @@ class Named(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ExecutiveOptions:
-    """What the services need of the configuration."""
+    """The configuration values that the services use."""
 
     votequorum: bool = False
-    """quorum.provider is corosync_votequorum."""
+    """True if quorum.provider is corosync_votequorum."""
     quorum: QuorumOptions = field(default_factory=QuorumOptions)
     config_version: int = 0
     uids: frozenset[int] = field(default_factory=frozenset)
     gids: frozenset[int] = field(default_factory=frozenset)
     rights: Mapping[Right, Named] = field(default_factory=dict)
-    """Of users who may do this and nothing else."""
+    """For each right, the restricted users and groups that have it."""
     addresses: Mapping[int, str] = field(default_factory=dict)
-    """Numeric address of every node of the nodelist by nodeid, in the nodelist's order."""
+    """The numeric address of each node by node id, in nodelist order."""
     unlisted: bool = False
-    """There may be nodes that are not among these: without a nodelist anybody can come."""
+    """True if there is no nodelist, so that nodes missing from `addresses` may join."""
     links: Mapping[int, Mapping[int, str]] = field(default_factory=dict)
-    """With redundant links: addresses of every node by nodeid, then by the number of the link."""
+    """The addresses of redundant links, by node id and then link number."""
     crypto: object = None
-    """How links are encrypted, where that can change while they are used: compared, not looked at."""
+    """The link encryption settings, if they can change at run time. Services only compare them."""
     names: Mapping[int, str] = field(default_factory=dict)
-    """Of those nodes that have one there."""
+    """The names of the nodes that have one in the nodelist, by node id."""
     keys: Mapping[str, Value] = field(default_factory=dict)
-    """The configuration that the executive starts with, as keys of the map."""
+    """The configuration that the daemon starts with, as cmap keys."""
 
     amf: Cluster = NOTHING
-    """What amf.conf describes."""
+    """The services and nodes that amf.conf defines."""
 
     def addresses_of(self, nodeid: int) -> Mapping[int, str]:
-        """By the number of the link; empty for a node that is not in the nodelist."""
+        """Return a node's addresses by link number; empty if it is not in the nodelist."""
         if nodeid in self.links:
             return self.links[nodeid]
         return {0: self.addresses[nodeid]} if nodeid in self.addresses else {}
@@ -65,19 +65,19 @@ class ExecutiveOptions:
 
 @dataclass(frozen=True, slots=True)
 class Reconfiguration:
-    """A configuration file that was read and found good while the executive runs."""
+    """A valid configuration that was read at run time and is ready to be applied."""
 
     settings: Settings
     options: ExecutiveOptions
     keys: Mapping[str, Value] = field(default_factory=dict)
-    """What the file says, as keys of the map."""
+    """The contents of the file as cmap keys."""
     world: object = None
-    """What concerns files, sockets and the log: handed back to the driver when it takes effect."""
+    """Settings for files, sockets and logging. They are opaque here and go back to the event loop."""
 
 
 class ConfigResult(NamedTuple):
-    """What came of reading the configuration file: a reconfiguration, or else what is wrong."""
+    """The result of reading the configuration file: either errors or a reconfiguration."""
 
     errors: tuple[str, ...]
-    """file:line: what is wrong, what to write instead."""
+    """One message for each error, with its file, line and suggested fix."""
     reconfiguration: Reconfiguration | None

@@ -1,4 +1,4 @@
-"""What this node orders of all nodes: sent as soon as there is room, in its order."""
+"""Queues a service's multicasts, in order, while Totem has no room or the ring is synchronising."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from aisexec.services.serials import next_serial
 
 
 class Outbox:
-    """That of one node, for one service."""
+    """The outgoing message queue of one service on this node."""
 
     def __init__(self, context: Context, unsent_max: int, bytes_max: int) -> None:
-        """How much may wait until programs have to."""
+        """The outbox counts as full at `unsent_max` messages or `bytes_max` bytes."""
         self._context = context
         self._unsent: deque[tuple[Sequence[bytes], bool]] = deque()
         self._unsent_max = unsent_max
@@ -21,34 +21,35 @@ class Outbox:
         self._bytes_max = bytes_max
         self._serial = 0
         self.closed = True
-        """The services are being synchronised: nothing is sent."""
+        """True while services are being synchronised; messages are then queued and not sent."""
 
     @property
     def waits_for_room(self) -> bool:
-        """Something could be sent if there were room for it."""
+        """True if queued messages are waiting only for room in Totem's send queue."""
         return bool(self._unsent) and not self.closed
 
     @property
     def idle(self) -> bool:
-        """What is said goes out at once."""
+        """True if the outbox is open and empty, so that a new message goes straight to Totem."""
         return not (self.closed or self._unsent)
 
     @property
     def full(self) -> bool:
-        """Programs have to wait with new requests."""
+        """True if so much is queued that new client requests must be refused."""
         return len(self._unsent) >= self._unsent_max or self._bytes >= self._bytes_max
 
     def next_serial(self) -> int:
-        """See aisexec.services.serials."""
+        """Return a serial number that this node has never used."""
         self._serial = next_serial(self._serial, self._context.wall_time)
         return self._serial
 
     def skip_serials(self, upto: int) -> None:
-        """Others know that we have used these, though our clock has been set back since."""
+        """Skip serial numbers up to `upto`, which peers know we used before our clock was set back."""
         self._serial = max(self._serial, upto)
 
     def submit(self, parts: Sequence[bytes], *, safe: bool = False) -> None:
-        """Send a message, now or as soon as possible.  safe: it counts when all nodes have it."""
+        """Multicast a message now, or queue it. With `safe`, it is delivered only once all members have it.
+        """
         if self.closed or self._unsent or not self._context.multicast(parts, safe=safe):
             self._unsent.append((parts, safe))
             self._bytes += sum(map(len, parts))
@@ -56,7 +57,7 @@ class Outbox:
                 self._context.want_token()
 
     def flush(self) -> None:
-        """Send what waits, as far as there is room."""
+        """Send queued messages until Totem's send queue is full."""
         while self.waits_for_room:
             parts, safe = self._unsent[0]
             if not self._context.multicast(parts, safe=safe):

@@ -1,7 +1,7 @@
-"""What a node tells all others at length: one message of bounded size after the other.
+"""Multicasts bulk data as a series of bounded messages, with one in flight at a time.
 
-A part is made when the one before has been delivered.  So others' messages go between, and what is over
-before its turn comes is left out.
+Each part is built only after the previous one has been delivered. Other messages can therefore interleave,
+and data that has become obsolete in the meantime is skipped.
 """
 
 from __future__ import annotations
@@ -14,61 +14,61 @@ from aisexec.services.timers import Alarm
 
 
 class PartSender:
-    """Of one service."""
+    """Sends one service's bulk transfers part by part."""
 
     def __init__(self, context: Context, longest_rest: float = 0.0) -> None:
-        """longest_rest: seconds; the sender rests as long as a part has taken, but no longer than that."""
+        """After each part, pause for as long as it took to deliver, but at most `longest_rest` seconds."""
         self._context = context
-        self._longest_rest = longest_rest
-        self._rest: Alarm | None = None
+        self._pause_max = longest_rest
+        self._pause: Alarm | None = None
         self._unsent: deque[Iterator[Sequence[bytes]]] = deque()
         self._part: Sequence[bytes] | None = None
-        """It is made, and has found no room yet."""
-        self._under_way = False
-        """One is, or the sender rests after it."""
+        """The next part, if it is built and waiting for room in the send queue."""
+        self._in_flight = False
+        """True while a part is in flight, and during the pause after it."""
         self._sent_at = 0.0
         self.bytes_sent = 0
 
     @property
     def unfinished(self) -> int:
-        """How many things are being told or wait for it."""
+        """The number of transfers that are in progress or queued."""
         return len(self._unsent)
 
     @property
     def waits_for_room(self) -> bool:
-        """A part has found none in the send queue."""
+        """True if a part is waiting for room in the send queue."""
         return self._part is not None
 
     def tell(self, parts: Iterator[Sequence[bytes]]) -> None:
-        """Behind what is being told already; each part is a message."""
+        """Queue a transfer behind the current ones. Each item of `parts` is one message."""
         self._unsent.append(parts)
         self.go_on()
 
     def stop(self) -> None:
-        """The ring has changed: who lacks what will be asked anew."""
+        """Drop all transfers after a ring change. Members will ask again for what they are missing."""
         self._unsent.clear()
-        self._part, self._under_way = None, False
-        if self._rest is not None:
-            self._rest.cancel()
-            self._rest = None
+        self._part, self._in_flight = None, False
+        if self._pause is not None:
+            self._pause.cancel()
+            self._pause = None
 
     def delivered(self) -> None:
-        """A part of ours has arrived everywhere."""
-        if not self._under_way or self._rest is not None:
+        """Handle the delivery of our part: send the next one, after a pause if one is configured."""
+        if not self._in_flight or self._pause is not None:
             return
-        if self._longest_rest:
+        if self._pause_max:
             took = self._context.now - self._sent_at
-            self._rest = self._context.call_later(min(took, self._longest_rest), self._rested)
+            self._pause = self._context.call_later(min(took, self._pause_max), self._on_pause_over)
         else:
-            self._rested()
+            self._on_pause_over()
 
-    def _rested(self) -> None:
-        self._rest, self._under_way = None, False
+    def _on_pause_over(self) -> None:
+        self._pause, self._in_flight = None, False
         self.go_on()
 
     def go_on(self) -> None:
-        """Send the next part, if none is under way and there is room."""
-        if self._under_way:
+        """Send the next part if none is in flight and the send queue has room."""
+        if self._in_flight:
             return
         while self._part is None and self._unsent:
             self._part = next(self._unsent[0], None)
@@ -80,5 +80,5 @@ class PartSender:
             self._context.want_token()
             return
         self.bytes_sent += sum(map(len, self._part))
-        self._part, self._under_way = None, True
+        self._part, self._in_flight = None, True
         self._sent_at = self._context.now

@@ -1,7 +1,8 @@
-"""pload: a load test of corosync's own that ends the executive on every node (docs/protocol/totem.md 13.6).
+"""The pload service: corosync's load test, which stops the daemon on every node (docs/protocol/totem.md
+13.6).
 
-It starts when pload.start says that its consequences are understood.  corosync takes part whenever another
-node wants it; here each node has to consent, so that one message from the network cannot end them all.
+It starts when `pload.start` is set to the consent phrase. corosync joins a test started by any node. Here
+each node must consent itself, so that one message from the network cannot stop the whole cluster.
 """
 
 from __future__ import annotations
@@ -26,11 +27,11 @@ SIZE: Final = 300
 EXIT_PLOAD: Final = 99
 
 PER_VISIT: Final = 256
-"""Messages handed to the ring at one visit of the token."""
+"""Maximum number of messages submitted per token visit."""
 
 
 class Pload(Service):
-    """The test, idle unless started."""
+    """The load test. It does nothing until `pload.start` is set."""
 
     id: ClassVar[int] = 4
     name: ClassVar[str] = "corosync profile loading service"
@@ -38,7 +39,7 @@ class Pload(Service):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._complaints = RateLimit(LOG_INTERVAL)
+        self._log_limit = RateLimit(LOG_INTERVAL)
         self._wanted = 0
         self._size = 0
         self._sent = 0
@@ -46,23 +47,22 @@ class Pload(Service):
         self._began = 0.0
 
     def messages(self) -> Mapping[int, Message]:
-        """By function number."""
         return {
             START: Message(self._start, PLOAD_START.size),
             MCAST: Message(self._mcast, EXEC_HEADER.size),
         }
 
     def start(self) -> None:
-        """Wait for the key."""
+        """Watch the `pload.*` keys."""
         self.context.map.track(PREFIX, self._changed, prefix=True)
 
     @property
     def wants_token(self) -> bool:
-        """There is more to send."""
+        """True while test messages remain to be sent."""
         return self._sent < self._wanted
 
     def token_passed(self) -> None:
-        """Send as much as there is room for."""
+        """Send as many test messages as there is room for."""
         if not self.wants_token:
             return
         message = self.header(MCAST, EXEC_HEADER.size + self._size)
@@ -95,11 +95,11 @@ class Pload(Service):
         if self._wanted:
             return
         if not self._consents():
-            if self._complaints.allow(nodeid, self.context.now) is not None:
+            if self._log_limit.allow(nodeid, self.context.now) is not None:
                 self.context.log(
                     LOG_WARNING,
-                    f"Node {nodeid} starts pload. This node does not take part: {PREFIX}start does not"
-                    " allow it.",
+                    f"Ignoring the pload test started by node {nodeid}: {PREFIX}start is not set to the"
+                    " consent phrase on this node",
                 )
             return
         self._wanted, self._size = order.msg_count, order.msg_size

@@ -1,10 +1,9 @@
-"""Which of several versions of something counts when the nodes that have them meet.
+"""Chooses which version of replicated state wins when partitions merge.
 
-Of two partitions with quorum, the later one has a member of the earlier one, which brings along what was
-done there.  So all changes made under quorum are one history, however the ring broke in between, and the
-version that knows the newest of them has lost none.  (As replicas choose a log by the last view in which
-they took part: B. Oki, B. Liskov, Viewstamped Replication, 1988.)  Among versions that know the same, or that
-have never seen quorum, a service decides by its own rules.
+Of two quorate partitions, the later one contains a member of the earlier one, which carries its changes over.
+All changes made with quorum therefore form one history, and the version with the newest such change has lost
+none of them. Viewstamped Replication chooses a log in the same way (B. Oki and B. Liskov, 1988). Each service
+breaks remaining ties by its own rules.
 """
 
 from __future__ import annotations
@@ -14,25 +13,25 @@ from typing import Final, NamedTuple, TypeVar
 
 
 class QuorateChange(NamedTuple):
-    """The newest change in a version's past that was made under quorum; a greater one is newer.
+    """Identifies the newest change to a version that was made with quorum. Greater values are newer.
 
-    Nodes that were in the ring together name the same change alike.
+    Nodes that were in the same ring identify a change by the same value.
     """
 
     ring_seq: int
-    """Of the ring in which it was made."""
+    """The sequence number of the ring in which the change was made."""
     progress: int
-    """How far the version had come with it: a number that grows with each change."""
+    """The version's change counter after that change."""
 
 
 NEVER: Final = QuorateChange(0, 0)
-"""No change was made under quorum."""
+"""The value for a version that has never been changed with quorum."""
 
 T = TypeVar("T")
 
 
 def with_newest(versions: Iterable[T], change_of: Callable[[T], tuple[int, ...]]) -> list[T]:
-    """Those that know the newest change made under quorum: one of them counts, whatever else they are."""
+    """Return the versions that contain the newest quorate change. The winner must be one of them."""
     listed = list(versions)
     newest = max(map(change_of, listed))
     return [version for version in listed if change_of(version) == newest]

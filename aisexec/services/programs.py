@@ -1,10 +1,9 @@
-"""How a service has programs started, watched and ended, and addresses held, on this computer.
+"""The interface through which services have the guard process run programs and hold addresses and mounts.
 
-A process beside the executive does it: the guard.  Nothing here waits: what is asked for is on its way when
-a method returns, and what came of it is a later `ProgramEvent`, which carries the number of the request.
+No method blocks. Each result arrives later as a `ProgramEvent` that carries the number of its request.
 
-Components are named by who asks.  All that is started for one, children included, belongs to it.  Times are
-seconds on the executive's clock (Context.now).
+The caller names the components. Everything started for a component, child processes included, belongs to it.
+Times are seconds on the daemon's monotonic clock (Context.now).
 """
 
 from __future__ import annotations
@@ -25,30 +24,32 @@ from aisexec_guard.protocol import Watched as Watched
 
 
 class Command(NamedTuple):
-    """What is run: of the executive's environment with PATH, HOME and LANG only."""
+    """A command for the guard to run. It inherits only PATH, HOME and LANG from the daemon's environment."""
 
     argv: tuple[str, ...]
     env: Mapping[str, str]
     ending: tuple[str, ...] = ()
-    """Run before the component's processes are ended, also when the guard ends them by itself: for what runs
-    elsewhere, as a unit of systemd does."""
+    """A command to run before the component's processes are stopped, even when the guard stops them itself.
+
+    It stops things that run elsewhere, such as a systemd unit.
+    """
     keeps: bool = True
-    """For `run`: what it leaves running belongs to the component; else that is killed."""
+    """For `run`: if True, processes left running belong to the component; otherwise they are killed."""
     leased: bool = True
-    """For `run`: False for what may be done without a lease, and goes on when that ends."""
+    """For `run`: if False, the command needs no lease and keeps running when the lease expires."""
     user: str = ""
-    """NAME or NAME:GROUP; empty: root."""
+    """The user to run as, NAME or NAME:GROUP; empty for root."""
     directory: str = "/"
     limits: tuple[tuple[str, int, int], ...] = ()
-    """Soft and hard, by their names of setrlimit(2) in small letters; -1: none."""
+    """Resource limits as (lower-case setrlimit(2) name, soft, hard); -1 means unlimited."""
     input: str = ""
-    """For `run`: what it finds on its standard input."""
+    """For `run`: the text passed on standard input."""
     last: bool = False
-    """For `run`: when the guard ends everything by itself, `ending` is run when nothing else is left."""
+    """For `run`: when the guard stops everything itself, run `ending` only after all else has stopped."""
 
 
 class Mount(NamedTuple):
-    """A file system and its place, in the words of fstab(5)."""
+    """A file system and its mount point, with the fields of fstab(5)."""
 
     device: str
     directory: str
@@ -57,7 +58,7 @@ class Mount(NamedTuple):
 
 
 class Resumed(NamedTuple):
-    """What the executive before this one has left goes on.  Comes first of all in place of `Clean`."""
+    """The first event after a daemon restart, instead of `Clean`, if components were left running."""
 
     held: tuple[Held, ...]
 
@@ -66,100 +67,109 @@ ProgramEvent = Ran | Started | Ended | Watched | Stopped | Addressed | Mounted |
 
 
 class Programs(Protocol):
-    """The guard, as services see it."""
+    """The guard process, as services see it."""
 
     def run(self, number: int, component: str, command: Command, timeout: float) -> None:
-        """A command that ends by itself: `Ran`."""
+        """Run a command to completion. The result is a `Ran` event."""
 
     def start(self, number: int, component: str, command: Command) -> None:
-        """A program that is the component: `Started`, and later `Ended`, unless it is stopped."""
+        """Start a component's main process. `Started` follows, and `Ended` if it exits without being stopped.
+        """
 
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
-        """SIGTERM for all its processes, unless they were asked to end already; SIGKILL when `timeout` has
-        passed: `Stopped`.
+        """Stop a component: send SIGTERM unless `asked` is set, and SIGKILL after `timeout`.
 
-        Also right when nothing of it runs.  Its commands that still run are ended with it and not told of.
+        `Stopped` follows, even if nothing was running. Its unfinished commands are killed without an event.
         """
 
     def watch(self, number: int, component: str, pid: int, depth: int) -> None:
-        """Of a process that somebody else started, its descendants so deep (-1: all): `Ended`."""
+        """Watch a process started elsewhere, and its descendants to `depth` (-1: all). An exit yields
+        `Ended`.
+        """
 
     def watch_unit(self, number: int, component: str, unit: str) -> None:
-        """Of systemd: `Watched`, and again when that changes; `Ended`.  A guard of an older version says
-        nothing."""
+        """Watch a systemd unit. `Watched` reports its state and each change, and `Ended` its exit.
+
+        An older guard, which can outlive an upgrade, sends no event.
+        """
 
     def unwatch(self, number: int) -> None:
-        """The number is that of `watch` or `watch_unit`."""
+        """Cancel the `watch` or `watch_unit` request with this number."""
 
     def add_address(self, number: int, component: str, address: str, device: str) -> None:
-        """With its prefix, as 192.0.2.10/24; device: empty for the one with that network.  `Addressed`."""
+        """Add a virtual IP such as 192.0.2.10/24. `Addressed` follows.
+
+        An empty `device` selects the interface that is on that network.
+        """
 
     def remove_address(self, number: int, component: str, address: str) -> None:
-        """`Addressed`; also right when it is not there."""
+        """Remove a virtual IP. `Addressed` follows, even if it was not present."""
 
     def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
-        """`Mounted`."""
+        """Mount a file system. `Mounted` follows."""
 
     def unmount(self, number: int, component: str, directory: str, timeout: float) -> None:
-        """`Mounted`, with who uses it if it stays; also right when it is not there."""
+        """Unmount a file system, if it is mounted. `Mounted` follows, and names its users if it is busy."""
 
     def announce(self) -> None:
-        """Tell the network once more where the held addresses are."""
+        """Announce the held virtual IPs to the network again."""
 
     def keep(self, component: str, key: str) -> None:
-        """It works, and may go on when this executive ends.  key: for the next one; empty: it may not."""
+        """Let a healthy component survive a daemon restart, to be re-adopted by `key`. An empty key revokes
+        this.
+        """
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
-        """Everything may run until then; behind that moment the guard ends it by itself: `Clean`.
+        """Let components run until `until`. After that the guard stops them itself and sends `Clean`.
 
-        outlives: what is kept also without an executive; else it ends with this one.
+        With `outlives`, kept components keep running even if the daemon exits.
         """
 
     def leave_running(self) -> None:
-        """This executive is about to end, and what is kept is not."""
+        """Tell the guard that the daemon is exiting and that kept components must stay running."""
 
 
 class NoPrograms:
-    """For executives that run nowhere: nothing ever comes of what is asked for."""
+    """A stub guard that ignores all requests and sends no events."""
 
     def run(self, number: int, component: str, command: Command, timeout: float) -> None:
-        """See Programs."""
+        pass
 
     def start(self, number: int, component: str, command: Command) -> None:
-        """See Programs."""
+        pass
 
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
-        """See Programs."""
+        pass
 
     def watch(self, number: int, component: str, pid: int, depth: int) -> None:
-        """See Programs."""
+        pass
 
     def watch_unit(self, number: int, component: str, unit: str) -> None:
-        """See Programs."""
+        pass
 
     def unwatch(self, number: int) -> None:
-        """See Programs."""
+        pass
 
     def add_address(self, number: int, component: str, address: str, device: str) -> None:
-        """See Programs."""
+        pass
 
     def remove_address(self, number: int, component: str, address: str) -> None:
-        """See Programs."""
+        pass
 
     def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
-        """See Programs."""
+        pass
 
     def unmount(self, number: int, component: str, directory: str, timeout: float) -> None:
-        """See Programs."""
+        pass
 
     def announce(self) -> None:
-        """See Programs."""
+        pass
 
     def keep(self, component: str, key: str) -> None:
-        """See Programs."""
+        pass
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
-        """See Programs."""
+        pass
 
     def leave_running(self) -> None:
-        """See Programs."""
+        pass

@@ -1,4 +1,4 @@
-"""Quorum: who is in, and whether this partition may act (corosync's vsf_quorum; docs/protocol/ipc.md 5.4)."""
+"""The quorum service: reports membership and quorum to clients (docs/protocol/ipc.md 5.4)."""
 
 from __future__ import annotations
 
@@ -30,11 +30,12 @@ from aisexec_ipc.layouts.quorum import (
 )
 
 LINE_WIDTH = 63
-"""Node ids are broken into lines as corosync's log has them, so that scripts can read both."""
+"""Width at which lists of node ids wrap in the log. It matches corosync, because scripts parse these lines.
+"""
 
 
 class Quorum(Service):
-    """Tells programs of the views; without a provider a node is always quorate."""
+    """Reports membership and quorum to clients. Without a quorum provider, a node is always quorate."""
 
     id: ClassVar[int] = 3
     name: ClassVar[str] = "corosync cluster quorum service v0.1"
@@ -47,7 +48,7 @@ class Quorum(Service):
         self._type = QuorumType.SET if provider else QuorumType.FREE
         self.quorate = not provider
         self.members: tuple[int, ...] = ()
-        """The provider's view."""
+        """The members that the quorum provider last reported."""
         self._ring_id = RingId(0, 0)
         self._old_members: tuple[int, ...] = ()
         self._sync_members: tuple[int, ...] = ()
@@ -55,17 +56,15 @@ class Quorum(Service):
         self._joined: list[int] = []
         self._left: list[int] = []
         self._models: dict[int, QuorumModel] = {}
-        """Of the programs that have chosen one."""
+        """The API model of each client that has selected one."""
         self._tracking: list[int] = []
-        """Programs, the youngest track first."""
+        """The ids of tracking clients, most recent first."""
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
-        """See Service."""
         return cls(context, provider=context.options.votequorum)
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
         handlers: dict[int, Callable[[Client, bytes], None]] = {
             QuorumRequest.GETQUORATE: self._getquorate,
             QuorumRequest.TRACKSTART: self._trackstart,
@@ -76,7 +75,7 @@ class Quorum(Service):
         return request_table(handlers, CALLS)
 
     def disconnected(self, client: Client) -> None:
-        """Its track ends."""
+        """Forget the client's model and stop its tracking."""
         self._models.pop(client.id, None)
         if client.id in self._tracking:
             self._tracking.remove(client.id)
@@ -84,7 +83,7 @@ class Quorum(Service):
     # Synchronisation.
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """A node that is still a member but did not come along has left and joined."""
+        """Work out which nodes joined and left. A member that is not in `trans` has done both."""
         old = self._old_members
         self._left = [n for n in old if n not in trans or n not in members]
         self._joined = [n for n in members if n not in old or n in self._left]
@@ -97,13 +96,13 @@ class Quorum(Service):
             self._log_view("Sync left", self._left)
 
     def sync_activate(self) -> None:
-        """The view is the base of the next comparison."""
+        """Adopt the new membership and send the node list to tracking clients of model V1."""
         self._old_members = self._sync_members
         event = self._nodelist(self._joined, self._left)
         self.context.event_to_all([c for c in self._tracking if self._model(c) is QuorumModel.V1], event)
 
     def set_quorum(self, members: Sequence[int], quorate: bool, ring_id: RingId) -> None:
-        """The provider's verdict."""
+        """Apply the quorum provider's decision and notify services and tracking clients."""
         if quorate and not self.quorate:
             self._log("This node is within the primary component and will provide service.")
         elif self.quorate and not quorate:
@@ -126,7 +125,7 @@ class Quorum(Service):
         self.context.respond(client.id, GETQUORATE_RESPONSE.pack(answer))
 
     def _trackstart(self, client: Client, message: bytes) -> None:
-        """The present state goes out before the answer, even if that is a refusal."""
+        """Start tracking. As in corosync, the current state is sent first, even if the call then fails."""
         flags = TRACKSTART_REQUEST.unpack(message).track_flags
         if flags & (Track.CURRENT | Track.CHANGES):
             if self._model(client.id) is QuorumModel.V1:
@@ -140,7 +139,7 @@ class Quorum(Service):
         self._answer(client, QuorumResponse.TRACKSTART, error)
 
     def _trackstop(self, client: Client, message: bytes) -> None:
-        """OK even when there is no track."""
+        """Stop tracking. The call succeeds even if the client was not tracking."""
         if client.id in self._tracking:
             self._tracking.remove(client.id)
         self._answer(client, QuorumResponse.TRACKSTOP, CsError.OK)

@@ -1,11 +1,12 @@
-"""Reloading the configuration of all nodes: nothing takes effect anywhere while one file is broken.
+"""Reloads the configuration on all nodes, but only if every node's file is valid.
 
-corosync multicasts the order at once, and each node takes its own file or, when that is broken,
-alone goes on as before.  Here the node that is asked checks its own file first; then all members of
-our kind (Sync.companions) check theirs and say what came of it, in messages that corosync drops
-unread; only when all are good the order follows, and what was checked takes effect on its delivery:
-at the same place in the order of messages everywhere.  An order that was not preceded by a check,
-corosync's that is, is followed as corosync would: each node for itself, as soon as it has read its file.
+corosync multicasts the reload at once, and a node with a broken file keeps its old configuration. Here the
+requesting node first checks its own file. It then asks all aisexec members to check theirs, in messages that
+corosync ignores. Only if all files are valid does it multicast the reload, and each node applies the checked
+configuration at that point in the total order.
+
+A reload without a preceding check comes from a corosync node. Each node then reads and applies its own file,
+as corosync does.
 """
 
 from __future__ import annotations
@@ -45,51 +46,51 @@ CHECK, VERDICT = range(2)
 CFG_ID = 1
 RELOAD_CONFIG = 3
 OURS = 0
-"""No node's id: what we have to say about our own round."""
+"""The key in `_unsent` for messages of our own round. No node has this id."""
 
 RELOAD_ERROR = "config.reload_error_message"
-"""Key of the map: why this node has not done what the last reload said, as since corosync 3.1.9."""
+"""The cmap key that says why the last reload failed on this node, as in corosync 3.1.9 and later."""
 
 ERROR_SIZE_MAX = 1000
-"""Characters of it."""
+"""Maximum length of the text in RELOAD_ERROR, in characters."""
 
 Answer = Callable[[CsError], None]
 
 
 def forget_error(map: Icmap) -> None:
-    """What it says is of an earlier reload."""
+    """Delete the error message of an earlier reload from cmap."""
     if RELOAD_ERROR in map:
         map.delete(RELOAD_ERROR)
 
 
 def note_error(map: Icmap, reasons: Sequence[str]) -> None:
-    """For tools; the log has all of it."""
+    """Publish the reason for a failed reload in cmap, truncated to ERROR_SIZE_MAX."""
     map.set(RELOAD_ERROR, text(" ".join(reasons)[:ERROR_SIZE_MAX]))
 
 
 @dataclass(slots=True)
 class Round:
-    """A reload that was asked for here, from the check of our file to the order."""
+    """A reload requested on this node, from the check of our file until the reload is delivered."""
 
     number: int
     answers: list[Answer]
-    findings: ConfigResult | None = None
-    """Of our own file; the others are asked when it is good."""
+    result: ConfigResult | None = None
+    """The result of checking our own file. Other nodes are asked only if it is valid."""
     waiting: set[int] = field(default_factory=set)
-    """Companions that have not said yet what they think of theirs."""
+    """The aisexec members that have not yet reported on their files."""
     ordered: bool = False
     alarm: Alarm | None = None
 
 
 class Checked(NamedTuple):
-    """Our file's state for a round of another node; None while it is being read."""
+    """The result of checking our file for another node's round; None while it is being read."""
 
     round: int
-    findings: ConfigResult | None
+    result: ConfigResult | None
 
 
 class Reload(Service):
-    """One node's part in it."""
+    """Coordinates reloads requested on this node, and checks this node's file for those of others."""
 
     id: ClassVar[int] = 16
     name: ClassVar[str] = "aisexec configuration check"
@@ -101,84 +102,82 @@ class Reload(Service):
         self._number = 0
         self._next: list[Answer] = []
         self._checked: dict[int, Checked] = {}
-        """By the node whose round it is."""
+        """Our check results, by the id of the node that requested the reload."""
         self._unsent: dict[int, bytes] = {}
-        """The newest message for each node's round that waits for room, and that of ours."""
-        self._follow = False
-        """An order that no check preceded has come since the file was read last."""
+        """For each node's round, the newest message that is waiting for room in the send queue."""
+        self._unchecked_reload = False
+        """True if a reload without a preceding check has arrived since the file was last read."""
         self._reading = False
-        """The file is being read for others."""
+        """True while the file is being read on behalf of other nodes."""
         self._read_at = float("-inf")
-        """When that began last."""
+        """The time at which the last such read started."""
         self._read_later: Alarm | None = None
-        self._orders = RateLimit(LOG_INTERVAL)
+        self._log_limit = RateLimit(LOG_INTERVAL)
         self._broken = RateLimit(LOG_INTERVAL)
         self._counts = {"reloads": 0, "reloads_refused": 0, "reload_files_broken": 0}
 
     def messages(self) -> Mapping[int, Message]:
-        """By function number."""
         return {
-            CHECK: Message(self._check, RELOAD_CHECK.size),
-            VERDICT: Message(self._verdict, RELOAD_VERDICT.size),
+            CHECK: Message(self._on_check, RELOAD_CHECK.size),
+            VERDICT: Message(self._on_verdict, RELOAD_VERDICT.size),
         }
 
     def counters(self) -> Mapping[str, int]:
-        """Statistics by name."""
         return self._counts
 
-    # ------------------------------------------------------------- asked here
+    # ------------------------------------------------------------- reloads requested on this node
 
     @property
     def is_under_way(self) -> bool:
-        """One that was asked for here."""
+        """True while a reload requested on this node is in progress."""
         return self._round is not None
 
     def request(self, answer: Answer) -> None:
-        """Reload on all nodes; `answer` is called once, when it is done or refused."""
+        """Start a cluster-wide reload. `answer` is called once, when it has succeeded or failed."""
         if self._round is None:
             self._begin([answer])
         elif len(self._next) < RELOAD_REQUESTS_MAX:
-            self._next.append(answer)  # the file may have changed since the check that is under way
+            self._next.append(answer)  # the file may have changed since the current check
         else:
             answer(CsError.TRY_AGAIN)
 
     def _begin(self, answers: list[Answer]) -> None:
-        # Never that of an earlier life: others may still have what they found out for it.
+        # Never reuse a number from before a restart: peers may still have results for it.
         self._number = max(self._number + 1, int(self.context.now * 1_000_000))
         self._round = ours = Round(self._number, answers)
-        ours.alarm = self.context.call_later(RELOAD_CHECK_TIMEOUT, lambda: self._too_late(ours))
-        self.context.read_configuration(lambda findings: self._own_file(ours, findings))
+        ours.alarm = self.context.call_later(RELOAD_CHECK_TIMEOUT, lambda: self._on_timeout(ours))
+        self.context.read_configuration(lambda result: self._on_own_file_read(ours, result))
 
-    def _own_file(self, ours: Round, findings: ConfigResult) -> None:
+    def _on_own_file_read(self, ours: Round, result: ConfigResult) -> None:
         if self._round is not ours:
             return
-        if findings.reconfiguration is None:
-            self._log_broken(findings)
+        if result.reconfiguration is None:
+            self._log_broken(result)
             self._refuse(CsError.INVALID_PARAM)
             return
-        ours.findings = findings
-        self._expect_key(findings.reconfiguration)
+        ours.result = result
+        self._expect_key(result.reconfiguration)
         ours.waiting = set(self.context.aisexec_members) - {self.context.nodeid}
         if ours.waiting:
             self._send_check(ours)
         else:
-            self._order(ours)
+            self._send_reload(ours)
 
     def _send_check(self, ours: Round) -> None:
         header = self.header(CHECK, RELOAD_CHECK.size)
         self._send(OURS, RELOAD_CHECK.pack(ReloadCheck(header, ours.number)))
 
-    def _order(self, ours: Round) -> None:
-        """All are ready: what is delivered to everybody next in this matter is the order itself."""
+    def _send_reload(self, ours: Round) -> None:
+        """Multicast the reload itself, now that all files have been found valid."""
         ours.ordered = True
         header = ExecHeader(exec_id(CFG_ID, RELOAD_CONFIG), CFG_RELOAD_CONFIG.size)
         order = CfgReloadConfig(header, Source(self.context.nodeid, ours.number))
         self._send(OURS, CFG_RELOAD_CONFIG.pack(order))
         if ours.alarm is not None:
             ours.alarm.cancel()
-        ours.alarm = self.context.call_later(RELOAD_CHECK_TIMEOUT, lambda: self._too_late(ours))
+        ours.alarm = self.context.call_later(RELOAD_CHECK_TIMEOUT, lambda: self._on_timeout(ours))
 
-    def _verdict(self, nodeid: int, message: bytes) -> None:
+    def _on_verdict(self, nodeid: int, message: bytes) -> None:
         verdict = RELOAD_VERDICT.unpack(message)
         ours = self._round
         if verdict.requester != self.context.nodeid or ours is None or verdict.round != ours.number:
@@ -198,21 +197,21 @@ class Reload(Service):
             )
             self._refuse(CsError.INVALID_PARAM)
         elif not ours.waiting:
-            self._order(ours)
+            self._send_reload(ours)
 
-    def _too_late(self, ours: Round) -> None:
+    def _on_timeout(self, ours: Round) -> None:
         if self._round is not ours:
             return
         why = "Nothing has changed on any node."
         if not ours.ordered:
             slow = " ".join(map(str, sorted(ours.waiting))) or str(self.context.nodeid)
-            what = f"node {slow} has not checked its configuration file"
+            what = f"node {slow} did not check its configuration file"
         else:
-            what = "the order has not come back from the ring"
-            if OURS not in self._unsent and ours.findings is not None:
-                # It is on its way and cannot be called back; what was checked is kept for it.
-                self._checked[self.context.nodeid] = Checked(ours.number, ours.findings)
-                why = "It takes effect on all nodes when it does."
+            what = "the reload message was not delivered"
+            if OURS not in self._unsent and ours.result is not None:
+                # The message cannot be recalled, so keep the checked configuration for its delivery.
+                self._checked[self.context.nodeid] = Checked(ours.number, ours.result)
+                why = "It will take effect on all nodes if it is delivered later."
         self.context.log(
             LOG_ERR, f"Configuration not reloaded: {what} within {RELOAD_CHECK_TIMEOUT:g} s. {why}"
         )
@@ -235,159 +234,157 @@ class Reload(Service):
             answers, self._next = self._next, []
             self._begin(answers)
 
-    # ------------------------------------------------------------- asked by another node of our kind
+    # ------------------------------------------------------------- checks requested by other nodes
 
-    def _check(self, nodeid: int, message: bytes) -> None:
+    def _on_check(self, nodeid: int, message: bytes) -> None:
         if nodeid == self.context.nodeid:
             return
         if nodeid not in self.context.aisexec_members:
-            raise AnomalyError("asks to check the configuration, and is not known to be one of our kind")
+            raise AnomalyError("configuration check requested by a node that does not run aisexec")
         number = RELOAD_CHECK.unpack(message).round
         known = self._checked.get(nodeid)
-        if known is not None and known.round == number and known.findings is not None:
-            self._send_verdict(nodeid, number, known.findings)
+        if known is not None and known.round == number and known.result is not None:
+            self._send_verdict(nodeid, number, known.result)
         else:
             self._checked[nodeid] = Checked(number, None)
-            self._look()
+            self._read_if_needed()
 
-    def _send_verdict(self, requester: int, number: int, findings: ConfigResult) -> None:
-        text = "\n".join(findings.errors).encode("utf-8", "backslashreplace")[: RELOAD_TEXT_MAX - 1]
-        count = 0 if findings.reconfiguration is not None else max(1, len(findings.errors))
+    def _send_verdict(self, requester: int, number: int, result: ConfigResult) -> None:
+        text = "\n".join(result.errors).encode("utf-8", "backslashreplace")[: RELOAD_TEXT_MAX - 1]
+        count = 0 if result.reconfiguration is not None else max(1, len(result.errors))
         header = self.header(VERDICT, RELOAD_VERDICT.size)
         verdict = ReloadVerdict(header, requester, number, count, text)
         self._send(requester, RELOAD_VERDICT.pack(verdict))
 
-    # ------------------------------------------------------------- our file, for others
+    # ------------------------------------------------------------- reading our file for other nodes
 
-    def _look(self) -> None:
-        """Read our file for all who have asked by now, not too often.
+    def _read_if_needed(self) -> None:
+        """Read our file once for all pending requests, at most every RELOAD_READ_INTERVAL.
 
-        What is asked while it is read, or too early, waits for the next time: the file may have changed.
+        A request that arrives during a read waits for the next one, because the file may have changed.
         """
         if self._reading or self._read_later is not None:
             return
-        asked = [nodeid for nodeid, known in self._checked.items() if known.findings is None]
-        if not asked and not self._follow:
+        asked = [nodeid for nodeid, known in self._checked.items() if known.result is None]
+        if not asked and not self._unchecked_reload:
             return
         wait = self._read_at + RELOAD_READ_INTERVAL - self.context.now
         if wait > 0:
-            self._read_later = self.context.call_later(wait, self._look_again)
+            self._read_later = self.context.call_later(wait, self._on_read_timer)
             return
         self._reading, self._read_at = True, self.context.now
         rounds = {nodeid: self._checked[nodeid].round for nodeid in asked}
-        follow, self._follow = self._follow, False
-        self.context.read_configuration(lambda findings: self._read(rounds, follow, findings))
+        unchecked, self._unchecked_reload = self._unchecked_reload, False
+        self.context.read_configuration(lambda result: self._on_file_read(rounds, unchecked, result))
 
-    def _look_again(self) -> None:
+    def _on_read_timer(self) -> None:
         self._read_later = None
-        self._look()
+        self._read_if_needed()
 
-    def _read(self, rounds: Mapping[int, int], follow: bool, findings: ConfigResult) -> None:
+    def _on_file_read(self, rounds: Mapping[int, int], unchecked: bool, result: ConfigResult) -> None:
         self._reading = False
-        if findings.reconfiguration is None:
-            self._log_broken(findings, limited=True)
+        if result.reconfiguration is None:
+            self._log_broken(result, limited=True)
         else:
-            self._expect_key(findings.reconfiguration)
+            self._expect_key(result.reconfiguration)
         for nodeid, number in rounds.items():
             if self._checked.get(nodeid) == Checked(number, None):
-                self._checked[nodeid] = Checked(number, findings)
-                self._send_verdict(nodeid, number, findings)
+                self._checked[nodeid] = Checked(number, result)
+                self._send_verdict(nodeid, number, result)
         try:
-            if follow:
-                self._followed(findings)
+            if unchecked:
+                self._apply_unchecked(result)
         finally:
-            self._look()
+            self._read_if_needed()
 
     def _expect_key(self, checked: Reconfiguration) -> None:
-        """Who misses the order, and gets it again sealed with the new key, could not read it otherwise."""
+        """Accept the new key early, because the reload message may be retransmitted encrypted with it."""
         if self.context.links is not None:
             self.context.links.expect_key(checked.options.crypto)
 
-    # ------------------------------------------------------------- ordered
+    # ------------------------------------------------------------- applying a reload
 
     def ordered(self, nodeid: int, number: int) -> None:
-        """The order of a node, in its place in the order of messages."""
-        if self._orders.allow(("reload", nodeid), self.context.now) is not None:
+        """Apply the reload that node `nodeid` multicast for its round `number`."""
+        if self._log_limit.allow(("reload", nodeid), self.context.now) is not None:
             self.context.log(LOG_NOTICE, f"Config reload requested by node {nodeid}")
         ours = self._round
         if nodeid == self.context.nodeid and ours is not None and ours.ordered and ours.number == number:
-            good = ours.findings.reconfiguration if ours.findings is not None else None
+            good = ours.result.reconfiguration if ours.result is not None else None
             assert good is not None
-            error = CsError.LIBRARY  # should it fail half way, who has asked must not wait for ever
+            error = CsError.LIBRARY  # the requester needs an answer even if applying fails
             try:
-                self._take_effect(good)
+                self._apply(good)
                 error = CsError.OK
             finally:
                 self._end(error)
             return
         checked = self._checked.get(nodeid)
-        if checked is not None and checked.round == number and checked.findings is not None:
+        if checked is not None and checked.round == number and checked.result is not None:
             del self._checked[nodeid]
-            if checked.findings.reconfiguration is not None:
-                self._take_effect(checked.findings.reconfiguration)
+            if checked.result.reconfiguration is not None:
+                self._apply(checked.result.reconfiguration)
             return
-        # As corosync: every node for itself.
-        self._follow = True
-        self._look()
+        # There was no check, so read and apply our own file, as corosync does.
+        self._unchecked_reload = True
+        self._read_if_needed()
 
-    def _followed(self, findings: ConfigResult) -> None:
-        if findings.reconfiguration is None:
+    def _apply_unchecked(self, result: ConfigResult) -> None:
+        if result.reconfiguration is None:
             self.context.map.set("config.reload_status", i32(CsError.INVALID_PARAM))
         else:
-            self._take_effect(findings.reconfiguration)
+            self._apply(result.reconfiguration)
 
-    def _take_effect(self, reconfiguration: Reconfiguration) -> None:
+    def _apply(self, reconfiguration: Reconfiguration) -> None:
         self._counts["reloads"] += 1
         self.context.reconfigure(reconfiguration)
 
-    def _log_broken(self, findings: ConfigResult, *, limited: bool = False) -> None:
-        """limited: for another node, which may ask again and again."""
+    def _log_broken(self, result: ConfigResult, *, limited: bool = False) -> None:
+        """Log the errors in our file. `limited` rate-limits this, for checks that a peer can repeat."""
         self._counts["reload_files_broken"] += 1
-        note_error(self.context.map, findings.errors[:1])
-        if limited and self._broken.allow(hash(findings.errors), self.context.now) is None:
+        note_error(self.context.map, result.errors[:1])
+        if limited and self._broken.allow(hash(result.errors), self.context.now) is None:
             return
-        for error in findings.errors[:RELOAD_ERRORS_LOGGED_MAX]:
+        for error in result.errors[:RELOAD_ERRORS_LOGGED_MAX]:
             self.context.log(LOG_ERR, error)
         self.context.log(
             LOG_ERR,
-            f"Configuration not reloaded: {_errors(len(findings.errors))} in this node's configuration file,"
+            f"Configuration not reloaded: {_errors(len(result.errors))} in this node's configuration file,"
             " see above. Nothing has changed.",
         )
 
     # ------------------------------------------------------------- the ring
 
     def synchronised(self) -> None:
-        """Who has left is not waited for; who has come is asked, too."""
+        """Drop the results kept for departed nodes, and repeat our own check with the new members."""
         for nodeid in list(self._checked):
             if nodeid not in self.context.members:
                 del self._checked[nodeid]
                 self._unsent.pop(nodeid, None)
         ours = self._round
-        if ours is None or ours.findings is None or ours.ordered:
+        if ours is None or ours.result is None or ours.ordered:
             return
         others = set(self.context.aisexec_members) - {self.context.nodeid}
-        # All once more: a node that was away in between has forgotten what it was asked.
+        # Ask everyone again: a node that was away in between has forgotten the request.
         ours.waiting = others
         if others:
             self._send_check(ours)
         else:
-            self._order(ours)
+            self._send_reload(ours)
 
     def _send(self, about: int, message: bytes) -> None:
-        """about: whose round.  What is said anew about it takes the place of what was not sent yet.
+        """Multicast a message for the round of node `about`, replacing any unsent one for that round.
 
-        So nothing is ever dropped for want of room, and no more waits than there are members.
+        The backlog is therefore bounded by the number of members.
         """
         if self._unsent or not self.context.multicast([message]):
             self._unsent[about] = message
 
     @property
     def wants_token(self) -> bool:
-        """Messages wait for room."""
         return bool(self._unsent)
 
     def token_passed(self) -> None:
-        """There may be room."""
         while self._unsent:
             about, message = next(iter(self._unsent.items()))
             if not self.context.multicast([message]):

@@ -1,23 +1,23 @@
-"""Numbers of what a node orders of all nodes."""
+"""Serial numbers that identify a node's operations, and are never reused."""
 
 from __future__ import annotations
 
 from typing import Final, NamedTuple
 
 SERIAL_MAX: Final = 1 << 62
-"""Serial numbers are microseconds since 1970: who says more says nonsense."""
+"""Upper bound for a plausible serial number. Serial numbers are microseconds since 1970."""
 
 MICROSECOND: Final = 1000
-"""Nanoseconds."""
+"""Nanoseconds in a microsecond."""
 
 
 class Key(NamedTuple):
-    """Of something that a node has ordered: its serial numbers are never used again."""
+    """A cluster-wide unique id: the originating node and one of its serial numbers."""
 
     nodeid: int
     serial: int
 
 
 def next_serial(last: int, wall_time: int) -> int:
-    """Higher than all before, also those of an earlier life: counted from the clock on."""
+    """Return a serial number above `last`. It follows the wall clock, so it also grows across restarts."""
     return max(last + 1, wall_time // MICROSECOND)

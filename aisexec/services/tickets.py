@@ -1,7 +1,7 @@
-"""Calls that wait for others: who made one has a ticket, and asks for the outcome on another connection.
+"""Tickets for calls that block: the client collects the outcome on a second connection.
 
-So the connection that a call came on stays free.  A ticket is for the process that got it, and for one such
-question; see ipc.layouts.lck and ipc.layouts.msg.
+This keeps the first connection free for other calls. Only the process that got a ticket can redeem it, and
+only once. See aisexec_ipc.layouts.lck and aisexec_ipc.layouts.msg.
 """
 
 from __future__ import annotations
@@ -15,47 +15,47 @@ from aisexec.services.base import Client, Context
 
 @dataclass(slots=True)
 class Awaited:
-    """A call that waits."""
+    """A blocked call that has been given a ticket."""
 
     client: Client
-    """The connection that it came on."""
+    """The connection on which the call was made."""
     waiter: int = 0
-    """The client that asks for the outcome."""
+    """The id of the connection that is waiting for the outcome, or 0."""
     outcome: bytes = b""
-    """Until somebody asks."""
+    """The encoded outcome, kept until a connection asks for it."""
 
 
 A = TypeVar("A", bound=Awaited)
 
 
 class Tickets(Generic[A]):
-    """Of one service, by their numbers."""
+    """The blocked calls of one service, by ticket number."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._calls: dict[int, A] = {}
         self._waiters: dict[int, int] = {}
         self._made: dict[int, set[int]] = {}
-        """By the client that made the calls."""
+        """The outstanding tickets of each calling connection."""
 
     def __len__(self) -> int:
         return len(self._calls)
 
     def add(self, ticket: int, call: A) -> None:
-        """A call begins to wait."""
+        """Register a blocked call under `ticket`."""
         self._calls[ticket] = call
         self._made.setdefault(call.client.id, set()).add(ticket)
 
     def made_by(self, client: int) -> Collection[int]:
-        """Those of a connection whose outcome nobody has heard."""
+        """Return the tickets of a connection whose outcomes have not been collected."""
         return self._made.get(client, ())
 
     def get(self, ticket: int) -> A | None:
-        """None when it is over."""
+        """Return the call for a ticket, or None if it is unknown or already collected."""
         return self._calls.get(ticket)
 
     def drop(self, ticket: int) -> A | None:
-        """Nobody is to hear of it any more."""
+        """Remove a ticket without responding, and return its call if there was one."""
         call = self._calls.pop(ticket, None)
         if call is not None:
             self._waiters.pop(call.waiter, None)
@@ -66,7 +66,10 @@ class Tickets(Generic[A]):
         return call
 
     def claim(self, client: Client, ticket: int) -> A | None:
-        """Somebody asks for the outcome, and has it at once if it is here; None: it is not his to ask."""
+        """Make `client` wait for a ticket's outcome, responding at once if it is ready.
+
+        Return None if the ticket is unknown, belongs to another process, or either side is already waiting.
+        """
         call = self._calls.get(ticket)
         if call is None or call.client.pid != client.pid or call.waiter or client.id in self._waiters:
             return None
@@ -77,7 +80,7 @@ class Tickets(Generic[A]):
         return call
 
     def settle(self, ticket: int, outcome: bytes) -> None:
-        """It does not wait any more."""
+        """Send a call's outcome to its waiting connection, or keep it until one asks."""
         call = self._calls[ticket]
         if call.waiter:
             self.drop(ticket)
@@ -86,5 +89,5 @@ class Tickets(Generic[A]):
             call.outcome = outcome
 
     def hung_up(self, client: int) -> int:
-        """A connection is gone: the ticket that it was asking for, or 0."""
+        """Forget a closed connection. Return the ticket that it was waiting for, or 0."""
         return self._waiters.pop(client, 0)

@@ -1,4 +1,4 @@
-"""Deadlines of services on the executive's clock, which is handed in: what is due is called in order."""
+"""Timers for services. The caller supplies the time, and due callbacks run in deadline order."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from aisexec.limits import SERVICE_TIMERS_MAX
 
 
 class Alarm:
-    """One call that is to come."""
+    """A callback that is scheduled to run once."""
 
     __slots__ = ("_callback", "due")
 
@@ -21,36 +21,36 @@ class Alarm:
 
     @property
     def pending(self) -> bool:
-        """Not called and not cancelled yet."""
+        """True until the alarm has fired or been cancelled."""
         return self._callback is not None
 
     def calls(self, callback: Callable[[], None]) -> bool:
-        """Is it pending, for this callback?"""
+        """Return True if the alarm is pending with this callback."""
         return self._callback == callback
 
     def cancel(self) -> None:
-        """It will not be called.  Harmless when it is over."""
+        """Cancel the alarm. This does nothing if it has already fired."""
         self._callback = None
 
     def ring(self) -> None:
-        """Call it, once."""
+        """Run the callback, unless it has already run or been cancelled."""
         callback, self._callback = self._callback, None
         if callback is not None:
             callback()
 
 
 class Alarms:
-    """All that are pending, the earliest first."""
+    """The pending alarms of all services, ordered by deadline."""
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, int, Alarm]] = []
         self._count = 0
 
     def start(self, due: float, callback: Callable[[], None]) -> Alarm:
-        """Have `callback` called at `due`, a time of the executive's clock in seconds.
+        """Schedule `callback` for the time `due`, in seconds on the daemon's clock.
 
-        From SERVICE_TIMERS_MAX on who has an alarm for the same callback gets that one: no service can
-        keep the others from theirs.  Services have a fixed number of callbacks each.
+        Once SERVICE_TIMERS_MAX alarms are pending, an existing alarm with the same callback is returned
+        instead. Each service has a fixed set of callbacks, so none can starve the others of timers.
         """
         if len(self._heap) >= SERVICE_TIMERS_MAX:
             self._forget_cancelled()
@@ -63,13 +63,13 @@ class Alarms:
         return alarm
 
     def next(self) -> float:
-        """When the first one is due; infinity when there is none."""
+        """Return the earliest deadline, or infinity if no alarm is pending."""
         while self._heap and not self._heap[0][2].pending:
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else math.inf
 
     def run(self, now: float) -> None:
-        """Call what is due; what is started meanwhile waits for the next time, even if due."""
+        """Run the callbacks that are due. Alarms that they start wait for the next call, even if due."""
         due = deque[tuple[float, int, Alarm]]()
         while self.next() <= now:
             due.append(heapq.heappop(self._heap))
@@ -77,7 +77,7 @@ class Alarms:
             while due:
                 due.popleft()[2].ring()
         finally:
-            for entry in due:  # when one has failed, the others are still due
+            for entry in due:  # if a callback raised, the rest stay due
                 heapq.heappush(self._heap, entry)
 
     def _forget_cancelled(self) -> None:

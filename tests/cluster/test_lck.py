@@ -1,4 +1,4 @@
-"""The lock service on real rings, with Python's client and the command."""
+"""The lock service on real nodes, through the Python client and aisexec-lck."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.harness.inside import inside
 from tests.harness.node import PATIENCE, Node
 from tests.harness.wait import POLL, wait_until
 from tests.unit.guard.talk import processes_with
-from tools.lck_done import Done
+from tools.lck_job import JobRecord
 
 TOTEM = {"token": 1000, "token_coefficient": 0}
 LEASE = lease_length(1.0, 1.2)
@@ -42,7 +42,7 @@ def connect(node: Node) -> lck.Handle:
 
 
 class Waiter(threading.Thread):
-    """Waits for a lock."""
+    """A thread that waits for a lock."""
 
     def __init__(self, node: Node, handle: lck.Handle, name: str, timeout: float = PATIENCE) -> None:
         super().__init__(daemon=True)
@@ -68,7 +68,7 @@ def waits(handle: lck.Handle) -> bool:
     return any(taken.waits for taken in handle.taken())
 
 
-def test_one_at_a_time_in_the_cluster(ring: Cluster) -> None:
+def test_exclusive_lock_has_one_holder_in_the_cluster(ring: Cluster) -> None:
     with connect(ring[1]) as one, connect(ring[2]) as two:
         first = one.exclusive("report")
         with pytest.raises(lck.LockedError):
@@ -93,7 +93,7 @@ def frames_sent(node: Node) -> int:
     return int(node.run(command).split()[-1])
 
 
-def test_the_same_lock_again_and_again_is_no_matter_for_the_ring(ring: Cluster) -> None:
+def test_relocking_causes_little_ring_traffic(ring: Cluster) -> None:
     node = ring[1]
     with connect(node) as handle:
         before = frames_sent(node)
@@ -103,7 +103,7 @@ def test_the_same_lock_again_and_again_is_no_matter_for_the_ring(ring: Cluster) 
         assert frames_sent(node) - before < 2 * 1000, "it would be two for each"
 
 
-def test_who_takes_it_again_and_again_leaves_it_to_others(ring: Cluster) -> None:
+def test_relocking_client_does_not_starve_waiters(ring: Cluster) -> None:
     with connect(ring[1]) as one, connect(ring[2]) as two:
         done = threading.Event()
 
@@ -126,7 +126,7 @@ def test_who_takes_it_again_and_again_leaves_it_to_others(ring: Cluster) -> None
         assert not thread.is_alive()
 
 
-def test_who_waits_holds_up_no_other_thread(ring: Cluster) -> None:
+def test_waiting_thread_does_not_block_other_threads(ring: Cluster) -> None:
     with connect(ring[1]) as one:
         lock = one.exclusive("a")
         waiter = Waiter(ring[1], one, "a")
@@ -137,7 +137,7 @@ def test_who_waits_holds_up_no_other_thread(ring: Cluster) -> None:
         waiter.wait().release()
 
 
-def test_who_leads(ring: Cluster) -> None:
+def test_leader_election(ring: Cluster) -> None:
     with connect(ring[1]) as one, connect(ring[2]) as two:
         assert one.who_leads("scheduler") is None
         with inside(ring[1]):
@@ -158,7 +158,7 @@ def test_who_leads(ring: Cluster) -> None:
             wait_for(lambda: two.who_leads("scheduler") is None)
 
 
-def test_locks_for_asyncio(ring: Cluster) -> None:
+def test_asyncio_locks(ring: Cluster) -> None:
     order = []
 
     async def use(locks: lck.Handle, name: str) -> None:
@@ -189,7 +189,7 @@ def test_locks_for_asyncio(ring: Cluster) -> None:
     assert order in (list("aabb"), list("bbaa"))
 
 
-def test_several_share_and_a_thread_does_not_wait_for_itself(ring: Cluster) -> None:
+def test_shared_locks_and_self_deadlock_detection(ring: Cluster) -> None:
     with connect(ring[1]) as one, connect(ring[3]) as three:
         with one.shared("data"), three.shared("data"), pytest.raises(lck.DeadlockError):
             one.exclusive("data", timeout=PATIENCE)
@@ -197,7 +197,7 @@ def test_several_share_and_a_thread_does_not_wait_for_itself(ring: Cluster) -> N
             pass
 
 
-def test_a_handle_that_is_closed_gives_all_back(ring: Cluster) -> None:
+def test_closing_a_handle_releases_its_locks(ring: Cluster) -> None:
     with connect(ring[2]) as two:
         one = connect(ring[1])
         one.exclusive("x")
@@ -211,7 +211,7 @@ def test_a_handle_that_is_closed_gives_all_back(ring: Cluster) -> None:
     assert closed.error is not None
 
 
-def test_a_node_that_is_cut_off_loses_its_lock_before_others_get_it(new_cluster: NewCluster) -> None:
+def test_isolated_node_loses_its_lock_before_others_get_it(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aaa", Settings(totem=dict(TOTEM), quorum=dict(PROVIDER)))
     cluster.start()
     with connect(cluster[1]) as one, connect(cluster[3]) as three:
@@ -230,7 +230,7 @@ def test_a_node_that_is_cut_off_loses_its_lock_before_others_get_it(new_cluster:
             three.exclusive("disk", timeout=0)
 
 
-def test_of_two_nodes_one_keeps_its_locks_when_the_other_is_lost(new_cluster: NewCluster) -> None:
+def test_two_node_survivor_keeps_its_locks(new_cluster: NewCluster) -> None:
     cluster = new_cluster("aa", Settings(totem=dict(TOTEM), quorum={**PROVIDER, "two_node": 1}))
     cluster.start()
     with connect(cluster[1]) as one, connect(cluster[2]) as two:
@@ -256,7 +256,7 @@ def run(node: Node, *arguments: str) -> subprocess.Popen[str]:
     )
 
 
-def test_a_command_on_all_nodes_runs_on_one(ring: Cluster, tmp_path: Path) -> None:
+def test_command_started_on_all_nodes_runs_on_one(ring: Cluster, tmp_path: Path) -> None:
     done = tmp_path / "done"
     job = f"echo $AISEXEC_LOCK_NUMBER >> {done}; until [ -e {tmp_path}/end ]; do sleep 0.05; done"
     jobs = [run(ring[nodeid], "run", "job", "--no-wait", "--", "sh", "-c", job) for nodeid in (1, 2, 3)]
@@ -275,8 +275,8 @@ def run_and_read(node: Node, *arguments: str) -> tuple[int, str]:
     return job.returncode, out + errors
 
 
-def test_a_short_job_in_the_crontab_of_all_nodes_is_done_once(ring: Cluster, tmp_path: Path) -> None:
-    """Their clocks are some seconds apart; who has nothing to do says nothing."""
+def test_short_cron_job_runs_once(ring: Cluster, tmp_path: Path) -> None:
+    """The nodes' clocks differ by some seconds. Nodes that skip the job print nothing."""
     done = tmp_path / "done"
     line = ["--no-wait", "nightly-report", "--", "sh", "-c", f"echo >> {done}"]
     assert [run_and_read(ring[nodeid], *line) for nodeid in (2, 1, 3)] == [(0, ""), (75, ""), (75, "")]
@@ -287,28 +287,28 @@ def test_a_short_job_in_the_crontab_of_all_nodes_is_done_once(ring: Cluster, tmp
     assert run_and_read(ring[3], *other) == (0, ""), "that is something else"
 
 
-def test_a_job_that_ends_like_a_missing_program_is_done_once_too(ring: Cluster) -> None:
+def test_job_that_exits_like_a_missing_program_still_runs_once(ring: Cluster) -> None:
     line = ["--no-wait", "typo", "--", "sh", "-c", "exit 127"]
     assert [run_and_read(ring[nodeid], *line)[0] for nodeid in (1, 2)] == [127, 75]
 
 
-def test_who_lacks_the_program_says_so_whoever_has_the_lock(ring: Cluster, tmp_path: Path) -> None:
-    """It never takes it: the others come in the same moment, and would leave the job to it."""
+def test_missing_program_is_reported_even_if_the_lock_is_held(ring: Cluster, tmp_path: Path) -> None:
+    """The node must not take the lock, or the other nodes would skip the job."""
     (tmp_path / "plain").touch()
     with connect(ring[2]) as two, inside(ring[2]), two.exclusive("lacks"):
         for program, status in (("/does/not/exist", 127), (str(tmp_path / "plain"), 126)):
             assert run_and_read(ring[1], "--no-wait", "lacks", "--", program)[0] == status
 
 
-def test_whoever_comes_first_runs_the_next_minutes_job(
+def test_first_node_to_arrive_runs_the_next_minutes_job(
     ring: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def comes(nodeid: int, at: float) -> bool:
-        """Runs it at that time of its own clock, unless another has."""
-        monkeypatch.setattr("tools.lck_done.time.time", lambda: at)
+        """Start the job at this time on the node's own clock; return True if it ran."""
+        monkeypatch.setattr("tools.lck_job.time.time", lambda: at)
         with inside(ring[nodeid]):
-            job = Done("each-minute", "/bin/true", PATIENCE)
-            if job.elsewhere():
+            job = JobRecord("each-minute", "/bin/true", PATIENCE)
+            if job.ran_elsewhere():
                 return False
             job.note()
             return True
@@ -321,11 +321,11 @@ def test_whoever_comes_first_runs_the_next_minutes_job(
     assert not comes(3, minute + 29), "its clock is more than a minute behind"
     assert not comes(1, minute + 62)
     with inside(ring[2]):
-        Done("each-minute", "/bin/true", PATIENCE).forget()
+        JobRecord("each-minute", "/bin/true", PATIENCE).forget()
     assert comes(3, minute + 60), "node 2 could not run it"
 
 
-def test_exit_status_and_signals_are_those_of_the_command(ring: Cluster) -> None:
+def test_exit_status_and_signals_pass_through(ring: Cluster) -> None:
     assert run(ring[1], "run", "s", "--", "sh", "-c", "exit 7").wait(PATIENCE) == 7
     assert run(ring[1], "run", "s", "--", "/does/not/exist").wait(PATIENCE) == 127
     job = run(ring[1], "run", "s", "--", "sleep", "60")
@@ -336,7 +336,7 @@ def test_exit_status_and_signals_are_those_of_the_command(ring: Cluster) -> None
     assert run(ring[1], "release", "s", "1", str(os.getpid())).wait(PATIENCE) == 1
 
 
-def test_who_is_killed_leaves_the_lock_when_nothing_of_its_command_runs(ring: Cluster) -> None:
+def test_killed_wrapper_releases_the_lock_only_after_its_command_stops(ring: Cluster) -> None:
     word = str(uuid.uuid4())
     hangs = f"trap '' TERM; while :; do sleep 1; done # {word}"
     job = run(ring[1], "run", "k", "--", "sh", "-c", 'setsid sh -c "$0" & sh -c "$0"', hangs)
@@ -349,8 +349,8 @@ def test_who_is_killed_leaves_the_lock_when_nothing_of_its_command_runs(ring: Cl
 
 
 @pytest.mark.parametrize("how", ["pause", "stop"])
-def test_a_command_has_ended_when_another_node_gets_the_lock(new_cluster: NewCluster, how: str) -> None:
-    """Its executive stands still and tells it nothing, or is stopped in good order."""
+def test_command_has_stopped_before_another_node_gets_the_lock(new_cluster: NewCluster, how: str) -> None:
+    """The holder's daemon either hangs without reporting the loss, or shuts down cleanly."""
     cluster = new_cluster("aaa", Settings(totem=dict(TOTEM), quorum=PROVIDER))
     cluster.start()
     hangs = f"trap '' TERM; while :; do sleep 1; done # {uuid.uuid4()}"
@@ -366,11 +366,11 @@ def test_a_command_has_ended_when_another_node_gets_the_lock(new_cluster: NewClu
         cluster[1].resume()
 
 
-def test_a_command_goes_on_when_only_its_wrapper_has_stood_still(ring: Cluster) -> None:
+def test_command_survives_a_pause_of_its_wrapper(ring: Cluster) -> None:
     job = run(ring[1], "run", "z", "--", "sh", "-c", f"echo; sleep {LEASE + 1.5}")
     job.stdout.readline()
     job.send_signal(signal.SIGSTOP)
-    time.sleep(LEASE + 0.5)  # what is tested is the time
+    time.sleep(LEASE + 0.5)  # the pause must outlast the lease
     job.send_signal(signal.SIGCONT)
     job.communicate(timeout=PATIENCE)
     assert job.returncode == 0
@@ -386,7 +386,7 @@ def compiled(source: str, program: Path) -> Path:
     return program
 
 
-def test_resources_open_whatever_their_timeout_as_with_openais(ring: Cluster, tmp_path: Path) -> None:
+def test_resource_open_ignores_its_timeout_as_in_openais(ring: Cluster, tmp_path: Path) -> None:
     source = r"""
 #include <saLck.h>
 #include <stdio.h>
@@ -410,7 +410,7 @@ int main(void)
     ring[1].run([compiled(source, tmp_path / "opens")], timeout=PATIENCE)
 
 
-def test_what_a_program_leaves_behind_stays_until_it_is_purged(ring: Cluster, tmp_path: Path) -> None:
+def test_orphan_lock_stays_until_purged(ring: Cluster, tmp_path: Path) -> None:
     source = r"""
 #include <saLck.h>
 int main(void)

@@ -1,4 +1,4 @@
-"""A node is cut off just when a lock becomes its own, so that the others do not know whether it has it."""
+"""A node is cut off just as it is granted a lock, so the others cannot know whether it holds it."""
 
 from __future__ import annotations
 
@@ -37,8 +37,10 @@ heal 14
 {unlock} lck.unlock 2 12
 {cut:.4f} partition 1,2/3 {seconds}
 """
-"""Node 2 is started anew, so that numbers are ahead of the clocks and follow each other closely.  It gives
-the lock back behind a request that is carried out when all have it, as node 3 knows first."""
+"""Node 2 restarts, so that fencing tokens run ahead of the clocks and follow each other closely.
+
+It then releases the lock just after a request that needs safe delivery, which node 3 delivers first.
+"""
 
 USES = "".join(f"{4.5 + step / 4} lck.use {node} 1{node}\n" for step in range(24) for node in (1, 3))
 WAITS = "4.2 lck.lock 1 11 exclusive 20\n"
@@ -56,37 +58,37 @@ def granted(result):
 
 @pytest.fixture(scope="module")
 def cut():
-    """The moment at which node 3 has the lock, and no other node knows."""
+    """Find the moment at which node 3 holds the lock without any other node knowing."""
     moments = (4 + step / 1000 for step in range(4, 20))
     return next(at for at in moments if run(plan(at), mutation="lck-uncontested").failed)
 
 
 @pytest.mark.parametrize("mode", ["exclusive", "shared"])
-def test_the_next_one_gets_it_after_the_lease_with_a_higher_number(cut, mode):
+def test_next_waiter_is_granted_after_the_lease_with_a_higher_token(cut, mode):
     first, second = granted(run(plan(cut, mode=mode)))
     assert (first.program.life[0], second.program.life[0]) == (3, 1)
     assert 4.0 <= second.since - cut <= 4.4
     assert first.number < second.number
 
 
-def test_who_loses_it_when_its_node_is_back_has_time_to_stop(cut):
+def test_holder_dropped_by_the_merge_gets_time_to_stop(cut):
     first, second = granted(run(plan(cut, seconds=2.4)))
     assert first.program.life[0] == 3
     assert second.since >= cut + 2.4 + STOPPING
 
 
-def test_who_shares_it_does_not_wait(cut):
+def test_compatible_shared_request_is_not_delayed(cut):
     _, second = granted(run(plan(cut, WAITS.replace("exclusive", "shared"), mode="shared")))
     assert second.since - cut < 2.6
 
 
-def test_who_does_not_wait_is_told_to_try_again(cut):
+def test_no_wait_request_gets_try_again(cut):
     result = run(plan(cut, "6.8 lck.try 1 11 exclusive\n"))
     assert len(granted(result)) == 1
     assert answer(result.history, 11, "lck.lock").error == CsError.TRY_AGAIN
 
 
-def test_who_has_waited_behind_a_holder_that_is_still_there_holds_up_nobody():
+def test_lost_waiter_behind_a_surviving_holder_delays_no_grant():
     second, *_ = granted(run(plan(4.1, unlock=6.8)))
     assert second.program.life[0] == 1
     assert second.since < 6.9

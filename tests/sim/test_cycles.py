@@ -1,4 +1,4 @@
-"""The same troubles again and again leave nothing behind: no growth from cycle to cycle."""
+"""Repeating the same faults must not leak objects from one cycle to the next."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ EVENTS_MAX = 3_000_000
 
 
 def parts(thing: Any) -> Iterator[Any]:
-    """What hangs on an object of ours or a container."""
+    """Yield the objects that one of our instances or a container refers to."""
     if isinstance(thing, Mapping):
         yield from thing.keys()
         yield from thing.values()
@@ -31,7 +31,7 @@ def parts(thing: Any) -> Iterator[Any]:
 
 
 def weight(node: Node) -> int:
-    """Objects that an executive keeps alive, the simulator's own left out."""
+    """Count the objects that a daemon keeps alive, excluding the simulator's own."""
     seen = {id(node), id(node.world), id(node.settings), id(node.options)}
     todo = [node.executive]
     while todo:
@@ -43,7 +43,7 @@ def weight(node: Node) -> int:
     return len(seen)
 
 
-def test_nothing_grows() -> None:
+def test_repeated_faults_leak_no_objects() -> None:
     steps = tuple(Step(0.01 * n, "start", (str(n),)) for n in NODES)
     plan = Plan(1, NODES, NetworkProfile(spread=0.001), {"seqno_unchanged_const": 3.0}, heal=1e9, steps=steps)
     simulation = Simulation(plan, trace=False, events_max=EVENTS_MAX)

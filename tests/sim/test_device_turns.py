@@ -1,4 +1,4 @@
-"""A quorum device votes for one node, then for the other, while they do not hear each other."""
+"""A quorum device votes first for one node and then for the other, while they are partitioned."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ heal 24
 8 pause 1 1.7
 13 unvoted 1 11
 """
-"""Node 1 has the vote first, and forms another ring meanwhile, so that its number is the higher one."""
+"""Node 1 has the vote first and forms an extra ring meanwhile, so its ring sequence number is higher."""
 
 OLDER_WINS = "device-older-part-wins"
 
@@ -36,7 +36,7 @@ def in_the_end(plan: str, service: str, mutation: str = "") -> list[object]:
 
 
 @pytest.mark.parametrize(("mutation", "kept"), [("", b"message 4 "), (OLDER_WINS, b"message 3 ")])
-def test_the_checkpoint_of_who_had_the_vote_last_is_kept(mutation, kept):
+def test_checkpoint_of_the_last_quorate_node_wins(mutation, kept):
     plan = PLAN.format(service="ckpt", time=" end")
     plan += "1.5 ckpt.create 1 11 a 100 end\n11 ckpt.overwrite 1 11 a 2 100\n21 ckpt.overwrite 2 21 a 1 100\n"
     for held in in_the_end(plan, "ckpt", mutation):
@@ -45,7 +45,7 @@ def test_the_checkpoint_of_who_had_the_vote_last_is_kept(mutation, kept):
 
 
 @pytest.mark.parametrize(("mutation", "linked"), [("", False), (OLDER_WINS, True)])
-def test_a_channel_unlinked_by_who_had_the_vote_last_stays_so(mutation, linked):
+def test_channel_unlinked_by_the_last_quorate_node_stays_unlinked(mutation, linked):
     plan = PLAN.format(service="evt", time="") + "21 evt.unlink 2 21 one\n"
     for held in in_the_end(plan, "evt", mutation):
         assert held.channels["one", 0].linked is linked

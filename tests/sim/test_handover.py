@@ -1,4 +1,4 @@
-"""How long others wait for what a node had, and what is left of it when all have stopped."""
+"""How long the handover of a lost node's locks takes, and what remains after all nodes have stopped."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ heal 12
 1 lck.open 1 11 one
 1.5 lck.lock 1 11 exclusive 60
 """
-"""Node 1 waits for a lock that node 3 has."""
+"""Return a plan in which node 1 waits for a lock that node 3 holds."""
 
 ALL_STOP = """
 seed 1
@@ -52,7 +52,7 @@ heal 6
 
 
 def answer(history: History, pid: int, request: str) -> Answered:
-    """To the last call of that kind."""
+    """Return the answer to a client's last call of the given kind."""
     calls = [r for r in history.records if isinstance(r, Called) and (r.pid, r.request) == (pid, request)]
     number = calls[-1].call
     return next(
@@ -69,7 +69,7 @@ def answer(history: History, pid: int, request: str) -> Answered:
         ("2 partition 1,2/3 9", (4.0, 4.4)),
     ],
 )
-def test_who_waits_gets_the_lock(trouble: str, seconds: tuple[float, float]) -> None:
+def test_waiter_gets_the_lock_in_the_expected_time(trouble: str, seconds: tuple[float, float]) -> None:
     result = run(parse(f"{LOCKED}{trouble}\n"))
     assert not result.failed, result.what
     granted = answer(result.history, 11, "lck.lock")
@@ -77,7 +77,7 @@ def test_who_waits_gets_the_lock(trouble: str, seconds: tuple[float, float]) -> 
     assert seconds[0] <= granted.at - 2 <= seconds[1]
 
 
-def test_all_is_gone_when_all_nodes_have_stopped() -> None:
+def test_no_state_remains_after_all_nodes_have_stopped() -> None:
     result = run(parse(ALL_STOP))
     assert not result.failed, result.what
     assert answer(result.history, 22, "lck.lock").error == CsError.OK
@@ -106,12 +106,12 @@ heal 20
 10.5 lck.open 1 12 {name}
 10.6 lck.lock 1 12 exclusive 1
 """
-"""Nodes 1 and 2 have a lock each; when one is lost the other one gives its own to another program."""
+"""Nodes 1 and 2 each hold a lock. After losing its peer, a node passes its own lock to another client."""
 
 
 @pytest.mark.parametrize("trouble", ["crash 2", "partition 1/2 15"])
 @pytest.mark.parametrize("name", ["two", "three"])
-def test_of_two_nodes_each_goes_on_with_what_it_has(trouble: str, name: str) -> None:
+def test_two_node_halves_grant_only_what_they_held(trouble: str, name: str) -> None:
     result = run(parse(PAIR.format(trouble=trouble, name=name)))
     assert not result.failed, result.what
     answers = [r for r in result.history.records if isinstance(r, Answered) and r.pid == 12]
@@ -119,7 +119,7 @@ def test_of_two_nodes_each_goes_on_with_what_it_has(trouble: str, name: str) -> 
     assert answer(result.history, 12, "lck.lock").error == CsError.TIMEOUT, "nothing else is given out"
 
 
-def test_who_is_said_to_be_off_is_replaced() -> None:
+def test_locks_of_a_node_declared_down_are_taken_over() -> None:
     plan = parse(PAIR.format(trouble="crash 2", name="two"))
     simulation = Simulation(plan, trace=False)
     node = simulation.network.nodes[1]

@@ -1,4 +1,4 @@
-"""cfg: links, reload, killing and shutting down nodes (docs/protocol/ipc.md 5.2, totem.md 13.2)."""
+"""The cfg service: link status, reload, and killing or shutting down nodes (docs/protocol/ipc.md 5.2)."""
 
 from __future__ import annotations
 
@@ -52,13 +52,13 @@ from aisexec_ipc.ratelimit import RateLimit
 
 RING_REENABLE, KILL_NODE, SHUTDOWN, RELOAD_CONFIG, CRYPTO_RECONFIG = range(5)
 USE_KEY, RETIRE_KEY = 1, 2
-"""Steps in a change of the links' key."""
+"""The two phases of changing the links' encryption key."""
 EXIT_KILLED = 255
-"""corosync ends with -1 then."""
+"""The exit status after a kill request; corosync exits with -1."""
 
 
 class Cfg(Service):
-    """The service and its engine."""
+    """Serves libcfg, the library behind corosync-cfgtool."""
 
     id: ClassVar[int] = 1
     name: ClassVar[str] = "corosync configuration service"
@@ -69,20 +69,19 @@ class Cfg(Service):
         super().__init__(context)
         self._reload = reload
         self._vote = ShutdownVote(context, self._announce_shutdown)
-        self._orders = RateLimit(LOG_INTERVAL)
+        self._log_limit = RateLimit(LOG_INTERVAL)
         self._outbox: list[bytes] = []
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
-        """Reloads are its neighbour's work."""
+        """Create the service with the Reload service, to which it delegates reloads."""
         return cls(context, cast("Reload", others[Reload.id]))
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
         handlers: dict[CfgRequest, Callable[[Client, bytes], None]] = {
             CfgRequest.RING_STATUS_GET: self._ring_status_get,
             CfgRequest.RING_REENABLE: self._ring_reenable,
-            CfgRequest.KILL_NODE: self._kill_node_asked,
+            CfgRequest.KILL_NODE: self._kill_node_request,
             CfgRequest.TRY_SHUTDOWN: self._try_shutdown,
             CfgRequest.REPLY_TO_SHUTDOWN: self._reply_to_shutdown,
             CfgRequest.GET_NODE_ADDRS: self._get_node_addrs,
@@ -96,18 +95,17 @@ class Cfg(Service):
         return request_table(handlers, CALLS)
 
     def messages(self) -> Mapping[int, Message]:
-        """By function number."""
         size = EXEC_HEADER.size
         return {
-            RING_REENABLE: Message(self._nothing, size),
-            KILL_NODE: Message(self._kill_node, CFG_KILL_NODE.size),
-            SHUTDOWN: Message(self._shutdown, size),
-            RELOAD_CONFIG: Message(self._reload_ordered, CFG_RELOAD_CONFIG.size),
+            RING_REENABLE: Message(self._ignore, size),
+            KILL_NODE: Message(self._on_kill_node, CFG_KILL_NODE.size),
+            SHUTDOWN: Message(self._on_shutdown, size),
+            RELOAD_CONFIG: Message(self._on_reload, CFG_RELOAD_CONFIG.size),
             CRYPTO_RECONFIG: Message(self._crypto_reconfig, CFG_CRYPTO_RECONFIG.size),
         }
 
     def disconnected(self, client: Client) -> None:
-        """Its silence means yes to a shutdown."""
+        """Remove the client from the shutdown vote, where it then counts as agreeing."""
         self._vote.forget(client.id)
 
     def _respond(self, client: Client, response: CfgResponse, error: CsError = CsError.OK) -> None:
@@ -163,24 +161,24 @@ class Cfg(Service):
 
     # ------------------------------------------------------------- killing
 
-    def _kill_node_asked(self, client: Client, request: bytes) -> None:
+    def _kill_node_request(self, client: Client, request: bytes) -> None:
         asked = KILL_NODE_REQUEST.unpack(request)
         if asked.nodeid not in self.context.members:
             self._respond(client, CfgResponse.KILL_NODE, CsError.NOT_EXIST)
             return
         reason = Name(min(asked.reason.length, len(asked.reason.value)), asked.reason.value)
-        order = CfgKillNode(self.header(KILL_NODE, CFG_KILL_NODE.size), asked.nodeid, reason)
-        self._send(CFG_KILL_NODE.pack(order))
+        command = CfgKillNode(self.header(KILL_NODE, CFG_KILL_NODE.size), asked.nodeid, reason)
+        self._send(CFG_KILL_NODE.pack(command))
         self._respond(client, CfgResponse.KILL_NODE)
 
-    def _kill_node(self, nodeid: int, message: bytes) -> None:
-        order = CFG_KILL_NODE.unpack(message)
-        if order.nodeid == self.context.nodeid:
-            reason = order.reason.value[: order.reason.length].split(b"\0")[0].decode("utf-8", "replace")
+    def _on_kill_node(self, nodeid: int, message: bytes) -> None:
+        command = CFG_KILL_NODE.unpack(message)
+        if command.nodeid == self.context.nodeid:
+            reason = command.reason.value[: command.reason.length].split(b"\0")[0].decode("utf-8", "replace")
             self.context.log(LOG_NOTICE, f"Killed by node {nodeid} : {reason}")
             self.context.shut_down(f"killed by node {nodeid}", EXIT_KILLED, leave=False)
         else:
-            self.context.expect_exit(order.nodeid, f"node {nodeid}")
+            self.context.expect_exit(command.nodeid, f"node {nodeid}")
 
     # ------------------------------------------------------------- shutting down
 
@@ -205,8 +203,8 @@ class Cfg(Service):
     def _announce_shutdown(self) -> None:
         self._send(EXEC_HEADER.pack(self.header(SHUTDOWN, EXEC_HEADER.size)))
 
-    def _shutdown(self, nodeid: int, message: bytes) -> None:
-        if self._orders.allow(("shutdown", nodeid), self.context.now) is not None:
+    def _on_shutdown(self, nodeid: int, message: bytes) -> None:
+        if self._log_limit.allow(("shutdown", nodeid), self.context.now) is not None:
             self.context.log(LOG_NOTICE, f"Node {nodeid} was shut down by sysadmin")
         if nodeid == self.context.nodeid:
             self.context.shut_down("shut down by sysadmin", 0, leave=True)
@@ -216,11 +214,12 @@ class Cfg(Service):
     def _reload_config(self, client: Client, request: bytes) -> None:
         self._reload.request(lambda error: self._respond(client, CfgResponse.RELOAD_CONFIG, error))
 
-    def _reload_ordered(self, nodeid: int, message: bytes) -> None:
+    def _on_reload(self, nodeid: int, message: bytes) -> None:
         self._reload.ordered(nodeid, CFG_RELOAD_CONFIG.unpack(message).source.conn)
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """The links get another key: it is used when this message has been round the ring."""
+        """Start a key change if the encryption settings differ. The new key is used once that is delivered.
+        """
         if self.context.links is not None and new.crypto != old.crypto:
             self._send_phase(USE_KEY)
 
@@ -229,7 +228,7 @@ class Cfg(Service):
         self._send(CFG_CRYPTO_RECONFIG.pack(CfgCryptoReconfig(header, phase)))
 
     def _crypto_reconfig(self, nodeid: int, message: bytes) -> None:
-        """Each node's steps are its own."""
+        """Apply a phase of our own key change. The phases of other nodes are ignored."""
         links = self.context.links
         if nodeid != self.context.nodeid or links is None:
             return
@@ -250,19 +249,17 @@ class Cfg(Service):
     # ------------------------------------------------------------- sending
 
     def _send(self, message: bytes) -> None:
-        """The request was let in because there is room, but a vote may end at any time."""
+        """Multicast a message or queue it. A shutdown vote can end while the send queue is full."""
         if (self._outbox or not self.context.multicast([message])) and len(self._outbox) < CFG_OUTBOX_MAX:
             self._outbox.append(message)
 
     @property
     def wants_token(self) -> bool:
-        """Messages wait for room."""
         return bool(self._outbox)
 
     def token_passed(self) -> None:
-        """There may be room."""
         while self._outbox and self.context.multicast(self._outbox[:1]):
             self._outbox.pop(0)
 
-    def _nothing(self, nodeid: int, message: bytes) -> None:
-        """knet and old versions only."""
+    def _ignore(self, nodeid: int, message: bytes) -> None:
+        """Ignore a RING_REENABLE message, which only old corosync versions act on."""

@@ -1,4 +1,4 @@
-"""What corosync-cfgtool shows of redundant links (docs/protocol/ipc.md, 5.2)."""
+"""Builds the status of redundant links that corosync-cfgtool shows (docs/protocol/ipc.md 5.2)."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from aisexec_ipc.layouts.cfg import (
 
 
 def ring_status(links: Links, own: int) -> list[Interface]:
-    """A character for each node in order.
+    """Return the status of each local link, as one character per node.
 
-    n is ourselves, d has no such link, else 1 for enabled and 2 more for connected.
+    `n` is this node, `d` a node without that link, `1` enabled, and `3` enabled and connected.
     """
 
     def characters(number: int) -> Iterator[str]:
@@ -38,7 +38,7 @@ def ring_status(links: Links, own: int) -> list[Interface]:
 
 
 def node_status(links: Links, nodeid: int) -> bytes:
-    """The response with all links to a node."""
+    """Return the encoded response that describes all links to one node."""
     found = links.of(nodeid)
     if not found:
         return pack_node_status_error(CsError.FAILED_OPERATION)

@@ -1,4 +1,4 @@
-"""Asking the programs that track cfg whether the node may shut down (corosync_cfg_try_shutdown)."""
+"""Lets tracking cfg clients vote on whether the node may shut down (corosync_cfg_try_shutdown)."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ from aisexec_ipc.layouts.cfg import (
 )
 
 DEFAULT_TIMEOUT = 5000
-"""Milliseconds, unless the map's cfg.shutdown_timeout says otherwise."""
+"""The vote's timeout in milliseconds, unless the cmap key cfg.shutdown_timeout is set."""
 
 
 @dataclass(slots=True)
 class Vote:
-    """One that is under way."""
+    """A shutdown vote in progress."""
 
     requester: int
     flags: int
     answer: Callable[[CsError], None]
     asked: set[int]
-    """Clients whose say is wanted; those that have gone since stay, their silence is a yes."""
+    """The clients that were asked. One that disconnects stays in the set and counts as agreeing."""
     replies: dict[int, bool] = field(default_factory=dict)
     alarm: Alarm | None = None
 
@@ -38,20 +38,20 @@ class Vote:
 
 
 class ShutdownVote:
-    """Who tracks, and the vote that is under way, if any."""
+    """Keeps the list of tracking clients and runs one shutdown vote at a time."""
 
     def __init__(self, context: Context, announce: Callable[[], None]) -> None:
-        """announce: tells all nodes that this one shuts down, and so shuts it down."""
+        """`announce` multicasts that this node is shutting down, which also triggers the shutdown."""
         self._context = context
         self._announce = announce
         self._trackers: list[int] = []
-        """Clients, the youngest first: in this order they are asked."""
+        """The tracking clients, most recent first, which is the order in which they are asked."""
         self._requesters: set[int] = set()
-        """Clients that have ever asked for a shutdown."""
+        """The connected clients that have requested a shutdown at some time."""
         self._vote: Vote | None = None
 
     def track(self, client: int) -> None:
-        """This client wants to be asked, even in the vote that is under way."""
+        """Include a client in shutdown votes, starting with the one in progress."""
         if client in self._trackers:
             return
         self._trackers.insert(0, client)
@@ -61,7 +61,7 @@ class ShutdownVote:
             self._ask([client], self._vote.flags, CsError.OK)
 
     def gone(self, client: int) -> None:
-        """It has disconnected or does not track any more."""
+        """Exclude a client from votes. It counts as agreeing, and a vote that it requested is cancelled."""
         vote = self._vote
         if vote is not None and vote.requester == client:
             self._cancel(vote)
@@ -72,12 +72,12 @@ class ShutdownVote:
                 self._decide(self._vote)
 
     def forget(self, client: int) -> None:
-        """It has disconnected."""
+        """Forget a disconnected client."""
         self.gone(client)
         self._requesters.discard(client)
 
     def request(self, client: int, flags: int, answer: Callable[[CsError], None]) -> None:
-        """Ask for a shutdown; `answer` is called at once or when the votes are in."""
+        """Request a shutdown. `answer` is called at once, or when the vote ends."""
         if flags == ShutdownFlag.IMMEDIATE:
             self._announce()
             answer(CsError.OK)
@@ -93,38 +93,38 @@ class ShutdownVote:
             return
         self._vote = vote = Vote(client, flags, answer, set(asked))
         timeout = self._context.map.number("cfg.shutdown_timeout", DEFAULT_TIMEOUT) / 1000
-        vote.alarm = self._context.call_later(timeout, lambda: self._too_late(vote))
+        vote.alarm = self._context.call_later(timeout, lambda: self._on_timeout(vote))
         self._ask(asked, flags, CsError.OK)
 
     def reply(self, client: int, yes: bool) -> CsError:
-        """What a client says; the status of the call."""
+        """Record a client's vote, and return the status for its call."""
         vote = self._vote
         if vote is None:
             return CsError.ACCESS
-        # As in corosync the word of a program that was not asked counts, too: it may track on one
-        # connection and answer on another.  Unlike there each has one word, its last.
+        # As in corosync, a client that was not asked may vote, because it may track on another connection.
+        # Unlike in corosync, only its last vote counts.
         vote.replies[client] = yes
         self._decide(vote)
         return CsError.OK
 
     def _decide(self, vote: Vote) -> None:
-        """Once there are as many replies as clients asked."""
+        """End the vote if there are as many replies as clients asked."""
         if len(vote.replies) < len(vote.asked):
             return
         self._end(vote, refused=vote.noes > 0)
 
-    def _too_late(self, vote: Vote) -> None:
+    def _on_timeout(self, vote: Vote) -> None:
         if self._vote is not vote:
             return
         silent = len(vote.asked) - len(vote.replies)
         self._context.log(
             LOG_NOTICE,
-            f"{silent} of the {len(vote.asked)} programs that were asked whether to shut down have not said",
+            f"Shutdown vote timed out: {silent} of {len(vote.asked)} clients did not reply",
         )
         self._end(vote, refused=True)
-        # Stock tells only those of the trackers that have asked for a shutdown themselves.
-        told = [tracker for tracker in self._trackers if tracker in self._requesters]
-        self._ask(told, vote.flags, CsError.TIMEOUT)
+        # corosync reports the timeout only to trackers that have requested a shutdown themselves.
+        notified = [tracker for tracker in self._trackers if tracker in self._requesters]
+        self._ask(notified, vote.flags, CsError.TIMEOUT)
 
     def _end(self, vote: Vote, *, refused: bool) -> None:
         self._cancel(vote)

@@ -1,7 +1,7 @@
-"""Cluster membership: who is in, since when, under which name and address (SA Forum B.01.01).
+"""The cluster membership service (SA Forum CLM B.01.01): members with their names and addresses.
 
-A view is a ring whose services are in step, its number that of the ring: equal on all members, and only
-growing.  In the synchronisation each node tells the others about itself.
+A view is a synchronised ring. Its number is the ring's sequence number, so it is equal on all members and
+only increases. During synchronisation each node multicasts its own description.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from typing import ClassVar
 
 from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.calls import request_table
-from aisexec.services.clm.messages import CLM_FACTS, FACTS, SERVICE, ClmFacts
-from aisexec.services.clm.view import Told, changes, next_view
+from aisexec.services.clm.messages import CLM_NODE_INFO, NODE_INFO, SERVICE, ClmNodeInfo
+from aisexec.services.clm.view import NodeReport, changes, next_view
 from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import RingId
 from aisexec_ipc.errors import CsError
@@ -46,7 +46,7 @@ from aisexec_ipc.layouts.sa import NAME_MAX, pack_name
 
 
 class Clm(Service):
-    """The engine of one node."""
+    """The cluster membership service on one node."""
 
     id: ClassVar[int] = SERVICE
     name: ClassVar[str] = "aisexec cluster membership service B.01.01"
@@ -59,31 +59,31 @@ class Clm(Service):
         self._boot_time = context.boot_time
         self._began = context.now
         self._tracks: dict[int, Track] = {}
-        """By client: CHANGES or CHANGES_ONLY."""
+        """The tracking mode of each client: CHANGES or CHANGES_ONLY."""
         self._event_number = 0
         self._view_number = 0
         self._nodes: dict[int, ClmNode] = {}
-        """Members of the view."""
+        """The members of the current view, by node id."""
         # Synchronisation.
         self._synchronising = True
         self._ring_id = RingId(0, 0)
         self._members: tuple[int, ...] = ()
         self._stayed: frozenset[int] = frozenset()
-        self._told: dict[int, Told] = {}
-        self._untold: list[ClmNode] | None = None
-        """Nodes of which we have still to tell the others; None before we know."""
+        self._reports: dict[int, NodeReport] = {}
+        self._unsent: list[ClmNode] | None = None
+        """The node descriptions that we still have to send; None until they have been determined."""
         self._origin = context.nodeid
         self._renamed = False
-        """The others have to be told about us outside a synchronisation."""
+        """True if our name or address has changed and must be multicast outside synchronisation."""
 
     def start(self) -> None:
-        """The age of an executive counts from here."""
+        """Record the start time, from which the daemon's age is counted."""
         self._began = self.context.now
 
-    # ------------------------------------------------------------- what is known of nodes
+    # ------------------------------------------------------------- node descriptions
 
     def _described(self, nodeid: int) -> ClmNode:
-        """What our configuration says about any node."""
+        """Return a node's description according to the local configuration."""
         options = self.context.options
         address = options.addresses.get(nodeid, "").encode()[:ADDRESS_MAX]
         own_name = self.context.host_name if nodeid == self.context.nodeid else ""
@@ -107,7 +107,7 @@ class Clm(Service):
         )
 
     def _find(self, nodeid: int) -> ClmNode | None:
-        """A member, or a node of the nodelist that is none now."""
+        """Return the description of a member or of an absent configured node; None for any other."""
         if nodeid == LOCAL_NODE_ID:
             nodeid = self.context.nodeid
         if nodeid not in self._nodes and nodeid in self.context.options.addresses:
@@ -117,7 +117,6 @@ class Clm(Service):
     # ------------------------------------------------------------- requests
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
         handlers = {
             ClmRequest.TRACK: self._track,
             ClmRequest.TRACK_STOP: self._track_stop,
@@ -127,7 +126,7 @@ class Clm(Service):
         return request_table(handlers, CALLS)
 
     def disconnected(self, client: Client) -> None:
-        """Its track ends."""
+        """Stop the client's tracking."""
         self._tracks.pop(client.id, None)
 
     def _track(self, client: Client, message: bytes) -> None:
@@ -140,7 +139,7 @@ class Clm(Service):
         elif flags & Track.CURRENT:
             shown = [ClmNotification(node, ClmChange.NO_CHANGE) for node in self._nodes.values()]
             if not request.room:
-                self._tell([client.id], shown)
+                self._notify([client.id], shown)
                 shown = ()
             elif request.room < len(shown):
                 shown, error = (), CsError.NO_SPACE
@@ -180,15 +179,16 @@ class Clm(Service):
 
     # ------------------------------------------------------------- events
 
-    def _tell(self, clients: Sequence[int], notifications: Sequence[ClmNotification]) -> None:
+    def _notify(self, clients: Sequence[int], notifications: Sequence[ClmNotification]) -> None:
         self._event_number += 1
         event = pack_track_event(
             self._event_number, self._view_number, len(self._nodes), notifications
         )
         self.context.event_to_all(clients, event)
 
-    def _tell_changes(self, notifications: Sequence[ClmNotification]) -> None:
-        """What has changed comes first: old programs look at as many entries as there are members."""
+    def _notify_changes(self, notifications: Sequence[ClmNotification]) -> None:
+        """Notify tracking clients. Changed nodes come first, as old clients read only one entry per member.
+        """
         changed = [item for item in notifications if item.change != ClmChange.NO_CHANGE]
         if not changed:
             return
@@ -196,82 +196,82 @@ class Clm(Service):
         for flags, shown in ((Track.CHANGES, changed + unchanged), (Track.CHANGES_ONLY, changed)):
             clients = [client for client, wanted in self._tracks.items() if wanted == flags]
             if clients:
-                self._tell(clients, shown)
+                self._notify(clients, shown)
 
     # ------------------------------------------------------------- messages
 
     def messages(self) -> Mapping[int, Message]:
-        """By function number."""
-        return {FACTS: Message(self._heard, CLM_FACTS.size)}
+        return {NODE_INFO: Message(self._on_node_info, CLM_NODE_INFO.size)}
 
     def _send(self, node: ClmNode) -> bool:
         own = node.nodeid == self.context.nodeid
         age = max(0, int((self.context.now - self._began) * 1e9)) if own else 0
-        facts = ClmFacts(self.header(FACTS, CLM_FACTS.size), age, self._origin, node)
-        return self.context.multicast([CLM_FACTS.pack(facts)])
+        info = ClmNodeInfo(self.header(NODE_INFO, CLM_NODE_INFO.size), age, self._origin, node)
+        return self.context.multicast([CLM_NODE_INFO.pack(info)])
 
-    def _heard(self, nodeid: int, message: bytes) -> None:
-        facts = CLM_FACTS.unpack(message)
-        node = facts.node
+    def _on_node_info(self, nodeid: int, message: bytes) -> None:
+        info = CLM_NODE_INFO.unpack(message)
+        node = info.node
         if node.nodeid not in self._members:
-            raise AnomalyError(f"facts about node {node.nodeid}, which is no member")
+            raise AnomalyError(f"description of node {node.nodeid}, which is not a member")
         if node.nodeid != nodeid and node.nodeid in self.context.members_with(self.id):
-            raise AnomalyError(f"facts about node {node.nodeid}, which speaks for itself")
+            raise AnomalyError(f"description of node {node.nodeid}, which sends its own")
         if node.address_length > ADDRESS_MAX or node.name.length > NAME_MAX:
             raise AnomalyError(f"address of {node.address_length} bytes, name of {node.name.length}")
         if self._synchronising:
-            self._told[node.nodeid] = Told(facts.age, facts.origin, node)
+            self._reports[node.nodeid] = NodeReport(info.age, info.origin, node)
         elif (known := self._nodes.get(node.nodeid)) is not None:
             named = node._replace(
                 boot_timestamp=known.boot_timestamp, initial_view_number=known.initial_view_number
             )
-            self._take(self._nodes | {node.nodeid: named}, self._nodes.keys())
+            self._install(self._nodes | {node.nodeid: named}, self._nodes.keys())
 
-    def _take(self, nodes: dict[int, ClmNode], stayed: Collection[int]) -> None:
+    def _install(self, nodes: dict[int, ClmNode], stayed: Collection[int]) -> None:
         old, self._nodes = self._nodes, nodes
-        self._tell_changes(list(changes(old, nodes, stayed)))
+        self._notify_changes(list(changes(old, nodes, stayed)))
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """A new name or address of ours is told at once, and that of a node that cannot speak next time."""
+        """Schedule a multicast if our name or address has changed. Those of corosync nodes are not resent."""
         self._renamed = self._ourselves() != self._nodes.get(self.context.nodeid)
 
     @property
     def wants_token(self) -> bool:
-        """Our new name waits for room in the send queue."""
+        """True while our changed description is waiting to be sent."""
         return self._renamed and not self._synchronising
 
     def token_passed(self) -> None:
-        """Try again to send it."""
+        """Send our changed description if there is room."""
         if self.wants_token and self._send(self._ourselves()):
             self._renamed = False
 
     # ------------------------------------------------------------- synchronisation
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """What was heard for a ring that is no more does not count."""
+        """Discard the descriptions collected for an earlier ring."""
         self._synchronising = True
         self._ring_id = ring_id
         self._members = tuple(members)
         self._stayed = frozenset(trans)
-        self._told = {}
-        self._untold = None
+        self._reports = {}
+        self._unsent = None
 
     def sync_process(self) -> bool:
-        """About ourselves, and for those who came along and cannot speak, if nobody else does."""
-        if self._untold is None:
+        """Send our description. The lowest aisexec node also describes the corosync nodes from its old ring.
+        """
+        if self._unsent is None:
             here, partners = self.context.nodeid, self.context.members_with(self.id)
             self._origin = min(self._stayed & partners | {here})
-            self._untold = [self._ourselves()]
+            self._unsent = [self._ourselves()]
             if self._origin == here:
-                mute = self._stayed - partners - {here}
-                self._untold += [node for nodeid, node in self._nodes.items() if nodeid in mute]
-        while self._untold and self._send(self._untold[-1]):
-            self._untold.pop()
-        return not self._untold
+                foreign = self._stayed - partners - {here}
+                self._unsent += [node for nodeid, node in self._nodes.items() if nodeid in foreign]
+        while self._unsent and self._send(self._unsent[-1]):
+            self._unsent.pop()
+        return not self._unsent
 
     def sync_activate(self) -> None:
-        """Everybody has the same facts here, and so the same view."""
+        """Install the new view, which every member computes from the same descriptions."""
         self._synchronising = self._renamed = False
         self._view_number = self._ring_id.seq
-        nodes = next_view(self._view_number, self._members, self._told, self._member)
-        self._take(nodes, self._stayed & self._nodes.keys() & nodes.keys())
+        nodes = next_view(self._view_number, self._members, self._reports, self._member)
+        self._install(nodes, self._stayed & self._nodes.keys() & nodes.keys())

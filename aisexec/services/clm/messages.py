@@ -1,4 +1,4 @@
-"""What the cluster membership services of different nodes say to each other."""
+"""The message that the cluster membership services of different nodes exchange."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from aisexec_ipc.layout import U32, U64, Layout, Nested
 from aisexec_ipc.layouts.clm import CLM_NODE, ClmNode
 
 SERVICE: Final = 18
-FACTS: Final = 0
+NODE_INFO: Final = 0
 
 
-class ClmFacts(NamedTuple):
-    """What the sender knows of a node: of itself, or of one that runs corosync and cannot speak.
+class ClmNodeInfo(NamedTuple):
+    """Describes the sender, or a corosync node, which cannot describe itself.
 
-    age: nanoseconds since the sender's executive began, 0 when it speaks of another.  origin: lowest of
-    our kind among those with whom the node came into this ring.
+    `age` is the uptime of the sender's daemon in nanoseconds, or 0 for another node. `origin` is the lowest
+    aisexec node id among those that came into this ring together with the described node.
     """
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
@@ -25,4 +25,4 @@ class ClmFacts(NamedTuple):
     node: Annotated[ClmNode, Nested(CLM_NODE)]
 
 
-CLM_FACTS = Layout(ClmFacts, align=0)
+CLM_NODE_INFO = Layout(ClmNodeInfo, align=0)

@@ -1,4 +1,4 @@
-"""From one view of the membership to the next: what nodes have told each other, and what has changed."""
+"""Computes the next membership view, and the changes between two views."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from typing import NamedTuple
 from aisexec_ipc.layouts.clm import ClmChange, ClmNode, ClmNotification
 
 
-class Told(NamedTuple):
-    """What came in a node's facts; see clm_messages.ClmFacts."""
+class NodeReport(NamedTuple):
+    """A node's description as received during synchronisation; see messages.ClmNodeInfo."""
 
     age: int
     origin: int
@@ -19,21 +19,20 @@ class Told(NamedTuple):
 def next_view(
     number: int,
     members: Collection[int],
-    told: Mapping[int, Told],
-    unheard: Callable[[int], ClmNode],
+    reports: Mapping[int, NodeReport],
+    default: Callable[[int], ClmNode],
 ) -> dict[int, ClmNode]:
-    """The nodes of view `number`, the same on all of them.
+    """Return the members of view `number`. The result is the same on every node.
 
-    When parts merge, the one with the executive that has run longest is the cluster, and the others join
-    it: its nodes keep the numbers of the views in which they came, the others get this one.
-    unheard: a node of which nobody has told anything.
+    In a merge, the partition with the longest-running daemon counts as the cluster. Its nodes keep their
+    initial view numbers, and all others join with this one. `default` describes a node without a report.
     """
-    oldest = max(told.values(), key=lambda facts: (facts.age, -facts.origin), default=None)
+    oldest = max(reports.values(), key=lambda info: (info.age, -info.origin), default=None)
     nodes = {}
     for nodeid in members:
-        facts = told.get(nodeid)
-        node = unheard(nodeid) if facts is None else facts.node
-        stays = facts is not None and oldest is not None and facts.origin == oldest.origin
+        info = reports.get(nodeid)
+        node = default(nodeid) if info is None else info.node
+        stays = info is not None and oldest is not None and info.origin == oldest.origin
         if not stays or not node.initial_view_number:
             node = node._replace(initial_view_number=number)
         nodes[nodeid] = node
@@ -43,7 +42,7 @@ def next_view(
 def changes(
     old: Mapping[int, ClmNode], new: Mapping[int, ClmNode], stayed: Collection[int]
 ) -> Iterator[ClmNotification]:
-    """Those that left, then all members.  One that did not stay, but is there again, has left and joined."""
+    """Yield the nodes that left, then all members. A member that is not in `stayed` has left and rejoined."""
     for nodeid, node in old.items():
         if nodeid not in stayed:
             yield ClmNotification(node._replace(member=False), ClmChange.LEFT)

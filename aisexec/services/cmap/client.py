@@ -1,4 +1,4 @@
-"""What the executive knows of one program that uses cmap, and the two maps it can look at."""
+"""The state of a cmap client, and adapters for the two maps that it can select."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ KNOWN_BITS = int(ALL | TrackEvent.PREFIX)
 
 
 class MapView(Protocol):
-    """A map as programs see it; what is refused raises MapError."""
+    """The operations that clients can perform on a map. A refused operation raises MapError."""
 
     def get(self, key: str) -> Value | None: ...
     def next_key(self, after: str | None, prefix: str) -> str | None: ...
@@ -29,7 +29,7 @@ class MapView(Protocol):
 
 
 class ConfigurationView:
-    """The configuration map."""
+    """Client access to the configuration map."""
 
     def __init__(self, map: Icmap) -> None:
         self._map = map
@@ -37,7 +37,7 @@ class ConfigurationView:
         self.next_key = map.next_key
 
     def listed(self, key: str) -> tuple[int, int]:
-        """Bytes and type, as an iteration tells them."""
+        """Return the size and type that an iteration reports for a key."""
         value = self._map.get(key)
         assert value is not None
         return len(value.data), value.type
@@ -63,7 +63,7 @@ class ConfigurationView:
 
 
 class StatisticsView:
-    """The statistics map."""
+    """Client access to the statistics map."""
 
     def __init__(self, map: StatsMap) -> None:
         self._map = map
@@ -71,7 +71,7 @@ class StatisticsView:
         self.next_key = map.next_key
 
     def listed(self, key: str) -> tuple[int, int]:
-        """Stock does not know a string's length here."""
+        """Return the size and type that an iteration reports. As in corosync, strings have size 0."""
         value = self._map.get(key)
         assert value is not None
         return (0 if value.type is ValueType.STRING else len(value.data)), value.type
@@ -91,14 +91,14 @@ class StatisticsView:
 
 
 def client_value(type: int, data: bytes) -> Value:
-    """What a program wants to store; of a string it may leave out the NUL, and nothing may follow one.
+    """Validate a value sent by a client, adding a string's final NUL if it is missing.
 
-    Raises MapError INVALID_PARAM.
+    Raise MapError with INVALID_PARAM if the value is invalid.
     """
     try:
         kind = ValueType(type)
     except ValueError:
-        raise MapError(CsError.INVALID_PARAM, f"no type {type}") from None
+        raise MapError(CsError.INVALID_PARAM, f"unknown value type {type}") from None
     if len(data) > VALUE_MAX:
         raise MapError(CsError.INVALID_PARAM, f"{len(data)} bytes, at most {VALUE_MAX}")
     if kind is ValueType.STRING and not data.endswith(b"\0"):
@@ -108,7 +108,7 @@ def client_value(type: int, data: bytes) -> Value:
 
 @dataclass(slots=True)
 class Iteration:
-    """Goes on behind the key it has come to, whatever else has changed meanwhile."""
+    """A cursor over keys. It resumes after the last key returned, so the map may change meanwhile."""
 
     prefix: str
     last: str | None = None
@@ -116,15 +116,15 @@ class Iteration:
 
 @dataclass(slots=True)
 class CmapClient:
-    """State of one connection."""
+    """The cmap service's state for one client connection."""
 
     view: MapView
     iterations: dict[int, Iteration] = field(default_factory=dict)
     tracks: dict[int, tuple[int, Untrack]] = field(default_factory=dict)
-    """By our handle: the library's, and how to end it."""
+    """By our handle, the library's handle for each track and the function that removes it."""
 
     def close(self) -> None:
-        """End all its tracks."""
+        """Remove all of the client's tracks."""
         for _, untrack in self.tracks.values():
             untrack()
         self.tracks.clear()

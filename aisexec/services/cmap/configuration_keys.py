@@ -1,4 +1,4 @@
-"""Changing the map's keys to those of a configuration that was read anew, in corosync's order."""
+"""Updates the cmap keys after a reload, in the same order as corosync."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ from collections.abc import Mapping
 
 from aisexec.icmap import CONFIGURED, Icmap, Value
 
-FOUND_OUT = frozenset({"nodelist.local_node_pos"})
-"""Is not in the file, so corosync first takes it out and then puts it in again."""
+DERIVED = frozenset({"nodelist.local_node_pos"})
+"""Keys that are derived and not in the file. On reload, corosync deletes them and then sets them again."""
 
 
 def take_over(map: Icmap, keys: Mapping[str, Value]) -> None:
-    """First what is gone, then what is new or has changed: whoever tracks keys is told of just these."""
+    """Delete the keys that are gone, then set the others, so that trackers see only real changes."""
     for prefix in CONFIGURED:
         for key in map.keys(prefix):
-            if key not in keys or key in FOUND_OUT:
+            if key not in keys or key in DERIVED:
                 map.delete(key)
     for key in sorted(keys):
         map.set(key, keys[key])

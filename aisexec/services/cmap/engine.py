@@ -1,7 +1,7 @@
-"""cmap: the configuration map and the statistics for programs, and the configuration's version for all.
+"""The cmap service: gives clients the configuration and statistics maps, and compares config versions.
 
-Every node tells the others its totem.config_version, when rings meet and when it changes
-(docs/protocol/totem.md 13.1); what programs ask for is in cmap_requests.
+Each node multicasts its totem.config_version during synchronisation and whenever it changes
+(docs/protocol/totem.md 13.1). Client calls are handled in `requests`.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ TYPE_ABSENT, TYPE_U64 = 0, 8
 CONFIG_VERSION = b"totem.config_version"
 ITEMS_MAX = 32
 RETRY = 0.1
-"""Seconds after which there may be room in the send queue."""
+"""Seconds to wait before sending again when the send queue is full."""
 EXIT_CONFIG_VERSION = 0
-"""An orderly end, as corosync has it: a supervisor must not start the node again and again."""
+"""Exit status when the configuration is outdated. It is 0, as in corosync, to avoid a restart loop."""
 
 
 class Cmap(Service):
-    """The engine of one node."""
+    """The cmap service on one node."""
 
     id: ClassVar[int] = 0
     name: ClassVar[str] = "corosync configuration map access"
@@ -44,26 +44,22 @@ class Cmap(Service):
         self.stats = StatsMap(lambda: context.now, context.call_later)
         self._programs = CmapRequests(context, context.map, self.stats)
         self._highest = 0
-        """What the others have told since the rings met."""
+        """The highest config version received from another node since synchronisation began."""
         self._first_sync_with_others = True
         self._others_came_along = False
         self._retry: Alarm | None = None
         context.map.track(CONFIG_VERSION.decode(), self._version_changed)
 
     def requests(self) -> Mapping[int, Request]:
-        """All calls of libcmap."""
         return self._programs.handlers()
 
     def connected(self, client: Client) -> None:
-        """A program has come."""
         self._programs.connected(client)
 
     def disconnected(self, client: Client) -> None:
-        """It has gone."""
         self._programs.disconnected(client)
 
     def messages(self) -> Mapping[int, Message]:
-        """By function number."""
         return {MCAST: Message(self._mcast, CMAP_MCAST.size)}
 
     # ------------------------------------------------------------- the configuration's version
@@ -74,26 +70,26 @@ class Cmap(Service):
         return value.number if value is not None and value.type is ValueType.U64 else 0
 
     def _version_changed(self, change: Change) -> None:
-        self._tell_version()
+        self._send_version()
 
-    def _tell_version(self) -> None:
-        """As soon as there is room; however often it changes until then, the last one is told."""
+    def _send_version(self) -> None:
+        """Multicast our config version, retrying until there is room. Only the latest value is sent."""
         if self._retry is not None and self._retry.pending:
             return
         if not self._send(REASON_NEW_CONFIG_VERSION):
-            self._retry = self.context.call_later(RETRY, self._tell_version)
+            self._retry = self.context.call_later(RETRY, self._send_version)
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """Start to collect."""
+        """Start collecting the members' config versions."""
         self._highest = 0
         self._others_came_along = bool(trans)
 
     def sync_process(self) -> bool:
-        """Send our version."""
+        """Multicast our config version; return True once it is sent."""
         return self._send(REASON_SYNC)
 
     def _send(self, reason: int) -> bool:
-        """It is absent when the configuration has none."""
+        """Multicast our config version, marked as absent if none is set. Return False if there is no room."""
         value = self._own.to_bytes(8, "little") if self._own else b""
         item = CmapItem(
             Name(len(CONFIG_VERSION), CONFIG_VERSION), TYPE_U64 if value else TYPE_ABSENT, len(value)
@@ -104,9 +100,9 @@ class Cmap(Service):
         return self.context.multicast([head + body])
 
     def sync_activate(self) -> None:
-        """A node that joins with an old configuration must not take part.
+        """Exit if this node has just joined with an older config version than the cluster's.
 
-        Only others are heard: our own version may have changed since `sync_init()`.
+        Our own message is ignored, because our version may have changed since `sync_init()`.
         """
         if not self._others_came_along or not self._first_sync_with_others:
             return

@@ -1,4 +1,4 @@
-"""The calls of libcmap (cmap_overview(3), docs/protocol/ipc.md 5.3), each answered at once."""
+"""Handles the calls of libcmap (cmap_overview(3), docs/protocol/ipc.md 5.3). All are answered at once."""
 
 from __future__ import annotations
 
@@ -44,13 +44,13 @@ Handler = Callable[[Client, CmapClient, bytes], None]
 
 NOTHING = StoredValue(0, b"")
 FOR_ROOT = re.compile(r"logging\.(?:.*\.)?logfile|uidgid\..*")
-"""Keys that name files, to which the executive then writes, and those that admit others."""
+"""Keys that only root may change: they name files that the daemon writes, or grant access to users."""
 SECRET = "totem.key"
-"""Who knows it is root on all nodes, so for others it is not there."""
+"""The key that holds the cluster's secret. It gives root access to all nodes, so only root can see it."""
 
 
 class CmapRequests:
-    """All programs that are connected to cmap."""
+    """The request handlers and the state of all cmap clients."""
 
     def __init__(self, context: Context, map: Icmap, stats: StatsMap) -> None:
         self._context = context
@@ -61,12 +61,12 @@ class CmapRequests:
         self._clients: dict[int, CmapClient] = {}
         self._handle = 0
         self._tracks = 0
-        self._told: Change | None = None
-        """The change that was told last, and how: most are told to many tracks, one after the other."""
+        self._last_change: Change | None = None
+        """The last change notified. Its encoding is cached, because one change often goes to many tracks."""
         self._packed = b"", b""
 
     def handlers(self) -> Mapping[int, Request]:
-        """By id; none needs room in the send queue."""
+        """Return the request handlers by request id. None of them multicasts."""
         handlers: dict[CmapRequest, Handler] = {
             CmapRequest.SET: self._set,
             CmapRequest.DELETE: self._delete,
@@ -83,11 +83,11 @@ class CmapRequests:
         return request_table(served, CALLS)
 
     def connected(self, client: Client) -> None:
-        """It begins with the configuration map."""
+        """Register a client, with the configuration map selected."""
         self._clients[client.id] = CmapClient(self._views[Map.ICMAP])
 
     def disconnected(self, client: Client) -> None:
-        """Its tracks end."""
+        """Forget a client and remove its tracks."""
         state = self._clients.pop(client.id)
         self._tracks -= len(state.tracks)
         state.close()
@@ -122,7 +122,7 @@ class CmapRequests:
     def _change(self, client: Client, response: CmapResponse, key: str, what: Callable[[], None]) -> None:
         try:
             if client.uid and FOR_ROOT.fullmatch(key):
-                raise MapError(CsError.ACCESS, f"{key} is for root")
+                raise MapError(CsError.ACCESS, f"only root may change {key}")
             what()
             error = CsError.OK
         except MapError as refused:
@@ -130,7 +130,9 @@ class CmapRequests:
         self._context.respond(client.id, pack_response(response, error))
 
     def _get(self, client: Client, state: CmapClient, message: bytes) -> None:
-        """The answer is as long as the caller has room; room for no value asks for its size only."""
+        """Respond with a value, padded to the caller's buffer size. A buffer size of 0 asks only for the
+        length.
+        """
         request = GET_REQUEST.unpack(message)
         key, room = name(key_name(request)), request.value_len
         value = None if client.uid and key == SECRET else state.view.get(key)
@@ -139,7 +141,7 @@ class CmapRequests:
             answer = GetResponse(CmapResponse.GET, GET_RESPONSE.size, error, 0, 0)
             self._context.respond(client.id, GET_RESPONSE.pack(answer))
             return
-        room = min(room, VALUE_MAX + 1)  # no value is longer, and callers take what is shorter
+        room = min(room, VALUE_MAX + 1)  # no value is longer, and clients accept a shorter response
         size = GET_RESPONSE.size + room
         answer = GetResponse(CmapResponse.GET, size, CsError.OK, len(value.data), value.type)
         content = value.data.ljust(room, b"\0") if room else b""
@@ -204,8 +206,8 @@ class CmapRequests:
     def _notify(self, client: Client, inst: int, change: Change) -> None:
         if client.uid and change.key == SECRET:
             return
-        if change is not self._told:
-            self._told = change
+        if change is not self._last_change:
+            self._last_change = change
             self._packed = split_notification(
                 Notification(0, change.key.encode(), change.event, stored(change.new), stored(change.old))
             )
@@ -237,10 +239,10 @@ class CmapRequests:
 
 
 def name(raw: bytes) -> str:
-    """A key as C sees it: up to the first NUL.  Bytes that no key has stay different from all that has."""
+    """Decode a key up to its first NUL. Latin-1 keeps invalid bytes from matching any valid key."""
     return raw.split(b"\0")[0].decode("latin-1")
 
 
 def stored(value: Value | None) -> StoredValue:
-    """For a notification."""
+    """Convert a value, or its absence, to the form used in notifications."""
     return NOTHING if value is None else StoredValue(value.type, value.data)

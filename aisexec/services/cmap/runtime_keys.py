@@ -1,4 +1,4 @@
-"""The keys that the executive itself keeps in the configuration map, and what programs may not write."""
+"""The cmap keys that the daemon maintains itself, and the keys that clients may not write."""
 
 from __future__ import annotations
 
@@ -46,18 +46,18 @@ READ_ONLY = (
 SHORT_NAMES = {
     0: "cmap", 1: "cfg", 2: "cpg", 3: "quorum", 4: "pload", 5: "votequorum", 6: "mon", 7: "wd",
 }  # fmt: skip
-"""Names of the services that corosync has, too."""
+"""The short names of the services that corosync also has, by service id."""
 
 FORCE_GATHER = "runtime.force_gather"
 OWN = "runtime.aisexec."
-"""Keys that corosync does not have: no question for one of its own brings them."""
+"""The prefix of keys that only aisexec has, chosen so that queries for corosync's keys do not match them."""
 
 BLACKBOX = ("runtime.blackbox.dump_flight_data", "runtime.blackbox.dump_state")
 IDLE = text("no")
 
 
 def begin(map: Icmap, options: ExecutiveOptions) -> None:
-    """What the map holds before there are services: the configuration, and who may not change what."""
+    """Fill the map with the configuration and protect the read-only keys, before services start."""
     for key, value in options.keys.items():
         map.set(key, value)
     if options.config_version and "totem.config_version" not in map:
@@ -73,7 +73,10 @@ def begin(map: Icmap, options: ExecutiveOptions) -> None:
 
 
 def triggers(map: Icmap, force_gather: Callable[[], None]) -> None:
-    """Keys that set something off when a program writes anything but "no"; the recorder watches its own."""
+    """Create the keys that trigger an action when set to anything but "no".
+
+    Only `runtime.force_gather` is watched here; the flight recorder watches its own keys.
+    """
     for key in (FORCE_GATHER, *BLACKBOX):
         map.set(key, IDLE)
 
@@ -86,12 +89,12 @@ def triggers(map: Icmap, force_gather: Callable[[], None]) -> None:
 
 
 class Traffic:
-    """Executive messages by service and function, as keys runtime.services.<name>.<function>.{tx,rx}."""
+    """Counts messages by service and function, for the keys runtime.services.<name>.<function>.{tx,rx}."""
 
     def __init__(self) -> None:
         self.sent: Counter[int] = Counter()
         self.received: Counter[int] = Counter()
-        """By the id that stands in their headers."""
+        """Message counts by header id."""
 
     def publish(
         self,
@@ -101,7 +104,7 @@ class Traffic:
         sent: Mapping[int, Callable[[], int]],
         received: Mapping[int, Callable[[], int]],
     ) -> None:
-        """sent, received: messages that are counted elsewhere, by id."""
+        """Create the counter keys. `sent` and `received` add the counts that compiled code keeps, by id."""
         for service in services:
             if service.id not in SHORT_NAMES:
                 continue
@@ -124,20 +127,20 @@ class Traffic:
 
 
 class Members:
-    """runtime.members.<nodeid>: who is in the ring, and who was; runtime.aisexec.membership_change: why."""
+    """Maintains the keys runtime.members.<nodeid>.* and runtime.aisexec.membership_change."""
 
     def __init__(self, map: Icmap, options: Callable[[], ExecutiveOptions]) -> None:
         self._map = map
         self._options = options
 
     def changed(self, left: Sequence[int], joined: Sequence[int]) -> None:
-        """At every configuration, the transitional one, too."""
+        """Update the members' keys for a transitional or regular configuration."""
         for nodeid in left:
             self._map.set(f"runtime.members.{nodeid}.status", text("left"))
         for nodeid in joined:
             key = f"runtime.members.{nodeid}"
             if f"{key}.ip" in self._map:
-                count = self._map.number(f"{key}.join_count")  # programs may have written anything there
+                count = self._map.number(f"{key}.join_count")  # clients may have written anything there
                 self._map.set(f"{key}.join_count", u32((count + 1) % 2**32))
             else:
                 self._map.set(f"{key}.ip", text(self._address(nodeid)))
@@ -145,7 +148,7 @@ class Members:
             self._map.set(f"{key}.status", text("joined"))
 
     def explained(self, change: str) -> None:
-        """A change is complete; in the words of the log."""
+        """Publish the log's explanation of a completed membership change."""
         self._map.set(f"{OWN}membership_change", text(change[:VALUE_MAX]))
 
     def _address(self, nodeid: int) -> str:
@@ -155,7 +158,7 @@ class Members:
 
 
 def is_admitted(map: Icmap, uid: int, gid: int) -> bool:
-    """May programs of this user connect?  Real ids; supplementary groups do not count."""
+    """Return True if `uidgid` admits this real user or group id. Supplementary groups do not count."""
     keys = (f"uidgid.uid.{uid}", f"uidgid.config.uid.{uid}", f"uidgid.gid.{gid}", f"uidgid.config.gid.{gid}")
     return any(map.get(key) == ADMITTED for key in keys)
 

@@ -1,7 +1,7 @@
-"""The statistics map of cmap: what corosync counts under its names and types, and what we count besides.
+"""The statistics map of cmap: corosync's counters with their names and types, plus those of aisexec.
 
-Nothing is stored here: values are asked for when somebody reads.  Rules are stock's (docs/protocol/ipc.md
-5.3.4): all keys are read-only but stats.clear.*, which clear when they are set to anything.
+Values are fetched from their source on demand. As in corosync (docs/protocol/ipc.md 5.3.4), all keys are
+read-only except stats.clear.*, which reset counters when set to any value.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ SERVICE_IDS = {
     "cmap": 0, "cfg": 1, "cpg": 2, "quorum": 3, "votequorum": 5,
     "evs": 17, "clm": 18, "ckpt": 19, "evt": 20, "lck": 21, "msg": 22, "amf": 23,
 }  # fmt: skip
-"""As in the registry, which this module is below of."""
+"""Service ids by socket name. They repeat those in the registry, which this module cannot import."""
 
 TYPES: Mapping[str, Callable[[int], Value]] = {
     "stats.pg.msg_queue_avail": u32,
@@ -32,7 +32,7 @@ TYPES: Mapping[str, Callable[[int], Value]] = {
     "stats.srp.avg_token_workload": u32,
     "stats.srp.avg_backlog_calc": u32,
 }
-"""All other numbers are of 64 bits, but for some of each of knet's links:"""
+"""The value types of counters that are not 64 bits wide. For knet links, see LINK_TYPES."""
 
 LINK_PREFIX = "stats.knet.node"
 LINK_TYPES: Mapping[str, Callable[[int], Value]] = {
@@ -45,18 +45,18 @@ LINK_TYPES: Mapping[str, Callable[[int], Value]] = {
     **{f"tx_{kind}_retries": u32 for kind in ("pmtu", "ping", "pong", "data")},
 }
 LINK_STATES = ("enabled", "connected", "mtu", "latency_min", "latency_max", "latency_ave", "latency_samples")
-"""What is so at present."""
+"""The link statistics that are gauges and not counters."""
 
 
 def type_of(key: str) -> Callable[[int], Value]:
-    """What makes a value of a counter."""
+    """Return the function that turns this key's number into a cmap value."""
     if key.startswith(LINK_PREFIX):
         return LINK_TYPES.get(key.rpartition(".")[2], u64)
     return TYPES.get(key, u64)
 
 
-def is_state(key: str) -> bool:
-    """It says what is so at present and cannot be cleared, nor can averages, shortest and longest times."""
+def is_gauge(key: str) -> bool:
+    """Return True if the key is a gauge, an average or an extreme, which clearing leaves alone."""
     if key.startswith(LINK_PREFIX):
         return key.endswith(LINK_STATES)
     return key in STATES or "longest" in key or "_time_" in key
@@ -72,7 +72,7 @@ CONNECTION_KEYS = (
     "queueing", "queued", "invalid_request", "overload", "sent", "procname", "requests", "responses",
     "dispatched", "send_retries", "recv_retries", "flow_control", "flow_control_count",
 )  # fmt: skip
-"""In the order in which trackers are told of them."""
+"""The keys of a connection, in the order in which trackers are notified of them."""
 SORTED_KEYS = sorted(CONNECTION_KEYS)
 
 STATES = frozenset(
@@ -84,7 +84,7 @@ STATES = frozenset(
         "stats.ipcs.global.active",
     }
 )
-"""What is so at present, and no count."""
+"""The keys that are gauges and not counters."""
 
 CLEAR = "stats.clear."
 CLEARED = {
@@ -100,7 +100,7 @@ NOTHING: Mapping[str, int | str] = {}
 
 
 class Connection(NamedTuple):
-    """A client of one service, and what the IPC server counts of it by stock's names."""
+    """A client connection, with the IPC server's statistics for it under corosync's names."""
 
     service: str
     pid: int
@@ -109,31 +109,31 @@ class Connection(NamedTuple):
 
     @property
     def head(self) -> str:
-        """What its keys begin with; our ids stand where stock has addresses in memory."""
+        """The prefix of this connection's keys. It has our client id where corosync has a memory address."""
         return f"stats.ipcs.service{SERVICE_IDS[self.service]}.{self.pid}.0x{self.id:x}."
 
 
 class Source(Protocol):
-    """Who knows the numbers: the driver, or nobody in a simulation."""
+    """The provider of statistics, normally the event loop."""
 
     def counters(self) -> Iterator[tuple[str, int]]:
-        """Everything that is counted, by key."""
+        """Yield every counter as a (key, value) pair."""
 
     def connections(self) -> Iterator[Connection]:
-        """All clients."""
+        """Yield all client connections."""
 
     def connection(self, client: int) -> Connection | None:
-        """One of them; who has just gone is there until everybody was told."""
+        """Return one connection. A closed one stays available until trackers have been notified."""
 
     def pauses(self) -> Sequence[tuple[int, float]]:
-        """When we were not scheduled, the last first: milliseconds since the epoch, and for how many."""
+        """Return scheduling pauses, newest first, as (milliseconds since 1970, duration in milliseconds)."""
 
     def forget_pauses(self) -> None:
-        """Clear them."""
+        """Clear the list of scheduling pauses."""
 
 
 class NoSource:
-    """Where nothing is counted."""
+    """A Source without any statistics, as used in the simulator."""
 
     def counters(self) -> Iterator[tuple[str, int]]:
         return iter(())
@@ -153,7 +153,7 @@ class NoSource:
 
 @dataclass(slots=True, eq=False)
 class StatsTrack:
-    """Somebody who wants to hear of changes; the value of a single key is looked at now and then."""
+    """A client's subscription to statistics. A single key is polled for changes."""
 
     key: str | None
     bits: int
@@ -166,7 +166,7 @@ class StatsTrack:
 
 
 class StatsMap:
-    """All statistics as keys."""
+    """Presents all statistics as cmap keys."""
 
     def __init__(
         self, now: Callable[[], float], call_later: Callable[[float, Callable[[], None]], Alarm]
@@ -178,20 +178,20 @@ class StatsMap:
         self._keys: list[str] = []
         self._read_at = float("-inf")
         self._heads: list[str] = []
-        """What the keys of each client begin with, in order ..."""
+        """The key prefixes of all connections, sorted."""
         self._clients: dict[str, int] = {}
-        """... and whose they are."""
+        """The client id for each key prefix."""
         self._base: dict[str, int] = {}
-        """What was there when it was cleared, by key ..."""
+        """The value that each counter had when it was last cleared."""
         self._base_of_clients: dict[str, Mapping[str, int | str]] = {}
-        """... and of clients, by what their keys begin with."""
+        """The statistics that each connection had when they were last cleared, by key prefix."""
         self._tracks: list[StatsTrack] = []
         self._alarm: Alarm | None = None
 
     # ------------------------------------------------------------- reading
 
     def get(self, key: str) -> Value | None:
-        """The value; None when there is no such key."""
+        """Return the value of a key, or None if it does not exist."""
         head, dot, name = key.rpartition(".")
         client = self._clients.get(head + dot)
         if client is not None:
@@ -201,7 +201,7 @@ class StatsMap:
         return self._values.get(key)
 
     def next_key(self, after: str | None, prefix: str) -> str | None:
-        """As aisexec.icmap.Icmap.next_key()."""
+        """Return the first key with `prefix` that sorts after `after`, or None."""
         self._read()
         keys = self._keys
         index = bisect_left(keys, prefix) if after is None else bisect_right(keys, after)
@@ -210,7 +210,7 @@ class StatsMap:
         return min(found, default=None)
 
     def _next_of_clients(self, after: str | None, prefix: str) -> list[str]:
-        """At most one key: of the client whose keys `after` is among, or of the next one."""
+        """Return the next matching key among those of connections, as a list of at most one."""
         start = prefix if after is None else after
         first = max(0, bisect_right(self._heads, start) - 1)
         for head in self._heads[first : first + 2]:
@@ -221,7 +221,7 @@ class StatsMap:
         return []
 
     def _read(self) -> None:
-        """All counters at once: a reader of one usually wants many."""
+        """Refresh all counters if the cache is stale. A client that reads one usually reads many."""
         if self._now() - self._read_at <= STATS_CACHE:
             return
         self._read_at = self._now()
@@ -258,11 +258,11 @@ class StatsMap:
         return max(0, number - self._base.get(key, 0)) if self._base else number
 
     def set(self, key: str) -> None:
-        """Any value clears; raises MapError ACCESS, or NOT_SUPPORTED for what cannot be cleared."""
+        """Clear the counters that a stats.clear.* key names. Raise MapError for any other key."""
         self._check_access(key)
         wanted = [what for what in CLEARED if key.startswith(CLEAR + what)]
         if not wanted:
-            raise MapError(CsError.NOT_SUPPORTED, f"{key}: nothing of that name can be cleared")
+            raise MapError(CsError.NOT_SUPPORTED, f"{key}: no such group of statistics")
         for what in wanted:
             self._clear(CLEARED[what])
             if what in ("schedmiss", "all"):
@@ -270,16 +270,16 @@ class StatsMap:
         self._read_at = float("-inf")
 
     def _clear(self, prefixes: tuple[str, ...]) -> None:
-        """As long as it takes to ask for all counters: one step for each, and for each client."""
+        """Record the current values as the new zero, in one pass over counters and connections."""
         for key, number in self.source.counters():
-            if key.startswith(prefixes) and not is_state(key):
+            if key.startswith(prefixes) and not is_gauge(key):
                 self._base[key] = number
         for connection in self.source.connections():
             if connection.head.startswith(prefixes):
                 self._base_of_clients[connection.head] = connection.figures
 
     def refuse(self, key: str) -> None:
-        """What is neither get nor set; raises MapError ACCESS or NOT_SUPPORTED."""
+        """Reject a delete or adjust call by raising MapError with ACCESS or NOT_SUPPORTED."""
         self._check_access(key)
         raise MapError(CsError.NOT_SUPPORTED, "statistics can be read, and cleared by stats.clear")
 
@@ -290,12 +290,13 @@ class StatsMap:
     # ------------------------------------------------------------- tracks
 
     def track(self, key: str | None, bits: int, callback: Callable[[Change], None]) -> StatsTrack:
-        """Of a prefix its keys' coming and going; of a key its value, looked at every STATS_INTERVAL.
+        """Track the keys added and deleted under a prefix, or poll one key every STATS_INTERVAL.
 
-        Raises MapError NOT_SUPPORTED for a prefix without both, NO_RESOURCES when there are too many.
+        Raise MapError with NOT_SUPPORTED for a prefix without both ADD and DELETE, and with NO_RESOURCES if
+        there are too many tracks.
         """
         if len(self._tracks) >= STATS_TRACKS_MAX:
-            raise MapError(CsError.NO_RESOURCES, f"{len(self._tracks)} tracks, the limit")
+            raise MapError(CsError.NO_RESOURCES, f"limit of {STATS_TRACKS_MAX} statistics tracks reached")
         both = TrackEvent.ADD | TrackEvent.DELETE
         if bits & TrackEvent.PREFIX and bits & both != both:
             raise MapError(CsError.NOT_SUPPORTED, "under a prefix only ADD together with DELETE is tracked")
@@ -307,16 +308,16 @@ class StatsMap:
         return track
 
     def untrack(self, track: StatsTrack) -> None:
-        """End it."""
+        """Remove a track."""
         self._tracks.remove(track)
 
     def _arm(self) -> None:
         pending = self._alarm is not None and self._alarm.pending
         if not pending and any(track.polled for track in self._tracks):
-            self._alarm = self._call_later(STATS_INTERVAL, self._look)
+            self._alarm = self._call_later(STATS_INTERVAL, self._poll)
 
-    def _look(self) -> None:
-        """Stock tells the new value as the old one, too."""
+    def _poll(self) -> None:
+        """Notify trackers of changed values. As in corosync, the old value reported equals the new one."""
         for track in list(self._tracks):
             if track.polled and track.key is not None:
                 value = self.get(track.key)
@@ -326,7 +327,7 @@ class StatsMap:
         self._arm()
 
     def connection_changed(self, client: int, event: TrackEvent) -> None:
-        """A client has come (ADD) or gone (DELETE)."""
+        """Add or delete the keys of a client that has connected or disconnected, and notify trackers."""
         connection = self.source.connection(client)
         if connection is None:
             return
@@ -336,13 +337,13 @@ class StatsMap:
         interested = [track for track in self._tracks if track.bits & event]
         for name in CONNECTION_KEYS if interested else ():
             value = self._connection_value(connection, name)
-            self._tell(interested, Change(connection.head + name, event, value, value))
+            self._notify(interested, Change(connection.head + name, event, value, value))
         if event is TrackEvent.DELETE and self._clients.pop(connection.head, None) is not None:
             del self._heads[bisect_left(self._heads, connection.head)]
             self._base_of_clients.pop(connection.head, None)
 
     @staticmethod
-    def _tell(tracks: list[StatsTrack], change: Change) -> None:
+    def _notify(tracks: list[StatsTrack], change: Change) -> None:
         for track in tracks:
             prefix = bool(track.bits & TrackEvent.PREFIX)
             if track.key == change.key or (prefix and change.key.startswith(track.key or "")):

@@ -1,4 +1,4 @@
-"""What the executive knows of one program that uses closed process groups."""
+"""The state of one client of the closed process group (CPG) service."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from aisexec_ipc.layouts.cpg import PartialType
 
 
 class Membership(Enum):
-    """A connection belongs to one group at most."""
+    """The group membership state of a connection. A connection is in at most one group."""
 
     UNJOINED = "unjoined"
     JOIN_STARTED = "join started"
@@ -21,35 +21,38 @@ class Membership(Enum):
 
 @dataclass(slots=True)
 class CpgClient:
-    """State of one connection."""
+    """The CPG service's state for one client connection."""
 
     client: Client
     state: Membership = Membership.UNJOINED
     group: bytes = b""
     pid: int = 0
     configured: bool = False
-    """The totem configuration at joining has been asked for; it is sent once in a connection's life."""
+    """True once the client has asked for the initial Totem configuration, which it gets only once."""
     changes: int = 0
-    """Configuration changes this connection was told of."""
+    """The number of group membership changes sent to this connection."""
     changes_at_first_fragment: int = 0
     message_size: int = 0
     fragments_size: int = 0
-    """Bytes of the message sent in fragments at present, and of the fragments so far."""
+    """The total size of the fragmented message being sent, and the bytes sent so far."""
     begun: set[tuple[int, int]] = field(default_factory=set)
-    """Node and pid of those whose long message it has got all of so far."""
+    """The (node id, pid) of each sender whose fragmented message this client has received from the start."""
     finalized: bool = False
     iterations: dict[int, Iteration] = field(default_factory=dict)
     entries: int = 0
-    """Of all these iterations together."""
+    """The total number of entries in the client's open iterations."""
 
     def move(self, state: Membership, group: bytes, pid: int) -> None:
-        """Into a group, or out of it."""
+        """Set the connection's membership state, group and pid."""
         self.state, self.group, self.pid = state, group, pid
         if state is Membership.UNJOINED:
             self.begun.clear()
 
     def gets_fragment(self, sender: tuple[int, int], place: int) -> bool:
-        """Not without those before it: its library may still have the beginning of an earlier message."""
+        """Record a fragment, and return True if this client has received all earlier ones of its message.
+
+        Otherwise its library might append the fragment to the start of an older message.
+        """
         if place == PartialType.FIRST:
             self.begun.add(sender)
         gets = sender in self.begun
@@ -58,9 +61,9 @@ class CpgClient:
         return gets
 
     def may_send(self) -> bool:
-        """Multicasting is allowed from the moment the join was asked for."""
+        """Return True if the client may multicast, which it can as soon as it has asked to join."""
         return self.state in (Membership.JOIN_STARTED, Membership.JOIN_COMPLETED)
 
     def receives(self) -> bool:
-        """Events of the group go to this connection."""
+        """Return True if the group's events are delivered to this connection."""
         return self.state in (Membership.JOIN_COMPLETED, Membership.LEAVE_STARTED) and not self.finalized

@@ -1,7 +1,7 @@
 """Closed process groups: ordered messages and membership for groups of processes (cpg_overview(3)).
 
-Requests change nothing by themselves: they are multicast, and every node, ours included, changes its
-table when the message is delivered.  Layouts and quirks: docs/protocol/ipc.md 5.1, totem.md 13.3.
+A request is multicast, and every node, the sender included, updates its table on delivery. Layouts and
+corosync's quirks are in docs/protocol/ipc.md 5.1 and totem.md 13.3.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ Handler = Callable[[CpgClient, bytes], None]
 
 
 class Cpg(Service):
-    """The engine of one node."""
+    """The closed process group service on one node."""
 
     id: ClassVar[int] = SERVICE
     name: ClassVar[str] = "corosync cluster closed process group service v1.01"
@@ -98,38 +98,36 @@ class Cpg(Service):
         self._queries = CpgQueries(context, self.processes)
         self._clients: dict[int, CpgClient] = {}
         self._groups: dict[bytes, list[CpgClient]] = {}
-        # Programs that joined and have not got the totem configuration they asked for.
+        # Clients that have joined and are still owed the initial Totem configuration.
         self._unconfigured: list[CpgClient] = []
-        # Leaves of dead programs that cannot be sent yet.
+        # Leave messages for disconnected clients that cannot be sent yet.
         self._pending_leaves: deque[bytes] = deque(maxlen=PENDING_LEAVES_MAX)
         self._cuts = RateLimit(LOG_INTERVAL)
         self.multicasts = Multicasts(context.batches, self._receivers)
-        """Delivers ordinary multicasts."""
-        self._joins_put_off = 0
+        """The compiled fast path that delivers ordinary multicasts."""
+        self._joins_deferred = 0
         # Synchronisation.
         self._synchronising = False
         self._ring_id = RingId(0, 0)
         self._members: tuple[int, ...] = ()
         self._last_members: tuple[int, ...] = ()
         self.left_nodes: tuple[int, ...] = ()
-        """Members of the last synchronised ring that have not come along to the present one."""
+        """The members of the last synchronised ring that have not stayed with us."""
         self._joinlists: list[Process] = []
         self._own = OwnProcesses()
         self._downlist_sent = False
 
     def counters(self) -> Mapping[str, int]:
-        """Statistics by name."""
         return {
             "processes": len(self.processes),
             "groups": self.processes.group_count,
-            "joins_put_off": self._joins_put_off,
+            "joins_put_off": self._joins_deferred,
             "iterations_dropped": self._queries.iterations_dropped,
         }
 
     # ------------------------------------------------------------- clients
 
     def requests(self) -> Mapping[int, Request]:
-        """All calls of libcpg."""
         queries = self._queries
         buffers = ZeroCopy(self.context, self._multicast)
         handlers: dict[CpgRequest, Handler] = {
@@ -153,16 +151,15 @@ class Cpg(Service):
         return request_table(served, CALLS)
 
     def _program(self, client: int) -> CpgClient:
-        """Whose request is served: what was remembered of groups and their members may be wrong after it."""
+        """Return a client's state. Its request may change a group, so the cached receivers are dropped."""
         self.multicasts.forget()
         return self._clients[client]
 
     def connected(self, client: Client) -> None:
-        """A program has connected."""
         self._clients[client.id] = CpgClient(client)
 
     def disconnected(self, client: Client) -> None:
-        """A program is gone: to the others it left, unless it has said so itself."""
+        """Forget a client, and multicast a leave for it unless it has already left."""
         self.multicasts.forget()
         self.heads.pop(client.id, None)
         cpg = self._clients.pop(client.id)
@@ -175,18 +172,19 @@ class Cpg(Service):
             self._send_leaves()
 
     def _send_leaves(self) -> None:
-        """Not while synchronising: nodes that learn of the process from our join list in the same
-        synchronisation would see it leave first and then add it, for good."""
+        """Send pending leave messages, except during synchronisation.
+
+        Nodes that learn of the process from our join list would see the leave first, and then keep the
+        process for ever.
+        """
         while self.wants_token and self.context.multicast([self._pending_leaves[0]]):
             self._pending_leaves.popleft()
 
     def token_passed(self) -> None:
-        """Try again to send what found the queue full."""
         self._send_leaves()
 
     @property
     def wants_token(self) -> bool:
-        """Something waits for room in the send queue."""
         return bool(self._pending_leaves) and not self._synchronising
 
     def _unlist(self, cpg: CpgClient) -> None:
@@ -229,16 +227,16 @@ class Cpg(Service):
             if other.pid == pid:
                 return CsError.TRY_AGAIN if other.finalized else CsError.EXIST
         if Process(self.context.nodeid, pid, group) in self.processes:
-            return CsError.TRY_AGAIN  # its leave is still under way
+            return CsError.TRY_AGAIN  # its leave is still in flight
         if cpg.state is Membership.LEAVE_STARTED:
             return CsError.BUSY
         if cpg.state is not Membership.UNJOINED:
             return CsError.EXIST
         if len(self.processes) >= PROCESSES_MAX:
             return CsError.NO_RESOURCES
-        # Each join is told to all members while the token waits, so a crowd has to come bit by bit.
+        # Each join notifies all members while we hold the token, so mass joins are throttled.
         if joining * len(here) > JOIN_EVENTS_MAX:
-            self._joins_put_off += 1
+            self._joins_deferred += 1
             return CsError.TRY_AGAIN
         return CsError.OK
 
@@ -256,7 +254,7 @@ class Cpg(Service):
         self._answer(cpg, CpgResponse.LEAVE, error)
 
     def _finalize(self, cpg: CpgClient, message: bytes) -> None:
-        """No more events; the leave follows when the socket is closed."""
+        """Stop sending events to the client. It leaves its group when its socket closes."""
         cpg.finalized = True
         self._answer(cpg, CpgResponse.FINALIZE, CsError.OK)
 
@@ -267,7 +265,7 @@ class Cpg(Service):
     # ------------------------------------------------------------- sending
 
     def _mcast(self, cpg: CpgClient, message: bytes) -> None:
-        """Never answered: the library has long returned."""
+        """Multicast a client's message. There is no response, because the library does not wait for one."""
         request = MCAST_REQUEST.unpack(message)
         body = payload(message, MCAST_REQUEST.size, request.msglen)
         if len(body) > DELIVER_MAX:
@@ -285,7 +283,7 @@ class Cpg(Service):
         return CPG_MCAST.pack(CpgMcast(self.header(MCAST, size), name, msglen, cpg.pid, source))
 
     def _partial_mcast(self, cpg: CpgClient, message: bytes) -> None:
-        """A piece of a long message; a membership change between pieces makes the library start over."""
+        """Multicast one fragment. After a membership change, INTERRUPT makes the library start again."""
         request = PARTIAL_MCAST_REQUEST.unpack(message)
         body = payload(message, PARTIAL_MCAST_REQUEST.size, request.fraglen)
         error = CsError.OK
@@ -307,7 +305,7 @@ class Cpg(Service):
         self._answer(cpg, CpgResponse.PARTIAL_MCAST, error)
 
     def _check_fragment(self, cpg: CpgClient, request: Any, size: int) -> None:
-        """Receivers' libraries copy fragments into a buffer of the announced size without looking."""
+        """Reject a fragment that would overflow its message; libcpg copies fragments without checking."""
         if request.type not in tuple(PartialType):
             raise BadMessageError(f"fragment of type {request.type}")
         if request.msglen != cpg.message_size or cpg.fragments_size + size > request.msglen:
@@ -332,7 +330,6 @@ class Cpg(Service):
     # ------------------------------------------------------------- executive messages
 
     def messages(self) -> Mapping[int, Message]:
-        """By function number."""
         return {
             PROCJOIN: Message(self._changing(self._procjoin), CPG_PROC.size),
             PROCLEAVE: Message(self._changing(self._procleave), CPG_PROC.size),
@@ -357,10 +354,10 @@ class Cpg(Service):
             self._close_too_many(process)
             raise AnomalyError(f"more than {PROCESSES_MAX} processes in groups: {process} ignored")
         if self.processes.add(process):
-            self._tell(process.group, joined=[Address(nodeid, proc.pid, Reason.JOIN)])
+            self._notify(process.group, joined=[Address(nodeid, proc.pid, Reason.JOIN)])
 
     def _close_too_many(self, process: Process) -> None:
-        """Our program would wait for its join for ever: others took the last places before it."""
+        """Disconnect a local client whose join found the table full, or it would wait for ever."""
         for cpg in self._groups.get(process.group, ()):
             if process.nodeid == self.context.nodeid and cpg.pid == process.pid:
                 self.context.close(cpg.client.id, f"more than {PROCESSES_MAX} processes in groups")
@@ -369,7 +366,7 @@ class Cpg(Service):
         proc = CPG_PROC.unpack(message)
         process = Process(nodeid, proc.pid, exec_name(proc.group))
         if process in self.processes:
-            self._tell(process.group, left=[Address(nodeid, proc.pid, proc.reason)])
+            self._notify(process.group, left=[Address(nodeid, proc.pid, proc.reason)])
             self.processes.remove([process])
 
     def _mcast_delivered(self, nodeid: int, message: bytes) -> None:
@@ -402,7 +399,8 @@ class Cpg(Service):
             self.context.event_to_all(receivers, head, body)
 
     def _receivers(self, nodeid: int, group: bytes) -> Sequence[int]:
-        """Our clients in the group; nobody, when the sending node has no known member in the group."""
+        """Return the local receivers in a group. Raise AnomalyError if the sending node has no member in it.
+        """
         listed = self._groups.get(group)
         if not listed:
             return ()
@@ -410,12 +408,12 @@ class Cpg(Service):
             raise AnomalyError(f"message to group {group!r}, of which that node has no known member")
         return [cpg.client.id for cpg in listed if cpg.receives()]
 
-    # ------------------------------------------------------------- telling clients
+    # ------------------------------------------------------------- notifying clients
 
-    def _tell(
+    def _notify(
         self, group: bytes, *, joined: Sequence[Address] = (), left: Sequence[Address] = ()
     ) -> None:
-        """Send a configuration change to the group's local members; states follow it."""
+        """Send a membership change to the group's local members and update their states."""
         for address in left:
             self._fragments.forget(Process(address.nodeid, address.pid, group))
         if group in self._groups:
@@ -445,7 +443,7 @@ class Cpg(Service):
                 cpg.move(Membership.UNJOINED, b"", 0)
 
     def _fit(self, addresses: Sequence[Address]) -> Sequence[Address]:
-        """The client library copies a list to an array of fixed size without looking."""
+        """Truncate a member list to the size of the fixed array into which libcpg copies it unchecked."""
         if len(addresses) > CLIENT_EVENT_LIST_MAX and self._cuts.allow("", self.context.now) is not None:
             self.context.log(
                 LOG_WARNING,
@@ -467,7 +465,7 @@ class Cpg(Service):
     # ------------------------------------------------------------- synchronisation
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """Who of the last synchronised membership did not come along?"""
+        """Determine which members of the last synchronised ring have not stayed with us."""
         self._ring_id = ring_id
         self._members = tuple(members)
         self._synchronising = True
@@ -477,7 +475,7 @@ class Cpg(Service):
         self._downlist_sent = False
 
     def sync_process(self) -> bool:
-        """Our downlist, then our processes: a node that stays and omits them loses them everywhere."""
+        """Send our downlist and then our join list. Other nodes drop any process that we omit."""
         if not self._downlist_sent:
             if not self.context.multicast([pack_downlist(len(self._last_members), self.left_nodes)]):
                 return False
@@ -487,29 +485,29 @@ class Cpg(Service):
         )
 
     def sync_activate(self) -> None:
-        """Everybody's lists are here, at the same place in the order on all nodes."""
+        """Apply all members' join lists, at the same point in the total order on every node."""
         self.multicasts.forget()
         self._last_members = self._members
         self._drop_nodes_that_left()
         self._add_processes_of_merged_nodes()
         self._drop_unclaimed_processes()
-        told = [cpg.client.id for cpg in self._clients.values() if not cpg.finalized]
-        self.context.event_to_all(told, self._totem_configuration())
+        notified = [cpg.client.id for cpg in self._clients.values() if not cpg.finalized]
+        self.context.event_to_all(notified, self._totem_configuration())
         self._joinlists = []
 
     def sync_abort(self) -> None:
-        """The lists collected so far belong to a ring that is no more."""
+        """Discard the join lists collected for the aborted ring."""
         self._joinlists = []
 
     def synchronised(self) -> None:
-        """Programs that died meanwhile may leave now."""
+        """Send the leave messages of clients that disconnected during synchronisation."""
         self._synchronising = False
         self._send_leaves()
 
     def _drop_nodes_that_left(self) -> None:
         lost = [p for nodeid in sorted(self.left_nodes) for p in self.processes.on_node(nodeid)]
         for group, processes in by_group(lost).items():
-            self._tell(group, left=_addresses(processes, Reason.NODEDOWN))
+            self._notify(group, left=_addresses(processes, Reason.NODEDOWN))
             self.processes.remove(processes)
 
     def _add_processes_of_merged_nodes(self) -> None:
@@ -521,14 +519,14 @@ class Cpg(Service):
         for process in new:
             self.processes.add(process)
         for group, processes in by_group(new).items():
-            self._tell(group, joined=_addresses(processes, Reason.NODEUP))
+            self._notify(group, joined=_addresses(processes, Reason.NODEUP))
 
     def _drop_unclaimed_processes(self) -> None:
-        """Processes that their own node no longer lists died while we were apart."""
+        """Remove processes that are missing from their node's join list: they exited during the partition."""
         claimed = set(self._joinlists)
         here = self.context.nodeid
         for process in [p for p in self.processes if p.nodeid != here and p not in claimed]:
-            self._tell(process.group, left=_addresses([process], Reason.PROCDOWN))
+            self._notify(process.group, left=_addresses([process], Reason.PROCDOWN))
             self.processes.remove([process])
 
     def _joinlist(self, nodeid: int, message: bytes) -> None:

@@ -1,8 +1,7 @@
-"""Messages sent in fragments, as far as receivers' libraries have to be kept from harm.
+"""Validates fragmented CPG messages from other nodes, to protect the libraries of local clients.
 
-libcpg copies fragments into a buffer of the size that the first one announced, and hands up that many
-bytes at the last one, without looking at what came.  Our own programs are held to their word when they
-send; this is about what other nodes send.
+libcpg copies fragments unchecked into a buffer of the size that the first one announces, and delivers that
+many bytes after the last one. Fragments from local clients are checked when they are sent.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from aisexec_ipc.layouts.cpg import PartialType
 
 
 class Fragments:
-    """Size and progress of the message that each process is sending."""
+    """Tracks the size and progress of the fragmented message that each process is sending."""
 
     def __init__(self) -> None:
         self._open: dict[Process, tuple[int, int]] = {}
@@ -22,10 +21,9 @@ class Fragments:
         return len(self._open)
 
     def take(self, sender: Process, total: int, size: int, place: int) -> bool:
-        """Count a fragment of `size` bytes of a message of `total`; False when nobody has its beginning.
+        """Count a fragment of `size` bytes of a message of `total`. Return False if its start was not seen.
 
-        Raises AnomalyError when it does not belong to the message that was begun: the rest of that
-        message is dropped with it.
+        Raise AnomalyError if it does not fit the message in progress, whose remainder is then dropped.
         """
         begun = (total, 0) if place == PartialType.FIRST else self._open.pop(sender, None)
         if begun is None:
@@ -44,5 +42,5 @@ class Fragments:
         return True
 
     def forget(self, sender: Process) -> None:
-        """The process has left; so does libcpg."""
+        """Discard the unfinished message of a process that has left, as libcpg does."""
         self._open.pop(sender, None)

@@ -1,4 +1,4 @@
-"""Walking over groups and members: a snapshot a client takes and reads entry by entry."""
+"""CPG iterations: snapshots of groups and members that a client reads entry by entry."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from aisexec_ipc.layouts.cpg import IterationType
 
 
 class Iteration:
-    """One walk over a snapshot, which may be shared with others."""
+    """A cursor over a snapshot, which other iterations may share."""
 
     __slots__ = ("_at", "_entries")
 
@@ -21,7 +21,7 @@ class Iteration:
         return len(self._entries)
 
     def next(self) -> Process | None:
-        """The next entry, None behind the last one."""
+        """Return the next entry, or None at the end."""
         if self._at >= len(self._entries):
             return None
         self._at += 1
@@ -29,8 +29,10 @@ class Iteration:
 
 
 def snapshot(processes: Iterable[Process], kind: int, group: bytes | None) -> list[Process]:
-    """Entries in the order corosync gives them: an entry of a group that is listed goes behind the
-    group's first entry, one of a new group to the front."""
+    """Return the entries of an iteration in corosync's order.
+
+    corosync inserts an entry after the first one of its group, or at the front if the group is new.
+    """
     if kind == IterationType.NAME_ONLY:
         names = dict.fromkeys(process.group for process in processes)
         return [Process(0, 0, name) for name in reversed(names)]

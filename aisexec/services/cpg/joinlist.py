@@ -1,7 +1,4 @@
-"""What nodes tell each other about their groups while services are synchronised.
-
-docs/protocol/totem.md 13.3.
-"""
+"""The join lists and downlists that CPG sends during synchronisation (docs/protocol/totem.md 13.3)."""
 
 from __future__ import annotations
 
@@ -27,30 +24,31 @@ PROCJOIN, PROCLEAVE, JOINLIST, MCAST, DOWNLIST_OLD, DOWNLIST, PARTIAL_MCAST = ra
 
 
 def exec_name(group: GroupName) -> bytes:
-    """The bytes of a name that count; AnomalyError when its length lies."""
+    """Return the significant bytes of a group name. Raise AnomalyError if its length is too large."""
     if group.length > len(group.value):
         raise AnomalyError(f"group name of {group.length} bytes")
     return group.value[: group.length]
 
 
 def pack_downlist(old_members: int, left: Sequence[int]) -> bytes:
-    """Who has left of so many old members; nobody uses it, but its absence would be noticed."""
+    """Return a downlist of the nodes that left. Its contents are unused, but corosync sends one too."""
     header = ExecHeader(exec_id(SERVICE, DOWNLIST), CPG_DOWNLIST.size)
     return CPG_DOWNLIST.pack(CpgDownlist(header, old_members, len(left), tuple(left)))
 
 
 class OwnProcesses:
-    """The processes of this node on their way to the others, a message of bounded size at a time."""
+    """Sends this node's join list as a series of messages of bounded size."""
 
     def __init__(self) -> None:
         self._unsent: list[Process] | None = None
 
     def restart(self) -> None:
-        """A new synchronisation: everything is to be sent again."""
+        """Start again from the beginning, for a new synchronisation."""
         self._unsent = None
 
     def send(self, processes: Callable[[], list[Process]], multicast: Callable[[list[bytes]], bool]) -> bool:
-        """Send the next part; True when nothing is left.  Receivers, stock too, add the parts up."""
+        """Send the next part; return True when all are sent. Receivers, corosync too, accumulate the parts.
+        """
         if self._unsent is None:
             self._unsent = processes()
         if self._unsent and multicast([pack_joinlist(self._unsent[:JOINLIST_ENTRIES_MAX])]):
@@ -59,7 +57,7 @@ class OwnProcesses:
 
 
 def pack_joinlist(processes: Sequence[Process]) -> bytes:
-    """Group members of the sending node."""
+    """Return a join list message for some of this node's group members."""
     size = CPG_JOINLIST_HEAD.size + CPG_JOINLIST_ENTRY.size * len(processes)
     head = CpgJoinlistHead(ExecHeader(exec_id(SERVICE, JOINLIST), size), 0)
     entries = (
@@ -69,7 +67,7 @@ def pack_joinlist(processes: Sequence[Process]) -> bytes:
 
 
 def read_joinlist(nodeid: int, message: bytes) -> Iterator[Process]:
-    """Processes of that node; AnomalyError at an entry that cannot be used."""
+    """Yield the processes in a node's join list. Raise AnomalyError at a malformed entry."""
     size = min(CPG_JOINLIST_HEAD.unpack(message).header.size, len(message))
     end = size - CPG_JOINLIST_ENTRY.size + 1
     for offset in range(CPG_JOINLIST_HEAD.size, end, CPG_JOINLIST_ENTRY.size):

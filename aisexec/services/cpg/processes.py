@@ -1,4 +1,4 @@
-"""Which processes are in which groups, on all nodes; the same table everywhere."""
+"""The replicated table of which processes are in which CPG groups."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 
 class Process(NamedTuple):
-    """A member of a group."""
+    """A process's membership of one group."""
 
     nodeid: int
     pid: int
@@ -20,15 +20,15 @@ class ProcessTable:
     """All group members of the cluster."""
 
     def __init__(self) -> None:
-        # By group, then by node; the numbers grow with each that is added.
+        # By group and then node; each value is a serial number that records the order of joining.
         self._groups: dict[bytes, dict[int, dict[Process, int]]] = {}
         self._count = 0
         self._serial = 0
-        # Worked out when asked for the first time, and kept up: sorting a large group at each change
-        # would hold up the token.
+        # Sorted lists, built on first use and then kept current. Sorting a large group at every change would
+        # delay the token.
         self._members: dict[bytes, list[Process]] = {}
         self.version = 0
-        """Another one after each change."""
+        """A counter that increases with every change to the table."""
 
     def __contains__(self, process: Process) -> bool:
         return process in self._groups.get(process.group, {}).get(process.nodeid, ())
@@ -38,16 +38,16 @@ class ProcessTable:
 
     @property
     def group_count(self) -> int:
-        """Groups with members."""
+        """The number of groups that have members."""
         return len(self._groups)
 
     def __iter__(self) -> Iterator[Process]:
-        """As corosync lists them: by node, then process id, and a process's groups as it joined them."""
+        """Iterate in corosync's order: by node id, then pid, then the order in which groups were joined."""
         numbered = (members.items() for nodes in self._groups.values() for members in nodes.values())
         return iter(_listed(chain.from_iterable(numbered)))
 
     def add(self, process: Process) -> bool:
-        """False when it is there already."""
+        """Add a process. Return False if it is already in the table."""
         members = self._groups.setdefault(process.group, {}).setdefault(process.nodeid, {})
         if process in members:
             return False
@@ -60,7 +60,7 @@ class ProcessTable:
         return True
 
     def remove(self, processes: Iterable[Process]) -> None:
-        """Unknown ones are left alone."""
+        """Remove processes, ignoring those that are not in the table."""
         for process in processes:
             if process not in self:
                 continue
@@ -78,7 +78,7 @@ class ProcessTable:
                 self._members.pop(process.group, None)
 
     def members(self, group: bytes | None) -> Sequence[Process]:
-        """Of one group, sorted; nobody is in a group without a name.  It changes when the table does."""
+        """Return a group's members, sorted; empty for None. The list changes with the table."""
         if group is None or group not in self._groups:
             return []
         known = self._members.get(group)
@@ -88,11 +88,11 @@ class ProcessTable:
         return known
 
     def has_member_on(self, group: bytes, nodeid: int) -> bool:
-        """Has that node any process in the group?"""
+        """Return True if the node has a process in the group."""
         return nodeid in self._groups.get(group, ())
 
     def on_node(self, nodeid: int) -> list[Process]:
-        """All of one node, in the order of iteration."""
+        """Return the processes of one node, in iteration order."""
         groups = self._groups.values()
         return _listed(item for nodes in groups if nodeid in nodes for item in nodes[nodeid].items())
 
@@ -103,7 +103,7 @@ def _listed(numbered: Iterable[tuple[Process, int]]) -> list[Process]:
 
 
 def by_group(processes: Iterable[Process]) -> dict[bytes, list[Process]]:
-    """Processes of each group, groups and processes in the order given."""
+    """Partition processes by group, preserving their order."""
     result: dict[bytes, list[Process]] = {}
     for process in processes:
         result.setdefault(process.group, []).append(process)

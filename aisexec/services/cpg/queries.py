@@ -1,4 +1,4 @@
-"""Questions of programs about groups: who is in, which exist; answered from the table at once."""
+"""Answers CPG clients' queries about groups and members from the local table."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from aisexec_ipc.ratelimit import RateLimit
 
 
 class CpgQueries:
-    """The calls of libcpg that change nothing."""
+    """Handlers for the read-only calls of libcpg."""
 
     def __init__(self, context: Context, processes: ProcessTable) -> None:
         self._context = context
@@ -43,15 +43,15 @@ class CpgQueries:
         self._handles = itertools.count(1)
         self._walking: dict[int, CpgClient] = {}
         self._entries = 0
-        # Of the table as it is: many clients that walk over it share them.
+        # Snapshots of the current table, shared between iterations.
         self._snapshots: dict[int, list[Process]] = {}
         self._version = -1
-        self._complaints = RateLimit(LOG_INTERVAL)
+        self._log_limit = RateLimit(LOG_INTERVAL)
         self.iterations_dropped = 0
-        """Iterations taken from clients that had too many entries open."""
+        """The number of iterations dropped because their client had too many entries open."""
 
     def disconnected(self, cpg: CpgClient) -> None:
-        """A program is gone."""
+        """Drop the iterations of a disconnected client."""
         self._drop_iterations(cpg)
 
     def membership_get(self, cpg: CpgClient, message: bytes) -> None:
@@ -96,12 +96,15 @@ class CpgQueries:
         return self._snapshots[kind]
 
     def _make_room(self, cpg: CpgClient, size: int) -> bool:
-        """Count a new iteration; who has most entries open makes room, which may be who asks."""
+        """Reserve room for a new iteration by dropping those of the largest user.
+
+        Return False if the requesting client would itself be the largest.
+        """
         while self._entries + size > ITERATION_ENTRIES_MAX:
             worst = max(self._walking.values(), key=lambda c: c.entries, default=cpg)
             if worst.entries <= cpg.entries + size:
                 return False
-            if self._complaints.allow(worst.client.pid, self._context.now) is not None:
+            if self._log_limit.allow(worst.client.pid, self._context.now) is not None:
                 self._context.log(
                     LOG_WARNING,
                     f"Iterations of process {worst.client.pid} dropped: {worst.entries} entries are open",
@@ -148,5 +151,5 @@ class CpgQueries:
 
 
 def _group_asked_for(request: Any) -> bytes | None:
-    """None for a name longer than that of any group."""
+    """Return the group name in a request, or None if it is too long to be one."""
     return group_name(request) if request.group_length <= GROUP_NAME_MAX else None

@@ -1,4 +1,4 @@
-"""Sending out of memory that a program shares with us: cpg_zcb_alloc(3), cpg_zcb_mcast_joined(3)."""
+"""Zero-copy CPG multicasts from memory shared with a client: cpg_zcb_alloc(3), cpg_zcb_mcast_joined(3)."""
 
 from __future__ import annotations
 
@@ -20,30 +20,30 @@ from aisexec_ipc.layouts.cpg import (
 )
 
 Multicast = Callable[[CpgClient, bytes, int], bool]
-"""Sends a message with a guarantee; False when there is no room."""
+"""Multicasts a client's message with the given guarantee; returns False if there is no room."""
 
 
 class ZeroCopy:
-    """The requests about buffers; the memory itself is the context's."""
+    """Handlers for zero-copy buffer requests. The Context owns the memory mappings."""
 
     def __init__(self, context: Context, multicast: Multicast) -> None:
         self._context = context
         self._multicast = multicast
 
     def allocate(self, cpg: CpgClient, message: bytes) -> None:
-        """Take over a buffer that the program has made."""
+        """Map a buffer that the client has created."""
         request = ZC_ALLOC_REQUEST.unpack(message)
         path = request.path_to_file.split(b"\0")[0].decode("utf-8", "surrogateescape")
         try:
             self._context.open_buffer(cpg.client.id, path, request.map_size)
         except OSError as error:
-            # The library ignores an error answer and would use a buffer that nobody reads.
+            # libcpg ignores an error response and would use a buffer that is never read.
             self._context.close(cpg.client.id, f"zero-copy buffer refused: {error}")
             return
         self._answer(cpg, CpgResponse.ZC_ALLOC, CsError.OK)
 
     def free(self, cpg: CpgClient, message: bytes) -> None:
-        """Give it back."""
+        """Unmap a client's buffer."""
         request = ZC_FREE_REQUEST.unpack(message)
         try:
             self._context.release_buffer(cpg.client.id, request.server_address)
@@ -53,7 +53,7 @@ class ZeroCopy:
         self._answer(cpg, CpgResponse.ZC_FREE, CsError.OK)
 
     def execute(self, cpg: CpgClient, message: bytes) -> None:
-        """Send the message that a buffer holds."""
+        """Multicast the message that is in a client's buffer."""
         cookie = ZC_EXECUTE_REQUEST.unpack(message).server_address
         client = cpg.client.id
         try:

@@ -1,8 +1,7 @@
-"""Extended virtual synchrony: ordered messages to groups, with Totem's configurations among them.
+"""The extended virtual synchrony (EVS) service: ordered group messages and configuration changes.
 
-Groups are private to each node: the executives multicast to one another, and each hands a message to those
-of its programs that have joined one of its groups.  So joining and leaving need no messages, and there is
-nothing to synchronise.
+Group membership is local to each node. Messages go to all nodes, and each delivers them to its clients in the
+addressed groups. Joining and leaving therefore need no messages, and there is no state to synchronise.
 """
 
 from __future__ import annotations
@@ -40,19 +39,19 @@ from aisexec_ipc.layouts.evs import (
 
 
 class EvsClient:
-    """A program and its groups, in the order in which it joined them."""
+    """An EVS client and its groups, in the order in which it joined them."""
 
     def __init__(self, client: Client) -> None:
         self.client = client
         self.groups: dict[bytes, None] = {}
 
     def may_send(self) -> bool:
-        """To all of them at once."""
+        """Return True if the client is in at least one group, and in no more than one message can address."""
         return 0 < len(self.groups) <= GROUPS_PER_MESSAGE_MAX
 
 
 class Evs(Service):
-    """The engine of one node."""
+    """The extended virtual synchrony service on one node."""
 
     id: ClassVar[int] = SERVICE
     name: ClassVar[str] = "aisexec extended virtual synchrony service"
@@ -63,22 +62,20 @@ class Evs(Service):
         super().__init__(context)
         self._clients: dict[int, EvsClient] = {}
         self._groups: dict[bytes, dict[int, None]] = {}
-        """Clients by group."""
+        """The ids of the clients in each group."""
         self._joined = 0
-        """Groups of all clients, counted for each."""
+        """The total number of group memberships of all clients."""
         self._routes: dict[bytes, tuple[int, ...]] = {}
-        """Receivers by the groups of a message."""
+        """A cache of the receivers for each combination of addressed groups."""
         self._last = Confchg(0, 0, False, (), (), ())
-        """The configuration that was delivered last."""
+        """The most recently delivered configuration."""
 
     def counters(self) -> Mapping[str, int]:
-        """Statistics by name."""
         return {"groups": len(self._groups), "joined": self._joined}
 
     # ------------------------------------------------------------- clients
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
         handlers = {
             EvsRequest.JOIN: self._join,
             EvsRequest.LEAVE: self._leave,
@@ -93,19 +90,19 @@ class Evs(Service):
         return request_table(served, CALLS)
 
     def connected(self, client: Client) -> None:
-        """The first thing that a program hears is the present configuration."""
+        """Register a client and send it the current configuration as its first event."""
         self._clients[client.id] = EvsClient(client)
         self.context.event(client.id, pack_confchg(self._last))
 
     def disconnected(self, client: Client) -> None:
-        """A program has gone, and its groups with it."""
+        """Forget a client and remove it from its groups."""
         self.heads.pop(client.id, None)
         evs = self._clients.pop(client.id)
         for group in evs.groups:
             self._remove(group, client.id)
 
     def _join(self, evs: EvsClient, message: bytes) -> None:
-        """All of the groups or none; those joined already do not count."""
+        """Join all the requested groups or none. Groups already joined do not count towards the limits."""
         count = EVS_GROUPS_REQUEST.unpack(message).group_count
         wanted = dict.fromkeys(unpack_groups(message, EVS_GROUPS_REQUEST.size, count))
         new = [group for group in wanted if group not in evs.groups]
@@ -122,7 +119,7 @@ class Evs(Service):
         self._changed(evs, EvsRequest.JOIN, error)
 
     def _leave(self, evs: EvsClient, message: bytes) -> None:
-        """All of the groups or none."""
+        """Leave all the requested groups, or none if the client is not in one of them."""
         count = EVS_GROUPS_REQUEST.unpack(message).group_count
         unwanted = dict.fromkeys(unpack_groups(message, EVS_GROUPS_REQUEST.size, count))
         error = CsError.OK if unwanted.keys() <= evs.groups.keys() else CsError.NOT_EXIST
@@ -155,11 +152,12 @@ class Evs(Service):
     # ------------------------------------------------------------- sending
 
     def _head(self, groups: Collection[bytes], size: int) -> bytes:
-        """size: bytes of the whole message."""
+        """Return the header and group list for a message whose total size is `size` bytes."""
         return EVS_MCAST.pack(EvsMcast(self.header(MCAST, size), len(groups))) + b"".join(groups)
 
     def _mcast_joined(self, evs: EvsClient, message: bytes) -> None:
-        """To nobody when it has joined no group, as ever."""
+        """Multicast to all of the client's groups. The message is dropped if it is in none, or in too many.
+        """
         request = EVS_MCAST_JOINED_REQUEST.unpack(message)
         body = payload(message, EVS_MCAST_JOINED_REQUEST.size, request.message_size)
         if evs.may_send():
@@ -184,7 +182,6 @@ class Evs(Service):
     # ------------------------------------------------------------- delivery
 
     def messages(self) -> Mapping[int, Message]:
-        """By function number."""
         return {MCAST: Message(self._delivered, EVS_MCAST.size)}
 
     def _delivered(self, nodeid: int, message: bytes) -> None:
@@ -200,7 +197,7 @@ class Evs(Service):
             self.context.event_to_all(receivers, pack_deliver(nodeid, size), memoryview(message)[start:])
 
     def receivers(self, keys: bytes) -> tuple[int, ...]:
-        """Our clients in any of the groups, whose keys stand one behind the other; each once."""
+        """Return each local client that is in any of the groups whose names are concatenated in `keys`."""
         found = self._routes.get(keys)
         if found is None:
             groups = unpack_groups(keys, 0, len(keys) // GROUP_SIZE)
@@ -212,7 +209,7 @@ class Evs(Service):
         return found
 
     def configuration(self, change: Configuration) -> None:
-        """To all programs, whatever groups they are in."""
+        """Send a configuration change to all clients, whatever their groups."""
         ring = change.ring_id
         self._last = Confchg(
             ring.rep, ring.seq, change.transitional, change.members, change.left, change.joined

@@ -1,4 +1,4 @@
-"""What the extended virtual synchrony services of different nodes say to each other."""
+"""The message that the extended virtual synchrony services of different nodes exchange."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ MCAST: Final = 0
 
 
 class EvsMcast(NamedTuple):
-    """Followed by the groups, and by the message up to the end."""
+    """The header of an EVS multicast, followed by the group names and then the payload."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     group_count: U32

@@ -7,13 +7,13 @@ from aisexec.services.lck.requests import Requests
 from aisexec.services.lck.table import Table
 
 class RelockRequests:
-    """Handlers of LckRequest.LOCK and UNLOCK for a program that takes the same lock again and again."""
+    """Compiled LOCK and UNLOCK handlers for a client that repeatedly takes the same lock; see `relocks`."""
 
     def __init__(
         self, context: Context, requests: Requests, table: Table, outbox: Outbox, relocks: Relocks
     ) -> None: ...
-    def lock(self, others: Callable[[Client, bytes], None], client: Client, message: bytes) -> None:
-        """others: gets all other requests, with nothing done."""
+    def lock(self, fallback: Callable[[Client, bytes], None], client: Client, message: bytes) -> None:
+        """Grant the lock that the client has just released, or else pass the request to `fallback`."""
 
-    def unlock(self, others: Callable[[Client, bytes], None], client: Client, message: bytes) -> None:
-        """The same."""
+    def unlock(self, fallback: Callable[[Client, bytes], None], client: Client, message: bytes) -> None:
+        """Release a lock with a multicast that can be cancelled, or else pass the request to `fallback`."""

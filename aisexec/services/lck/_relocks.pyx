@@ -1,10 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""The same lock again and again (see _relocks.pyi)."""
+"""Compiled fast path for releasing a lock and taking it again (see _relocks.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_GET_SIZE
 from libc.stdint cimport int32_t, int64_t, uint16_t, uint32_t, uint64_t
 
-from aisexec.services.lck.messages import SERVICE, Function
+from aisexec.services.lck.codec import Function
+from aisexec.services.lck.messages import SERVICE
 from aisexec.services.lck.relocks import Unlocked
 from aisexec.services.messages import exec_id
 from aisexec_ipc.errors import CsError
@@ -38,7 +39,7 @@ cdef packed struct LockResponse:  # aisexec_ipc.layouts.lck.LCK_LOCK_RESPONSE
     uint32_t status
     uint32_t pad
 
-cdef packed struct Op:  # aisexec.services.lck.messages.LCK_OP
+cdef packed struct Op:  # aisexec.services.lck.codec.LCK_OP
     int64_t id
     int64_t size
     int64_t time
@@ -72,19 +73,19 @@ cdef class RelockRequests:
         self.outbox = outbox
         self.relocks = relocks
 
-    def lock(self, others, client, message):
+    def lock(self, fallback, client, message):
         if not self.lock_again(client[0], message):
-            others(client, message)
+            fallback(client, message)
 
-    def unlock(self, others, client, message):
-        if not self.give_back(client[0], message):
-            others(client, message)
+    def unlock(self, fallback, client, message):
+        if not self.release(client[0], message):
+            fallback(client, message)
 
     cdef bint lock_again(self, client, message) except -1:
         cdef const LockRequest *request
         cdef LockResponse response
         cdef object last = self.relocks.last
-        cdef object program, opened, lock, owner, number
+        cdef object session, opened, lock, owner, number
         if last is None or not PyBytes_CheckExact(message) or PyBytes_GET_SIZE(message) != sizeof(LockRequest):
             return False
         request = <const LockRequest *>PyBytes_AS_STRING(message)
@@ -95,16 +96,16 @@ cdef class RelockRequests:
             return False
         if request.timeout <= 0 and not request.flags & NO_QUEUE:
             return False
-        program = self.requests.programs.get(client)
-        opened = None if program is None else program.opens.get(request.resource)
-        if opened is None or (<tuple>opened)[1] != (<tuple>lock.opened)[1] or request.lock in program.locks:
+        session = self.requests.sessions.get(client)
+        opened = None if session is None else session.opens.get(request.resource)
+        if opened is None or (<tuple>opened)[1] != (<tuple>lock.opened)[1] or request.lock in session.locks:
             return False
-        if not self.relocks.is_free(last):
+        if not self.relocks.try_retake(last):
             return False
         self.relocks.last = None
         number = (<tuple>last)[1] + 1
-        program.locks[request.lock] = (<tuple>lock.key)[1]
-        self.requests.has((<tuple>lock.key)[1], program, request.lock, number)
+        session.locks[request.lock] = (<tuple>lock.key)[1]
+        self.requests.add_holder((<tuple>lock.key)[1], session, request.lock, number)
         response.id = LOCK
         response.size = sizeof(LockResponse)
         response.error = OK
@@ -115,17 +116,17 @@ cdef class RelockRequests:
         self.context.respond(client, (<char *>&response)[:sizeof(LockResponse)])
         return True
 
-    cdef bint give_back(self, client, message) except -1:
-        # As Requests._unlock.
+    cdef bint release(self, client, message) except -1:
+        # Must have the same effect as Requests._unlock.
         cdef const UnlockRequest *request
         cdef Op op
-        cdef object program, serial, holder, lock
-        cdef bytes order
+        cdef object session, serial, holder, lock
+        cdef bytes encoded
         if not PyBytes_CheckExact(message) or PyBytes_GET_SIZE(message) != sizeof(UnlockRequest):
             return False
         request = <const UnlockRequest *>PyBytes_AS_STRING(message)
-        program = self.requests.programs.get(client)
-        serial = None if program is None else program.locks.get(request.lock)
+        session = self.requests.sessions.get(client)
+        serial = None if session is None else session.locks.get(request.lock)
         if serial is None or not self.outbox.idle:
             return False
         holder = self.requests.holders.get(serial)
@@ -138,11 +139,11 @@ cdef class RelockRequests:
         op.serial = serial
         op.detail = op.nodeid = op.name_size = 0
         op.pad = [0, 0, 0]
-        order = (<char *>&op)[:sizeof(Op)]
-        if not self.context.multicast_tentatively((order,)):
+        encoded = (<char *>&op)[:sizeof(Op)]
+        if not self.context.multicast_tentatively((encoded,)):
             return False
-        del program.locks[request.lock]
-        self.requests.forget(serial)
-        self.relocks.last = Unlocked(lock, (<tuple>holder)[2], order)
+        del session.locks[request.lock]
+        self.requests.drop_holder(serial)
+        self.relocks.last = Unlocked(lock, (<tuple>holder)[2], encoded)
         self.context.respond(client, UNLOCKED)
         return True

@@ -1,19 +1,21 @@
-"""The lock service: one at a time in the whole cluster (SA Forum B.03.01).
+"""The distributed lock service (SA Forum LCK B.03.01).
 
-All nodes have the same table of locks, which operations in the total order change.  What is promised when
-nodes are lost, part and meet: docs/operating/locks.md.  Who does what:
+Every node keeps the same lock table and changes it only by totally ordered messages. The protocol is in
+docs/protocol/services.md, and the guarantees are in docs/operating/locks.md. The modules:
 
-    requests, outbox    what programs ask for, on its way to all nodes
-    relocks             who wants the lock again that he has just given back
-    leaving             what becomes of locks when their node is stopped
-    table               who gets a lock
-    merge               what all come to when nodes meet
-    contested           what may be in use although the table says that it is free
+    requests, sessions  client calls, and the state of each connection
+    admin               listing locks and releasing them by force
+    messages, codec     message types and their wire encodings
+    outbox              sending those messages
+    table               the replicated table, and the rules for granting
+    merge               the table that results when partitions merge
+    quarantine          grants held back because a lost node may hold the lock
+    relocks             the fast path for taking a lock that was just released
+    leaving             handing locks over at a clean shutdown
+    numbers             keeping fencing tokens monotonic across outages
 
-and beside them in aisexec.services:
-
-    lease, lost_nodes   how long locks of nodes stay that are lost
-    exchange            what nodes tell each other when they meet
+Leases, lost nodes and the state exchange are shared with other services: see `lease`, `lost_nodes` and
+`exchange` in aisexec.services.
 """
 
 from __future__ import annotations
@@ -25,25 +27,19 @@ from typing import ClassVar
 
 from aisexec.services.base import Client, Context, Message, Request, Service
 from aisexec.services.exchange import STATE_HEAD, Exchange, Origin, State
+from aisexec.services.lck import codec
 from aisexec.services.lck._relocks import RelockRequests
-from aisexec.services.lck.contested import Contested
-from aisexec.services.lck.leaving import Leaving
+from aisexec.services.lck.codec import LCK_OP, Function, pack_entry, unpack_entries
+from aisexec.services.lck.leaving import Leaving, Phase
 from aisexec.services.lck.limits import LCK_OPENS_MAX, read_limits
 from aisexec.services.lck.merge import merge
-from aisexec.services.lck.messages import (
-    LCK_OP,
-    SERVICE,
-    Entry,
-    Function,
-    lock_in,
-    name_in,
-    pack_entry,
-    unpack_entries,
-)
+from aisexec.services.lck.messages import SERVICE, Close, Entry, ExpireNode, Leave, RenewLease, SetClaim
 from aisexec.services.lck.numbers import Numbers
 from aisexec.services.lck.outbox import Outbox
+from aisexec.services.lck.quarantine import Quarantine
 from aisexec.services.lck.relocks import Relocks
-from aisexec.services.lck.requests import Program, Requests, Telling
+from aisexec.services.lck.requests import GrantPolicy, Requests
+from aisexec.services.lck.sessions import Session
 from aisexec.services.lck.table import Lock, Table
 from aisexec.services.lease import Lease
 from aisexec.services.lost_nodes import Claim, LostNodes
@@ -53,11 +49,11 @@ from aisexec.services.precedence import with_newest
 from aisexec.services.serials import MICROSECOND, Key
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.lck import SERVICE_NAME, LckFlag, LckOpenFlag, LckRequest
+from aisexec_ipc.layouts.lck import SERVICE_NAME, LckFlag, LckRequest
 
 
 class Lck(Service):
-    """The engine of one node."""
+    """The lock service on one node: applies delivered messages to the table and notifies local clients."""
 
     id: ClassVar[int] = SERVICE
     name: ClassVar[str] = "aisexec lock service B.03.01"
@@ -72,46 +68,48 @@ class Lck(Service):
         self.table.number = self._numbers.reserved
         self._outbox = Outbox(context)
         limits = read_limits(context.map)
-        self._contested = Contested(self.table)
-        telling = Telling(
-            self._may_have,
-            lambda lock: self._contested.bars(lock, context.now),
-            self._compare,
+        self._quarantine = Quarantine(self.table)
+        policy = GrantPolicy(
+            self._can_rely_on_grants,
+            lambda lock: self._quarantine.withholds(lock, context.now),
+            self._reconcile,
             lambda: self._lease.seconds if self._may_be_replaced else None,
         )
-        self._requests = Requests(context, self.table, self._outbox, limits, telling)
+        self._requests = Requests(context, self.table, self._outbox, limits, policy)
         self._lease = Lease(
             context,
-            lambda: self._requests.hold_any,
-            lambda number: self._outbox.order(Function.RENEW, serial=number),
-            self._lease_over,
+            lambda: self._requests.has_holders,
+            lambda number: self._outbox.send(RenewLease(context.wall_time, number)),
+            self._on_lease_expired,
         )
-        self._relocks = Relocks(context, self.table, self._may_have)
-        self._lost = LostNodes(context, self._abandon, self.quorum_changed)
+        self._relocks = Relocks(context, self.table, self._can_rely_on_grants)
+        self._lost = LostNodes(context, self._send_expire_node, self.quorum_changed)
         self._leaving: Leaving | None = None
-        self._settled = False
-        """Nodes are in step, and the ring has not broken since."""
+        self._synchronised = False
+        """True from the end of synchronisation to the next configuration change.
+
+        Invariant: the table grants nothing while this is False.
+        """
         self._ring_seq = 0
         self._quorate_ring = 0
-        """Number of the newest ring known here in which locks were granted: see NewestQuorum."""
+        """Epoch of the newest ring known to have granted locks with quorum; see NewestQuorum."""
         self._staying: frozenset[int] = frozenset()
-        """Nodes that have come along since locks were last in step."""
-        self._unsure = 0
-        """Requests that a node of the last ring may have granted, and have given numbers, unknown to us."""
+        """Nodes that have stayed with us since the lock service was last synchronised."""
+        self._unseen_grants = 0
+        """Count of requests that a node of the previous ring may have granted without our knowledge."""
         self._origin = Origin(0, context.nodeid)
         self._exchange = self._new_exchange(self._origin)
 
     def _new_exchange(self, origin: Origin) -> Exchange[Entry]:
-        state = State(self._ring_seq, self._quorate_ring, self.table.number_behind(self._unsure), origin)
+        state = State(self._ring_seq, self._quorate_ring, self.table.token_bound(self._unseen_grants), origin)
         ident = exec_id(SERVICE, Function.STATE)
         return Exchange(self.context.nodeid, ident, state, self._packed, unpack_entries)
 
-    def _may_have(self) -> bool:
-        """Can programs here rely on locks that they get now?"""
+    def _can_rely_on_grants(self) -> bool:
+        """Return True if local clients could rely on a lock that is granted now."""
         return self._leaving is None and (self._lease.seconds > 0 or not self._may_be_replaced)
 
     def counters(self) -> Mapping[str, int]:
-        """Statistics by name."""
         table, requests = self.table, self._requests
         return {
             "resources": len(table.resources),
@@ -124,22 +122,22 @@ class Lck(Service):
         }
 
     @property
-    def programs(self) -> Iterable[Program]:
-        """Those of this node."""
-        return self._requests.programs.values()
+    def sessions(self) -> Iterable[Session]:
+        """The sessions of this node's clients."""
+        return self._requests.sessions.values()
 
     @property
     def relied_on(self) -> frozenset[Key]:
-        """Locks that programs of this node have."""
+        """The keys of the locks that local clients believe they hold."""
         return frozenset(Key(self.context.nodeid, serial) for serial in self._requests.holders)
 
     def start(self) -> None:
-        """The configuration is in the map."""
+        """Read the limits and reserve the first fencing tokens."""
         self._requests.limits = read_limits(self.context.map)
         self._reserve_numbers(self.context.wall_time // MICROSECOND)
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """Other limits."""
+        """Apply new limits and re-evaluate the claim after a reload."""
         self._lost.reconfigured(old, new)
         self._requests.limits = read_limits(self.context.map)
         self.quorum_changed()
@@ -147,137 +145,132 @@ class Lck(Service):
     # ------------------------------------------------------------- clients
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
+        """Return the client request handlers, with the relock fast path in front of LOCK and UNLOCK."""
         table = dict(self._requests.handlers())
-        short = RelockRequests(self.context, self._requests, self.table, self._outbox, self._relocks)
-        for number, handler in ((LckRequest.LOCK, short.lock), (LckRequest.UNLOCK, short.unlock)):
+        fast_path = RelockRequests(self.context, self._requests, self.table, self._outbox, self._relocks)
+        for number, handler in ((LckRequest.LOCK, fast_path.lock), (LckRequest.UNLOCK, fast_path.unlock)):
             table[number] = table[number]._replace(handler=partial(handler, table[number].handler))
         return table
 
     def connected(self, client: Client) -> None:
-        """A program has connected."""
         self._requests.connected(client)
 
     def disconnected(self, client: Client) -> None:
-        """A program has gone."""
         self._requests.disconnected(client)
 
     # ------------------------------------------------------------- executive messages
 
     def messages(self) -> Mapping[int, Message]:
-        """By function number."""
         handlers = {
-            Function.OPEN: self._open,
-            Function.CLOSE: self._close,
-            Function.REQUEST: self._request,
-            Function.UNLOCK: self._unlock,
-            Function.HURRY: self._hurry,
-            Function.FREE: self._free,
-            Function.ABANDON: self._abandoned,
-            Function.LEAVE: self._leave,
-            Function.GO: self._go,
-            Function.RENEW: self._renewed,
-            Function.PURGE: self._purge,
-            Function.JUDGE: self._judge,
+            Function.OPEN: self._on_open,
+            Function.CLOSE: self._on_close,
+            Function.REQUEST: self._on_request,
+            Function.UNLOCK: self._on_unlock,
+            Function.ESCALATE: self._on_escalate,
+            Function.FORCE_RELEASE: self._on_force_release,
+            Function.EXPIRE_NODE: self._on_expire_node,
+            Function.LEAVE: self._on_leave,
+            Function.SET_CLAIM: self._on_set_claim,
+            Function.RENEW_LEASE: self._on_renew_lease,
+            Function.PURGE: self._on_purge,
+            Function.CHECK_DEADLOCK: self._on_check_deadlock,
         }
         table = {int(number): Message(handler, LCK_OP.size) for number, handler in handlers.items()}
-        table[Function.STATE] = Message(self._state, STATE_HEAD.size)
+        table[Function.STATE] = Message(self._on_state, STATE_HEAD.size)
         return table
 
-    def _open(self, nodeid: int, message: bytes) -> None:
-        op = LCK_OP.unpack(message)
+    def _on_open(self, nodeid: int, data: bytes) -> None:
+        message = codec.decode_open(data)
         error = CsError.OK
         if self.table.opens >= LCK_OPENS_MAX:
             error = CsError.NO_RESOURCES
-        elif not self.table.open(
-            name_in(message, op), Key(nodeid, op.serial), create=bool(op.detail & LckOpenFlag.CREATE)
-        ):
+        elif not self.table.open(message.name, Key(nodeid, message.serial), create=message.create):
             error = CsError.NOT_EXIST
         if nodeid == self.context.nodeid:
-            self._requests.opened(op.serial, error)
+            self._requests.on_opened(message.serial, error)
 
-    def _close(self, nodeid: int, message: bytes) -> None:
-        op = LCK_OP.unpack(message)
-        self.table.close(name_in(message, op), Key(nodeid, op.serial), op.time)
-        self._tell()
+    def _on_close(self, nodeid: int, data: bytes) -> None:
+        message = codec.decode_close(data)
+        self.table.close(message.name, Key(nodeid, message.serial), message.time)
+        self._notify_clients()
 
-    def _request(self, nodeid: int, message: bytes) -> None:
-        op = LCK_OP.unpack(message)
-        name, lock = name_in(message, op), lock_in(message, op, nodeid)
-        self.table.request(name, lock)
-        if not self._settled:
-            self._unsure += 1
-            self._contested.asked(name, lock)
-        self._tell()
+    def _on_request(self, nodeid: int, data: bytes) -> None:
+        message = codec.decode_request(data)
+        lock = message.to_lock(nodeid)
+        self.table.request(message.name, lock)
+        if not self._synchronised:
+            assert not self.table.is_granting
+            self._unseen_grants += 1
+            self._quarantine.on_request(message.name, lock)
+        self._notify_clients()
 
-    def _unlock(self, nodeid: int, message: bytes) -> None:
-        op = LCK_OP.unpack(message)
-        self.table.unlock(Key(nodeid, op.serial), op.time)
-        self._tell()
+    def _on_unlock(self, nodeid: int, data: bytes) -> None:
+        message = codec.decode_unlock(data)
+        self.table.unlock(Key(nodeid, message.serial), message.time)
+        self._notify_clients()
 
-    def _hurry(self, nodeid: int, message: bytes) -> None:
-        op = LCK_OP.unpack(message)
-        self.table.hurry(Key(nodeid, op.serial), op.time)
-        self._tell()
+    def _on_escalate(self, nodeid: int, data: bytes) -> None:
+        message = codec.decode_escalate(data)
+        self.table.escalate(Key(nodeid, message.serial), message.time)
+        self._notify_clients()
 
-    def _free(self, nodeid: int, message: bytes) -> None:
-        op = LCK_OP.unpack(message)
-        name = name_in(message, op)
-        self.table.free(name, op.nodeid, op.detail, op.time)
+    def _on_check_deadlock(self, nodeid: int, data: bytes) -> None:
+        message = codec.decode_check_deadlock(data)
+        self.table.check_deadlock(Key(nodeid, message.serial), message.time)
+        self._notify_clients()
+
+    def _on_purge(self, nodeid: int, data: bytes) -> None:
+        message = codec.decode_purge(data)
+        self.table.purge(message.name, message.time)
+        self._notify_clients()
+
+    def _on_force_release(self, nodeid: int, data: bytes) -> None:
+        message = codec.decode_force_release(data)
+        self.table.force_release(message.name, message.holder_nodeid, message.holder_pid, message.time)
         self.context.log(
             LOG_NOTICE,
-            f"Lock {name.decode('utf-8', 'backslashreplace')!r} was taken from process {op.detail} of node"
-            f" {op.nodeid}, as ordered on node {nodeid}",
+            f"Released lock {message.name.decode('utf-8', 'backslashreplace')!r} of process"
+            f" {message.holder_pid} on node {message.holder_nodeid} by force, as requested on node {nodeid}",
         )
-        self._tell()
+        self._notify_clients()
 
-    def _purge(self, nodeid: int, message: bytes) -> None:
-        op = LCK_OP.unpack(message)
-        self.table.purge(name_in(message, op), op.time)
-        self._tell()
-
-    def _judge(self, nodeid: int, message: bytes) -> None:
-        op = LCK_OP.unpack(message)
-        self.table.judge(Key(nodeid, op.serial), op.time)
-        self._tell()
-
-    def _leave(self, nodeid: int, message: bytes) -> None:
+    def _on_leave(self, nodeid: int, data: bytes) -> None:
         self._lost.left(nodeid)
-        self.table.leave(nodeid, LCK_OP.unpack(message).time)
+        self.table.leave(nodeid, codec.decode_leave(data).time)
         if self._leaving is not None and nodeid == self.context.nodeid:
-            self._leaving.heard = True
-        self._tell()
+            self._leaving.phase = Phase.LEFT
+        self._notify_clients()
 
-    def _tell(self) -> None:
-        """Programs of this node."""
+    def _notify_clients(self) -> None:
+        """Notify local clients of the table's new outcomes, and keep the lease and token reserve current."""
         here = self.context.nodeid
-        for lock, end in self.table.take_outcomes():
+        for lock, result in self.table.take_outcomes():
             if lock.key.nodeid == here:
-                self._requests.settled(lock, end)
-        wanted, self.table.wanted = self.table.wanted, []
-        for held, by in wanted:
+                self._requests.on_outcome(lock, result)
+        blocking, self.table.blocking = self.table.blocking, []
+        for held, by in blocking:
             if held.key.nodeid == here:
-                self._requests.waited_for(held, by)
-        if self._requests.hold_any:
+                self._requests.notify_blocking(held, by)
+        if self._requests.has_holders:
             self._lease.watch()
         if self.table.locks:
             self._reserve_numbers(self.table.number)
 
-    def _compare(self) -> None:
-        """What programs here were told, with the table."""
-        self._requests.compare()
-        self._tell()
+    def _reconcile(self) -> None:
+        """Bring local clients' view of their locks into line with the table."""
+        self._requests.reconcile()
+        self._notify_clients()
 
     def _reserve_numbers(self, number: int) -> None:
-        if problem := self._numbers.see_to(number):
-            text = "Numbers of locks may be smaller after an outage of all nodes if their clocks are set back"
+        if problem := self._numbers.reserve(number):
+            text = "Cannot reserve fencing tokens, so they may repeat after an outage with clocks set back"
             self.context.log(LOG_WARNING, f"{text}: {problem}")
 
-    # ------------------------------------------------------------- quorum, and nodes that are lost
+    # ------------------------------------------------------------- quorum and lost nodes
 
     @property
-    def _speaks(self) -> bool:
-        """This node says when locks are granted."""
+    def _is_coordinator(self) -> bool:
+        """True on the member with the lowest node id, which announces claims and expires lost nodes."""
         return self.context.nodeid == min(self.table.present, default=0)
 
     @property
@@ -285,107 +278,114 @@ class Lck(Service):
         return self.context.map.text("lck.two_node_takeover") == "yes"
 
     def _claim(self) -> Claim:
-        """Could programs elsewhere get the same locks, or have some of which nobody knows here?"""
+        """Return which locks this partition may grant."""
         return self._lost.claim(takes_over=self._takes_over)
 
     @property
     def _may_be_replaced(self) -> bool:
         return self._lost.may_be_replaced(takes_over=self._takes_over)
 
-    def _lease_over(self) -> None:
-        """A node that has stood still keeps what nobody else may have taken."""
+    def _on_lease_expired(self) -> None:
+        """Tell local holders that their locks are lost, unless no other node can take them over."""
         if self._may_be_replaced:
-            self._requests.tell_all_lost()
+            self._requests.notify_all_lost()
 
     def quorum_changed(self) -> None:
-        """It counts for all nodes from the same place in the total order on."""
-        if self._settled and self._speaks:
+        """On the coordinator, multicast the current claim, so that all members apply it at the same point."""
+        if self._synchronised and self._is_coordinator:
             ahead = self.context.newest_quorum.ahead(self._ring_seq) if self.context.quorate else 0
-            self._outbox.order(Function.GO, serial=self._ring_seq, detail=self._claim(), nodeid=ahead)
+            self._outbox.send(SetClaim(self.context.wall_time, self._ring_seq, self._claim(), ahead))
 
-    def _go(self, nodeid: int, message: bytes) -> None:
-        op = LCK_OP.unpack(message)
-        if not self._settled or op.serial != self._ring_seq or nodeid != min(self.table.present, default=0):
+    def _on_set_claim(self, nodeid: int, data: bytes) -> None:
+        message, table = codec.decode_set_claim(data), self.table
+        is_current = self._synchronised and message.ring_seq == self._ring_seq
+        if not is_current or nodeid != min(table.present, default=0):
             return
-        table, allowed, own = self.table, bool(op.detail), op.detail == Claim.OWN
-        if op.nodeid:
-            self.context.newest_quorum.heard(self._ring_seq, op.nodeid)
+        allowed, own = message.claim is not Claim.NOTHING, message.claim is Claim.OWN
+        if message.epoch_offset:
+            self.context.newest_quorum.heard(self._ring_seq, message.epoch_offset)
         if allowed and not own and self._lost.provided:
             self._quorate_ring = self.context.newest_quorum.of(self._ring_seq)
-        granted_all = table.grants and table.own is None
+        granted_all = table.grants_everything
         self._lease.valid = allowed
-        table.grant(op.time, allowed=allowed, own=own)
+        table.set_granting(message.time, allowed=allowed, own=own)
         if own:
-            self._tell_of_partner()
+            self._log_lost_peer()
         elif allowed and not granted_all:
             self._begin_leases()
-        self._tell()
+        self._notify_clients()
 
-    def _renewed(self, nodeid: int, message: bytes) -> None:
+    def _on_renew_lease(self, nodeid: int, data: bytes) -> None:
         if nodeid == self.context.nodeid:
-            self._lease.renewed(LCK_OP.unpack(message).serial)
+            self._lease.renewed(codec.decode_renew_lease(data).sent_at)
 
     def _begin_leases(self) -> None:
-        """What lost nodes had is theirs for a while yet."""
+        """Start waiting for the leases of lost nodes to expire. A fenced node is expired at once."""
         for nodeid, seconds in self._lost.begin_leases().items():
-            self._tell_of_lost(nodeid, f"others get them in {seconds:.1f} s")
+            self._log_lost(nodeid, f"they will be released in {seconds:.1f} s")
             if nodeid in self._lost.gone:
-                self._abandon(nodeid)
+                self._send_expire_node(nodeid)
 
-    def _tell_of_partner(self) -> None:
+    def _log_lost_peer(self) -> None:
         for nodeid in self._lost.since:
-            self._tell_of_lost(nodeid, f"it keeps them until it is back, or `aisexec-amf gone {nodeid}`")
+            self._log_lost(nodeid, f"kept until it rejoins or you run `aisexec-amf gone {nodeid}`")
 
-    def _tell_of_lost(self, nodeid: int, what: str) -> None:
+    def _log_lost(self, nodeid: int, what: str) -> None:
         held = sum(lock.key.nodeid == nodeid for _, lock in self.table if lock.number)
         if held:
-            self.context.log(LOG_NOTICE, f"Node {nodeid} was lost with {held} locks: {what}")
+            self.context.log(LOG_NOTICE, f"Node {nodeid} was lost while holding {held} locks: {what}")
 
-    def _abandon(self, nodeid: int) -> None:
-        if self._settled and self.table.grants and self.table.own is None and self._speaks:
-            self._outbox.order(Function.ABANDON, serial=self._ring_seq, nodeid=nodeid)
+    def _send_expire_node(self, nodeid: int) -> None:
+        if self._synchronised and self.table.grants_everything and self._is_coordinator:
+            self._outbox.send(ExpireNode(self.context.wall_time, self._ring_seq, nodeid))
 
-    def _abandoned(self, nodeid: int, message: bytes) -> None:
-        op = LCK_OP.unpack(message)
-        if op.serial == self._ring_seq and op.nodeid not in self.table.present:
-            self._lost.given_up(op.nodeid)
-            self.table.leave(op.nodeid, op.time)
-            self._contested.abandoned()
-            self._tell()
+    def _on_expire_node(self, nodeid: int, data: bytes) -> None:
+        message = codec.decode_expire_node(data)
+        if message.ring_seq == self._ring_seq and message.lost_nodeid not in self.table.present:
+            self._lost.given_up(message.lost_nodeid)
+            self.table.leave(message.lost_nodeid, message.time)
+            self._quarantine.on_node_expired()
+            self._notify_clients()
 
     def node_off(self, nodeid: int) -> None:
-        """Others get its locks, and a partner need not be waited for."""
+        """Release the locks of a node that is known to be down, without waiting for its lease."""
         self._lost.off(nodeid)
-        if self._settled and self.context.quorate and nodeid not in self.table.present:
-            self._outbox.order(Function.ABANDON, serial=self._ring_seq, nodeid=nodeid)
+        if self._synchronised and self.context.quorate and nodeid not in self.table.present:
+            self._outbox.send(ExpireNode(self.context.wall_time, self._ring_seq, nodeid))
         self.quorum_changed()
 
     def leaving(self) -> bool:
-        """Others get our locks when our programs have stopped; a partner need not ask itself about us."""
+        """Start handing over this node's locks; return True if a Leave message will be sent.
+
+        With `two_node` it is always sent, because it proves to the peer that this node holds nothing.
+        """
         here = self.context.nodeid
         known = any(key.nodeid == here for one in self.table.resources.values() for key in one.opens)
-        self._leaving = Leaving(self.context, self._requests, lambda: self._outbox.order(Function.LEAVE))
+        self._leaving = Leaving(self.context, self._requests, self._send_leave)
         if known or self._lost.two_node:
             self._leaving.begin()
             return True
         return False
 
+    def _send_leave(self) -> None:
+        self._outbox.send(Leave(self.context.wall_time))
+
     @property
     def is_stopping_processes(self) -> bool:
-        """Some still have locks, or others do not know yet that none has."""
-        return self._leaving is not None and self._leaving.goes_on(settled=self._settled)
+        """True until local clients have released their locks and the Leave message is delivered."""
+        return self._leaving is not None and self._leaving.delays_shutdown(synchronised=self._synchronised)
 
     # ------------------------------------------------------------- synchronisation
 
     def configuration(self, change: Configuration) -> None:
-        """From the transitional one on members may get different messages: nobody gets a lock by them."""
-        if self._settled:
-            self._unsure += self.table.waiting
-        self.table.grants = self._settled = self._lease.valid = False
+        """Stop granting: from the transitional configuration on, members may deliver different messages."""
+        if self._synchronised:
+            self._unseen_grants += self.table.waiting
+        self.table.is_granting = self._synchronised = self._lease.valid = False
         self._lost.configuration(change)
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """Nothing changes until the nodes have agreed."""
+        """Hold back outgoing messages and start a new state exchange."""
         self._outbox.closed = True
         self._ring_seq = ring_id.seq
         here = self.context.nodeid
@@ -394,7 +394,7 @@ class Lck(Service):
         self._exchange = self._new_exchange(Origin(self._origin.ring_seq, lowest))
 
     def sync_process(self) -> bool:
-        """Say what we know."""
+        """Send the next part of our state; return True when all of it is sent."""
         return self._exchange.speak(self.context.members_with(SERVICE), self.context.multicast)
 
     def _packed(self) -> Iterator[bytes]:
@@ -406,37 +406,38 @@ class Lck(Service):
                 if not locks:
                     yield Entry(resource.name, opened)
             for lock in (*resource.held.values(), *resource.waiting.values()):
-                yield Entry(resource.name, lock.opened, self._as_it_is_left(lock))
-        yield from self._contested.unlisted(self._staying)
+                yield Entry(resource.name, lock.opened, self._for_exchange(lock))
+        yield from self._quarantine.extra_entries(self._staying)
 
-    def _as_it_is_left(self, lock: Lock) -> Lock:
-        """A merge takes what programs have left behind from the part that had quorum last.
+    def _for_exchange(self, lock: Lock) -> Lock:
+        """Return `lock` with the orphan flag that the state exchange must carry.
 
-        So that part tells what nodes had that were started anew; another part tells what its own programs
-        have left as if they still had it, and closes it afterwards.
+        A merge takes orphan locks only from the partition that had quorum last. That partition therefore
+        marks the ORPHAN locks of restarted nodes as orphaned. Any other partition reports its own orphans as
+        still held, and closes them again after the merge.
         """
         if not (lock.number and lock.flags & LckFlag.ORPHAN):
             return lock
-        nodeid, heard, told = lock.key.nodeid, self._exchange.heard, copy(lock)
+        nodeid, states, sent = lock.key.nodeid, self._exchange.heard, copy(lock)
         if nodeid in self._staying:
-            told.orphan &= self._exchange.quorate_ring <= self._quorate_ring
-        elif nodeid in heard:
-            is_new = bool(self._quorate_ring and not heard[nodeid].quorate_ring)
-            told.orphan |= is_new or not self._lost.provided
-        return told
+            sent.orphan &= self._exchange.quorate_ring <= self._quorate_ring
+        elif nodeid in states:
+            is_new = bool(self._quorate_ring and not states[nodeid].quorate_ring)
+            sent.orphan |= is_new or not self._lost.provided
+        return sent
 
     def _close_again(self, left: Iterable[tuple[bytes, Key]]) -> None:
-        """See `_as_it_is_left`."""
+        """Close again the local orphans that `_for_exchange` reported as still held."""
         for name, opened in left:
             resource = self.table.resources.get(name)
             if opened.nodeid == self.context.nodeid and resource is not None and opened in resource.opens:
-                self._outbox.order(Function.CLOSE, name=name, serial=opened.serial)
+                self._outbox.send(Close(self.context.wall_time, name, opened.serial))
 
-    def _state(self, nodeid: int, message: bytes) -> None:
+    def _on_state(self, nodeid: int, message: bytes) -> None:
         self._exchange.hear(nodeid, message)
 
     def sync_activate(self) -> None:
-        """Everybody has heard the same."""
+        """Install the agreed table, merging if the members' states differ, and note which nodes are lost."""
         table = self.table
         known, table.present = table.present, self.context.members_with(SERVICE)
         versions = self._exchange.versions()
@@ -450,29 +451,30 @@ class Lck(Service):
             table.replace(merge(versions, keeps_absent=self._lost.provided, keeps_own=pair))
             self._close_again(left)
             known |= {key.nodeid for resource in table.resources.values() for key in resource.opens}
-            self._contested.merged(versions)
+            self._quarantine.on_merge(versions)
         else:
-            self._contested.lost(known - table.present)
+            self._quarantine.on_nodes_lost(known - table.present)
         if len(table.present) > 1:
-            table.own = None
+            table.restricted_to = None
         table.number, self._quorate_ring = self._exchange.latest, self._exchange.quorate_ring
-        self._unsure = 0
+        self._unseen_grants = 0
         self.context.newest_quorum.known(self._quorate_ring)
         self._origin = Origin(self._ring_seq, 0)
         for nodeid in self._lost.compare(known, table.present, merged=len(versions) > 1):
             table.leave(nodeid, self.context.wall_time)
-            self._contested.abandoned()
+            self._quarantine.on_node_expired()
 
     def synchronised(self) -> None:
-        """Go on; locks are granted from the first message on that says so."""
-        self._settled = True
+        """Resume sending. Granting resumes when the coordinator's SetClaim is delivered."""
+        self._synchronised = True
         self._outbox.closed = False
-        if self._leaving is not None and self._leaving.heard:
-            self._outbox.order(Function.LEAVE)  # who is in the ring again counts as being there
-        self._contested.synchronised(self.context.now)
-        self._compare()
+        if self._leaving is not None and self._leaving.phase is Phase.LEFT:
+            self._send_leave()  # a node that is in the new ring counts as present again
+        self._quarantine.on_synchronised(self.context.now)
+        self._reconcile()
         if self._lost.provided and self.table.locks and not self._claim():
-            self.context.log(LOG_WARNING, "No locks are granted here: nodes that do not answer may have some")
+            text = "Not granting locks: unreachable nodes may still hold some"
+            self.context.log(LOG_WARNING, text)
         self.quorum_changed()
         self._outbox.flush()
 
@@ -480,10 +482,8 @@ class Lck(Service):
 
     @property
     def wants_token(self) -> bool:
-        """Something waits for room in the send queue."""
         return self._outbox.waits_for_room
 
     def token_passed(self) -> None:
-        """There may be room again."""
         if self._outbox.waits_for_room:
             self._outbox.flush()

@@ -1,53 +1,61 @@
-"""What becomes of the locks of a node that is stopped in good order.
+"""Hands over a node's locks when it shuts down cleanly.
 
-Its programs are told that they are lost, and have time to stop, as when the node is cut off.  The node says
-goodbye when they have given them back; from then on others get them.  Until then nobody here gets another.
+Local holders are told that their locks are lost and get time to stop, as if the node were cut off. Once they
+have released them, the node multicasts Leave and other nodes can be granted the locks.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from enum import Enum
 from typing import Final
 
 from aisexec.services.base import Context
 from aisexec.services.lck.requests import Requests
 from aisexec.services.lease_length import STOPPING
 
-LOOK: Final = 0.02
-"""Seconds between two looks at who still has a lock."""
+POLL_INTERVAL: Final = 0.02
+"""Seconds between checks whether local clients still hold locks."""
+
+
+class Phase(Enum):
+    """The progress of the lock handover at shutdown."""
+
+    IDLE = "there is nothing to hand over"
+    DRAINING = "waiting for holders to stop, and then for the delivery of Leave"
+    LEFT = "Leave has been delivered"
 
 
 class Leaving:
-    """Of one node."""
+    """The lock handover of a node that is shutting down."""
 
-    def __init__(self, context: Context, requests: Requests, say_goodbye: Callable[[], None]) -> None:
+    def __init__(self, context: Context, requests: Requests, send_leave: Callable[[], None]) -> None:
         self._context = context
         self._requests = requests
-        self._say_goodbye = say_goodbye
-        self._until = 0.0
-        self._begun = False
-        self.heard = False
-        """Others know that no program here has a lock any more."""
+        self._send_leave = send_leave
+        self._deadline = 0.0
+        self.phase = Phase.IDLE
 
     def begin(self) -> None:
-        """Programs are told."""
-        self._begun = True
-        self._until = self._context.now + STOPPING
+        """Tell local holders to stop, and send Leave once they have."""
+        assert self.phase is Phase.IDLE
+        self.phase = Phase.DRAINING
+        self._deadline = self._context.now + STOPPING
         self._requests.leave()
-        self._look()
+        self._poll()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         if self._must_wait:
-            self._context.call_later(LOOK, self._look)
+            self._context.call_later(POLL_INTERVAL, self._poll)
         else:
-            self._say_goodbye()
+            self._send_leave()
 
     @property
     def _must_wait(self) -> bool:
-        """For who does not listen no longer than others wait for lost nodes, unless somebody ends him."""
-        has_time = self._context.now < self._until or self._context.others_are_stopping_processes
+        """True while holders remain, up to the deadline or as long as another service stops processes."""
+        has_time = self._context.now < self._deadline or self._context.others_are_stopping_processes
         return bool(self._requests.holders) and has_time
 
-    def goes_on(self, *, settled: bool) -> bool:
-        """A ring that is broken does not keep us when our programs have stopped."""
-        return self._begun and not self.heard and (settled or self._must_wait)
+    def delays_shutdown(self, *, synchronised: bool) -> bool:
+        """Return True while the daemon must keep running. A broken ring does not wait to deliver Leave."""
+        return self.phase is Phase.DRAINING and (synchronised or self._must_wait)

@@ -1,7 +1,7 @@
-"""Limits of the lock service that section lck of corosync.conf sets, and their defaults.
+"""Limits of the lock service.
 
-They are those of this node for its own programs.  What the nodes keep together must not depend on them, so
-the limits for that are constants.
+The `lck` section of corosync.conf limits only this node's clients. Limits on the replicated table must be
+equal on all nodes, so they are constants.
 """
 
 from __future__ import annotations
@@ -11,45 +11,45 @@ from typing import Final, NamedTuple
 from aisexec.icmap import Icmap
 
 LCK_OPENS_MAX: Final = 1_048_576
-"""Times that the nodes together have resources open."""
+"""Maximum number of open resource handles in the whole cluster."""
 
 LCK_LOCKS_MAX: Final = 1_048_576
-"""Locks that nodes keep together, held and waited for."""
+"""Maximum number of held and waiting locks in the whole cluster."""
 
 LCK_UNSENT_MAX: Final = 65_536
-"""Operations of this node that wait for room in the send queue ..."""
+"""Number of unsent messages at which clients get TRY_AGAIN."""
 
 LCK_UNSENT_BYTES_MAX: Final = 32 * 1024 * 1024
-"""... and their size, from which on programs are told to wait."""
+"""Total size of unsent messages at which clients get TRY_AGAIN."""
 
 LCK_CALLS_MAX: Final = 1024
-"""Calls of a connection that wait, or whose outcome it has not asked for."""
+"""Maximum number of calls on one connection that are waiting or whose outcome is uncollected."""
 
 LCK_NUMBERS: Final = 1000
-"""Numbers that belong to a lock: so often its node can give it to the same program again, see relocks."""
+"""Number of fencing tokens reserved with each grant, for use by the fast path in `relocks`."""
 
-LCK_CIRCLE_STEPS_MAX: Final = 10_000
-"""Locks that are looked at to find a deadlock; a request in a larger one ends with its time-out."""
+LCK_CYCLE_STEPS_MAX: Final = 10_000
+"""Maximum number of locks visited in deadlock detection. A larger deadlock ends by timeout."""
 
 LCK_LISTED_MAX: Final = 128
-"""Locks in one answer to LIST."""
+"""Maximum number of locks in one response to LIST."""
 
 
 class Limits(NamedTuple):
-    """By the names of their keys."""
+    """The configurable limits. Each field is named after its key in the `lck` section."""
 
     resources: int = 16_384
-    """With a name of their own, from which on programs here open no more."""
+    """Number of resources at which local clients can no longer create new ones."""
     locks: int = 65_536
-    """Held and waited for, from which on programs here get no more."""
+    """Number of held and waiting locks at which local requests are refused."""
     opens: int = 1024
-    """Resources that one connection may have open."""
+    """Maximum number of resources that one connection may have open."""
     fair_ms: int = 1000
-    """How long a request waits until it goes before all that are younger."""
+    """Milliseconds after which a waiting request takes priority over all newer ones."""
     deadlock_ms: int = 500
-    """How long programs have to let go of a lock that is in a circle, if they want to hear of that."""
+    """Milliseconds that notified holders get to release a lock before a deadlock is reported."""
 
 
 def read_limits(map: Icmap) -> Limits:
-    """Those in force, from keys lck.* of the map."""
+    """Return the limits from the `lck.*` keys of the configuration map."""
     return Limits(*(map.number(f"lck.{name}", value) for name, value in Limits()._asdict().items()))

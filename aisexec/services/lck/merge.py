@@ -1,11 +1,11 @@
-"""What becomes of locks when nodes meet: all decide the same, from what each part knows.
+"""Merges the lock tables of partitions. Every node computes the same result from the same inputs.
 
-Each part knows best what its own programs have and want.  A lock that they hold is theirs as long as the
-part that had quorum last (aisexec.services.precedence) has not given it to others: it has waited for that,
-see aisexec.services.lease.  Locks that programs have left behind are nobody's: that part knows them.
+Each partition is authoritative for what its own clients hold and wait for. A client keeps its lock unless the
+partition that had quorum last (see aisexec.services.precedence) has released it, which that partition does
+only after the holder's lease has expired. Orphan locks have no client, so they are taken from that partition.
 
-Where nobody had quorum, or nobody knows of it, locks that exclude each other can meet: then the part with
-more nodes keeps its own, then that with the lowest node.
+Conflicting locks can meet if no partition is known to have had quorum. The partition with more nodes then
+wins, and after that the one with the lowest node id.
 """
 
 from __future__ import annotations
@@ -21,26 +21,26 @@ from aisexec.services.serials import Key
 from aisexec_ipc.layouts.lck import LckMode
 
 
-class Agreed(NamedTuple):
-    """A resource from now on."""
+class MergedResource(NamedTuple):
+    """The state of one resource after a merge."""
 
     name: bytes
     opens: Sequence[Key]
     locks: Sequence[Lock]
 
 
-class _Part(NamedTuple):
+class _Partition(NamedTuple):
     opens: dict[Key, None]
     locks: dict[Key, Lock]
 
 
 def merge(
     tables: Iterable[Version[Entry]], *, keeps_absent: bool, keeps_own: bool = False
-) -> Iterator[Agreed]:
-    """Resource by resource.
+) -> Iterator[MergedResource]:
+    """Yield the merged state of each resource.
 
-    keeps_absent: what nodes that are not there had stays until their lease is over.
-    keeps_own: who had a lock when they parted may have given it to others of his part, see Claim.OWN.
+    With `keeps_absent`, the locks of absent nodes are kept until their leases expire. With `keeps_own`, a
+    partition that held a resource at the split may have passed it on among its own clients (see Claim.OWN).
     """
     listed = sorted(tables, key=lambda table: (-table.quorate_ring, -len(table.members), min(table.members)))
     home = {nodeid: index for index, table in enumerate(listed) for nodeid in table.members}
@@ -48,43 +48,43 @@ def merge(
     for name, parts in _by_name(listed).items():
         agreed = _merge(parts, home, newest, keeps_absent=keeps_absent, keeps_own=keeps_own)
         if agreed.opens or agreed.locks:
-            yield Agreed(name, list(agreed.opens), list(agreed.locks.values()))
+            yield MergedResource(name, list(agreed.opens), list(agreed.locks.values()))
 
 
-def _by_name(tables: Sequence[Version[Entry]]) -> dict[bytes, dict[int, _Part]]:
-    found: dict[bytes, dict[int, _Part]] = {}
+def _by_name(tables: Sequence[Version[Entry]]) -> dict[bytes, dict[int, _Partition]]:
+    found: dict[bytes, dict[int, _Partition]] = {}
     for index, table in enumerate(tables):
         for entry in table.entries:
-            part = found.setdefault(entry.name, {}).setdefault(index, _Part({}, {}))
-            _add(part, entry)
+            partition = found.setdefault(entry.name, {}).setdefault(index, _Partition({}, {}))
+            _add(partition, entry)
     return found
 
 
-def _add(part: _Part, entry: Entry) -> None:
+def _add(partition: _Partition, entry: Entry) -> None:
     if entry.lock is None or not entry.lock.orphan:
-        part.opens[entry.opened] = None
+        partition.opens[entry.opened] = None
     if entry.lock is not None:
-        part.locks[entry.lock.key] = entry.lock
+        partition.locks[entry.lock.key] = entry.lock
 
 
 def _merge(
-    parts: dict[int, _Part], home: dict[int, int], newest: int, *, keeps_absent: bool, keeps_own: bool
-) -> _Part:
-    """newest: so many parts, the first ones, know the newest ring with quorum."""
-    agreed = _Part({}, {})
-    known = {key: lock for index, part in parts.items() if index < newest for key, lock in part.locks.items()}
+    parts: dict[int, _Partition], home: dict[int, int], newest: int, *, keeps_absent: bool, keeps_own: bool
+) -> _Partition:
+    """Merge one resource. The first `newest` partitions are those that know the newest quorate ring."""
+    agreed = _Partition({}, {})
+    known = {key: lock for index, one in parts.items() if index < newest for key, lock in one.locks.items()}
     had = {home.get(key.nodeid) for key, lock in known.items() if lock.number and keeps_own}
     waiting: list[Lock] = []
 
-    def speaks_for(index: int, key: Key) -> bool:
+    def is_authority(index: int, key: Key) -> bool:
         at = home.get(key.nodeid)
         return at == index or (at is None and keeps_absent and index < newest)
 
-    for index, part in parts.items():
-        agreed.opens.update((key, None) for key in part.opens if speaks_for(index, key))
-    for index, part in parts.items():
-        for key, lock in part.locks.items():
-            if key in agreed.locks or not (index < newest if lock.orphan else speaks_for(index, key)):
+    for index, partition in parts.items():
+        agreed.opens.update((key, None) for key in partition.opens if is_authority(index, key))
+    for index, partition in parts.items():
+        for key, lock in partition.locks.items():
+            if key in agreed.locks or not (index < newest if lock.orphan else is_authority(index, key)):
                 continue
             granted = known.get(key, lock)
             if not granted.number and not lock.number:

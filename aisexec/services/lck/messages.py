@@ -1,171 +1,136 @@
-"""What lock services of different nodes say to each other (service 21; corosync drops it unread)."""
+"""The messages that the lock services of different nodes exchange. Their encodings are in `codec`.
+
+Every message has a `time`: the sender's clock in nanoseconds since 1970. Grants caused by the message take
+their timestamp and fencing token from it, so that all nodes compute the same values.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from enum import IntEnum
-from typing import Annotated, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from aisexec.services.base import AnomalyError
 from aisexec.services.lck.table import Lock, Owner
-from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
+from aisexec.services.lost_nodes import Claim
 from aisexec.services.serials import Key
-from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested, ShortBufferError
-from aisexec_ipc.layouts.calls import BadMessageError, payload
-from aisexec_ipc.layouts.lck import LckMode
-from aisexec_ipc.layouts.sa import NAME_MAX
 
 SERVICE: Final = 21
+"""The service id. corosync nodes drop its messages unread."""
 
 
-class Function(IntEnum):
-    """Of executive messages."""
+class Open(NamedTuple):
+    """Opens a handle on the resource `name`. The sender's id and `serial` identify the handle."""
 
-    OPEN = 0
-    CLOSE = 1
-    REQUEST = 2
-    UNLOCK = 3
-    HURRY = 4
-    FREE = 5
-    ABANDON = 6
-    """The locks of a node that is gone are over."""
-    LEAVE = 7
-    GO = 8
-    """From here on locks are granted, or none."""
-    RENEW = 9
-    """The sender is still there."""
-    PURGE = 10
-    JUDGE = 11
-    """A request that waits for itself has waited long enough."""
-    STATE = 12
+    time: int
+    name: bytes
+    serial: int
+    create: bool
 
 
-class LckOp(NamedTuple):
-    """All but STATE, for which see aisexec.services.exchange; a resource's name follows.
+class Close(NamedTuple):
+    """Closes the sender's handle `serial` on the resource `name`."""
 
-    time: nanoseconds since 1970 by the sender's clock.  serial: of the lock, or of the resource's being open.
-    detail: OPEN: may it be created; FREE: the process; GO: are locks granted.  nodeid: FREE, ABANDON: whose;
-    GO: see NewestQuorum.ahead.
-    """
-
-    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
-    time: I64
-    serial: U64
-    detail: U32
-    nodeid: U32
-    name_size: U16
+    time: int
+    name: bytes
+    serial: int
 
 
-class LckWanted(NamedTuple):
-    """Ends a REQUEST, behind the name."""
+class LockRequest(NamedTuple):
+    """Requests a lock through the handle `open_serial`. The sender's id and `serial` identify the lock."""
 
-    opened: U64
-    client: U64
-    thread: U64
-    signal: U64
-    pid: U32
-    mode: U8
-    flags: U8
-    orphan: U8
+    time: int
+    name: bytes
+    serial: int
+    open_serial: int
+    client: int
+    thread: int
+    signal: int
+    pid: int
+    mode: int
+    flags: int
 
-
-class LckEntry(NamedTuple):
-    """A resource that is open, or with `wanted.mode` a lock; the name follows."""
-
-    serial: U64
-    since: I64
-    number: U64
-    nodeid: U32
-    name_size: U16
-    wanted: Annotated[LckWanted, Nested(Layout(LckWanted, align=0))]
+    def to_lock(self, sender: int) -> Lock:
+        """Return the table entry for this request from node `sender`."""
+        key, opened = Key(sender, self.serial), Key(sender, self.open_serial)
+        owner = Owner(sender, self.client, self.thread)
+        return Lock(key, opened, owner, self.pid, self.mode, self.flags, self.time, self.signal)
 
 
-LCK_OP = Layout(LckOp, align=0)
-LCK_WANTED = Layout(LckWanted, align=0)
-LCK_ENTRY = Layout(LckEntry, align=0)
+class Unlock(NamedTuple):
+    """Releases the sender's lock `serial`, or cancels it if it is still waiting."""
 
-_NOTHING_WANTED = LckWanted(0, 0, 0, 0, 0, 0, 0, 0)
-
-
-def pack_op(
-    function: Function,
-    time: int,
-    *,
-    name: bytes = b"",
-    serial: int = 0,
-    detail: int = 0,
-    nodeid: int = 0,
-    wanted: bytes = b"",
-) -> bytes:
-    """Everything but STATE."""
-    size = LCK_OP.size + len(name) + len(wanted)
-    header = ExecHeader(exec_id(SERVICE, function), size)
-    return LCK_OP.pack(LckOp(header, time, serial, detail, nodeid, len(name))) + name + wanted
+    time: int
+    serial: int
 
 
-def name_in(message: bytes, op: LckOp) -> bytes:
-    """The resource's; AnomalyError when it cannot be one."""
-    if op.name_size > NAME_MAX or LCK_OP.size + op.name_size > len(message):
-        raise AnomalyError(f"resource's name of {op.name_size} bytes")
-    return message[LCK_OP.size : LCK_OP.size + op.name_size]
+class Escalate(NamedTuple):
+    """Gives the sender's request `serial` priority, because it has waited for `lck.fair_ms`."""
+
+    time: int
+    serial: int
 
 
-def lock_in(message: bytes, op: LckOp, nodeid: int) -> Lock:
-    """What a REQUEST of that node asks for."""
-    wanted = LCK_WANTED.unpack(message, LCK_OP.size + op.name_size)
-    return _lock(Key(nodeid, op.serial), wanted, op.time)
+class CheckDeadlock(NamedTuple):
+    """Fails the sender's request `serial` if it is still in a wait-for cycle after `lck.deadlock_ms`."""
+
+    time: int
+    serial: int
 
 
-def _lock(key: Key, wanted: LckWanted, since: int) -> Lock:
-    if wanted.mode not in tuple(LckMode):
-        raise AnomalyError(f"lock of mode {wanted.mode}")
-    owner = Owner(key.nodeid, wanted.client, wanted.thread)
-    opened = Key(key.nodeid, wanted.opened)
-    return Lock(key, opened, owner, wanted.pid, wanted.mode, wanted.flags, since, wanted.signal)
+class ForceRelease(NamedTuple):
+    """Revokes the locks that one process holds on the resource `name` (`aisexec-lck release`)."""
+
+    time: int
+    name: bytes
+    holder_nodeid: int
+    holder_pid: int
+
+
+class Purge(NamedTuple):
+    """Releases the orphan locks on the resource `name`."""
+
+    time: int
+    name: bytes
+
+
+class ExpireNode(NamedTuple):
+    """Closes all handles of a lost node whose lease has expired or that is known to be down."""
+
+    time: int
+    ring_seq: int
+    lost_nodeid: int
+
+
+class Leave(NamedTuple):
+    """Closes all handles of the sender, which is shutting down and whose clients have stopped."""
+
+    time: int
+
+
+class SetClaim(NamedTuple):
+    """The coordinator's announcement of which locks the ring `ring_seq` may grant from now on."""
+
+    time: int
+    ring_seq: int
+    claim: Claim
+    epoch_offset: int
+    """The value of NewestQuorum.ahead, or 0 if the ring has no quorum."""
+
+
+class RenewLease(NamedTuple):
+    """Renews the sender's lease from `sent_at`, in microseconds on its monotonic clock."""
+
+    time: int
+    sent_at: int
+
+
+Operation = (
+    Open | Close | LockRequest | Unlock | Escalate | CheckDeadlock | ForceRelease | Purge
+    | ExpireNode | Leave | SetClaim | RenewLease
+)  # fmt: skip
 
 
 class Entry(NamedTuple):
-    """One thing that a node knows: that a resource is open, or a lock."""
+    """One item of the state exchange: a lock, or an open handle that has no locks."""
 
     name: bytes
     opened: Key
     lock: Lock | None = None
-
-
-def pack_entry(entry: Entry) -> bytes:
-    """For STATE."""
-    lock = entry.lock
-    if lock is None:
-        head = LckEntry(entry.opened.serial, 0, 0, entry.opened.nodeid, len(entry.name), _NOTHING_WANTED)
-    else:
-        opened, owner = lock.opened.serial, lock.owner
-        wanted = LckWanted(
-            opened, owner.client, owner.thread, lock.signal, lock.pid, lock.mode, lock.flags, lock.orphan
-        )
-        head = LckEntry(lock.key.serial, lock.since, lock.number, lock.key.nodeid, len(entry.name), wanted)
-    return LCK_ENTRY.pack(head) + entry.name
-
-
-def unpack_entries(packed: bytes) -> list[Entry]:
-    """Of a STATE; AnomalyError when it contradicts itself."""
-    try:
-        return list(_entries(packed))
-    except (BadMessageError, ShortBufferError) as error:
-        raise AnomalyError(f"locks: {error}") from None
-
-
-def _entries(message: bytes) -> Iterable[Entry]:
-    at = 0
-    while at < len(message):
-        head = LCK_ENTRY.unpack(message, at)
-        name = payload(message, at + LCK_ENTRY.size, head.name_size)
-        at += LCK_ENTRY.size + len(name)
-        if len(name) > NAME_MAX:
-            raise BadMessageError(f"resource's name of {len(name)} bytes")
-        key = Key(head.nodeid, head.serial)
-        if not head.wanted.mode:
-            yield Entry(name, key)
-            continue
-        lock = _lock(key, head.wanted, head.since)
-        lock.number, lock.orphan = head.number, bool(head.wanted.orphan)
-        yield Entry(name, lock.opened, lock)

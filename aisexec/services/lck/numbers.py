@@ -1,4 +1,4 @@
-"""Numbers of locks grow over any outage: each node reserves some on its disk, so that no lock waits."""
+"""Keeps fencing tokens increasing across outages. Each node reserves them on disk ahead of their use."""
 
 from __future__ import annotations
 
@@ -9,17 +9,19 @@ from aisexec.services.machine import Machine
 from aisexec.services.serials import SERIAL_MAX
 
 FILE: Final = "lock_numbers"
-"""In the state directory."""
+"""Name of the file in the state directory that holds the reservation."""
 
 RESERVED: Final = 600_000_000
-"""Numbers at a time.  They follow the clock in microseconds, so this is ten minutes: when a node has been
-started anew, numbers may be ahead of the clock by so many."""
+"""Number of tokens reserved at a time.
+
+Tokens follow the clock in microseconds, so after a restart they may be up to ten minutes ahead of it.
+"""
 
 _NUMBER = Struct("<Q")
 
 
 class Numbers:
-    """What this node has reserved."""
+    """The range of fencing tokens that this node has reserved on disk."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
@@ -28,10 +30,10 @@ class Numbers:
         except error:
             reserved = 0
         self.reserved = min(int(reserved), SERIAL_MAX)
-        """All numbers that were ever granted are below."""
+        """Upper bound of all fencing tokens that this node has seen granted."""
 
-    def see_to(self, number: int) -> str:
-        """Such numbers are about to be granted.  Empty, or why none could be reserved."""
+    def reserve(self, number: int) -> str:
+        """Extend the reservation if `number` is close to its end. Return an error text, or "" on success."""
         if number + RESERVED // 2 <= self.reserved:
             return ""
         self.reserved = number + RESERVED

@@ -1,11 +1,11 @@
-"""A program that asks for the lock that it has just given back (requests: `_relocks`).
+"""Lets a client retake a lock that it has just released, without any network traffic.
 
-If nobody has heard of that yet, and nobody waits for it, it is as if it had kept it: nothing is said to the
-other nodes, which have known since it got the lock first that it is not free.
+If the Unlock message is still unsent and no request is waiting, the message is cancelled. The other nodes
+then see a lock that was held throughout. The request handlers are in `_relocks`.
 
-It gets a higher number all the same, of those that belong to its lock.  So nobody else may have got any lock
-since: none was granted that is known here, none is about to be (a request is granted when all nodes have it),
-and nobody waits for one that its holder could give back just now.
+The client still gets a higher fencing token, from the range reserved with its original grant. That is correct
+only if no other lock has been granted since. So this node must know of no later grant, must not be behind in
+delivery, and no request may be waiting that an unlock elsewhere could satisfy.
 """
 
 from __future__ import annotations
@@ -19,26 +19,26 @@ from aisexec.services.lck.table import Lock, Table
 
 
 class Unlocked(NamedTuple):
-    """A lock that was given back.  number: of that time; order: what was said to the other nodes."""
+    """A released lock, with its last fencing token and the encoded Unlock message that may be cancelled."""
 
     lock: Lock
     number: int
-    order: bytes
+    encoded: bytes
 
 
 class Relocks:
-    """What the programs of this node can have again."""
+    """Decides whether the most recently released lock can be retaken locally."""
 
-    def __init__(self, context: Context, table: Table, may_have: Callable[[], bool]) -> None:
-        """may_have: can programs of this node get locks?"""
+    def __init__(self, context: Context, table: Table, can_rely_on_grants: Callable[[], bool]) -> None:
+        """`can_rely_on_grants` returns True if local clients may be given locks now."""
         self._context = context
         self._table = table
-        self._may_have = may_have
+        self._can_rely_on_grants = can_rely_on_grants
         self.last: Unlocked | None = None
-        """What was said before it cannot be taken back."""
+        """The most recent release. Only the last multicast can be cancelled."""
 
-    def is_free(self, last: Unlocked) -> bool:
-        """Nobody has heard that it was given back, and nobody will."""
+    def try_retake(self, last: Unlocked) -> bool:
+        """Cancel the Unlock message if the lock can be retaken locally; return True if it was cancelled."""
         table = self._table
         return (
             last.number + 1 < last.lock.number + LCK_NUMBERS
@@ -46,6 +46,6 @@ class Relocks:
             and not table.waiting
             and self._context.is_up_to_date
             and table.held(last.lock.key) is last.lock
-            and self._may_have()
-            and self._context.cancel_multicast([last.order])
+            and self._can_rely_on_grants()
+            and self._context.cancel_multicast([last.encoded])
         )

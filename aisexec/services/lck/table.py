@@ -1,8 +1,8 @@
-"""Who holds which lock, and who waits for one: the same on all nodes, which do the same in the same order.
+"""The replicated lock table. It is identical on all nodes, which apply the same operations in total order.
 
-Any number of programs may share a resource, or one has it for itself.  When it becomes free, the oldest
-request for all of it is served, without any all that want to share it; who has waited for long goes before
-all that are younger, whatever they want.
+A resource has any number of shared holders or one exclusive holder. When it becomes free, the oldest
+exclusive request is granted, or else all shared requests. An escalated request, one that has waited for long,
+goes before all newer ones of either mode.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from enum import Enum
 from itertools import islice
 from typing import NamedTuple
 
-from aisexec.services.lck.limits import LCK_CIRCLE_STEPS_MAX, LCK_LOCKS_MAX, LCK_NUMBERS
+from aisexec.services.lck.limits import LCK_CYCLE_STEPS_MAX, LCK_LOCKS_MAX, LCK_NUMBERS
 from aisexec.services.serials import Key
 from aisexec_ipc.layouts.lck import LckFlag, LckMode
 
@@ -20,7 +20,7 @@ _MICROSECOND = 1000
 
 
 class Owner(NamedTuple):
-    """Who can wait for itself: a thread of a program with its connection."""
+    """A client thread on one connection: the unit that deadlock detection works with."""
 
     nodeid: int
     client: int
@@ -28,7 +28,7 @@ class Owner(NamedTuple):
 
 
 class Lock:
-    """Held or waited for."""
+    """A lock that is held or waited for."""
 
     __slots__ = ("flags", "key", "mode", "number", "opened", "orphan", "owner", "pid", "signal", "since")
 
@@ -45,74 +45,74 @@ class Lock:
     ) -> None:
         self.key = key
         self.opened = opened
-        """Through which it was asked for."""
+        """The open resource handle through which the lock was requested."""
         self.owner = owner
         self.pid = pid
         self.mode = mode
         self.flags = flags
         self.signal = signal
-        """For those in whose way they are."""
+        """A value from the client, passed to holders that block this request."""
         self.orphan = False
-        """Its program has gone and has left it behind."""
+        """True if the lock has outlived its resource handle (SA_LCK_LOCK_ORPHAN)."""
         self.since = since
-        """Nanoseconds since 1970 by its node's clock: when it was asked for, then when it was granted."""
+        """Time of the request, and later of the grant, in nanoseconds since 1970."""
         self.number = 0
-        """Higher than those of all locks that were granted before, like the next ones; 0: it waits."""
+        """The fencing token, higher than that of every earlier grant; 0 while the request waits."""
 
 
 class Resource:
-    """It exists as long as somebody has it open, or has left a lock behind."""
+    """A lockable name. It exists while a client has it open or an orphan lock holds it."""
 
-    __slots__ = ("held", "name", "opens", "urgent", "waiting")
+    __slots__ = ("escalated", "held", "name", "opens", "waiting")
 
     def __init__(self, name: bytes) -> None:
         self.name = name
         self.opens: dict[Key, dict[Key, Lock]] = {}
-        """For each time that it is open the locks that were asked for through it."""
+        """For each open handle, the locks that were requested through it."""
         self.held: dict[Key, Lock] = {}
         self.waiting: dict[Key, Lock] = {}
-        """The oldest first."""
-        self.urgent: dict[Key, Lock] = {}
-        """Those of them that have waited for long."""
+        """Waiting requests, oldest first."""
+        self.escalated: dict[Key, Lock] = {}
+        """The waiting requests that have been escalated. Invariant: a subset of `waiting`."""
 
     @property
     def exclusive(self) -> bool:
-        """Somebody has it for himself, and so nobody else has."""
+        """True if the resource is held in exclusive mode, and therefore by one lock only."""
         return any(lock.mode == LckMode.EXCLUSIVE for lock in islice(self.held.values(), 1))
 
 
-class End(Enum):
-    """What comes of a request, or of a lock."""
+class Result(Enum):
+    """What happened to a lock request or to a held lock."""
 
-    GRANTED = "it is held"
-    WAITS = "it is not free"
-    WAITS_FOR_ITSELF = "it is not free, unless somebody in the circle lets go who hears of it"
-    NOT_QUEUED = "it is not free, or was taken back"
-    NO_QUORUM = "nothing is granted now, and it was not to wait"
-    DUPLICATE = "its program has the resource for itself already"
-    DEADLOCK = "it would have waited for itself"
-    ORPHANED = "somebody has left a lock behind"
-    NO_MORE = "there are too many"
-    CLOSED = "its program has closed the resource"
-    LOST = "others may have it"
+    GRANTED = "granted"
+    WAITS = "queued behind a conflicting lock"
+    WAITS_IN_CYCLE = "queued in a wait-for cycle that a notified holder may still break"
+    NOT_QUEUED = "not free and not allowed to wait, or cancelled"
+    NO_QUORUM = "granting is suspended and the request is not allowed to wait"
+    DUPLICATE = "the handle already holds the resource exclusively"
+    DEADLOCK = "waiting would deadlock"
+    ORPHANED = "blocked by an orphan lock"
+    NO_MORE = "the table is full"
+    CLOSED = "the client closed the resource"
+    LOST = "revoked; another client may hold it"
 
 
 class Outcome(NamedTuple):
-    """For the node of the program."""
+    """A result that the lock's own node must report to its client."""
 
     lock: Lock
-    end: End
+    result: Result
 
 
-class Wanted(NamedTuple):
-    """For the node of a holder who wants to hear who waits."""
+class Blocking(NamedTuple):
+    """A notification for the holder of `held`, which asked to be told, that the request `by` is waiting."""
 
     held: Lock
     by: Lock
 
 
 class Table:
-    """All resources.  What came of an operation is added to `outcomes`."""
+    """All resources and locks of the cluster. Operations append their results to `outcomes`."""
 
     def __init__(self) -> None:
         self.resources: dict[bytes, Resource] = {}
@@ -120,33 +120,38 @@ class Table:
         self.opens = 0
         self.waiting = 0
         self.number = 0
-        """Of the latest lock that was granted."""
-        self.grants = False
-        """Not where others may have quorum."""
-        self.own: frozenset[bytes] | None = None
-        """Resources on which locks are granted; None: all.  A partner may have the others."""
+        """The highest fencing token that has been granted or reserved with a grant."""
+        self.is_granting = False
+        """False while granting is suspended: during a membership change, or without a claim."""
+        self.restricted_to: frozenset[bytes] | None = None
+        """The only resources that may be granted under Claim.OWN; None if there is no restriction."""
         self.present: frozenset[int] = frozenset()
-        """Nodes whose programs get locks."""
+        """The current members. Only their waiting requests are granted."""
         self.outcomes: list[Outcome] = []
-        self.wanted: list[Wanted] = []
+        self.blocking: list[Blocking] = []
         self._waits: dict[Owner, dict[Key, Lock]] = {}
-        self._passed_at = 0
-        """The latest time of an operation by which a node that still granted locks may have done so."""
+        self._ungranted_at = 0
+        """Latest timestamp of an operation that granted nothing here but may have on a lost node."""
 
-    def number_behind(self, unseen: int) -> int:
-        """The highest that a node has used which has granted so many locks more than we."""
-        passed = self._passed_at // _MICROSECOND
+    @property
+    def grants_everything(self) -> bool:
+        """True if granting is neither suspended nor restricted to some resources."""
+        return self.is_granting and self.restricted_to is None
+
+    def token_bound(self, unseen: int) -> int:
+        """Return the highest fencing token that a node with `unseen` more grants than ours can have used."""
+        passed = self._ungranted_at // _MICROSECOND
         return max(self.number, passed) + unseen * LCK_NUMBERS if unseen else self.number
 
     def take_outcomes(self) -> list[Outcome]:
-        """Those since the last time."""
+        """Return and clear the outcomes collected since the last call."""
         outcomes, self.outcomes = self.outcomes, []
         return outcomes
 
     # Resources.
 
     def open(self, name: bytes, key: Key, *, create: bool) -> bool:
-        """False when there is none of that name."""
+        """Open a handle on a resource. Return False if it does not exist and `create` is not set."""
         resource = self.resources.get(name)
         if resource is None:
             if not create:
@@ -157,22 +162,22 @@ class Table:
         return True
 
     def close(self, name: bytes, key: Key, time: int) -> None:
-        """Once, with all locks that were asked for through it."""
+        """Close one handle and remove its locks. Held locks with the ORPHAN flag stay, as orphans."""
         resource = self.resources.get(name)
         if resource is None or key not in resource.opens:
             return
         for lock in list(resource.opens[key].values()):
             if lock.number and lock.flags & LckFlag.ORPHAN:
                 lock.orphan = True
-                self.outcomes.append(Outcome(lock, End.CLOSED))
+                self.outcomes.append(Outcome(lock, Result.CLOSED))
             else:
-                self._remove(resource, lock, End.CLOSED)
+                self._remove(resource, lock, Result.CLOSED)
         del resource.opens[key]
         self.opens -= 1
         self._serve(resource, time)
 
     def leave(self, nodeid: int, time: int) -> None:
-        """All that a node's programs had."""
+        """Close all handles of a node's clients."""
         for resource in list(self.resources.values()):
             for key in [key for key in resource.opens if key.nodeid == nodeid]:
                 self.close(resource.name, key, time)
@@ -180,46 +185,46 @@ class Table:
     # Locks.
 
     def request(self, name: bytes, lock: Lock) -> None:
-        """Grant it, or have it wait."""
-        if not self.grants:
-            self._passed_at = max(self._passed_at, lock.since)
+        """Grant, queue or reject a lock request."""
+        if not self.is_granting:
+            self._ungranted_at = max(self._ungranted_at, lock.since)
         resource = self.resources.get(name)
         if resource is None or lock.opened not in resource.opens:
-            self.outcomes.append(Outcome(lock, End.CLOSED))
+            self.outcomes.append(Outcome(lock, Result.CLOSED))
         elif len(self.locks) >= LCK_LOCKS_MAX:
-            self.outcomes.append(Outcome(lock, End.NO_MORE))
+            self.outcomes.append(Outcome(lock, Result.NO_MORE))
         elif self._is_duplicate(resource, lock):
-            self.outcomes.append(Outcome(lock, End.DUPLICATE))
+            self.outcomes.append(Outcome(lock, Result.DUPLICATE))
         elif self._grants(resource) and self._is_free_for(resource, lock):
             self._grant(resource, lock, lock.since)
         elif lock.flags & LckFlag.NO_QUEUE:
-            is_known = self._grants(resource) or (self.grants and resource.held)
-            self.outcomes.append(Outcome(lock, End.NOT_QUEUED if is_known else End.NO_QUORUM))
+            is_known = self._grants(resource) or (self.is_granting and resource.held)
+            self.outcomes.append(Outcome(lock, Result.NOT_QUEUED if is_known else Result.NO_QUORUM))
         elif lock.flags & LckFlag.ORPHAN and any(held.orphan for held in resource.held.values()):
-            self.outcomes.append(Outcome(lock, End.ORPHANED))
+            self.outcomes.append(Outcome(lock, Result.ORPHANED))
         else:
-            self._have_wait(resource, lock)
+            self._wait_or_deadlock(resource, lock)
 
-    def _have_wait(self, resource: Resource, lock: Lock) -> None:
-        circle = self._circle(resource, lock)
-        if circle is not None and not any(held.flags & LckFlag.TELL for held in circle):
-            self.outcomes.append(Outcome(lock, End.DEADLOCK))
+    def _wait_or_deadlock(self, resource: Resource, lock: Lock) -> None:
+        cycle = self._find_cycle(resource, lock)
+        if cycle is not None and not any(held.flags & LckFlag.TELL for held in cycle):
+            self.outcomes.append(Outcome(lock, Result.DEADLOCK))
             return
         self._queue(resource, lock)
-        self.outcomes.append(Outcome(lock, End.WAITS if circle is None else End.WAITS_FOR_ITSELF))
-        self._tell_holders(resource, lock)
+        self.outcomes.append(Outcome(lock, Result.WAITS if cycle is None else Result.WAITS_IN_CYCLE))
+        self._notify_holders(resource, lock)
 
-    def judge(self, key: Key, time: int) -> None:
-        """Those who could have let go had time to do so."""
+    def check_deadlock(self, key: Key, time: int) -> None:
+        """Fail a waiting request with DEADLOCK if it is still part of a wait-for cycle."""
         resource = self.locks.get(key)
         if resource is not None and key in resource.waiting:
             lock = resource.waiting[key]
-            if self._circle(resource, lock) is not None:
-                self._remove(resource, lock, End.DEADLOCK)
+            if self._find_cycle(resource, lock) is not None:
+                self._remove(resource, lock, Result.DEADLOCK)
                 self._serve(resource, time)
 
     def purge(self, name: bytes, time: int) -> None:
-        """Release what programs have left behind."""
+        """Release the orphan locks on a resource."""
         resource = self.resources.get(name)
         if resource is not None:
             for lock in [lock for lock in resource.held.values() if lock.orphan]:
@@ -227,53 +232,55 @@ class Table:
             self._serve(resource, time)
 
     def unlock(self, key: Key, time: int) -> bool:
-        """False when there is no such lock; a request that waits is taken back."""
+        """Release a held lock or cancel a waiting request. Return False if the key is unknown."""
         resource = self.locks.get(key)
         if resource is None:
             return False
         waiting = resource.waiting.get(key)
-        self._remove(resource, waiting or resource.held[key], End.NOT_QUEUED if waiting else None)
+        self._remove(resource, waiting or resource.held[key], Result.NOT_QUEUED if waiting else None)
         self._serve(resource, time)
         return True
 
-    def hurry(self, key: Key, time: int) -> None:
-        """It has waited for long."""
+    def escalate(self, key: Key, time: int) -> None:
+        """Give a waiting request priority over all newer ones, so that it cannot starve."""
         resource = self.locks.get(key)
         if resource is not None and key in resource.waiting:
-            resource.urgent[key] = resource.waiting[key]
+            resource.escalated[key] = resource.waiting[key]
             self._serve(resource, time)
 
-    def free(self, name: bytes, nodeid: int, pid: int, time: int) -> None:
-        """Take the locks of a resource from a program."""
+    def force_release(self, name: bytes, nodeid: int, pid: int, time: int) -> None:
+        """Revoke the locks that one process holds on a resource."""
         resource = self.resources.get(name)
         if resource is not None:
             for lock in list(resource.held.values()):
                 if (lock.key.nodeid, lock.pid) == (nodeid, pid):
-                    self._remove(resource, lock, End.LOST)
+                    self._remove(resource, lock, Result.LOST)
             self._serve(resource, time)
 
-    def grant(self, time: int, *, allowed: bool, own: bool = False) -> None:
-        """From here on locks are granted, or none.  own: on what nodes that are here have, and no other."""
-        self.grants, self._passed_at = allowed, 0
+    def set_granting(self, time: int, *, allowed: bool, own: bool = False) -> None:
+        """Resume or suspend granting. With `own`, grant only resources that current members already hold."""
+        self.is_granting, self._ungranted_at = allowed, 0
         if not own:
-            self.own = None
-        elif self.own is None:
-            self.own = frozenset(name for name, resource in self.resources.items() if self._is_here(resource))
+            self.restricted_to = None
+        elif self.restricted_to is None:
+            held = filter(self._is_held_by_member, self.resources.values())
+            self.restricted_to = frozenset(resource.name for resource in held)
         for resource in list(self.resources.values()) if allowed else ():
             self._serve(resource, time)
 
-    def tell_who_waits(self, resource: Resource, lock: Lock) -> None:
-        """Its program has just got it, and may want to hear of that."""
+    def notify_first_waiter(self, resource: Resource, lock: Lock) -> None:
+        """Queue a notification of the first waiter for a new holder, if it asked for one and they conflict.
+        """
         first = next(iter(resource.waiting.values()), None) if lock.flags & LckFlag.TELL else None
         if first is not None and LckMode.EXCLUSIVE in (lock.mode, first.mode):
-            self.wanted.append(Wanted(lock, first))
+            self.blocking.append(Blocking(lock, first))
 
     def held(self, key: Key) -> Lock | None:
-        """A lock that a program has, and nobody waits for."""
+        """Return the lock with this key if it is held and its resource has no waiters, else None."""
         resource = self.locks.get(key)
         return None if resource is None or resource.waiting else resource.held.get(key)
 
-    # What is told of it.
+    # Reading and replacing the whole table.
 
     def __iter__(self) -> Iterator[tuple[Resource, Lock]]:
         for resource in self.resources.values():
@@ -281,7 +288,7 @@ class Table:
                 yield resource, lock
 
     def replace(self, resources: Iterable[tuple[bytes, Iterable[Key], Iterable[Lock]]]) -> None:
-        """Take over what the nodes have agreed on: names, who has it open, locks."""
+        """Replace the table's contents with the result of a merge: (name, open handles, locks) tuples."""
         self.resources, self.locks, self._waits = {}, {}, {}
         self.opens = self.waiting = 0
         for name, opens, locks in resources:
@@ -293,11 +300,11 @@ class Table:
 
     # Rules.
 
-    def _is_here(self, resource: Resource) -> bool:
+    def _is_held_by_member(self, resource: Resource) -> bool:
         return any(lock.key.nodeid in self.present and not lock.orphan for lock in resource.held.values())
 
     def _grants(self, resource: Resource) -> bool:
-        return self.grants and (self.own is None or resource.name in self.own)
+        return self.is_granting and (self.restricted_to is None or resource.name in self.restricted_to)
 
     def _is_duplicate(self, resource: Resource, lock: Lock) -> bool:
         return lock.mode == LckMode.EXCLUSIVE and any(
@@ -305,32 +312,35 @@ class Table:
         )
 
     def _is_free_for(self, resource: Resource, lock: Lock) -> bool:
-        """Of those who have waited for long none may be passed, unless they wait for this very thread."""
+        """Return True if a new request can be granted at once.
+
+        A shared request may overtake escalated ones only if its thread already holds the resource.
+        """
         if not resource.held:
             return self._next(resource) is None
         if lock.mode == LckMode.EXCLUSIVE or resource.exclusive:
             return False
-        return not resource.urgent or any(held.owner == lock.owner for held in resource.held.values())
+        return not resource.escalated or any(held.owner == lock.owner for held in resource.held.values())
 
     def _first(self, locks: Mapping[Key, Lock], *modes: LckMode) -> Lock | None:
-        """Of a node that is there."""
+        """Return the first request in one of `modes` whose node is a current member."""
         return next(
             (lock for lock in locks.values() if lock.mode in modes and lock.key.nodeid in self.present), None
         )
 
     def _next(self, resource: Resource) -> Lock | None:
-        """Who gets it."""
+        """Return the waiting request that can be granted now, or None."""
         if resource.exclusive:
             return None
-        if resource.urgent and (lock := self._first(resource.urgent, *LckMode)) is not None:
+        if resource.escalated and (lock := self._first(resource.escalated, *LckMode)) is not None:
             return lock if not resource.held or lock.mode == LckMode.SHARED else None
         if not resource.held and (lock := self._first(resource.waiting, LckMode.EXCLUSIVE)) is not None:
             return lock
         return self._first(resource.waiting, LckMode.SHARED)
 
     def _serve(self, resource: Resource, time: int) -> None:
-        if not self.grants and resource.waiting:
-            self._passed_at = max(self._passed_at, time)
+        if not self.is_granting and resource.waiting:
+            self._ungranted_at = max(self._ungranted_at, time)
         while self._grants(resource) and resource.waiting and (lock := self._next(resource)) is not None:
             self._unqueue(resource, lock)
             self._grant(resource, lock, time)
@@ -338,18 +348,19 @@ class Table:
             self.resources.pop(resource.name, None)
 
     def _grant(self, resource: Resource, lock: Lock, time: int) -> None:
+        assert not resource.held or (lock.mode == LckMode.SHARED and not resource.exclusive)
         lock.since = time
         lock.number = max(self.number + 1, time // _MICROSECOND)
         self.number = lock.number + LCK_NUMBERS - 1
         self._hold(resource, lock)
-        self.outcomes.append(Outcome(lock, End.GRANTED))
-        self.tell_who_waits(resource, lock)
+        self.outcomes.append(Outcome(lock, Result.GRANTED))
+        self.notify_first_waiter(resource, lock)
 
-    def _tell_holders(self, resource: Resource, lock: Lock) -> None:
-        """Those who want to hear who waits for them."""
+    def _notify_holders(self, resource: Resource, lock: Lock) -> None:
+        """Queue a notification for each holder that blocks `lock` and asked to be told of waiters."""
         for held in resource.held.values():
             if held.flags & LckFlag.TELL and not held.orphan and LckMode.EXCLUSIVE in (held.mode, lock.mode):
-                self.wanted.append(Wanted(held, lock))
+                self.blocking.append(Blocking(held, lock))
 
     def _hold(self, resource: Resource, lock: Lock) -> None:
         self.locks[lock.key] = resource
@@ -365,27 +376,27 @@ class Table:
 
     def _unqueue(self, resource: Resource, lock: Lock) -> None:
         del resource.waiting[lock.key], self.locks[lock.key], resource.opens[lock.opened][lock.key]
-        resource.urgent.pop(lock.key, None)
+        resource.escalated.pop(lock.key, None)
         mine = self._waits[lock.owner]
         del mine[lock.key]
         if not mine:
             del self._waits[lock.owner]
         self.waiting -= 1
 
-    def _remove(self, resource: Resource, lock: Lock, end: End | None) -> None:
+    def _remove(self, resource: Resource, lock: Lock, result: Result | None) -> None:
         if lock.key in resource.waiting:
             self._unqueue(resource, lock)
         else:
             del resource.held[lock.key], self.locks[lock.key]
             if not lock.orphan:
                 del resource.opens[lock.opened][lock.key]
-        if end is not None:
-            self.outcomes.append(Outcome(lock, end))
+        if result is not None:
+            self.outcomes.append(Outcome(lock, result))
 
-    def _circle(self, resource: Resource, lock: Lock) -> list[Lock] | None:
-        """Locks in its way, if one is of its own thread, or of one that waits for it in the end; else None.
+    def _find_cycle(self, resource: Resource, lock: Lock) -> list[Lock] | None:
+        """Return the blocking locks visited if waiting for `lock` closes a wait-for cycle, else None.
 
-        (E. G. Coffman et al., System Deadlocks, 1971.)
+        See E. G. Coffman et al., System Deadlocks, 1971.
         """
         seen: dict[Owner, Lock] = {}
         ahead = [(resource, lock)]
@@ -394,7 +405,7 @@ class Table:
             where, wanted = ahead.pop()
             for held in where.held.values():
                 steps += 1
-                if steps > LCK_CIRCLE_STEPS_MAX:
+                if steps > LCK_CYCLE_STEPS_MAX:
                     return None
                 if LckMode.EXCLUSIVE not in (held.mode, wanted.mode) or held.orphan or held.owner in seen:
                     continue

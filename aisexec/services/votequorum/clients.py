@@ -1,7 +1,4 @@
-"""votequorum's programs: what they may ask and order, and what they are told of changes.
-
-docs/protocol/ipc.md 5.5.
-"""
+"""Handles the calls of votequorum clients and notifies them of changes (docs/protocol/ipc.md 5.5)."""
 
 from __future__ import annotations
 
@@ -43,53 +40,54 @@ DEVICE_INFO = {
 }
 
 
-class Orders(Protocol):
-    """Changes that the whole cluster makes, ourselves included."""
+class VoteChanges(Protocol):
+    """Multicasts vote changes, which all nodes apply on delivery."""
 
-    def order_expected_votes(self, votes: int) -> bool: ...
-    def order_votes(self, nodeid: int, votes: int) -> bool: ...
+    def send_expected_votes(self, votes: int) -> bool: ...
+    def send_votes(self, nodeid: int, votes: int) -> bool: ...
 
 
-class Audience:
-    """The programs that track changes, and the events they get."""
+class Trackers:
+    """The clients that track votequorum, and the notifications sent to them."""
 
     def __init__(self, context: Context, ballot: Ballot, device_awaited: Callable[[], bool]) -> None:
-        """device_awaited: the synchronisation waits for the vote of a quorum device, which is one of them."""
+        """`device_awaited` returns True while synchronisation waits for the quorum device, itself a tracker.
+        """
         self._context = context
         self._ballot = ballot
         self._device_awaited = device_awaited
         self._contexts: dict[int, int] = {}
-        """The number that each program wants with its events, youngest program first."""
+        """The context value that each tracker gets with its events, most recent tracker first."""
         self._understand_extra_info: set[int] = set()
 
     def __contains__(self, client: int) -> bool:
         return client in self._contexts
 
     def add(self, client: int, context: int) -> None:
-        """From now on it hears of changes."""
+        """Start notifying a client of changes."""
         self._contexts = {client: context, **self._contexts}
 
     def remove(self, client: int) -> None:
-        """It does not any more."""
+        """Stop notifying a client of changes."""
         self._contexts.pop(client, None)
 
     def disconnected(self, client: int) -> None:
-        """The program is gone."""
+        """Forget a disconnected client."""
         self.remove(client)
         self._understand_extra_info.discard(client)
 
     def understands_extra_info(self, client: int) -> None:
-        """A program has a library that knows the event."""
+        """Record that a client's library supports the extra information event."""
         self._understand_extra_info.add(client)
 
-    def tell_quorum(self) -> None:
-        """Quorate or not, and all nodes, the dead ones, too."""
+    def notify_quorum(self) -> None:
+        """Send the quorum state and the list of all nodes, dead ones included, to all trackers."""
         entries = self._nodes()
         for client, context in self._contexts.items():
             self._context.event(client, pack_quorum(self._ballot.quorate, context, entries))
 
-    def tell_quorum_to(self, client: int, context: int) -> None:
-        """One program; it may have no track."""
+    def notify_quorum_to(self, client: int, context: int) -> None:
+        """Send the quorum state to one client, which need not be a tracker."""
         self._context.event(client, pack_quorum(self._ballot.quorate, context, self._nodes()))
 
     def _nodes(self) -> list[NodeEntry]:
@@ -99,61 +97,60 @@ class Audience:
             nodes.append(ballot.roll.device)
         return [NodeEntry(node.nodeid, node.state or 0) for node in nodes]
 
-    def tell_members(self) -> None:
-        """Who is in the ring."""
+    def notify_members(self) -> None:
+        """Send the ring's members to all trackers."""
         for client, context in self._contexts.items():
-            self.tell_members_to(client, context)
+            self.notify_members_to(client, context)
 
-    def tell_members_to(self, client: int, context: int) -> None:
-        """One program; it may have no track."""
+    def notify_members_to(self, client: int, context: int) -> None:
+        """Send the ring's members to one client, which need not be a tracker."""
         ring_id = self._ballot.ring_id
-        tell = self._context.event_at_once if self._device_awaited() else self._context.event
-        tell(client, pack_nodelist(context, ring_id.rep, ring_id.seq, self._ballot.members))
+        notify = self._context.event_at_once if self._device_awaited() else self._context.event
+        notify(client, pack_nodelist(context, ring_id.rep, ring_id.seq, self._ballot.members))
 
-    def tell_expected_votes(self) -> None:
-        """How many votes this node expects."""
+    def notify_expected_votes(self) -> None:
+        """Send this node's expected votes to all trackers."""
         for client, context in self._contexts.items():
             self._context.event(client, pack_expectedvotes(context, self._ballot.us.expected_votes))
 
 
-    def tell_extra_info(self, node: Voter) -> None:
-        """What the quorum device of a node says now."""
+    def notify_extra_info(self, node: Voter) -> None:
+        """Send the extra information of one node's quorum device to all trackers."""
         for client, context in self._contexts.items():
-            self._tell_extra_info_to(client, context, node)
+            self._notify_extra_info_to(client, context, node)
 
-    def tell_all_extra_info_to(self, client: int, context: int) -> None:
-        """One program, about all nodes of which there is any."""
+    def notify_all_extra_info_to(self, client: int, context: int) -> None:
+        """Send the extra information of every node that has some to one client."""
         for node in self._ballot.roll:
             if node.known_extra_info:
-                self._tell_extra_info_to(client, context, node)
+                self._notify_extra_info_to(client, context, node)
 
-    def _tell_extra_info_to(self, client: int, context: int, node: Voter) -> None:
+    def _notify_extra_info_to(self, client: int, context: int, node: Voter) -> None:
         if client in self._understand_extra_info:
             event = pack_extra_info_event(context, node.nodeid, node.known_extra_info)
             self._context.event(client, event)
 
 
 class Clients:
-    """Requests but those of quorum devices."""
+    """Handlers for all votequorum calls except those of quorum devices."""
 
     def __init__(
         self,
         context: Context,
         ballot: Ballot,
         counting: Counting,
-        audience: Audience,
-        orders: Orders,
+        trackers: Trackers,
+        changes: VoteChanges,
         device_name: Callable[[], bytes],
     ) -> None:
         self._context = context
         self._ballot = ballot
         self._counting = counting
-        self._audience = audience
-        self._orders = orders
+        self._trackers = trackers
+        self._changes = changes
         self._device_name = device_name
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
         handlers: dict[int, Callable[[Client, bytes], None]] = {
             VotequorumRequest.GETINFO: self._getinfo,
             VotequorumRequest.SETEXPECTED: self._setexpected,
@@ -163,7 +160,7 @@ class Clients:
         }
         return request_table(handlers, CALLS)
 
-    # Questions.
+    # Queries.
 
     def _getinfo(self, client: Client, message: bytes) -> None:
         nodeid = GETINFO_REQUEST.unpack(message).nodeid or self._context.nodeid
@@ -207,12 +204,12 @@ class Clients:
             InfoFlag.ALLOW_DOWNSCALE: ballot.allow_downscale,
         }
         flags = InfoFlag(sum(flag for flag, isset in wanted.items() if isset))
-        for own, told in DEVICE_INFO.items():
+        for own, reported in DEVICE_INFO.items():
             if node.flags & own:
-                flags |= told
+                flags |= reported
         return flags
 
-    # Orders.
+    # Changes.
 
     def _setexpected(self, client: Client, message: bytes) -> None:
         votes = SETEXPECTED_REQUEST.unpack(message).expected_votes
@@ -220,10 +217,10 @@ class Clients:
         if votes < total or (self._ballot.quorate and quorum > total):
             self._answer(client, CsError.INVALID_PARAM)
             return
-        ordered = self._orders.order_expected_votes(votes)
-        if ordered:
+        sent = self._changes.send_expected_votes(votes)
+        if sent:
             self._counting.expect(votes)
-        self._answer(client, CsError.OK if ordered else CsError.NO_RESOURCES)
+        self._answer(client, CsError.OK if sent else CsError.NO_RESOURCES)
 
     def _setvotes(self, client: Client, message: bytes) -> None:
         request = SETVOTES_REQUEST.unpack(message)
@@ -237,30 +234,30 @@ class Clients:
             node.votes = before
             self._answer(client, CsError.INVALID_PARAM)
             return
-        ordered = self._orders.order_votes(request.nodeid, request.votes)
-        if not ordered:
-            node.votes = before  # the others do not hear of it
-        self._answer(client, CsError.OK if ordered else CsError.NO_RESOURCES)
+        sent = self._changes.send_votes(request.nodeid, request.votes)
+        if not sent:
+            node.votes = before  # the other nodes will not see the change
+        self._answer(client, CsError.OK if sent else CsError.NO_RESOURCES)
 
     # Tracks.
 
     def _trackstart(self, client: Client, message: bytes) -> None:
-        """The present state goes out before the answer, even if that is a refusal."""
+        """Start tracking. As in corosync, the current state is sent first, even if the call then fails."""
         request = TRACKSTART_REQUEST.unpack(message)
         if request.track_flags & (Track.CURRENT | Track.CHANGES):
-            self._audience.tell_members_to(client.id, request.context)
-            self._audience.tell_quorum_to(client.id, request.context)
-            self._audience.tell_all_extra_info_to(client.id, request.context)
+            self._trackers.notify_members_to(client.id, request.context)
+            self._trackers.notify_quorum_to(client.id, request.context)
+            self._trackers.notify_all_extra_info_to(client.id, request.context)
         error = CsError.OK
-        if client.id in self._audience:
+        if client.id in self._trackers:
             error = CsError.EXIST
         elif request.track_flags & (Track.CHANGES | Track.CHANGES_ONLY):
-            self._audience.add(client.id, request.context)
+            self._trackers.add(client.id, request.context)
         self._answer(client, error)
 
     def _trackstop(self, client: Client, message: bytes) -> None:
-        error = CsError.OK if client.id in self._audience else CsError.NOT_EXIST
-        self._audience.remove(client.id)
+        error = CsError.OK if client.id in self._trackers else CsError.NOT_EXIST
+        self._trackers.remove(client.id)
         self._answer(client, error)
 
     def _answer(self, client: Client, error: CsError) -> None:

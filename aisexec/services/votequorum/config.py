@@ -1,8 +1,7 @@
-"""What votequorum takes over from the configuration map while it runs (votequorum(5), VARIOUS NOTES).
+"""Applies run-time changes in cmap to votequorum (votequorum(5), VARIOUS NOTES).
 
-Only votes, expected votes, two_node and the quorum device may change.  What contradicts itself is
-not refused any more at run time, as it would be at the start: the device is switched off, or
-two_node, and the log says so.
+Only votes, expected votes, two_node and the quorum device can change. A contradiction that would be refused
+at startup is resolved at run time by disabling the device or two_node, and is logged.
 """
 
 from __future__ import annotations
@@ -28,25 +27,25 @@ FIXED_KEYS = (
     "auto_tie_breaker",
     "auto_tie_breaker_node",
 )
-"""Keys of section quorum that programs cannot change."""
+"""The keys of the `quorum` section that clients cannot change."""
 
 TWO_NODE_KEY = "runtime.votequorum.two_node"
-"""What is in force."""
+"""The cmap key that shows whether two_node is in effect."""
 
 _NODE_KEY = re.compile(r"nodelist\.node\.([0-9]+)\.\S", re.ASCII)
 
 
 class Nodelist(NamedTuple):
-    """Section nodelist, as far as it has votes."""
+    """The vote counts derived from the `nodelist` section."""
 
     votes: int
-    """Ours."""
+    """This node's votes."""
     nodes: int
     total: int
 
 
 class DeviceSection(NamedTuple):
-    """Section quorum.device; votes None: to be calculated."""
+    """The `quorum.device` section. If `votes` is None, it is calculated from the nodelist."""
 
     votes: int | None
     timeout: int
@@ -54,13 +53,13 @@ class DeviceSection(NamedTuple):
 
 
 def _u32(keys: Icmap, key: str, default: int = 0) -> int:
-    """Programs may have written anything; as in corosync a key of another type counts as missing."""
+    """Return a U32 key's value. As in corosync, a key of another type counts as missing."""
     value = keys.get(key)
     return value.number if value is not None and value.type is ValueType.U32 else default
 
 
 def read_nodelist(keys: Icmap) -> Nodelist | None:
-    """None when there is no nodelist, or we are not in it."""
+    """Return the nodelist's vote counts, or None if there is no nodelist or this node is not in it."""
     if keys.get("nodelist.local_node_pos") is None:
         return None
     ours = keys.number("nodelist.local_node_pos")
@@ -70,7 +69,7 @@ def read_nodelist(keys: Icmap) -> Nodelist | None:
 
 
 def read_device(keys: Icmap) -> DeviceSection | None:
-    """None when no device is configured."""
+    """Return the quorum device's settings, or None if no device is configured."""
     if not keys.text("quorum.device.model"):
         return None
     votes = keys.get("quorum.device.votes")
@@ -83,7 +82,7 @@ def read_device(keys: Icmap) -> DeviceSection | None:
 
 
 class LiveConfiguration:
-    """Takes changes over into the ballot."""
+    """Applies configuration changes to the votequorum state."""
 
     def __init__(self, context: Context, ballot: Ballot, counting: Counting, device: Device) -> None:
         self._context = context
@@ -92,7 +91,7 @@ class LiveConfiguration:
         self._device = device
 
     def start(self) -> None:
-        """What the executive starts with, in the map, too."""
+        """Apply the initial configuration and publish it in cmap."""
         ballot, options = self._ballot, self._ballot.options
         self._context.map.set("runtime.votequorum.this_node_id", u32(ballot.us.nodeid))
         self._device.start()
@@ -107,7 +106,7 @@ class LiveConfiguration:
             self._context.map.protect(f"quorum.{name}")
 
     def set_floor(self, votes: int) -> None:
-        """allow_downscale does not go below these votes."""
+        """Set the number of expected votes below which allow_downscale cannot go."""
         self._ballot.configured_votes = votes
         self._context.map.set("runtime.votequorum.ev_barrier", u32(votes))
 
@@ -116,7 +115,7 @@ class LiveConfiguration:
         self._context.map.set(TWO_NODE_KEY, u8(self._ballot.two_node))
 
     def reread(self) -> None:
-        """The map has changed."""
+        """Read the quorum settings from cmap again and apply them."""
         ballot, keys = self._ballot, self._context.map
         ballot.two_node = False
         self._set_tie_breaker(ballot.options.configured_tie_breaker)
@@ -160,9 +159,10 @@ class LiveConfiguration:
             ballot.two_node = False
 
     def _solve_tie_breaker(self, nodelist: Nodelist | None) -> bool:
-        """With an odd number of votes a half and a bit could come up again without the deciding node.
+        """Disable auto_tie_breaker if the total of votes is odd and wait_for_all is off.
 
-        False: last_man_standing is there, too; as in corosync nothing is taken over then.
+        A majority could otherwise form without the deciding node. If last_man_standing is also set, return
+        False; as in corosync, the new configuration is then ignored.
         """
         ballot = self._ballot
         odd = nodelist is not None and nodelist.total % 2

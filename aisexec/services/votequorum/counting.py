@@ -1,4 +1,4 @@
-"""Counting: how many votes there are, how many are needed, and whether that is enough."""
+"""Counts votes and decides whether the partition is quorate."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from aisexec_ipc.ratelimit import RateLimit
 from aisexec_ipc.votes import is_two_node, votes_needed
 
 WAITING_LINES_MAX: Final = 16
-"""Counts of votes told apart while all are waited for: a forged vote changes them, too."""
+"""Maximum number of distinct vote counts for which the wait_for_all log line is rate-limited separately."""
 
 
 class Counting:
-    """Keeps quorum and quorate of a ballot up to date."""
+    """Keeps the `quorum` threshold and the `quorate` flag of the votequorum state up to date."""
 
     def __init__(
         self,
@@ -29,7 +29,7 @@ class Counting:
         on_verdict: Callable[[], None],
         on_expected_votes: Callable[[], None],
     ) -> None:
-        """on_verdict: quorate has changed outside a synchronisation."""
+        """`on_verdict` is called when `quorate` changes outside synchronisation."""
         self._context = context
         self._ballot = ballot
         self._on_verdict = on_verdict
@@ -37,7 +37,7 @@ class Counting:
         self._waiting = RateLimit(LOG_INTERVAL, WAITING_LINES_MAX)
 
     def recalculate(self, *, allow_decrease: bool, by_current_nodes: bool = False) -> None:
-        """by_current_nodes: expect as many votes as there are nodes now (leaving, last man standing)."""
+        """Recompute quorum. With `by_current_nodes`, expect one vote per current node (downscale, LMS)."""
         ballot = self._ballot
         present = ballot.roll.members
         total = sum(node.votes for node in present) + ballot.roll.device.votes
@@ -49,12 +49,13 @@ class Counting:
             self.track(ballot.us.expected_votes)
         ballot.quorum, total = self.needed(allow_decrease=allow_decrease, expected=count)
         self.expect(count)
-        self._judge(total)
+        self._evaluate(total)
 
     def needed(
         self, *, allow_decrease: bool, expected: int = 0, downscale: bool = True
     ) -> tuple[int, int]:
-        """(votes needed, votes there are) if `expected` votes were expected; 0: what the members expect."""
+        """Return (votes needed, votes present) for `expected` votes; 0 uses the members' highest expectation.
+        """
         ballot = self._ballot
         if ballot.allow_downscale and downscale and allow_decrease and expected:
             expected = max(ballot.configured_votes, expected)
@@ -70,19 +71,19 @@ class Counting:
         return votes_needed(highest, total, two_node=two_node, at_least=at_least), total
 
     def expect(self, votes: int) -> None:
-        """From now on all members expect so many votes; 0 changes nothing."""
+        """Set the expected votes of all members. A value of 0 changes nothing."""
         if votes:
             for node in self._ballot.roll.members:
                 node.expected_votes = votes
 
     def track(self, votes: int) -> None:
-        """Remember the most that was ever expected, over restarts, too (expected_votes_tracking)."""
+        """Persist the highest number of expected votes seen so far (expected_votes_tracking)."""
         self._ballot.tracked_votes = votes
         self._context.map.set("runtime.votequorum.ev_tracking_barrier", u32(votes))
         self._context.store_expected_votes(votes)
 
     def wait(self, waiting: bool) -> None:
-        """Begin or end to wait for all (wait_for_all)."""
+        """Set or clear the wait_for_all status."""
         ballot = self._ballot
         ballot.waiting = waiting
         if waiting:
@@ -91,7 +92,7 @@ class Counting:
             ballot.us.flags &= ~Flag.WAIT_FOR_ALL
         self._context.map.set("runtime.votequorum.wait_for_all_status", u8(waiting))
 
-    def _judge(self, total: int) -> None:
+    def _evaluate(self, total: int) -> None:
         ballot = self._ballot
         if ballot.wait_for_all and ballot.waiting:
             if total != ballot.us.expected_votes:
@@ -102,7 +103,7 @@ class Counting:
         if quorate:
             self._note_extremes()
         quorate = quorate or breaks_tie(ballot, total) or (ballot.master_wins and has_master(ballot))
-        self._settle(quorate)
+        self._set_quorate(quorate)
 
     def _log_waiting(self, votes: int, expected: int) -> None:
         if self._waiting.allow((votes, expected), self._context.now) is not None:
@@ -112,7 +113,7 @@ class Counting:
                 f" {votes} expected_votes: {expected}",
             )
 
-    def _settle(self, quorate: bool) -> None:
+    def _set_quorate(self, quorate: bool) -> None:
         ballot = self._ballot
         was, ballot.quorate = ballot.quorate, quorate
         if quorate:

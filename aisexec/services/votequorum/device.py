@@ -1,8 +1,8 @@
-"""The quorum device: a program beside this node that registers, and then votes by polling in time.
+"""The quorum device: a local client that registers and then casts its vote by polling regularly.
 
-One program per node at most, and one name for the whole cluster (votequorum_qdevice_register(3)
-and its kin).  A device that has not polled for quorum.device.timeout casts no vote; after a change
-of the ring the synchronisation waits for its word, quorum.device.sync_timeout at most.
+A node has at most one device, and all devices in a cluster have the same name
+(votequorum_qdevice_register(3)). A device that has not polled for quorum.device.timeout casts no vote. After
+a membership change, synchronisation waits up to quorum.device.sync_timeout for its poll.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ DEVICE_FLAGS = (
 
 
 class Messages(Protocol):
-    """How the device's words reach the other nodes, in order and without loss."""
+    """Multicasts the quorum device's messages, in order."""
 
     def has_room(self, count: int) -> bool: ...
     def send_nodeinfo(self, nodeid: int) -> None: ...
@@ -48,7 +48,7 @@ class Messages(Protocol):
 
 
 class Device:
-    """What this node knows of quorum devices, its own and the others'."""
+    """The state of this node's quorum device, and the device name shared by the cluster."""
 
     def __init__(self, context: Context, ballot: Ballot, messages: Messages) -> None:
         self._context = context
@@ -58,16 +58,15 @@ class Device:
         ballot.roll.device.votes = options.votes if options is not None else 0
         self.options = options if options is not None else DeviceOptions()
         self.name = b""
-        """Of all devices in the cluster."""
+        """The name that all quorum devices in the cluster must use."""
         self.can_operate = True
-        """As far as the configuration is concerned."""
+        """False if the configuration does not permit a quorum device."""
         self._registering: int | None = None
-        self._silence: Alarm | None = None
+        self._poll_timer: Alarm | None = None
         self.awaited = False
-        """The synchronisation waits for it to poll."""
+        """True while synchronisation is waiting for the device to poll."""
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
         handlers: dict[int, Callable[[Client, bytes], None]] = {
             VotequorumRequest.QDEVICE_REGISTER: self._register,
             VotequorumRequest.QDEVICE_UNREGISTER: self._unregister,
@@ -78,24 +77,24 @@ class Device:
         return request_table(handlers, CALLS)
 
     def start(self) -> None:
-        """The executive is about to start."""
+        """Enable the device if one is configured."""
         if self._ballot.options.device is not None:
             self.allow(True)
 
     def allow(self, can_operate: bool) -> None:
-        """The configuration lets devices work, or not."""
+        """Enable or disable quorum device operations, and publish that in cmap."""
         self.can_operate = can_operate
         self._context.map.set("runtime.votequorum.qdevice_can_operate", u8(can_operate))
 
     @property
     def registered(self) -> bool:
-        """A device of this node has registered."""
+        """True if a quorum device is registered on this node."""
         return bool(self._ballot.us.flags & Flag.QDEVICE_REGISTERED)
 
     # The ring.
 
     def ring_changed(self) -> None:
-        """A live device is asked for its vote on the new ring, which it gives by polling."""
+        """If the device is alive, make synchronisation wait for its poll on the new ring."""
         self.awaited = False
         alive = Flag.QDEVICE_REGISTERED | Flag.QDEVICE_ALIVE
         if self._ballot.us.flags & alive == alive:
@@ -109,17 +108,18 @@ class Device:
 
     @property
     def holds_up_sync(self) -> bool:
-        """Not all has been said yet."""
+        """True while synchronisation must wait for the registered device to poll."""
         return self.registered and self.awaited
 
     # Messages.
 
     def registration(self, sender: int, message: bytes) -> None:
-        """A node's device registers or unregisters; every member says so again after a ring change."""
+        """Handle a device's registration or removal. Members repeat the registration after each ring change.
+        """
         order = VOTE_QDEVICE_REG.unpack(message)
         name = _name(order.name)
         if name is None:
-            raise AnomalyError("quorum device name without an end")
+            raise AnomalyError("quorum device name is not NUL-terminated")
         if order.operation == OPERATION_REGISTER:
             self._registration(sender, name)
         elif order.operation == OPERATION_UNREGISTER and not any(
@@ -146,11 +146,11 @@ class Device:
         self._answer(client, error)
 
     def renaming(self, sender: int, message: bytes) -> None:
-        """A device has another name from now on."""
+        """Handle a message that renames the quorum device."""
         order = VOTE_QDEVICE_RECONFIGURE.unpack(message)
         old, new = _name(order.oldname), _name(order.newname)
         if old is None or new is None:
-            raise AnomalyError("quorum device name without an end")
+            raise AnomalyError("quorum device name is not NUL-terminated")
         if old == self.name:
             self.name = new
 
@@ -175,7 +175,7 @@ class Device:
             self._log(LOG_WARNING, "Registration request already in progress")
             self._answer(client.id, CsError.TRY_AGAIN)
         else:
-            # Answered when the message comes back; without one it would stay "in progress" for good.
+            # The response is sent on delivery, so fail now if the message cannot be sent.
             if self._messages.send_device_registration(OPERATION_REGISTER, name):
                 self._registering = client.id
             else:
@@ -190,7 +190,7 @@ class Device:
             self._stop_waiting()
             us = self._ballot.us
             us.flags &= ~DEVICE_FLAGS
-            if us.known_extra_info:  # older nodes log that they do not know the message
+            if us.known_extra_info:  # older corosync nodes log this message as unknown
                 us.set_extra_info(b"")
                 self._messages.send_extra_info()
             self._messages.send_nodeinfo(self._context.nodeid)
@@ -209,7 +209,7 @@ class Device:
 
     def _poll(self, client: Client, message: bytes) -> None:
         request = QDEVICE_POLL_REQUEST.unpack(message)
-        self._context.report_device_vote(bool(request.cast_vote))  # whatever ring it means
+        self._context.report_device_vote(bool(request.cast_vote))  # even if the poll is for an old ring
         ring_id = self._ballot.ring_id
         error = self._check(_name(request.name))
         if not self.can_operate:
@@ -247,29 +247,29 @@ class Device:
 
     # Flags and time.
 
-    def _set(self, wishes: Mapping[Flag, bool]) -> None:
-        """Set or clear flags of ours; the others hear of a change."""
+    def _set(self, values: Mapping[Flag, bool]) -> None:
+        """Set or clear this node's flags, and multicast them if they have changed."""
         us = self._ballot.us
         before = us.flags
-        for flag, wanted in wishes.items():
+        for flag, wanted in values.items():
             us.flags = us.flags | flag if wanted else us.flags & ~flag
         if us.flags != before:
             self._messages.send_nodeinfo(self._context.nodeid)
 
     def _expect_poll_within(self, milliseconds: int) -> None:
-        if self._silence is not None:
-            self._silence.cancel()
-        self._silence = self._context.call_later(milliseconds / 1000, self._silent)
+        if self._poll_timer is not None:
+            self._poll_timer.cancel()
+        self._poll_timer = self._context.call_later(milliseconds / 1000, self._on_poll_timeout)
 
     def _stop_waiting(self) -> None:
-        if self._silence is not None:
-            self._silence.cancel()
-            self._silence = None
+        if self._poll_timer is not None:
+            self._poll_timer.cancel()
+            self._poll_timer = None
             self.awaited = False
 
-    def _silent(self) -> None:
-        self._silence = None
-        self.awaited = False  # in any case: all nodes' synchronisation waits
+    def _on_poll_timeout(self) -> None:
+        self._poll_timer = None
+        self.awaited = False  # always, because synchronisation on all nodes is waiting
         us = self._ballot.us
         if not us.flags & Flag.QDEVICE_ALIVE:
             return
@@ -290,7 +290,7 @@ class Device:
 
 
 def _name(field: bytes) -> bytes | None:
-    """What comes before the first NUL; None when there is none, which would run over in corosync."""
+    """Return the name up to its first NUL, or None if there is none (corosync would overrun the field)."""
     assert len(field) == QDEVICE_NAME_SIZE
     name, end, _ = field.partition(b"\0")
     return name if end else None

@@ -1,6 +1,6 @@
-"""votequorum: every node tells its votes, all nodes count the same.
+"""The votequorum service: each node multicasts its votes, and all nodes count them identically.
 
-votequorum(5); docs/protocol/totem.md 13.5.
+See votequorum(5) and docs/protocol/totem.md 13.5.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from aisexec.services.messages import (
 )
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.quorum import Quorum
-from aisexec.services.votequorum.clients import Audience, Clients
+from aisexec.services.votequorum.clients import Clients, Trackers
 from aisexec.services.votequorum.config import LiveConfiguration
 from aisexec.services.votequorum.counting import Counting
 from aisexec.services.votequorum.device import DEVICE_FLAGS, OPERATION_REGISTER, Device
@@ -44,7 +44,7 @@ CANCEL_KEY = "quorum.cancel_wait_for_all"
 
 
 class VoteQuorum(Service):
-    """Counts votes and tells the quorum service."""
+    """Counts votes and reports the result to the quorum service."""
 
     id: ClassVar[int] = 5
     name: ClassVar[str] = "corosync vote quorum service v1.0"
@@ -56,38 +56,38 @@ class VoteQuorum(Service):
         super().__init__(context)
         self._quorum_service = quorum
         self.ballot = ballot = Ballot(context.nodeid, options)
-        self._audience = audience = Audience(context, ballot, lambda: self._device.awaited)
+        self._trackers = trackers = Trackers(context, ballot, lambda: self._device.awaited)
         self._counting = counting = Counting(
             context,
             ballot,
             on_verdict=self._announce,
-            on_expected_votes=audience.tell_expected_votes,
+            on_expected_votes=trackers.notify_expected_votes,
         )
         self._device = device = Device(context, ballot, self)
-        self._extra_info = ExtraInfo(context, ballot, audience, self, lambda: device.can_operate)
+        self._extra_info = ExtraInfo(context, ballot, trackers, self, lambda: device.can_operate)
         self._configuration = LiveConfiguration(context, ballot, counting, device)
         self._last_man = LastManStanding(
             context, ballot, lambda: counting.recalculate(allow_decrease=True, by_current_nodes=True)
         )
-        self._clients = Clients(context, ballot, counting, audience, self, lambda: device.name)
+        self._clients = Clients(context, ballot, counting, trackers, self, lambda: device.name)
         self._unsent: deque[bytes] = deque()
-        self._untold: set[int] = set()
-        """Of ourselves and the quorum device: whose votes found no place there, and are to be told yet."""
-        self._complaints = RateLimit(LOG_INTERVAL)
-        self._said = False
-        """Our part of the synchronisation."""
+        self._stale_nodeinfo: set[int] = set()
+        """The ids (ours or the device's) whose node info did not fit into `_unsent` and is still to be sent.
+        """
+        self._log_limit = RateLimit(LOG_INTERVAL)
+        self._sync_sent = False
+        """True once our messages for the current synchronisation have been queued."""
         self._off: set[int] = set()
-        """Nodes of which somebody has said so, and that were not seen since."""
+        """Nodes that were declared down and have not been seen since."""
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service | None:
-        """None without `provider: corosync_votequorum`."""
+        """Create the service, or return None unless quorum.provider is corosync_votequorum."""
         if not context.options.votequorum:
             return None
         return cls(context, cast("Quorum", others[Quorum.id]), context.options.quorum)
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
         return {
             **self._clients.requests(),
             **self._device.requests(),
@@ -95,7 +95,6 @@ class VoteQuorum(Service):
         }
 
     def messages(self) -> Mapping[int, Message]:
-        """By function number."""
         return {
             NODEINFO: Message(self._nodeinfo, VOTE_NODE_INFO.size),
             RECONFIGURE: Message(self._reconfigure, VOTE_RECONFIGURE.size),
@@ -105,7 +104,7 @@ class VoteQuorum(Service):
         }
 
     def start(self) -> None:
-        """Our first word on the ring."""
+        """Apply the configuration and multicast this node's votes."""
         self._configuration.start()
         self._counting.recalculate(allow_decrease=False)
         self.context.map.track("quorum.", self._key_changed, prefix=True)
@@ -113,18 +112,18 @@ class VoteQuorum(Service):
         self.send_nodeinfo(self.context.nodeid)
 
     def leaving(self) -> bool:
-        """With allow_downscale the others need not count on us any more."""
+        """With allow_downscale, announce that we are leaving, so that other nodes expect fewer votes."""
         if self.ballot.allow_downscale:
             self.ballot.us.flags |= Flag.LEAVING
             self.send_nodeinfo(self.context.nodeid)
         return self.ballot.allow_downscale
 
     def disconnected(self, client: Client) -> None:
-        """Its track ends; a quorum device is given up only when it does not poll in time."""
-        self._audience.disconnected(client.id)
+        """Stop the client's tracking. A quorum device is dropped only when its poll times out."""
+        self._trackers.disconnected(client.id)
 
     def node_off(self, nodeid: int) -> None:
-        """With wait_for_all nobody need be waited for who is off."""
+        """Record a node that is known to be down, and cancel wait_for_all if no other node is missing."""
         self._off.add(nodeid)
         missing = self.context.options.addresses.keys() - set(self.ballot.members) - self._off
         if self.ballot.wait_for_all and self.ballot.waiting and not missing:
@@ -133,13 +132,13 @@ class VoteQuorum(Service):
     # Configuration at run time.
 
     def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """After a reload."""
+        """Apply the quorum settings of a reload."""
         self._refresh()
 
     def _key_changed(self, change: Change) -> None:
         keys = self.context.map
         if keys.number("config.totemconfig_reload_in_progress"):
-            return  # all at once when it is over
+            return  # applied all at once when the reload ends
         if change.key != CANCEL_KEY:
             self._refresh()
         elif keys.number(CANCEL_KEY) >= 1:
@@ -153,17 +152,17 @@ class VoteQuorum(Service):
         self.send_nodeinfo(us.nodeid)
         self.send_nodeinfo(QDEVICE)
         if us.votes != before[0]:
-            self.order_votes(us.nodeid, us.votes)
+            self.send_votes(us.nodeid, us.votes)
         if us.expected_votes != before[1]:
-            self.order_expected_votes(us.expected_votes)
+            self.send_expected_votes(us.expected_votes)
 
     # Synchronisation.
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """Those who are not in the new ring are dead until they tell otherwise."""
+        """Mark the nodes that are missing from the new ring as dead."""
         ballot = self.ballot
         ballot.syncing = True
-        self._said = False
+        self._sync_sent = False
         self._off.difference_update(members)
         if len(members) > 1:
             ballot.us.flags &= ~Flag.FIRST
@@ -178,21 +177,21 @@ class VoteQuorum(Service):
         self._device.ring_changed()
 
     def sync_process(self) -> bool:
-        """Our votes and those of the quorum device; then wait for the device's word."""
-        if not self._said:
-            self._said = True
+        """Send our votes and those of the quorum device, then wait for the device's poll."""
+        if not self._sync_sent:
+            self._sync_sent = True
             self.send_nodeinfo(self.context.nodeid)
             if self.ballot.us.known_extra_info:
                 self.send_extra_info()
             self.send_nodeinfo(QDEVICE)
             if self._device.name:
                 self.send_device_registration(OPERATION_REGISTER, self._device.name)
-            self._audience.tell_members()
+            self._trackers.notify_members()
         self._catch_up()
         return not self.wants_token and not self._device.holds_up_sync
 
     def sync_activate(self) -> None:
-        """All votes are in."""
+        """Recompute quorum from all members' votes and announce the result."""
         self._counting.recalculate(allow_decrease=False)
         self._announce()
         self.ballot.syncing = False
@@ -200,46 +199,46 @@ class VoteQuorum(Service):
     def _announce(self) -> None:
         ballot = self.ballot
         self._quorum_service.set_quorum(ballot.members, ballot.quorate, ballot.ring_id)
-        self._audience.tell_quorum()
+        self._trackers.notify_quorum()
 
     # What we send.
 
     def has_room(self, count: int) -> bool:
-        """So many messages would not be dropped now."""
+        """Return True if `count` more messages can be queued."""
         return len(self._unsent) + count <= VOTES_UNSENT_MAX
 
     def send_nodeinfo(self, nodeid: int) -> None:
-        """Tell all nodes our votes, or those of the quorum device."""
+        """Multicast this node's votes, or those of the quorum device."""
         node = self.ballot.us if nodeid == self.context.nodeid else self.ballot.roll.device
         header = self.header(NODEINFO, VOTE_NODE_INFO.size)
         info = VoteNodeInfo(header, nodeid, node.votes, node.expected_votes, node.flags)
         if self._send(VOTE_NODE_INFO.pack(info)):
-            self._untold.discard(nodeid)
+            self._stale_nodeinfo.discard(nodeid)
         else:
-            self._untold.add(nodeid)
+            self._stale_nodeinfo.add(nodeid)
 
     def send_extra_info(self) -> None:
-        """Tell all nodes what our quorum device has to say."""
+        """Multicast the extra information of our quorum device."""
         info = self.ballot.us.known_extra_info
         header = self.header(EXTRA_INFO, VOTE_EXTRA_INFO.size + len(info))
         self._send(VOTE_EXTRA_INFO.pack(VoteExtraInfo(header, self.context.nodeid, len(info))) + info)
 
     def send_device_registration(self, operation: int, name: bytes) -> bool:
-        """Tell all nodes the name of the quorum device; False: there is no room for the message."""
+        """Multicast the device's registration or removal. Return False if there is no room."""
         header = self.header(QDEVICE_REG, VOTE_QDEVICE_REG.size)
         return self._send(VOTE_QDEVICE_REG.pack(VoteQdeviceReg(header, operation, name)))
 
     def send_device_rename(self, old: bytes, new: bytes) -> bool:
-        """Tell all nodes its new name; False: there is no room for the message."""
+        """Multicast the device's new name. Return False if there is no room."""
         header = self.header(QDEVICE_RECONFIGURE, VOTE_QDEVICE_RECONFIGURE.size)
         return self._send(VOTE_QDEVICE_RECONFIGURE.pack(VoteQdeviceReconfigure(header, old, new)))
 
-    def order_expected_votes(self, votes: int) -> bool:
-        """All nodes expect so many from now on; False: there is no room for the message."""
+    def send_expected_votes(self, votes: int) -> bool:
+        """Multicast a new number of expected votes. Return False if there is no room."""
         return self._send_reconfigure(PARAM_EXPECTED_VOTES, self.context.nodeid, votes)
 
-    def order_votes(self, nodeid: int, votes: int) -> bool:
-        """A node has so many from now on; False: there is no room for the message."""
+    def send_votes(self, nodeid: int, votes: int) -> bool:
+        """Multicast a new number of votes for a node. Return False if there is no room."""
         return self._send_reconfigure(PARAM_NODE_VOTES, nodeid, votes)
 
     def _send_reconfigure(self, param: int, nodeid: int, value: int) -> bool:
@@ -247,10 +246,10 @@ class VoteQuorum(Service):
         return self._send(VOTE_RECONFIGURE.pack(VoteReconfigure(header, nodeid, value, param)))
 
     def _send(self, message: bytes) -> bool:
-        """In order; what the send queue has no room for now goes out later."""
+        """Send a message in order, queueing it if necessary. Return False if the queue is full."""
         if len(self._unsent) >= VOTES_UNSENT_MAX:
-            if self._complaints.allow("unsent", self.context.now) is not None:
-                self.context.log(LOG_ERR, f"Message dropped: {VOTES_UNSENT_MAX} wait for the token already")
+            if self._log_limit.allow("unsent", self.context.now) is not None:
+                self.context.log(LOG_ERR, f"Message dropped: {VOTES_UNSENT_MAX} are already queued")
             return False
         self._unsent.append(message)
         self._send_unsent()
@@ -264,26 +263,24 @@ class VoteQuorum(Service):
 
     def _catch_up(self) -> None:
         self._send_unsent()
-        while self._untold and not self._unsent:
-            self.send_nodeinfo(self._untold.pop())
+        while self._stale_nodeinfo and not self._unsent:
+            self.send_nodeinfo(self._stale_nodeinfo.pop())
 
     @property
     def wants_token(self) -> bool:
-        """Messages wait for room in the send queue."""
-        return bool(self._unsent or self._untold)
+        return bool(self._unsent or self._stale_nodeinfo)
 
     def token_passed(self) -> None:
-        """There may be room."""
         self._catch_up()
 
-    # What we receive, our own words included: all nodes count the same in the same order.
+    # Delivered messages, our own included: all nodes count the same votes in the same order.
 
     def _nodeinfo(self, sender: int, message: bytes) -> None:
         info = VOTE_NODE_INFO.unpack(message)
         if info.nodeid == QDEVICE:
             self._device_info(sender, info)
             return
-        if info.nodeid != sender:  # corosync would believe it, but never says it
+        if info.nodeid != sender:  # corosync would accept this, but never sends it
             raise AnomalyError(f"votes of node {info.nodeid}")
         ballot = self.ballot
         node = ballot.roll.get(info.nodeid)
@@ -294,7 +291,7 @@ class VoteQuorum(Service):
                 raise AnomalyError(f"about node {info.nodeid}, one more than {len(ballot.roll)}")
             node = ballot.roll.add(info.nodeid)
         before = (node.votes, node.expected_votes, node.flags, node.state)
-        allow_decrease = self._take_over(node, info)
+        allow_decrease = self._apply_nodeinfo(node, info)
         self._last_man.check(node)
         changed = before != (node.votes, node.expected_votes, node.flags, node.state)
         if changed or is_new or node is ballot.us or node.flags & Flag.FIRST:
@@ -303,13 +300,13 @@ class VoteQuorum(Service):
         if ballot.wait_for_all and node.flags & (Flag.QUORATE | Flag.WAIT_FOR_ALL) == Flag.QUORATE:
             self._counting.wait(False)
 
-    def _take_over(self, node: Voter, info: VoteNodeInfo) -> bool:
-        """Believe what a node says of itself; may the votes needed go down for it?
+    def _apply_nodeinfo(self, node: Voter, info: VoteNodeInfo) -> bool:
+        """Apply a node's announced votes and flags. Return True if the quorum threshold may decrease.
 
-        One that has quorum knows better than we how many votes to expect, as long as we have none.
+        While we are not quorate, we adopt the expected votes of a node that is.
         """
         ballot = self.ballot
-        # What we said just before the ring broke comes behind what our device has said since.
+        # Our own message from before a ring change may be older than our device's last poll.
         known = DEVICE_FLAGS if node is ballot.us else NO_FLAGS
         node.flags = Flag(info.flags & ALL_FLAGS) & ~known | node.flags & known
         node.votes = info.votes
@@ -347,14 +344,14 @@ class VoteQuorum(Service):
                 self._counting.recalculate(allow_decrease=True)
         elif order.param == PARAM_CANCEL_WAIT_FOR_ALL:
             self._counting.wait(False)
-            if self._complaints.allow(("reset", sender), self.context.now) is not None:
+            if self._log_limit.allow(("reset", sender), self.context.now) is not None:
                 self.context.log(LOG_INFO, f"wait_for_all_status reset by user on node {order.nodeid}.")
             self._counting.recalculate(allow_decrease=False)
 
     def _expect(self, votes: int) -> None:
         ballot = self.ballot
         self._counting.expect(votes)
-        self._audience.tell_expected_votes()
+        self._trackers.notify_expected_votes()
         self._configuration.set_floor(votes)
         if ballot.tracking:
             ballot.us.expected_votes = max(ballot.us.expected_votes, ballot.tracked_votes)

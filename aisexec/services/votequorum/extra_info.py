@@ -1,7 +1,7 @@
-"""Extra information: some bytes that a node's quorum device keeps with its votes, and all nodes know.
+"""Extra information: a few bytes that a quorum device attaches to its node's votes, replicated to all nodes.
 
-Programs learn of changes by an event that libraries before corosync's main branch take for an error: so it
-goes to those only that have asked for such information, or set it.  docs/protocol/ipc.md 5.5, totem.md 13.5.
+Libraries older than corosync's main branch treat the change event as an error, so it goes only to clients
+that have read or set extra information. See docs/protocol/ipc.md 5.5 and totem.md 13.5.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Protocol
 from aisexec.services.base import AnomalyError, Client, Context, Request
 from aisexec.services.calls import request_table
 from aisexec.services.messages import VOTE_EXTRA_INFO
-from aisexec.services.votequorum.clients import Audience
+from aisexec.services.votequorum.clients import Trackers
 from aisexec.services.votequorum.state import Ballot, Flag
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_response
@@ -29,31 +29,30 @@ from aisexec_ipc.layouts.votequorum import (
 
 
 class Messages(Protocol):
-    """How it reaches the other nodes."""
+    """Multicasts this node's extra information."""
 
     def has_room(self, count: int) -> bool: ...
     def send_extra_info(self) -> None: ...
 
 
 class ExtraInfo:
-    """Requests and messages about it; the bytes are in `Voter.extra_info`."""
+    """Handles the calls and messages for extra information, which is stored in `Voter.extra_info`."""
 
     def __init__(
         self,
         context: Context,
         ballot: Ballot,
-        audience: Audience,
+        trackers: Trackers,
         messages: Messages,
         device_can_operate: Callable[[], bool],
     ) -> None:
         self._context = context
         self._ballot = ballot
-        self._audience = audience
+        self._trackers = trackers
         self._messages = messages
         self._device_can_operate = device_can_operate
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
         handlers: dict[int, Callable[[Client, bytes], None]] = {
             VotequorumRequest.QDEVICE_SET_EXTRA_INFO: self._set,
             VotequorumRequest.QDEVICE_GET_EXTRA_INFO: self._get,
@@ -61,16 +60,16 @@ class ExtraInfo:
         return request_table(handlers, CALLS)
 
     def received(self, sender: int, message: bytes) -> None:
-        """A node's device has others from now on, or none."""
+        """Store a node's new extra information, which may be empty, and notify trackers."""
         node = self._ballot.roll.get(sender)
         size = VOTE_EXTRA_INFO.unpack(message).info_size
         if node is None or size > min(EXTRA_INFO_MAX, len(message) - VOTE_EXTRA_INFO.size):
             raise AnomalyError(f"{size} bytes of extra information in a message of {len(message)}")
         node.set_extra_info(message[VOTE_EXTRA_INFO.size :][:size])
-        self._audience.tell_extra_info(node)
+        self._trackers.notify_extra_info(node)
 
     def _set(self, client: Client, message: bytes) -> None:
-        self._audience.understands_extra_info(client.id)
+        self._trackers.understands_extra_info(client.id)
         size, info = SET_EXTRA_INFO_REQUEST.unpack(message).info_size, message[EXTRA_INFO_OFFSET:]
         error = CsError.OK
         if not self._device_can_operate():
@@ -87,7 +86,7 @@ class ExtraInfo:
         self._context.respond(client.id, pack_response(VotequorumResponse.STATUS, error))
 
     def _get(self, client: Client, message: bytes) -> None:
-        self._audience.understands_extra_info(client.id)
+        self._trackers.understands_extra_info(client.id)
         node = self._ballot.roll.get(GET_EXTRA_INFO_REQUEST.unpack(message).nodeid)
         error, info = CsError.OK, b""
         if not self._device_can_operate():

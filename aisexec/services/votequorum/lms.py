@@ -1,4 +1,4 @@
-"""last_man_standing: some time after nodes have gone, fewer votes are expected (votequorum(5))."""
+"""last_man_standing: lowers the expected votes some time after nodes have left (votequorum(5))."""
 
 from __future__ import annotations
 
@@ -13,21 +13,22 @@ from aisexec_ipc.votes import TieBreaker, expects_fewer
 
 
 class LastManStanding:
-    """Runs the window after which it is counted anew."""
+    """Runs the last_man_standing window, after which the expected votes are recalculated."""
 
     def __init__(self, context: Context, ballot: Ballot, recount: Callable[[], None]) -> None:
-        """recount: expect the votes of those who are there."""
+        """`recount` sets the expected votes to those of the current members."""
         self._context = context
         self._ballot = ballot
         self._recount = recount
         self._window: Alarm | None = None
 
     def ring_changed(self, members: int, someone_left: bool) -> None:
-        """Before the new ring is counted: `members` nodes are in it."""
+        """Restart the window if the new ring of `members` nodes qualifies. Called before votes are counted.
+        """
         ballot = self._ballot
         if not ballot.last_man_standing:
             return
-        # It looks at the lowest node id whatever auto_tie_breaker_node says.
+        # corosync uses the lowest node id here, whatever auto_tie_breaker_node is set to.
         tie = ballot.tie_breaker is not TieBreaker.NONE and has_lowest(ballot)
         if expects_fewer(members, ballot.quorum, someone_left=someone_left, has_tie_breaker=tie):
             self._stop()
@@ -35,7 +36,7 @@ class LastManStanding:
             self._window = self._context.call_later(delay, self._window_over)
 
     def check(self, node: Voter) -> None:
-        """It only works when every node has one vote."""
+        """Disable last_man_standing if the node has more than one vote."""
         if self._ballot.last_man_standing and node.votes > 1:
             self._context.log(
                 LOG_WARNING,

@@ -1,4 +1,4 @@
-"""What votequorum starts with.  The configuration makes it, so this knows nothing of the executive."""
+"""The initial settings of votequorum. aisexec.config creates them, so this module imports no service."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from aisexec_ipc.votes import TieBreaker
 
 @dataclass(frozen=True, slots=True)
 class DeviceOptions:
-    """Section quorum.device; times in milliseconds."""
+    """The settings of the `quorum.device` section. Timeouts are in milliseconds."""
 
     votes: int = 0
     timeout: int = 10000
@@ -18,23 +18,23 @@ class DeviceOptions:
 
 @dataclass(frozen=True, slots=True)
 class QuorumOptions:
-    """What votequorum starts with; contradictions are solved already (aisexec.config.quorum)."""
+    """The initial settings of votequorum, with contradictions already resolved by aisexec.config.quorum."""
 
     votes: int = 1
     expected_votes: int = 1
     two_node: bool = False
     wait_for_all: bool = False
     wait_for_all_follows_two_node: bool = False
-    """It was not configured, so it changes with two_node."""
+    """True if wait_for_all was not set explicitly, and therefore follows two_node."""
     last_man_standing: bool = False
     last_man_standing_window: int = 10000
-    """Milliseconds."""
+    """The last_man_standing window in milliseconds."""
     tie_breaker: TieBreaker = TieBreaker.NONE
     configured_tie_breaker: TieBreaker = TieBreaker.NONE
-    """As written: an odd number of votes switches it off until the configuration changes."""
+    """The tie breaker as configured. `tie_breaker` can differ, because an odd vote total disables it."""
     tie_breaker_nodes: tuple[int, ...] = ()
     allow_downscale: bool = False
     expected_votes_tracking: bool = False
     tracked_votes: int = 0
-    """The most that was ever expected, as stored by the last run."""
+    """The highest number of expected votes, as stored by the previous run."""
     device: DeviceOptions | None = None

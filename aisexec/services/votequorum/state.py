@@ -1,4 +1,4 @@
-"""What votequorum counts with: the nodes and their votes, and what was configured (votequorum(5))."""
+"""The state of votequorum: the nodes, their votes and the settings in effect (votequorum(5))."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from aisexec.totem.types import RingId
 from aisexec_ipc.layouts.votequorum import NodeState as NodeState
 
 VOTES_MAX: Final = 0xFFFFFFFF
-"""What a message's field holds; a sum of forged votes is more."""
+"""The largest vote count that fits into a message. Sums are capped at this value."""
 QDEVICE: Final = 0
-"""The quorum device goes by this nodeid."""
+"""The node id that stands for the quorum device."""
 
 
 class Flag(IntFlag):
-    """Flags of a nodeinfo message."""
+    """The flags of a node info message."""
 
     QUORATE = 1
     LEAVING = 2
@@ -30,7 +30,7 @@ class Flag(IntFlag):
     QDEVICE_CAST_VOTE = 64
     QDEVICE_MASTER_WINS = 128
     QDEVICE_EXTRA_INFO = 256
-    """Only nodes of corosync's main branch have it, besides us."""
+    """Set only by aisexec and by corosync's main branch."""
 
 
 NO_FLAGS: Final = Flag(0)
@@ -39,40 +39,41 @@ ALL_FLAGS: Final = Flag(sum(Flag))
 
 @dataclass(slots=True)
 class Voter:
-    """A node that votes, or the quorum device."""
+    """A voting node, or the quorum device."""
 
     nodeid: int
     votes: int = 0
     expected_votes: int = 0
     state: NodeState | None = None
-    """None: the quorum device, whose state corosync never sets."""
+    """The node's state; None for the quorum device, whose state corosync never sets."""
     flags: Flag = NO_FLAGS
     extra_info: bytes = b""
-    """What the node's quorum device has said, while the flag for it is set."""
+    """The extra information of the node's quorum device, valid while QDEVICE_EXTRA_INFO is set."""
 
     @property
     def known_extra_info(self) -> bytes:
-        """Empty: none.  The node's own word on its votes can take it away, too."""
+        """The node's extra information; empty if there is none or a node info message has cleared its flag.
+        """
         return self.extra_info if self.flags & Flag.QDEVICE_EXTRA_INFO else b""
 
     def set_extra_info(self, info: bytes) -> None:
-        """Empty: there is none any more."""
+        """Set the extra information and its flag. An empty value clears both."""
         self.extra_info = info
         self.flags = self.flags | Flag.QDEVICE_EXTRA_INFO if info else self.flags & ~Flag.QDEVICE_EXTRA_INFO
 
     @property
     def is_member(self) -> bool:
-        """Its votes count."""
+        """True if the node is a current member, so that its votes count."""
         return self.state is NodeState.MEMBER
 
 
 def signed(nodeid: int) -> int:
-    """As C's int: votequorum compares node ids so, wherever it looks for the lowest or highest."""
+    """Return a node id as a signed 32-bit integer, which is how corosync's votequorum compares ids."""
     return nodeid - (1 << 32) if nodeid >= 1 << 31 else nodeid
 
 
 class Roll:
-    """All nodes that were ever heard of, in corosync's order, which clients see."""
+    """All nodes that votequorum has seen, in corosync's order, which is visible to clients."""
 
     def __init__(self, us: Voter) -> None:
         self.us = us
@@ -88,16 +89,17 @@ class Roll:
 
     @property
     def members(self) -> list[Voter]:
-        """Those who vote."""
+        """The nodes whose votes currently count."""
         return [node for node in self._nodes if node.is_member]
 
     @property
     def is_full(self) -> bool:
-        """No further node can be added."""
+        """True if no further node can be added."""
         return len(self._nodes) >= PROCESSOR_COUNT_MAX
 
     def make_room(self, members: Container[int], configured: Container[int]) -> bool:
-        """Forget a dead node that is not in the ring, rather one that is not configured; False: none."""
+        """Evict a dead node that is not in the ring, preferably an unconfigured one. Return False if none is.
+        """
         dead = [node for node in self._nodes if node.state is NodeState.DEAD and node.nodeid not in members]
         if not dead:
             return False
@@ -107,14 +109,13 @@ class Roll:
         return True
 
     def get(self, nodeid: int) -> Voter | None:
-        """A node, or the quorum device."""
+        """Return a node or the quorum device by id; None if it is unknown."""
         return self.device if nodeid == QDEVICE else self._by_id.get(nodeid)
 
     def add(self, nodeid: int) -> Voter:
-        """A node that was not known.
+        """Add a new node at the position that corosync would give it.
 
-        It goes before the first with a higher id; one that has the highest goes before the last node,
-        not behind it: clients are told of nodes in this order, so it is kept.
+        That is before the first node with a higher id or, if there is none, before the last node.
         """
         node = self._by_id[nodeid] = Voter(nodeid)
         higher = (i for i, known in enumerate(self._nodes) if signed(nodeid) < signed(known.nodeid))
@@ -123,7 +124,7 @@ class Roll:
 
 
 class Ballot:
-    """The state that all parts of votequorum share."""
+    """The state that all modules of votequorum share."""
 
     def __init__(self, nodeid: int, options: QuorumOptions) -> None:
         self.options = options
@@ -137,29 +138,29 @@ class Ballot:
         self.quorate = False
         self.members: tuple[int, ...] = ()
         self.previous_members: tuple[int, ...] = ()
-        """Of the ring before."""
+        """The members of the previous ring."""
         self.ring_id = RingId(0, 0)
         self.syncing = False
         self.two_node = options.two_node
         self.wait_for_all = options.wait_for_all
         self.waiting = options.wait_for_all
-        """All have to be seen together before there is quorum again."""
+        """True while wait_for_all withholds quorum until all nodes have been seen together."""
         self.last_man_standing = options.last_man_standing
         self.tie_breaker = options.tie_breaker
         self.allow_downscale = options.allow_downscale
         self.tracking = options.expected_votes_tracking
         self.tracked_votes = options.tracked_votes
         self.configured_votes = expected
-        """allow_downscale goes down to this."""
+        """The lower bound for the expected votes under allow_downscale."""
         self.lowest = self.highest = -1
-        """Node ids of the members, signed, when there was quorum last."""
+        """The lowest and highest signed member ids at the last time the partition was quorate."""
         self.master_wins = False
 
     @property
     def device_casts(self) -> bool:
-        """Our quorum device votes for us."""
+        """True if this node's quorum device currently casts its vote."""
         return bool(self.us.flags & Flag.QDEVICE_CAST_VOTE)
 
     def is_member(self, nodeid: int) -> bool:
-        """Compared signed."""
+        """Return True if a current member has this signed node id."""
         return any(signed(node.nodeid) == nodeid for node in self.roll.members)

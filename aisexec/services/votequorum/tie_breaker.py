@@ -1,4 +1,4 @@
-"""auto_tie_breaker: of two halves the one with the right node goes on (votequorum(5))."""
+"""auto_tie_breaker: in an even split, the half with the designated node keeps quorum (votequorum(5))."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from aisexec_ipc.votes import TieBreaker, first_of_list, is_tie
 
 
 def breaks_tie(ballot: Ballot, total_votes: int) -> bool:
-    """Are we the half that goes on?"""
+    """Return True if the votes are tied and this partition wins the tie."""
     gone = len(ballot.previous_members) - len(ballot.members)
     return (
         ballot.tie_breaker is not TieBreaker.NONE
@@ -17,7 +17,7 @@ def breaks_tie(ballot: Ballot, total_votes: int) -> bool:
 
 
 def has_tie_breaker(ballot: Ballot) -> bool:
-    """The deciding node is with us."""
+    """Return True if the designated tie-breaking node is in this partition."""
     match ballot.tie_breaker:
         case TieBreaker.LOWEST:
             return has_lowest(ballot)
@@ -28,17 +28,17 @@ def has_tie_breaker(ballot: Ballot) -> bool:
 
 
 def has_lowest(ballot: Ballot) -> bool:
-    """The node that had the lowest id when there was quorum is with us."""
+    """Return True if the lowest node of the last quorate membership is in this partition."""
     return ballot.is_member(ballot.lowest)
 
 
 def _has_first_of_list(ballot: Ballot) -> bool:
-    """The first node of the list that was in the ring before: if it is not here, it may be elsewhere."""
+    """Return True if the first listed node that is in the current or previous ring is in this partition."""
     known = {*ballot.members, *ballot.previous_members}
     return first_of_list(ballot.options.tie_breaker_nodes, known) in ballot.members
 
 
 def has_master(ballot: Ballot) -> bool:
-    """A member's quorum device votes for it and alone decides (qdevice master_wins)."""
+    """Return True if a member's quorum device casts its vote with master_wins set."""
     wanted = Flag.QDEVICE_MASTER_WINS | Flag.QDEVICE_CAST_VOTE
     return any(node.flags & wanted == wanted for node in ballot.roll.members)

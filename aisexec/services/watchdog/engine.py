@@ -1,8 +1,8 @@
-"""wd: a watchdog device that resets the computer when we do not run, or when a resource fails.
+"""The wd service: feeds a watchdog, which resets the machine if the daemon hangs or a resource fails.
 
-Resources are keys resources.<type>.<name>.* in the map, of processes that use SAM and of the service mon.
-One with the keys `state` and `recovery` is watched: its owner has to write `last_updated` in time.
-Without resources.watchdog_device nothing is opened, and resources with other recoveries still count.
+Resources are cmap keys resources.<type>.<name>.*, written by SAM processes and the mon service. A resource
+with the keys `state` and `recovery` is watched, and its owner must update `last_updated` in time. Without
+resources.watchdog_device no device is opened, but other recovery actions still apply.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ TIMEOUT_KEY: Final = "resources.watchdog_timeout"
 TIMEOUT: Final = 6
 TIMEOUT_MIN: Final = 2
 TIMEOUT_MAX: Final = 120
-"""Seconds."""
+"""Default, minimum and maximum watchdog timeout in seconds."""
 
 LOG_ALERT: Final = 1
 
 
 class Wd(Service):
-    """The device and what it waits for."""
+    """Feeds the watchdog device for as long as no watched resource has failed."""
 
     id: ClassVar[int] = 7
     name: ClassVar[str] = "corosync watchdog service"
@@ -43,7 +43,7 @@ class Wd(Service):
         self._resources: dict[str, Resource] = {}
 
     def start(self) -> None:
-        """The configuration is good and the network about to come up: open the device, if there is one."""
+        """Open the watchdog device, if one is configured, and start watching resources."""
         self._take_timeout()
         self.context.map.track(TIMEOUT_KEY, self._timeout_changed, events=TrackEvent.MODIFY)
         self._open()
@@ -88,7 +88,7 @@ class Wd(Service):
         return path
 
     def _apply(self, seconds: int) -> None:
-        """Have the device wait so long."""
+        """Set the device's timeout, or adopt the device's own if it refuses."""
         self._timeout = seconds
         device = self._device
         if device is None:
@@ -131,7 +131,7 @@ class Wd(Service):
             self._apply(wanted)
             if self._alarm is not None:
                 self._alarm.cancel()
-            self._tickle()  # the old time may be too long
+            self._tickle()  # the pending timer may be too late for the new timeout
 
     def _out_of_range(self) -> None:
         self.context.log(
@@ -159,7 +159,7 @@ class Wd(Service):
         prefix = key.removesuffix("state")
         if len(self._resources) >= WATCHED_RESOURCES_MAX:
             self.context.log(
-                LOG_WARNING, f"{key} is not watched: {WATCHED_RESOURCES_MAX} resources are already"
+                LOG_WARNING, f"{key} is not watched: limit of {WATCHED_RESOURCES_MAX} resources reached"
             )
             return
         if not is_key(prefix + "poll_period"):

@@ -1,4 +1,4 @@
-"""A resource that the service wd watches: stopped, running, or failed."""
+"""A resource that the watchdog service watches. It is stopped, running or failed."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from aisexec.totem.types import LOG_DEBUG, LOG_ERR, LOG_INFO, LOG_WARNING
 PERIOD: Final = 6000
 PERIOD_MIN: Final = 500
 PERIOD_MAX: Final = 120_000
-"""Milliseconds in which the owner says that it is well; half as much more is granted."""
+"""Default, minimum and maximum heartbeat period in milliseconds. A heartbeat may be half a period late."""
 
 RUNNING, STOPPED, FAILED = "running", "stopped", "failed"
 
 
 class Resource:
-    """Looks at the keys below `prefix`, which ends with a dot."""
+    """Watches the cmap keys of one resource, below a `prefix` that ends with a dot."""
 
     def __init__(self, context: Context, prefix: str, failed: Callable[[Resource, str], None]) -> None:
-        """failed: called with the recovery that the owner wishes."""
+        """`failed` is called with the resource and its configured recovery action."""
         self.name = prefix.split(".")[2]
         self._context = context
         self._prefix = prefix
@@ -34,18 +34,18 @@ class Resource:
 
     @property
     def watched(self) -> bool:
-        """It is running, so it can fail."""
+        """True while the resource is running and can therefore fail."""
         return self._state == RUNNING
 
     def begin(self) -> None:
-        """Its owner gets time to begin, too."""
+        """Start watching, with extra time for the owner's first heartbeat."""
         self._take_period()
         if self._take_keys():
             self._check_in(max(2 * self._period, PERIOD))
             self._enter(RUNNING, "config_changed")
 
     def reconsider(self) -> None:
-        """A key has changed."""
+        """Read the resource's keys again after a change, and start or stop watching it."""
         before = self._period
         self._take_period()
         if not self._take_keys():
@@ -59,7 +59,7 @@ class Resource:
             self._enter(RUNNING, "config_changed")
 
     def end(self) -> None:
-        """It is not watched any more."""
+        """Stop watching the resource."""
         if self._alarm is not None:
             self._alarm.cancel()
             self._alarm = None
@@ -77,7 +77,7 @@ class Resource:
             self._period = value.number
 
     def _take_keys(self) -> bool:
-        """False when it is not to be watched: nobody says what should be done if it fails."""
+        """Read the recovery action. Stop watching and return False if `recovery` or `state` is missing."""
         for key in ("recovery", "state"):
             if self._text(key) is None:
                 self._context.log(LOG_DEBUG, f"resource {self.name} missing a {key} key.")
@@ -104,7 +104,7 @@ class Resource:
         if updated is None or updated.type is not ValueType.U64 or state in (None, "disabled"):
             return False
         if updated.number == 0:
-            return True  # its first life sign is still to come
+            return True  # no heartbeat has been sent yet
         late = self._context.machine.nanoseconds() - updated.number - self._period * 1_500_000
         if late > 0:
             self._context.log(

@@ -1,4 +1,4 @@
-"""The services whose programs run in simulated clusters.  A new one is made known here."""
+"""The registry of services that simulated clusters exercise. Add a new service here."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from aisexec.sim.services.simulated import SimulatedService
 SERVICES: dict[str, SimulatedService] = {
     service.name: service for service in (EVS, CLM, CKPT, EVT, QUORUM, LCK, AMF, MSG)
 }
-"""By name.  Plans are drawn from their order."""
+"""The simulated services by name. Their order affects the plan that a seed produces."""
 
 PROGRAMS: dict[str, type[Program]] = {
     CpgProgram.service: CpgProgram,
     QuorumDevice.service: QuorumDevice,
     **{name: service.program for name, service in SERVICES.items()},
 }
-"""By the name of the service."""
+"""The simulated client class for each service name."""
 
 _BY_ID = {kind.id: PROGRAMS[kind.socket] for kind in registry.SERVICES if kind.socket in PROGRAMS}
 
 
 def multicast_of(head: bytes, request: bytes) -> tuple[bytes, bool]:
-    """See Program."""
+    """Return the multicast that a header and a client request combine into, and whether it is safe."""
     return _BY_ID[EXEC_HEADER.unpack(head).id >> 16].multicast_of(head, request)

@@ -1,4 +1,4 @@
-"""What simulated clusters have to know of a service besides its engine: its programs, and who judges it."""
+"""Describes what the simulator needs for a service: its clients, workload, checkers and mutations."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from aisexec.sim.plans.step import Step, Times, Worker
 from aisexec.sim.programs.caller import Caller
 
 Handle = tuple[int, int]
-"""A program's pid, and its own number for what it has open."""
+"""A client's pid, and the client's own number for an object that it has open."""
 
 
 @dataclass(frozen=True)
 class References:
-    """Who has what open, from what a node holds: checkers compare the two on all nodes."""
+    """Extracts open-handle counts from a node's snapshot, so that a checker can compare them across nodes."""
 
     here: Callable[[Any], Mapping[Any, int]]
-    """What programs of the node itself have open, and how often it counts."""
+    """Return how often the node's own clients have each object open."""
     by: Callable[[Any, int], Mapping[Any, int]]
-    """The same of another node, by its id."""
+    """Return how often the snapshot says that the node with the given id has each object open."""
 
 
 def _nothing_left(held: Any, clock: int) -> Iterator[str]:
@@ -34,30 +34,30 @@ def _nothing_left(held: Any, clock: int) -> Iterator[str]:
 
 @dataclass(frozen=True)
 class SimulatedService:
-    """All but the first three may be left out."""
+    """The simulator's description of one service. Only the first three fields are required."""
 
     program: type[Caller]
     uses: str
-    """What its programs do, behind "programs that"."""
+    """What the service's clients do, phrased to complete "programs that ..."."""
     draw_work: Callable[[Worker], list[Step]]
-    """What one of them does between its beginning and the end."""
+    """Return the random plan steps of one client."""
     hold: Callable[[Any, Mapping[int, int]], Any] | None = None
-    """What an engine holds, in words that checkers can compare.  With the pids of its clients."""
+    """Return a snapshot of an engine's state for the checkers, given the pids of its clients."""
     left_behind: Callable[[Any, int], Iterator[str]] = _nothing_left
-    """Of what is held when all programs have gone, what should have gone with them; with the time then."""
+    """Describe the leaks in a snapshot taken, at the given time, after all clients have exited."""
     references: References | None = None
     waits_in_the_end: Callable[[History], bool] = lambda history: False
-    """Its programs get no answer yet when all is healed, as it promises for want of quorum."""
+    """Return True if calls may rightly stay unanswered at the end of the run, for lack of quorum."""
     checkers: tuple[Callable[[History], None], ...] = ()
     mutations: Mapping[str, Mutation] = field(default_factory=dict)
     configure: Callable[[ExecutiveOptions, Sequence[int]], ExecutiveOptions] = lambda options, nodes: options
-    """Other options of the nodes, in runs that have programs of the service."""
+    """Adjust the nodes' options for runs that include clients of this service."""
     keys: Callable[[int], Mapping[str, Value]] = lambda seed: {}
-    """Its configuration in the run of a seed."""
+    """Return the service's cmap keys for the run with a given seed."""
     draw_scenes: Callable[[random.Random, Sequence[int], Times], list[Step]] = lambda draw, nodes, times: []
-    """Of several programs together, and what happens to their nodes meanwhile; in its own profile."""
+    """Return random scenarios of several clients and faults, used in the service's own profile."""
 
     @property
     def name(self) -> str:
-        """Of its socket."""
+        """The service's name, which is that of its socket."""
         return self.program.service

@@ -1,4 +1,4 @@
-"""The lock service: requests of programs, and what other nodes say of locks."""
+"""Fuzzes the lock service with client requests and messages from other nodes."""
 
 from __future__ import annotations
 
@@ -8,10 +8,12 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from aisexec.services.exchange import STATE_HEAD, Origin, State, pack_state
-from aisexec.services.lck import messages
+from aisexec.services.lck import codec, messages
+from aisexec.services.lck.codec import Function, encode, pack_entry
 from aisexec.services.lck.engine import Lck
-from aisexec.services.lck.messages import SERVICE, Entry, Function, pack_entry
+from aisexec.services.lck.messages import SERVICE, Entry
 from aisexec.services.lck.table import Lock, Owner
+from aisexec.services.lost_nodes import Claim
 from aisexec.services.messages import EXEC_HEADER, exec_id
 from aisexec.services.serials import Key
 from aisexec_ipc.layout import Layout
@@ -29,21 +31,21 @@ SECONDS = 5.0
 
 
 def fuzz(data: bytes) -> None:
-    """What Stage promises; and the locks of programs that have gone are free."""
+    """Play a session, run the Stage's checks, and check that no client session is left."""
     stage = Stage()
     stage.settle()
     SESSION.play(stage, data)
     service = stage.executive.services[Lck.id]
     assert isinstance(service, Lck)
     stage.check()
-    assert not list(service.programs)
+    assert not list(service.sessions)
 
 
 def _layouts(function: int) -> tuple[Layout[Any], ...]:
-    """What the messages of nodes begin with."""
+    """Return the layouts with which a message of this function number begins."""
     if function == Function.STATE:
-        return (STATE_HEAD, messages.LCK_ENTRY)
-    return (messages.LCK_OP,) if function in tuple(Function) else (EXEC_HEADER,)
+        return (STATE_HEAD, codec.LCK_ENTRY)
+    return (codec.LCK_OP,) if function in tuple(Function) else (EXEC_HEADER,)
 
 
 def _pack(layout: Layout[Any], call: LckRequest, *values: Any) -> bytes:
@@ -51,7 +53,7 @@ def _pack(layout: Layout[Any], call: LckRequest, *values: Any) -> bytes:
 
 
 def _requests() -> list[bytes]:
-    """A program's life with one resource."""
+    """Return valid requests that take one resource from open to close."""
     second, name = 10**9, pack_name(b"r")
     lock = lck.LCK_LOCK_REQUEST
     return [
@@ -70,25 +72,23 @@ def _requests() -> list[bytes]:
 
 
 def _messages() -> list[bytes]:
-    """What another node says."""
-    wanted = messages.LCK_WANTED.pack(messages.LckWanted(1, 1, 1, 0, 7, LckMode.EXCLUSIVE, 130, 0))
+    """Return one valid message of each type from another node."""
     held = Lock(Key(2, 9), Key(2, 1), Owner(2, 1, 1), 7, LckMode.EXCLUSIVE, 0, 5)
     entries = pack_entry(Entry(b"r", Key(3, 1))) + pack_entry(Entry(b"r", held.opened, held))
-    pack = messages.pack_op
     return [
-        pack(Function.OPEN, 5, name=b"r", serial=1, detail=1),
-        pack(Function.REQUEST, 5, name=b"r", serial=9, wanted=wanted),
-        pack(Function.HURRY, 5, serial=9),
-        pack(Function.GO, 5, serial=4, detail=1),
+        encode(messages.Open(5, b"r", 1, create=True)),
+        encode(messages.LockRequest(5, b"r", 9, 1, 1, 1, 0, 7, LckMode.EXCLUSIVE, 130)),
+        encode(messages.Escalate(5, 9)),
+        encode(messages.SetClaim(5, 4, Claim.EVERYTHING, 0)),
         pack_state(exec_id(SERVICE, Function.STATE), State(8, 4, 5, Origin(4, 2)), entries),
-        pack(Function.FREE, 5, name=b"r", detail=7, nodeid=2),
-        pack(Function.UNLOCK, 5, serial=9),
-        pack(Function.CLOSE, 5, name=b"r", serial=1),
-        pack(Function.ABANDON, 5, serial=4, nodeid=3),
-        pack(Function.RENEW, 5, serial=4),
-        pack(Function.PURGE, 5, name=b"r"),
-        pack(Function.JUDGE, 5, serial=9),
-        pack(Function.LEAVE, 5),
+        encode(messages.ForceRelease(5, b"r", 2, 7)),
+        encode(messages.Unlock(5, 9)),
+        encode(messages.Close(5, b"r", 1)),
+        encode(messages.ExpireNode(5, 4, 3)),
+        encode(messages.RenewLease(5, 4)),
+        encode(messages.Purge(5, b"r")),
+        encode(messages.CheckDeadlock(5, 9)),
+        encode(messages.Leave(5)),
     ]
 
 
@@ -97,7 +97,7 @@ SESSION: Final = Session("lck", lambda: NoticeLibrary(LckNotice), lck.CALLS, _la
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Both, one after the other and mixed, with rings that change."""
+    """Return seed sessions that mix requests, messages and ring changes."""
     requests = [Step(PROPER, 0, request) for request in _requests()]
     said = [Step(MESSAGE, 1, message) for message in _messages()]
     time, ring = Step(TIME, 0, b""), Step(RING, 6, b"")
@@ -111,12 +111,12 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """Fields of a request or message, or their order."""
+    """Mutate a field of a request or message, or the order of the steps."""
     return mutation_of(SESSION.fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Requests and messages from the layouts, and spoilt sessions."""
+    """Return a strategy for generated requests and messages, and for corrupted seed sessions."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, damaged, followed, mixed, step, step_lists, structure
@@ -124,7 +124,7 @@ def inputs() -> SearchStrategy[bytes]:
     requests = st.one_of(
         *(followed(structure(call.request), st.binary(max_size=60)) for call in lck.CALLS.values())
     )
-    heads = [structure(messages.LCK_OP), structure(STATE_HEAD)]
+    heads = [structure(codec.LCK_OP), structure(STATE_HEAD)]
     said = st.one_of(*(followed(head, st.binary(max_size=60)) for head in heads))
     one = step(st.integers(0, 1), cut(requests)) | step(st.just(MESSAGE), cut(said))
     return mixed(step_lists(one), damaged(seeds(), mutate))

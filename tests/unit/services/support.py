@@ -1,4 +1,4 @@
-"""A service's surroundings for tests: keeps what the service does."""
+"""A test Context that records what a service does."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from aisexec_ipc.layout import Buffer
 
 
 class OpenedBatches(Batches):
-    """Keeps them in order."""
+    """Records event batches in order."""
 
     def __init__(self) -> None:
         self.opened: list[EventBatch] = []
@@ -26,7 +26,7 @@ class OpenedBatches(Batches):
 
 
 class StageContext:
-    """aisexec.services.base.Context that records; `room` is how many messages may still be sent."""
+    """A recording aisexec.services.base.Context. `room` is the number of messages that may still be sent."""
 
     def __init__(self, nodeid: int = 1) -> None:
         self.nodeid = nodeid
@@ -52,7 +52,7 @@ class StageContext:
         self.quorate = False
         self.ring_ended_at = self.last_rotation_at = 0.0
         self.away_since: float | None = None
-        """The others do not hear us since then."""
+        """The time since which this node has been cut off from the others, or None."""
         self.is_up_to_date = True
         self.others_are_stopping_processes = False
         self.mtu = 1410
@@ -140,7 +140,7 @@ class StageContext:
         self.now = end
 
     def report_device_vote(self, votes: bool) -> None:
-        """Nobody here asks."""
+        """Not used by these tests."""
 
     def decide_quorum(self, quorate: bool) -> None:
         self.quorate = quorate

@@ -1,7 +1,7 @@
-"""Executive messages: a node of ours in a stock node's place says what the stock node said.
+"""An aisexec node must send the same service messages as the corosync node that it replaces.
 
-The captures hold every message of a stock ring in total order.  All of them are delivered to an
-executive that plays one of the nodes, and what it multicasts is compared with what that node sent.
+Each capture holds all messages of a corosync ring in total order. They are delivered to a daemon that plays
+one of the nodes, and its multicasts are compared with those of that node.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tests.wire.pcap import datagrams
 
 
 class Sent(NamedTuple):
-    """A message of the capture."""
+    """One service message from a packet capture."""
 
     nodeid: int
     group: bytes
@@ -36,7 +36,7 @@ class Sent(NamedTuple):
 
 
 def rings(name: str) -> dict[RingId, list[Sent]]:
-    """What was multicast in each ring, in total order; copies and recovered messages left out."""
+    """Return each ring's multicasts in total order, without duplicates and recovered messages."""
     packets: dict[RingId, dict[int, tuple[int, bytes]]] = {}
     for datagram in datagrams(name):
         frame = datagram.payload
@@ -80,7 +80,7 @@ SYNC_LAYOUTS: dict[int, Layout[Any]] = {0: messages.BARRIER, 1: messages.SERVICE
 
 
 def meaning(group: bytes, body: bytes) -> tuple[object, ...]:
-    """All that counts in a message: no padding, no list entries beyond their number."""
+    """Return the significant content of a message, without padding and unused list entries."""
     ident = messages.EXEC_HEADER.unpack(body).id
     layout = (SYNC_LAYOUTS if group == messages.GROUP_SYNC else LAYOUTS)[ident]
     head = layout.unpack(body)
@@ -107,7 +107,7 @@ def meaning(group: bytes, body: bytes) -> tuple[object, ...]:
 
 
 class StageTotem:
-    """Stands in for the ring: keeps what is sent, hands out tokens on demand."""
+    """A stub for Totem that records multicasts and delivers tokens on demand."""
 
     def __init__(self) -> None:
         self.sent: deque[tuple[bytes, bytes]] = deque()
@@ -138,11 +138,11 @@ class StageTotem:
 
 
 OURS = 15
-"""The first service that corosync does not have."""
+"""The lowest id of a service that corosync does not have."""
 
 
 class Shadow:
-    """An executive in the place of one node of a capture, with the services that this one had."""
+    """A daemon that replaces one node of a capture and runs the same services as that node."""
 
     def __init__(self, nodeid: int) -> None:
         options = ExecutiveOptions(votequorum=True, quorum=QuorumOptions(expected_votes=3))
@@ -159,7 +159,7 @@ class Shadow:
     def play(
         self, ring: RingId, members: tuple[int, ...], trans: tuple[int, ...], script: list[Sent]
     ) -> None:
-        """One ring; raises AssertionError where our words differ from those of the node."""
+        """Replay one ring, and fail if our messages differ from those of the captured node."""
         self.install(ring, members, trans)
         for nodeid, group, body in script:
             if nodeid == self.nodeid:
@@ -176,7 +176,7 @@ class Shadow:
     def _compare(self, group: bytes, body: bytes) -> None:
         ident = messages.EXEC_HEADER.unpack(body).id
         if group == messages.GROUP_SERVICES and ident not in UNPROMPTED:
-            return  # asked for by a program or an operator
+            return  # triggered by a client or an operator
         assert self.totem.sent, f"node {self.nodeid} sent {ident:#x}, ours nothing"
         assert meaning(*self.totem.sent.popleft()) == meaning(group, body)
         self.said.append(ident if group == messages.GROUP_SERVICES else -1 - ident)
@@ -189,7 +189,7 @@ class Shadow:
 
 
 def rehearse(ring: RingId, shadows: Sequence[Shadow], trans: tuple[int, ...]) -> None:
-    """A ring of ours only: everybody gets what any of them sends, until nobody has anything to say."""
+    """Form a ring of aisexec nodes only, delivering all messages until none are left."""
     members = tuple(s.nodeid for s in shadows)
     for shadow in shadows:
         shadow.install(ring, members, trans)
@@ -203,13 +203,13 @@ def rehearse(ring: RingId, shadows: Sequence[Shadow], trans: tuple[int, ...]) ->
 
 
 UNPROMPTED = {messages.exec_id(0, 0), messages.exec_id(2, 2), messages.exec_id(2, 5), messages.exec_id(5, 0)}
-"""What a node says by itself (docs/protocol/totem.md 13.7)."""
+"""The messages that a node sends of its own accord (docs/protocol/totem.md 13.7)."""
 
 
 def members_of(scripts: dict[RingId, list[Sent]]) -> dict[RingId, tuple[int, ...]]:
-    """Of each ring those who sent a service build for it.
+    """Return the members of each ring: the nodes that sent a service build for it.
 
-    A ring that did not last has none of its own messages; its builds come with the next one's.
+    A short-lived ring has no messages of its own; its builds arrive with those of the next ring.
     """
     members: dict[RingId, set[int]] = {}
     for script in scripts.values():
@@ -223,7 +223,7 @@ def members_of(scripts: dict[RingId, list[Sent]]) -> dict[RingId, tuple[int, ...
     ("name", "nodeid"),
     [(name, nodeid) for name in ("udp-formation", "udpu-formation") for nodeid in (1, 2, 3)],
 )
-def test_forming_a_ring_sounds_like_stock(name: str, nodeid: int) -> None:
+def test_ring_formation_messages_match_corosync(name: str, nodeid: int) -> None:
     shadow = Shadow(nodeid)
     last: dict[int, RingId] = {}
     scripts = rings(name)
@@ -247,7 +247,7 @@ def test_forming_a_ring_sounds_like_stock(name: str, nodeid: int) -> None:
         ("udp-cpg-members-partition-merge", RingId(1, 13), (1, 2, 3)),
     ],
 )
-def test_changes_of_a_running_ring_sound_like_stock(
+def test_membership_change_messages_match_corosync(
     name: str, first: RingId, nodeids: tuple[int, ...]
 ) -> None:
     shadows = {n: Shadow(n) for n in (1, 2, 3)}
@@ -288,8 +288,8 @@ def joinlist_entries(name: str) -> Iterator[messages.CpgJoinlistEntry]:
 
 
 @pytest.mark.parametrize("name", ["udp-cpg-members-partition-merge", "udp-admin", "udp-leave"])
-def test_layouts_hold_every_word_of_stock_messages(name: str) -> None:
-    """Taken apart and put together again: the same bytes but for padding."""
+def test_layouts_round_trip_corosync_messages(name: str) -> None:
+    """Decoding and encoding again must give the same bytes, apart from padding."""
     kinds = set()
     for script in rings(name).values():
         for _, group, body in script:

@@ -1,4 +1,4 @@
-"""The service mon: memory and load as keys, off until there is a limit."""
+"""The mon service publishes memory use and load, and polls them only while a limit is set."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Computer(NoMachine):
 
 
 class Stage:
-    """mon with a clock."""
+    """The mon service with a simulated clock."""
 
     def __init__(self, **keys: str) -> None:
         self.context = StageContext()
@@ -54,7 +54,7 @@ class Stage:
         return self.map.text(MEMORY + "state")
 
 
-def test_off_by_default_with_the_keys_of_corosync() -> None:
+def test_disabled_by_default_with_corosyncs_keys() -> None:
     stage = Stage()
     stage.wait(100)
     shown = {}
@@ -77,7 +77,7 @@ def test_off_by_default_with_the_keys_of_corosync() -> None:
     assert stage.context.alarms.next() == math.inf
 
 
-def test_a_limit_switches_it_on_and_its_removal_off() -> None:
+def test_setting_a_limit_starts_polling_and_removing_it_stops() -> None:
     stage = Stage()
     stage.map.set(MEMORY + "max", text("80"))
     assert stage.state() == "running"
@@ -91,7 +91,7 @@ def test_a_limit_switches_it_on_and_its_removal_off() -> None:
     assert stage.context.alarms.next() == math.inf
 
 
-def test_beyond_the_limit_it_has_failed_until_somebody_changes_something() -> None:
+def test_exceeding_the_limit_fails_the_resource_until_reconfigured() -> None:
     stage = Stage(max="50")
     stage.computer.mem = Memory(1000, 100)
     stage.wait(3)
@@ -104,7 +104,7 @@ def test_beyond_the_limit_it_has_failed_until_somebody_changes_something() -> No
     assert 'Fsm:memory_used event "failure", state "running" --> "failed"' in stage.context.lines
 
 
-def test_the_load_is_a_floating_point_number() -> None:
+def test_load_is_a_float() -> None:
     stage = Stage()
     stage.map.set(LOAD + "max", text("1.5"))
     assert stage.map.get(LOAD + "current") == double(0.5)
@@ -113,7 +113,7 @@ def test_the_load_is_a_floating_point_number() -> None:
     assert stage.map.text(LOAD + "state") == "failed"
 
 
-def test_the_period_may_be_changed_within_its_range() -> None:
+def test_poll_period_can_change_within_its_range() -> None:
     stage = Stage(max="80", poll_period="1000")
     looks = stage.computer.looks
     stage.wait(5)
@@ -131,13 +131,13 @@ def test_the_period_may_be_changed_within_its_range() -> None:
 
 
 @pytest.mark.parametrize("limit", ["", "much", "nan", "inf", "1e400"])
-def test_a_limit_that_is_none_switches_it_off(limit: str) -> None:
+def test_invalid_limit_stops_polling(limit: str) -> None:
     stage = Stage(max="80")
     stage.map.set(MEMORY + "max", text(limit))
     assert stage.state() == "stopped"
 
 
-def test_what_cannot_be_read_changes_nothing() -> None:
+def test_unreadable_value_changes_nothing() -> None:
     stage = Stage(max="80")
     for nothing in (None, Memory(0, 0), Memory(100, 200)):
         stage.computer.mem = nothing

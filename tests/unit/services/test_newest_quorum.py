@@ -1,4 +1,4 @@
-"""Rings with quorum in the order in which they had it."""
+"""Quorum epochs order rings by when they were quorate."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ class Node:
         self.quorum = NewestQuorum(lambda: self.now, lambda: device)
 
     def has_quorum(self, *rings: int) -> int:
-        """In a ring of its own with that number."""
+        """A node in a ring of its own with the given sequence number."""
         for ring_seq in rings:
             self.quorum.heard(ring_seq, self.quorum.ahead(ring_seq))
         return self.quorum.of(rings[-1])
@@ -22,7 +22,7 @@ def together(*nodes: Node) -> None:
         node.quorum.heard(100, nodes[0].quorum.ahead(100))
 
 
-def test_who_has_a_devices_vote_later_has_the_higher_number_whatever_the_rings() -> None:
+def test_later_device_vote_gives_a_higher_epoch() -> None:
     one, other = Node(5.0), Node(70_000.0)
     together(one, other)
     one.now += 10
@@ -32,20 +32,20 @@ def test_who_has_a_devices_vote_later_has_the_higher_number_whatever_the_rings()
     assert one.has_quorum(116) > other.quorum.of(104)
 
 
-def test_without_a_device_a_ring_has_its_own_number() -> None:
+def test_epoch_is_the_ring_sequence_without_a_device() -> None:
     one = Node(5.0, device=False)
     together(one)
     one.now += 1000
     assert one.has_quorum(104) == 104
 
 
-def test_a_ring_without_quorum_has_its_own_number() -> None:
+def test_epoch_is_the_ring_sequence_without_quorum() -> None:
     one = Node(5.0)
     together(one)
     assert one.quorum.of(104) == 104
 
 
-def test_years_fit() -> None:
+def test_offset_fits_its_field_after_years() -> None:
     one = Node(5.0)
     together(one)
     one.now += 1e12

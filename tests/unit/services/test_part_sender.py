@@ -1,16 +1,16 @@
-"""Long things are told a part at a time."""
+"""PartSender multicasts bulk data one part at a time."""
 
 from aisexec.services.part_sender import PartSender
 from tests.unit.services.support import StageContext
 
 
-def test_the_next_part_goes_when_the_last_has_arrived() -> None:
+def test_next_part_is_sent_after_the_previous_is_delivered() -> None:
     context = StageContext()
     sender = PartSender(context)
     sender.tell(iter([[b"a", b"1"], [b"a2"]]))
     sender.tell(iter([[b"b1"]]))
     assert (context.sent, sender.unfinished) == ([b"a1"], 2)
-    sender.go_on()  # there is room, but one is under way
+    sender.go_on()  # there is room, but a part is in flight
     assert context.sent == [b"a1"]
     sender.delivered()
     sender.delivered()
@@ -19,7 +19,7 @@ def test_the_next_part_goes_when_the_last_has_arrived() -> None:
     assert (sender.unfinished, sender.bytes_sent) == (0, 6)
 
 
-def test_a_part_without_room_is_sent_later() -> None:
+def test_part_without_room_is_sent_later() -> None:
     context = StageContext()
     sender = PartSender(context)
     context.room = 0
@@ -31,7 +31,7 @@ def test_a_part_without_room_is_sent_later() -> None:
     assert (context.sent, sender.waits_for_room) == ([b"a"], False)
 
 
-def test_it_rests_as_long_as_a_part_took() -> None:
+def test_pause_lasts_as_long_as_the_part_took() -> None:
     context = StageContext()
     sender = PartSender(context, longest_rest=0.1)
     sender.tell(iter([[b"a"], [b"b"], [b"c"]]))
@@ -47,7 +47,7 @@ def test_it_rests_as_long_as_a_part_took() -> None:
     assert context.sent == [b"a", b"b", b"c"]
 
 
-def test_what_was_to_be_told_to_another_ring_is_forgotten() -> None:
+def test_ring_change_drops_pending_transfers() -> None:
     context = StageContext()
     sender = PartSender(context, longest_rest=0.1)
     sender.tell(iter([[b"a"], [b"b"]]))

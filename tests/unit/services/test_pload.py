@@ -1,4 +1,4 @@
-"""pload: nothing without consent; then it counts, tells and ends."""
+"""The pload test needs local consent. It then counts messages, logs the result and stops the daemon."""
 
 from __future__ import annotations
 
@@ -27,18 +27,18 @@ def pload(context: StageContext) -> Pload:
     return service
 
 
-def test_nobody_else_can_start_it(pload: Pload, context: StageContext) -> None:
+def test_other_nodes_cannot_start_it_without_consent(pload: Pload, context: StageContext) -> None:
     for _ in range(100):
         pload.messages()[START].handler(2, order(10, 100))
     pload.messages()[MCAST].handler(2, bytes(16))
     assert not pload.wants_token
     assert len(context.lines) == 1
-    assert "Node 2 starts pload. This node does not take part" in context.lines[0]
+    assert "Ignoring the pload test started by node 2" in context.lines[0]
     context.map.set("pload.start", text("yes"))
     assert context.sent == []
 
 
-def test_a_run_ends_with_its_figures(pload: Pload, context: StageContext) -> None:
+def test_run_logs_its_results_and_exits(pload: Pload, context: StageContext) -> None:
     context.map.set("pload.count", u32(600))
     context.map.set("pload.size", u32(100))
     context.map.set("pload.start", text(CONSENT))
@@ -57,14 +57,14 @@ def test_a_run_ends_with_its_figures(pload: Pload, context: StageContext) -> Non
     assert context.shutdowns == [("pload has ended", EXIT_PLOAD, False)]
 
 
-def test_orders_out_of_range_are_anomalies(pload: Pload, context: StageContext) -> None:
+def test_out_of_range_start_is_an_anomaly(pload: Pload, context: StageContext) -> None:
     context.map.set("pload.start", text(CONSENT))
     for count, size in ((0, 100), (10, 1 << 31)):
         with pytest.raises(AnomalyError):
             pload.messages()[START].handler(2, order(count, size))
 
 
-def test_a_full_queue_is_waited_for(pload: Pload, context: StageContext) -> None:
+def test_sending_waits_while_the_queue_is_full(pload: Pload, context: StageContext) -> None:
     context.map.set("pload.start", text(CONSENT))
     context.room = 5
     pload.messages()[START].handler(1, order(20, 100))

@@ -1,4 +1,4 @@
-"""Reloading on all nodes: services.reload on stages that pass messages on in one order."""
+"""Cluster-wide reload, with several Reload services whose messages are delivered in one order."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def good(token: float = 2.0) -> ConfigResult:
 
 
 class Ring:
-    """Nodes of our kind, and others that drop what they do not know."""
+    """A ring of aisexec nodes, and of corosync nodes that drop unknown messages."""
 
     def __init__(self, ours: tuple[int, ...], others: tuple[int, ...] = ()) -> None:
         self.stages = {nodeid: StageContext(nodeid) for nodeid in ours}
@@ -41,11 +41,11 @@ class Ring:
         self.services[nodeid].request(self.answers.append)
 
     def read(self, nodeid: int, findings: ConfigResult) -> None:
-        """The first reading under way at this node ends."""
+        """Complete the oldest pending read of the configuration file on a node."""
         self.stages[nodeid].readings.pop(0)(findings)
 
     def deliver(self) -> list[tuple[int, int]]:
-        """All that has been sent, to all; service and function of each message."""
+        """Deliver all sent messages to all nodes; return the service and function of each."""
         kinds = []
         while any(stage.sent for stage in self.stages.values()):
             for sender, stage in self.stages.items():
@@ -73,7 +73,7 @@ class Ring:
         return "\n".join(self.stages[nodeid].lines)
 
 
-def test_all_check_then_all_take_over_on_the_order() -> None:
+def test_all_nodes_check_and_then_apply_on_delivery() -> None:
     ring = Ring((1, 2, 3))
     ring.request(2)
     ring.read(2, good())
@@ -89,7 +89,7 @@ def test_all_check_then_all_take_over_on_the_order() -> None:
     assert ring.stages[3].readings == []
 
 
-def test_what_was_checked_takes_effect_whatever_the_file_says_by_then() -> None:
+def test_checked_configuration_is_applied_even_if_the_file_changes() -> None:
     ring = Ring((1, 2))
     ring.request(1)
     ring.read(1, good(2.0))
@@ -99,7 +99,7 @@ def test_what_was_checked_takes_effect_whatever_the_file_says_by_then() -> None:
     assert ring.in_force == {1: [2.0], 2: [5.0]}
 
 
-def test_nobody_is_asked_when_our_own_file_is_broken() -> None:
+def test_broken_local_file_sends_no_check() -> None:
     ring = Ring((1, 2))
     ring.request(1)
     ring.read(1, BROKEN)
@@ -111,7 +111,7 @@ def test_nobody_is_asked_when_our_own_file_is_broken() -> None:
     assert ring.stages[1].map.number("config.reload_status") == CsError.INVALID_PARAM
 
 
-def test_one_broken_file_elsewhere_is_told_and_nothing_changes() -> None:
+def test_broken_remote_file_is_reported_and_nothing_changes() -> None:
     ring = Ring((1, 2, 3))
     ring.request(1)
     ring.read(1, good())
@@ -126,7 +126,7 @@ def test_one_broken_file_elsewhere_is_told_and_nothing_changes() -> None:
     assert "corosync.conf:3" in ring.log(3)
 
 
-def test_a_node_that_does_not_answer_in_time() -> None:
+def test_check_times_out_if_a_node_does_not_answer() -> None:
     ring = Ring((1, 2))
     ring.request(1)
     ring.read(1, good())
@@ -134,7 +134,7 @@ def test_a_node_that_does_not_answer_in_time() -> None:
     ring.stages[1].now += RELOAD_CHECK_TIMEOUT
     ring.stages[1].alarms.run(ring.stages[1].now)
     assert ring.answers == [CsError.TIMEOUT]
-    assert "node 2 has not checked" in ring.log(1)
+    assert "node 2 did not check" in ring.log(1)
     ring.read(2, good())
     assert ring.deliver() == [(16, 1)]
     assert ring.in_force == {1: [], 2: []}
@@ -148,7 +148,7 @@ def test_corosync_nodes_are_not_asked() -> None:
     assert ring.answers == [CsError.OK]
 
 
-def test_an_order_of_corosync_is_followed_by_each_node_for_itself() -> None:
+def test_reload_from_corosync_is_applied_by_each_node_alone() -> None:
     ring = Ring((2, 3), others=(1,))
     for service in ring.services.values():
         service.ordered(1, 0x55E79AFADA60)
@@ -158,7 +158,7 @@ def test_an_order_of_corosync_is_followed_by_each_node_for_itself() -> None:
     assert ring.stages[3].map.number("config.reload_status") == CsError.INVALID_PARAM
 
 
-def test_orders_that_come_while_the_file_is_read_are_followed_once_more() -> None:
+def test_reload_arriving_during_a_read_causes_another_read() -> None:
     ring = Ring((2,), others=(1,))
     for _ in range(5):
         ring.services[2].ordered(1, 7)
@@ -172,7 +172,7 @@ def test_orders_that_come_while_the_file_is_read_are_followed_once_more() -> Non
     assert ring.stages[2].readings == []
 
 
-def test_requests_during_a_reload_are_answered_after_another_one() -> None:
+def test_requests_during_a_reload_start_another_round() -> None:
     ring = Ring((1, 2))
     ring.request(1)
     for _ in range(RELOAD_REQUESTS_MAX + 1):
@@ -188,7 +188,7 @@ def test_requests_during_a_reload_are_answered_after_another_one() -> None:
     assert ring.in_force == {1: [2.0, 3.0], 2: [2.0, 3.0]}
 
 
-def test_two_nodes_are_asked_at_the_same_time() -> None:
+def test_concurrent_reloads_on_two_nodes() -> None:
     ring = Ring((1, 2))
     ring.request(1)
     ring.request(2)
@@ -202,7 +202,7 @@ def test_two_nodes_are_asked_at_the_same_time() -> None:
     assert ring.in_force == {1: [2.0, 2.0], 2: [2.0, 2.0]}
 
 
-def test_who_leaves_is_not_waited_for() -> None:
+def test_departed_node_is_not_awaited() -> None:
     ring = Ring((1, 2, 3))
     ring.request(1)
     ring.read(1, good())
@@ -219,7 +219,7 @@ def test_who_leaves_is_not_waited_for() -> None:
     assert ring.in_force == {1: [2.0], 2: [2.0], 3: []}
 
 
-def test_who_comes_meanwhile_is_asked() -> None:
+def test_joining_node_is_asked() -> None:
     ring = Ring((1, 2))
     ring.request(1)
     ring.read(1, good())
@@ -253,7 +253,7 @@ def test_messages_wait_for_room() -> None:
     assert ring.deliver() == [(16, 0)]
 
 
-def test_a_stranger_cannot_keep_us_reading() -> None:
+def test_check_from_a_non_aisexec_node_is_rejected() -> None:
     ring = Ring((2,), others=(1,))
     service = ring.services[2]
     message = RELOAD_CHECK.pack(ReloadCheck(service.header(CHECK, RELOAD_CHECK.size), 1))
@@ -262,7 +262,7 @@ def test_a_stranger_cannot_keep_us_reading() -> None:
     assert ring.stages[2].readings == []
 
 
-def test_a_flood_of_checks_reads_one_file_at_a_time() -> None:
+def test_flood_of_checks_causes_one_read_at_a_time() -> None:
     ring = Ring((1, 2))
     service = ring.services[2]
     for number in range(1, 100):
@@ -278,20 +278,20 @@ def test_a_flood_of_checks_reads_one_file_at_a_time() -> None:
 
 
 def check(ring: Ring, sender: int, number: int) -> None:
-    """Node 2 is asked."""
+    """Request a reload on node 2."""
     service = ring.services[2]
     message = RELOAD_CHECK.pack(ReloadCheck(service.header(CHECK, RELOAD_CHECK.size), number))
     service.messages()[CHECK].handler(sender, message)
 
 
-def test_the_order_finds_its_place_whatever_others_repeat() -> None:
+def test_repeated_checks_do_not_displace_the_reload_message() -> None:
     ring = Ring((2, 3), others=(1,))
     check(ring, 3, 1)
     ring.read(2, good())
     ring.stages[2].room = 0
     for _ in range(200):
         check(ring, 3, 1)
-    ring.stages[2].aisexec_members = frozenset({2})  # as if node 3 had no say in our round
+    ring.stages[2].aisexec_members = frozenset({2})  # as if node 3 were not part of our round
     ring.request(2)
     ring.read(2, good())
     ring.stages[2].room = 1000
@@ -301,7 +301,7 @@ def test_the_order_finds_its_place_whatever_others_repeat() -> None:
     assert ring.answers == [CsError.OK]
 
 
-def test_an_order_without_room_is_called_back_in_the_end() -> None:
+def test_unsent_reload_is_withdrawn_on_timeout() -> None:
     ring = Ring((2,))
     ring.stages[2].room = 0
     ring.request(2)
@@ -318,19 +318,19 @@ def test_an_order_without_room_is_called_back_in_the_end() -> None:
     assert ring.in_force == {2: [3.0]}
 
 
-def test_an_order_that_comes_back_late_does_what_was_checked() -> None:
+def test_late_reload_applies_the_checked_configuration() -> None:
     ring = Ring((2,))
     ring.request(2)
     ring.read(2, good())
     ring.wait(RELOAD_CHECK_TIMEOUT)
     assert ring.answers == [CsError.TIMEOUT]
-    assert "takes effect on all nodes when it does" in ring.log(2)
+    assert "take effect on all nodes if it is delivered later" in ring.log(2)
     ring.deliver()
     assert ring.in_force == {2: [2.0]}
     assert ring.stages[2].readings == []
 
 
-def test_who_has_asked_is_answered_when_it_fails_half_way(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_requester_is_answered_if_applying_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     ring = Ring((2,))
 
     def broken(new: Reconfiguration) -> None:
@@ -344,7 +344,7 @@ def test_who_has_asked_is_answered_when_it_fails_half_way(monkeypatch: pytest.Mo
     assert ring.answers == [CsError.LIBRARY]
 
 
-def test_others_cannot_fill_the_log_with_our_errors() -> None:
+def test_errors_logged_for_remote_checks_are_rate_limited() -> None:
     ring = Ring((2, 3), others=(1,))
     for number in range(1, 5):
         ring.services[2].ordered(1, number)
@@ -360,7 +360,7 @@ def test_others_cannot_fill_the_log_with_our_errors() -> None:
     assert ring.log(2).count("corosync.conf:3") == 2
 
 
-def test_a_long_list_of_errors_is_cut() -> None:
+def test_long_error_list_is_truncated() -> None:
     ring = Ring((1, 2))
     ring.request(1)
     ring.read(1, good())

@@ -1,4 +1,4 @@
-"""Deadlines of services."""
+"""The timers of services."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from aisexec.services.timers import Alarms
 
 
-def test_one_that_fails_does_not_take_the_others_along() -> None:
+def test_failing_callback_leaves_other_alarms_pending() -> None:
     alarms, rung = Alarms(), list[int]()
 
     def broken() -> None:
@@ -27,7 +27,7 @@ def test_one_that_fails_does_not_take_the_others_along() -> None:
     assert (rung, alarms.next()) == ([1, 3], math.inf)
 
 
-def test_what_is_started_meanwhile_waits_for_the_next_time() -> None:
+def test_alarm_started_by_a_callback_waits_for_the_next_run() -> None:
     alarms, rung = Alarms(), list[float]()
 
     def again() -> None:

@@ -1,4 +1,4 @@
-"""Requests taken together do what they would do one by one: the same packets, effects and count."""
+"""Batched admission must give the same packets, effects and counts as handling requests one by one."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ OTHER = 8
 
 
 class OneByOne(Executive):
-    """Nothing is taken together."""
+    """An admission that never takes a batch."""
 
     def take_multicasts(self, head: bytes, messages: list[bytes], first: int) -> int:
         return 0
 
 
 class Alone:
-    """An executive in a ring of its own, whose token comes when it is told to."""
+    """A daemon in a ring of one, whose token arrives on demand."""
 
     def __init__(self, make: type[Executive], settings: Settings) -> None:
         self.executive = make(settings, 1, 0, ExecutiveOptions(), Memory())
@@ -71,7 +71,7 @@ class Alone:
         raise AssertionError("never came")
 
     def token(self) -> None:
-        """What we sent to ourselves, or the next timer."""
+        """Process our own pending packets, or else the next timer."""
         effects = self.executive.take_effects()
         self.effects += effects
         frames = [effect.frame for effect in effects if isinstance(effect, Unicast)]
@@ -93,21 +93,21 @@ class Alone:
         return taken
 
     def waiting(self) -> list[tuple[bytes, int]]:
-        """Packets to be sent; what is staged is among them."""
+        """The packets waiting to be sent, staged ones included."""
         totem = self.executive.totem
         totem.packer.flush()
         return [*totem.core.q_new, *totem.core.q_trans]
 
 
 class Pair:
-    """The same requests to both."""
+    """Feeds the same requests to a batching and a non-batching daemon."""
 
     def __init__(self, settings: Settings = FAST) -> None:
         self.together = Alone(Executive, settings)
         self.apart = Alone(OneByOne, settings)
 
     def both(self, act: Callable[[Alone], object]) -> Any:
-        """The result that both have."""
+        """Return the result, which must be the same for both daemons."""
         results = [act(side) for side in (self.together, self.apart)]
         assert results[0] == results[1]
         return results[0]
@@ -117,7 +117,7 @@ class Pair:
         return taken
 
     def compare(self) -> list[tuple[bytes, int]]:
-        """Both have sent, answered and queued the same."""
+        """Assert that both daemons have sent, answered and queued the same."""
         packets: list[tuple[bytes, int]] = self.both(Alone.waiting)
         self.both(lambda side: plain(side.executive.take_effects()))
         self.both(lambda side: plain(side.effects))
@@ -127,7 +127,7 @@ class Pair:
 
 
 def plain(effects: Sequence[ExecutiveEffect]) -> list[object]:
-    """Effects that can be compared."""
+    """Return the effects in a comparable form."""
     return [_events(effect) if isinstance(effect, EventBatch) else effect for effect in effects]
 
 
@@ -140,7 +140,7 @@ def _events(batch: EventBatch) -> list[tuple[tuple[int, ...], bytes]]:
 
 
 def raw(number: int, size: int, guarantee: int, msglen: int, body: bytes) -> bytes:
-    """A multicast whose fields say what they like."""
+    """Return a multicast request with arbitrary, possibly inconsistent fields."""
     fields = cpg.McastRequest(number, size, 0, guarantee, msglen)
     return MCAST_REQUEST.pack(fields) + body
 
@@ -151,14 +151,14 @@ def ordinary(draw: random.Random) -> bytes:
 
 
 def strange(draw: random.Random) -> bytes:
-    """Whatever else may be in a request ring."""
+    """Return a random unusual or malformed request."""
     body = draw.randbytes(draw.randrange(300))
     right = MCAST_REQUEST.size + len(body)
     number = int(CpgRequest.MCAST)
     return draw.choice((
         raw(number, right + draw.choice((-1, 1, 1 << 20)), 2, len(body), body),
         raw(number, right, 2, len(body) + draw.choice((1, 1 << 31)), body),
-        raw(number, right, 2, max(0, len(body) - 5), body),  # more behind it than it says
+        raw(number, right, 2, max(0, len(body) - 5), body),  # longer than its declared size
         raw(number, right, 2, 0xFFFFFFFF, body),
         raw(draw.choice((-1, 3, 12, 99, 1 << 30)), right, 2, len(body), body),
         raw(number, right, 2, len(body), body)[: draw.randrange(16, MCAST_REQUEST.size)],
@@ -176,7 +176,7 @@ def batch(draw: random.Random, odd: float) -> list[bytes]:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_any_requests(seed: int) -> None:
+def test_random_requests_behave_the_same(seed: int) -> None:
     draw = random.Random(seed)
     settings = replace(FAST, net_mtu=draw.choice((500, 1410, 8910)), max_messages=draw.choice((1, 5, 17)))
     pair = Pair(settings)
@@ -192,8 +192,8 @@ def test_any_requests(seed: int) -> None:
     assert packets
 
 
-def test_room_ends_at_the_same_message() -> None:
-    """For all sizes, by both rules: frames that wait, and room in the queue."""
+def test_both_run_out_of_room_at_the_same_message() -> None:
+    """Check all sizes against both limits: waiting frames, and room in the queue."""
     for admission in (68, 1 << 20):
         for size in (0, 100, 1399, 5000, 200_000):
             pair = Pair()
@@ -206,28 +206,28 @@ def test_room_ends_at_the_same_message() -> None:
             assert pair.compare()
 
 
-def test_the_longest_that_receivers_take() -> None:
+def test_largest_deliverable_message() -> None:
     for size in (cpg.DELIVER_MAX - 1, cpg.DELIVER_MAX, cpg.DELIVER_MAX + 1, EXECUTIVE_MESSAGE_MAX):
         pair = Pair()
         assert pair.requests([mcast_request(b"before"), mcast_request(bytes(size)), mcast_request(b"behind")])
         assert (len(pair.compare()) > 700) == (size <= cpg.DELIVER_MAX)
 
 
-def test_a_long_request_with_a_short_message() -> None:
+def test_long_request_with_a_short_payload() -> None:
     for size in (EXECUTIVE_MESSAGE_MAX - 1, EXECUTIVE_MESSAGE_MAX):
         pair = Pair()
         assert pair.requests([raw(CpgRequest.MCAST, size, 2, 5, bytes(size - MCAST_REQUEST.size))]) == 1
         assert len(pair.compare()) == (size < EXECUTIVE_MESSAGE_MAX)
 
 
-def test_who_is_in_no_group_sends_nothing() -> None:
+def test_client_without_a_group_sends_nothing() -> None:
     pair = Pair()
     pair.both(lambda side: side.executive.client_opened(9, "cpg", 109, 0, 0))
     assert pair.requests([mcast_request(b"x")] * 10, 9) == 10
     assert pair.compare() == []
 
 
-def test_messages_come_from_the_group_that_the_client_is_in_now() -> None:
+def test_messages_go_to_the_clients_current_group() -> None:
     pair = Pair()
     assert pair.requests([mcast_request(b"first")])
     leave = cpg.LEAVE_REQUEST.pack(
@@ -244,7 +244,7 @@ def test_messages_come_from_the_group_that_the_client_is_in_now() -> None:
     assert (mcast.group.value.rstrip(b"\0"), mcast.pid, mcast.source.conn) == (b"second group", 4711, CLIENT)
 
 
-def test_nothing_is_taken_while_services_are_brought_into_step() -> None:
+def test_nothing_is_admitted_during_synchronisation() -> None:
     pair = Pair()
     pair.both(
         lambda side: side.executive.configuration(Configuration(True, (1,), (), (), RingId(1, 1 << 20)))
@@ -253,7 +253,7 @@ def test_nothing_is_taken_while_services_are_brought_into_step() -> None:
     assert pair.requests([local_get, mcast_request(b"x"), local_get]) == 1
 
 
-def test_a_token_that_rests_is_taken_up_once() -> None:
+def test_held_token_is_woken_once() -> None:
     pair = Pair()
     pair.both(lambda side: side.turns(until=lambda: side.executive.totem.core.token_held))
     pair.both(lambda side: plain(side.executive.take_effects()))
@@ -264,7 +264,7 @@ def test_a_token_that_rests_is_taken_up_once() -> None:
     pair.compare()
 
 
-def test_guarantees_of_the_request() -> None:
+def test_requested_guarantee_is_kept() -> None:
     pair = Pair()
     kinds = [Guarantee.AGREED, Guarantee.SAFE, Guarantee.SAFE, Guarantee.FIFO, Guarantee.UNORDERED, 99]
     pair.requests([mcast_request(b"x", kind) for kind in kinds])
@@ -273,7 +273,7 @@ def test_guarantees_of_the_request() -> None:
 
 @pytest.mark.parametrize("count", [1, 5, 60])
 def test_evs_clients(count: int) -> None:
-    """With five groups the head is as long as that of cpg."""
+    """With five groups, the EVS header has the same size as that of CPG."""
     draw, pair = random.Random(count), Pair()
     pair.both(lambda side: side.executive.client_opened(9, "evs", 109, 0, 0))
     join = groups_request(EvsRequest.JOIN, [str(number) for number in range(count)])
@@ -284,7 +284,7 @@ def test_evs_clients(count: int) -> None:
         pair.both(lambda side: side.turns(until=lambda: not side.waiting()))
 
 
-def test_a_head_of_another_size_is_a_mistake() -> None:
+def test_header_of_the_wrong_size_is_rejected() -> None:
     executive = Alone(Executive, FAST).executive
     with pytest.raises(ValueError, match="head of 3 bytes"):
         executive.take_multicasts(b"abc", [mcast_request(b"x")], 0)

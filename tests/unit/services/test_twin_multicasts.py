@@ -1,4 +1,4 @@
-"""Compiled delivery of multicasts says to programs what the engine's plain Python says."""
+"""Compiled multicast delivery must send clients the same events as the Python engine."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ NODES = (1, 2, 3)
 
 
 class Context(StageContext):
-    """Ends a batch when something else is said, as the executive does."""
+    """A context that closes the open batch before any other event, as the daemon does."""
 
     def __init__(self, node: Node) -> None:
         super().__init__(1)
@@ -40,7 +40,7 @@ class Context(StageContext):
 
 
 class Node:
-    """The engine of node 1 and what its programs are told."""
+    """The engine of node 1, and the events that its clients receive."""
 
     def __init__(self, *, compiled: bool) -> None:
         self.context = Context(self)
@@ -70,7 +70,7 @@ class Node:
         self.assembly.packet(nodeid, head + whole)
 
     def said(self) -> list[tuple[int, bytes]]:
-        """Events by client; every client's are in order."""
+        """Return each client's events, in order."""
         batches, self.context.batches.opened = self.context.batches.opened, []
         self.cpg.multicasts.batch = None
         for batch in batches:
@@ -104,7 +104,7 @@ def mcast(draw: random.Random) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_programs_are_told_the_same(seed: int) -> None:
+def test_cpg_clients_get_the_same_events(seed: int) -> None:
     draw = random.Random(seed)
     pair = [Node(compiled=True), Node(compiled=False)]
     for client in range(6):
@@ -142,7 +142,7 @@ def evs_mcast(draw: random.Random) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_evs_programs_are_told_the_same(seed: int) -> None:
+def test_evs_clients_get_the_same_events(seed: int) -> None:
     draw = random.Random(seed)
     pair = [Node(compiled=True), Node(compiled=False)]
     clients = [Client(number, number, 0, 0) for number in range(4)]
@@ -162,7 +162,7 @@ def test_evs_programs_are_told_the_same(seed: int) -> None:
     assert len(pair[0].context.events) > len(clients)
 
 
-def test_batches_end_where_other_events_come_between() -> None:
+def test_other_events_close_the_batch() -> None:
     batch = EventBatch()
     one, two = (1,), (1, 2)
     for receivers, event in ((one, b"a"), (one, b"b"), (two, b"c"), (one, b"")):

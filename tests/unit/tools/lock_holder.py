@@ -1,6 +1,6 @@
-"""`aisexec-lck run` without a cluster: LOCK COMMAND..., a descriptor in the place of the lock's connection.
+"""Runs `aisexec-lck run` without a cluster. Its arguments are LOCK COMMAND...
 
-The executive speaks, or is gone: then the lock is lost.
+LOCK is a file descriptor that stands in for the lock's connection. Data or EOF on it means the lock is lost.
 """
 
 import os
@@ -8,7 +8,7 @@ import select
 import sys
 
 from tools.lck_lease import LeaseWatch
-from tools.lck_run import Command, GuardKilledError, LostError, passing_on_signals
+from tools.lck_run import Command, GuardKilledError, LostError, forwarding_signals
 
 
 class Lock:
@@ -24,7 +24,7 @@ class Lock:
         return bool(select.select([self.fd], [], [], 0)[0])
 
 
-with passing_on_signals() as commands:
+with forwarding_signals() as commands:
     commands.append(Command(sys.argv[2:], os.environ, Lock(int(sys.argv[1])), LeaseWatch(lambda: 60.0)))
     try:
         status = commands[0].wait()

@@ -1,4 +1,4 @@
-"""When `aisexec-lck run` gives up a lease of which it hears nothing."""
+"""When `aisexec-lck run` considers its lease expired if the daemon does not answer."""
 
 from types import SimpleNamespace
 
@@ -15,25 +15,25 @@ def clock(monkeypatch):
 
 
 def given_up_at(watch, clock):
-    while patience := watch.patience():
-        clock.now += patience
+    while next_check := watch.next_check():
+        clock.now += next_check
     return clock.now
 
 
-def test_a_moment_after_its_end(clock):
+def test_lease_is_given_up_shortly_after_its_end(clock):
     watch = lck_lease.LeaseWatch(lambda: 3.0)
     assert watch.ask()
     assert given_up_at(watch, clock) == pytest.approx(103.0 + lck_lease.ANSWER_TIME)
 
 
-def test_who_has_stood_still_himself_waits_longer_for_an_answer(clock):
+def test_paused_wrapper_waits_longer_for_an_answer(clock):
     watch = lck_lease.LeaseWatch(lambda: 3.0)
     watch.ask()
     for _ in range(2):
-        assert watch.patience()
+        assert watch.next_check()
         clock.now += 60
     assert given_up_at(watch, clock) == pytest.approx(220.0 + lck_lease.WAKING_TIME)
 
 
-def test_nothing_begins_without_one(clock):
+def test_command_does_not_start_without_a_lease(clock):
     assert not lck_lease.LeaseWatch(lambda: 0.0).ask()

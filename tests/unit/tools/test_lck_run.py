@@ -1,4 +1,4 @@
-"""All that a command has started ends with its lock, whoever dies; all else is as if it ran by itself."""
+"""A command's processes all stop when its lock ends. Otherwise it behaves as if it were run directly."""
 
 import os
 import pty
@@ -21,7 +21,7 @@ NOBODY = 65534
 
 
 class Job:
-    """A command under a lock of ours."""
+    """A command running under a fake lock."""
 
     def __init__(self, *argv, python=sys.executable, **options):
         self.executive, lock = socket.socketpair()
@@ -41,7 +41,7 @@ class Job:
         return int(Path(f"/proc/{pid}/task/{pid}/children").read_text())
 
     def lock_is_free(self):
-        """The executive sees the connection closed."""
+        """Check whether the daemon's end of the connection has seen it closed."""
         self.executive.settimeout(0.001)
         with suppress(TimeoutError):
             return not self.executive.recv(1)
@@ -54,7 +54,7 @@ def shell(script):
 
 @pytest.fixture
 def user(request):
-    """Options of Popen."""
+    """Start the wrapper, passing any options on to Popen."""
     if not hasattr(request, "param"):
         return {}
     if os.geteuid() != 0:
@@ -70,7 +70,7 @@ def user(request):
 
 @pytest.fixture
 def job(user):
-    """A script with children that have gone far: own sessions, no parent, nothing in their environment."""
+    """A script whose children have detached: own sessions, no parent and an empty environment."""
     word = str(uuid.uuid4())
     waits = f"sh -c 'trap \"\" TERM HUP; while :; do sleep 1000; done' {word}"
     job = Job(*shell(f"{waits} & setsid {waits} & (setsid env -i {waits} &) ; {waits}"), **user)
@@ -90,25 +90,25 @@ def ended(job):
 AS_NOBODY = pytest.mark.parametrize("user", ["nobody"], indirect=True)
 
 
-def test_who_holds_the_lock_is_killed(job):
+def test_killing_the_wrapper_stops_all_processes(job):
     job.process.kill()
     wait_until(job.lock_is_free, PATIENCE, "the lock is free")
     assert not processes_with(job.word), "they had ended before"
 
 
 @AS_NOBODY
-def test_who_holds_the_lock_is_killed_and_is_not_root(job):
-    test_who_holds_the_lock_is_killed(job)
+def test_killing_an_unprivileged_wrapper_stops_all_processes(job):
+    test_killing_the_wrapper_stops_all_processes(job)
 
 
-def test_its_guard_is_killed(job):
+def test_killing_the_guard_stops_all_processes(job):
     os.kill(job.guard(), signal.SIGKILL)
     assert "GuardKilledError" in job.process.communicate(timeout=PATIENCE)[1]
     assert job.process.returncode == 1
     assert not processes_with(job.word)
 
 
-def test_the_lock_is_lost(job):
+def test_lock_loss_stops_all_processes(job):
     began = time.monotonic()
     job.executive.send(b"x")
     assert "LostError" in job.process.communicate(timeout=PATIENCE)[1]
@@ -117,24 +117,24 @@ def test_the_lock_is_lost(job):
 
 
 @AS_NOBODY
-def test_the_lock_is_lost_by_who_is_not_root(job):
-    test_the_lock_is_lost(job)
+def test_lock_loss_stops_all_processes_without_root(job):
+    test_lock_loss_stops_all_processes(job)
 
 
-def test_the_lock_is_lost_while_its_holder_stands_still(job):
+def test_lock_loss_while_the_wrapper_is_paused(job):
     os.kill(job.process.pid, signal.SIGSTOP)
     job.executive.send(b"x")
     ended(job)
 
 
-def test_the_lock_is_lost_while_the_guard_stands_still(job):
+def test_lock_loss_while_the_guard_is_paused(job):
     os.kill(job.guard(), signal.SIGSTOP)
     job.executive.send(b"x")
     job.process.wait(PATIENCE)
     assert not processes_with(job.word)
 
 
-def test_a_signal_ends_the_command_and_what_it_has_started(job):
+def test_signal_stops_the_command_and_its_children(job):
     job.process.terminate()
     assert job.process.wait(PATIENCE) == 128 + signal.SIGTERM
     assert not processes_with(job.word)
@@ -146,25 +146,25 @@ def run(*argv, **options):
     return job.process.returncode, output
 
 
-def test_what_is_left_in_the_background_may_finish():
+def test_background_processes_may_finish():
     assert run(*shell("(sleep 0.3; echo late) & echo here; exit 3")) == (3, "here\nlate\n")
 
 
-def test_standard_input_environment_and_directory_are_the_callers(monkeypatch, tmp_path):
+def test_stdin_environment_and_directory_are_inherited(monkeypatch, tmp_path):
     monkeypatch.setenv("WORD", "from here")
     (tmp_path / "input").write_text("and there\n")
     with open(tmp_path / "input") as file:
         assert run(*shell('echo "$WORD"; cat; pwd'), stdin=file)[1] == f"from here\nand there\n{ROOT}\n"
 
 
-def test_arguments_arrive_as_they_are():
+def test_arguments_are_passed_unchanged():
     argv = ["", "a b", "\udcff\n", "'"]
     _, output = run("/usr/bin/printf", "[%s]", *argv, errors="surrogateescape")
     assert output == "".join(f"[{each}]" for each in argv)
 
 
 def test_ignored_signals_stay_ignored():
-    """As with nohup."""
+    """This is what nohup relies on."""
     before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
         assert run(*shell("kill -HUP $$; echo alive")) == (0, "alive\n")
@@ -172,8 +172,9 @@ def test_ignored_signals_stay_ignored():
         signal.signal(signal.SIGHUP, before)
 
 
-def test_the_terminal_is_the_commands():
-    """Its line is edited by it, Ctrl-Z stops it with its shell's job, Ctrl-C ends it."""
+def test_command_controls_the_terminal():
+    """The command reads the terminal's input, Ctrl-Z suspends it with the shell's job, and Ctrl-C stops it.
+    """
     read, write = socket.socketpair()
     holder = f"{sys.executable} -m tests.unit.tools.lock_holder {read.fileno()}"
     pid, terminal = pty.fork()

@@ -1,4 +1,4 @@
-"""Deliberate faults: see aisexec.sim.plans.mutations."""
+"""Planted bugs in the membership service that the checkers must find; see aisexec.sim.plans.mutations."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ def _clm_forgotten() -> Patches:
     return [(clm, "next_view", lambda number, members, *rest: exact(number, members[:2], *rest))]
 
 
-@mutation("clm-silent-leave", "programs are told of nodes that join, not of those that leave",
+@mutation("clm-silent-leave", "clients are notified of joins but not of leaves",
           "cluster tracking")  # fmt: skip
 def _clm_silent_leave() -> Patches:
-    tell = clm.Clm._tell_changes
+    tell = clm.Clm._notify_changes
 
     def forget(self: clm.Clm, notifications: Any) -> None:
         if any(item.change == ClmChange.JOINED for item in notifications):
             tell(self, notifications)
 
-    return [(clm.Clm, "_tell_changes", forget)]
+    return [(clm.Clm, "_notify_changes", forget)]

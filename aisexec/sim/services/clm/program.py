@@ -1,4 +1,4 @@
-"""A program that follows the cluster's membership."""
+"""A simulated client of the cluster membership service."""
 
 from __future__ import annotations
 
@@ -14,44 +14,46 @@ from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
 from aisexec_ipc.layouts.quorum import Track
 
 MODES = {"current": Track.CURRENT, "changes": Track.CHANGES, "only": Track.CHANGES_ONLY}
-"""Words of a plan."""
+"""The tracking flags for each mode name that a plan can use."""
 
 
 class ClmProgram(Caller):
-    """Calls are about: track: the mode; get: the node's id, with what is known of it for a result.
+    """A simulated client that tracks the cluster membership.
 
-    It hears "view": number, members, and for each node in it its id, its description and what happened.
+    A `track` call records its mode. A `get` call records the node id, and its result is the node's
+    description. A "view" event has the view number, the member count and an (id, description, change) for
+    each node.
     """
 
     service: ClassVar[str] = clm.SERVICE_NAME
     verbs: ClassVar[Mapping[str, str]] = {
         "track": "NODE PID MODE: current, changes or only (what changes)",
-        "stop": "NODE PID: it hears of changes no more",
-        "get": "NODE PID MEMBER: it asks for a node",
+        "stop": "NODE PID: stop tracking changes",
+        "get": "NODE PID MEMBER: query a node's description",
     }
 
     def want_track(self, mode: str) -> None:
-        """Hear of the present members, of all members at each change, or only of those that change."""
+        """Request the current members, all members at each change, or only the members that change."""
         layout = clm.CLM_TRACK_REQUEST
         self.call("track", pack(layout, ClmRequest.TRACK, layout.size, MODES[mode], 0), mode)
 
     def want_stop(self) -> None:
-        """Hear no more."""
+        """Stop tracking membership changes."""
         self.call("stop", pack(REQUEST_HEADER, ClmRequest.TRACK_STOP, REQUEST_HEADER.size))
 
     def want_get(self, nodeid: str) -> None:
-        """Ask for a node."""
+        """Query the description of a node."""
         layout = clm.CLM_NODE_GET_REQUEST
         self.call("get", pack(layout, ClmRequest.NODE_GET, layout.size, int(nodeid)), int(nodeid))
 
     def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
-        """See the class."""
+        """Return the node description for a successful `get`, and () for any other call."""
         if pending.what == "get" and error == CsError.OK:
             return (clm.CLM_NODE_GET_RESPONSE.unpack(answer).node,)
         return ()
 
     def event(self, event: bytes) -> None:
-        """What saClmDispatch would call back with."""
+        """Record a track notification as a "view" event."""
         if RESPONSE_HEADER.unpack(event).id == ClmEvent.TRACK:
             head = clm.CLM_TRACK_EVENT.unpack(event)
             found = clm.unpack_notifications(event, clm.CLM_TRACK_EVENT.size, head.notification_count)

@@ -1,4 +1,4 @@
-"""A program that tracks changes knows the membership: what it hears adds up to the rings of its node."""
+"""Checks that the notifications a tracking client receives add up to the memberships of its node's rings."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ PROPERTY = "cluster tracking"
 
 
 def check(history: History) -> None:
-    """Program by program."""
+    """Check the notifications of each membership client."""
     if history.corrupted:
         return
     ends = {record.life: record for record in held(history, "clm", "end")}
@@ -37,7 +37,7 @@ def check(history: History) -> None:
 
 
 def _check_missing(history: History, program: UsingProgram) -> None:
-    """Of each view with other members than the one before it has to hear while it tracks changes."""
+    """Raise Violation if a tracking client was not notified of a view whose members changed."""
     since = until = float("inf")
     for call in program.calls.values():
         if call.request == "clm.track" and call.about != ("current",):
@@ -53,11 +53,11 @@ def _check_missing(history: History, program: UsingProgram) -> None:
         if passage.ring is not None
     }
     before: Held | None = None
-    for record in held(history, "clm", "in step"):  # of a view that was not completed it may never hear
+    for record in held(history, "clm", "in step"):  # an aborted view need not be reported
         if record.life != program.life:
             continue
         changed = before is not None and before.content.nodes.keys() != record.content.nodes.keys()
-        # A view may have been told of in a synchronisation that was cut short.
+        # The change may have been reported in a synchronisation that was later aborted.
         numbers = range(before.content.number + 1, record.content.number + 1) if before is not None else ()
         in_time = since < installed.get(record.ring, 0.0) and record.at < until
         if changed and in_time and not any(number in numbers for number in heard):
@@ -82,7 +82,7 @@ def _tracks_until(program: UsingProgram, end: float) -> bool:
 def _after(
     program: UsingProgram, record: Heard, known: frozenset[int] | None, rings: dict[int, frozenset[int]]
 ) -> frozenset[int] | None:
-    """The members as far as it knows them; None: it was only told of some."""
+    """Check one notification and return the members that the client now knows; None if it knows only some."""
     number, count, *nodes = record.content
     there = frozenset(nodeid for nodeid, _, change in nodes if change != ClmChange.LEFT)
     left = frozenset(nodeid for nodeid, _, change in nodes if change == ClmChange.LEFT)

@@ -1,6 +1,6 @@
-"""A view of the membership is the same on all its nodes, and has the nodes of their ring and no other.
+"""Checks that a membership view is identical on all its nodes and contains exactly the nodes of their ring.
 
-The number of a view is the same everywhere and grows; the nodes' descriptions come from themselves.
+View numbers must increase, and each node's description must be the one that it sent itself.
 """
 
 from __future__ import annotations
@@ -9,13 +9,13 @@ from aisexec.sim.checkers.index import index, name
 from aisexec.sim.checkers.stays import stays, together
 from aisexec.sim.cluster.history import Held, History, Life, Violation
 from aisexec.sim.cluster.machine import host_name
-from aisexec.sim.services.clm.holdings import ViewHeld
+from aisexec.sim.services.clm.snapshot import ViewHeld
 
 PROPERTY = "cluster views"
 
 
 def check(history: History) -> None:
-    """As soon as the services are in step, and at the end."""
+    """Check the views after each synchronisation and at the end of the run."""
     if history.corrupted:
         return
     for records in together(history, "clm"):

@@ -1,4 +1,4 @@
-"""What is drawn for a program to do."""
+"""Random workload for a simulated membership client."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from aisexec.sim.plans.step import Step, Worker
 
 
 def draw_work(worker: Worker) -> list[Step]:
-    """See SimulatedService."""
+    """Return random steps that track the membership and query nodes."""
     draw = worker.random
     steps = [worker.step("clm.track", draw.choice(("changes", "changes", "only")), at=worker.begin)]
     for _ in range(draw.randint(0, 3)):

@@ -1,7 +1,7 @@
-"""A program hears what its node delivers to its groups, with the configurations in their places.
+"""Checks that an EVS client receives its node's deliveries for its groups, and the configurations, in order.
 
-That is all there is to virtual synchrony at programs: of what nodes deliver the checkers of Totem judge.
-The first thing it hears is the configuration that its node was in when it came.
+Its first event must be the configuration at the time it connected. Totem's own checkers verify the deliveries
+themselves.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ PROPERTY = "evs events"
 Expected = tuple[str, tuple[Any, ...]]
 
 END: Expected = "end", ()
-"""Everything before it has to be heard: the program is still there when all is healed."""
+"""Marks the end of the run for a client that is still connected: all earlier events must have arrived."""
 
 
 def check(history: History) -> None:
-    """Program by program."""
+    """Compare each EVS client's events with its node's deliveries."""
     if history.corrupted:
         return
     using = programs(history, "evs")

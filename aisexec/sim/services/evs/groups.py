@@ -1,4 +1,4 @@
-"""Groups of programs that use extended virtual synchrony: shared by its checkers."""
+"""Reconstructs the group memberships of EVS clients, for use by the EVS checkers."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from aisexec.sim.cluster.history import Called
 
 
 def groups_of(program: UsingProgram) -> Iterator[tuple[Called, frozenset[str]]]:
-    """Its calls, and the groups that it is in after a join or leave, or that a message goes to."""
+    """Yield each call of a client with its groups after that call, or with the groups that it addresses."""
     groups: frozenset[str] = frozenset()
     for call in program.calls.values():
         match call.request:

@@ -1,4 +1,4 @@
-"""Deliberate faults: see aisexec.sim.plans.mutations."""
+"""Planted bugs in the EVS service that the checkers must find; see aisexec.sim.plans.mutations."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ MUTATIONS = Mutations("evs")
 mutation = MUTATIONS.add
 
 
-@mutation("evs-never-safe", "what programs send as safe is sent as agreed", "evs sending")
+@mutation("evs-never-safe", "safe multicasts are sent as agreed", "evs sending")
 def _evs_never_safe() -> Patches:
     multicast, changed = evs.Evs._multicast, evs.Evs._changed
 
@@ -24,13 +24,13 @@ def _evs_never_safe() -> Patches:
             (evs.Evs, "_changed", one_by_one)]  # fmt: skip
 
 
-@mutation("evs-first-only", "of several programs in a group only the first hears its messages", "evs events")
+@mutation("evs-first-only", "only the first client in a group receives its messages", "evs events")
 def _evs_first_only() -> Patches:
     receivers = evs.Evs.receivers
     return [(evs.Evs, "receivers", lambda self, keys: receivers(self, keys)[:1])]
 
 
-@mutation("evs-no-transitional", "programs hear of regular configurations only", "evs events")
+@mutation("evs-no-transitional", "clients receive only regular configurations", "evs events")
 def _evs_no_transitional() -> Patches:
     tell = evs.Evs.configuration
 

@@ -1,4 +1,4 @@
-"""A program that uses extended virtual synchrony."""
+"""A simulated client of the extended virtual synchrony service."""
 
 from __future__ import annotations
 
@@ -15,25 +15,26 @@ from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
 
 
 class EvsProgram(Caller):
-    """Calls are about: join, leave: the groups; send: guarantee, message, groups; members: nothing.
+    """A simulated EVS client.
 
-    It hears "configuration": transitional, ring, members, left, joined;
-    and "message": the sending node, message.
+    `join` and `leave` calls record their groups; `send` and `tell` record the guarantee, the message and any
+    groups. Events are "configuration" (transitional, ring, members, left, joined) and "message" (sender,
+    message).
     """
 
     service: ClassVar[str] = evs.SERVICE_NAME
     verbs: ClassVar[Mapping[str, str]] = {
         "join": "NODE PID GROUPS: a,b",
         "leave": "NODE PID GROUPS",
-        "send": "NODE PID GUARANTEE COUNT SIZE: to all groups it is in",
-        "tell": "NODE PID GROUPS GUARANTEE COUNT SIZE: to any groups",
-        "members": "NODE PID: it asks for the configuration",
+        "send": "NODE PID GUARANTEE COUNT SIZE: multicast to all joined groups",
+        "tell": "NODE PID GROUPS GUARANTEE COUNT SIZE: multicast to the given groups",
+        "members": "NODE PID: query the configuration",
     }
     unanswered: ClassVar[frozenset[str]] = frozenset(("send", "tell"))
 
     @staticmethod
     def multicast_of(head: bytes, request: bytes) -> tuple[bytes, bool]:
-        """See Program."""
+        """Return the multicast that a header and a client request combine into, and whether it is safe."""
         fields = evs.EVS_MCAST_JOINED_REQUEST.unpack(request)
         body = request[evs.EVS_MCAST_JOINED_REQUEST.size :]
         mcast = EVS_MCAST.unpack(head)
@@ -43,11 +44,11 @@ class EvsProgram(Caller):
         return whole, fields.guarantee == EvsGuarantee.SAFE
 
     def want_join(self, groups: str) -> None:
-        """Of groups separated by commas."""
+        """Join the comma-separated groups."""
         self._groups("join", EvsRequest.JOIN, groups)
 
     def want_leave(self, groups: str) -> None:
-        """The same."""
+        """Leave the comma-separated groups."""
         self._groups("leave", EvsRequest.LEAVE, groups)
 
     def _groups(self, what: str, request: EvsRequest, groups: str) -> None:
@@ -57,7 +58,7 @@ class EvsProgram(Caller):
         self.call(what, pack(layout, request, layout.size + len(keys), len(names)) + keys, *names)
 
     def want_send(self, guarantee: str, count: str, size: str) -> None:
-        """To all groups that it has joined."""
+        """Multicast `count` messages to all joined groups."""
         layout, wanted = evs.EVS_MCAST_JOINED_REQUEST, EvsGuarantee[guarantee.upper()]
         for _ in range(int(count)):
             body = self.recorder.new_message(int(size))
@@ -66,7 +67,7 @@ class EvsProgram(Caller):
             self.call("send", head + body, guarantee, self.recorder.intern(body), answered=False)
 
     def want_tell(self, groups: str, guarantee: str, count: str, size: str) -> None:
-        """To any groups."""
+        """Multicast `count` messages to the given groups, joined or not."""
         layout, wanted = evs.EVS_MCAST_GROUPS_REQUEST, EvsGuarantee[guarantee.upper()]
         names = groups.split(",")
         keys = b"".join(map(_key, names))
@@ -79,15 +80,15 @@ class EvsProgram(Caller):
             )
 
     def want_members(self) -> None:
-        """Ask for the present configuration."""
+        """Query the current configuration."""
         self.call("members", pack(REQUEST_HEADER, EvsRequest.MEMBERSHIP_GET, REQUEST_HEADER.size))
 
     def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
-        """members: our node, and all of them."""
+        """Return the local node id and the members for a `members` call, and () for any other."""
         return evs.unpack_membership(answer) if pending.what == "members" else ()
 
     def event(self, event: bytes) -> None:
-        """What evs_dispatch would call back with."""
+        """Record a configuration change or a delivered message."""
         if RESPONSE_HEADER.unpack(event).id == EvsEvent.CONFCHG:
             change = evs.unpack_confchg(event)
             self.heard(

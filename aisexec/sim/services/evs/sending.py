@@ -1,4 +1,4 @@
-"""What a program multicasts goes to Totem, once, and with the guarantee asked for (evs_overview(8))."""
+"""Checks that each EVS multicast reaches Totem exactly once, with the requested guarantee."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ PROPERTY = "evs sending"
 
 
 def check(history: History) -> None:
-    """All messages of all programs."""
+    """Match every multicast of every EVS client with what its node submitted."""
     if history.corrupted:
         return
     using = programs(history, "evs")

@@ -1,4 +1,4 @@
-"""What is drawn for a program to do."""
+"""Random workload for a simulated EVS client."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ GROUPS = ("x", "y", "x,y")
 
 
 def draw_work(worker: Worker) -> list[Step]:
-    """See SimulatedService."""
+    """Return random steps that join groups, multicast and leave."""
     draw = worker.random
     steps = [worker.step("evs.join", draw.choice(GROUPS), at=worker.begin)]
     for _ in range(draw.randint(2, 6)):

@@ -1,16 +1,16 @@
-"""The lock service in simulated clusters."""
+"""Clients, workload, checkers and mutations for simulating the lock service."""
 
 from aisexec.sim.services.lck import exclusion, holders, jobs_once, keeps, numbers, orphans, progress
-from aisexec.sim.services.lck.holdings import REFERENCES, hold, left_behind
 from aisexec.sim.services.lck.mutations import MUTATIONS
 from aisexec.sim.services.lck.program import LckProgram
-from aisexec.sim.services.lck.scenes import draw_scenes
+from aisexec.sim.services.lck.scenarios import draw_scenes
+from aisexec.sim.services.lck.snapshot import REFERENCES, hold, left_behind
 from aisexec.sim.services.lck.work import draw_work
 from aisexec.sim.services.simulated import SimulatedService
 
 LCK = SimulatedService(
     LckProgram,
-    "lock each other out",
+    "compete for locks",
     draw_work,
     hold,
     left_behind,

@@ -1,4 +1,5 @@
-"""A line of a crontab: the calls of `aisexec-lck run --no-wait`, on a connection for each service."""
+"""Simulates a cron job: the calls that `aisexec-lck run --no-wait` makes to the lock and checkpoint services.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +16,11 @@ Result = tuple[Any, ...]
 Calls = Generator[None, Result, bool]
 
 OTHER_CONNECTION = 100_000
-"""Its pid is so much higher."""
+"""Offset added to the client's pid to identify its checkpoint connection."""
 
 
 class Locker(Protocol):
-    """What is needed of the program that has the lock."""
+    """The part of the simulated lock client that a cron job uses."""
 
     recorder: Recorder
     life: Life
@@ -32,20 +33,20 @@ class Locker(Protocol):
 
 
 def begin_job(locker: Locker, minute: int) -> None:
-    """When the clock of its node shows that minute.  It hears "job" with the minute if it is to do it."""
+    """Start the job scheduled for `minute`. The client records a "job" event if it gets to run it."""
 
     def begin(program: Program) -> None:
         notes = cast("CkptProgram", program)
         calls = _run(locker, notes, minute)
 
-        def go_on(result: Result) -> None:
+        def resume(result: Result) -> None:
             try:
                 calls.send(result)
             except StopIteration:
                 locker.then = notes.then = None
                 locker.want_close()
 
-        locker.then = notes.then = go_on
+        locker.then = notes.then = resume
         next(calls)
 
     locker.recorder.connect(locker.life[0], locker.pid + OTHER_CONNECTION, CkptProgram.service, begin)

@@ -1,7 +1,7 @@
-"""Nobody acts under a lock while another program has one that it excludes, whatever happens to their nodes.
+"""Checks mutual exclusion: no client uses a lock while another client holds a conflicting one.
 
-Who hears that a lock is lost may need some time to stop: until then it is his, unless his node stood still
-for so long that others have it already.  That no lease can prevent.
+A client may go on using a lost lock for the short time that it needs to stop. The one exception is a node
+that was paused until another had the lock, which no lease can prevent.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ PROPERTY = "lock exclusion"
 
 
 def check(history: History) -> None:
-    """By resource."""
+    """Check every pair of grants on the same resource."""
     if history.corrupted or not history.one_holder:
         return
     by_name = defaultdict(list)
@@ -31,15 +31,15 @@ def check(history: History) -> None:
 
 
 def _check_pair(history: History, one: Grant, other: Grant) -> None:
-    """No use of the earlier one may come when somebody has got the later one."""
-    if not (one.alone or other.alone):
+    """Raise Violation if the earlier of two conflicting grants is used while the later one is held."""
+    if not (one.exclusive or other.exclusive):
         return
     first, second = sorted((one, other), key=lambda grant: grant.since)
     uses: list[Called | Heard] = [use.called for use in first.uses if use.called.at < first.until]
     uses += _work_of_command(history, first, second)
     for use in uses:
         at = use.at
-        if second.since < at < second.until and not _stood_still(history, first, second, at):
+        if second.since < at < second.until and not _was_paused(history, first, second, at):
             raise Violation(
                 PROPERTY,
                 f"{first.program} uses its lock on {first.resource!r} at {at:.6f}, and"
@@ -49,7 +49,10 @@ def _check_pair(history: History, one: Grant, other: Grant) -> None:
 
 
 def _work_of_command(history: History, first: Grant, second: Grant) -> list[Heard]:
-    """Not where its machine has stood still, nor where all nodes may have forgotten its lock."""
+    """Return the work that a command did under `first`.
+
+    Return nothing if its machine was paused, or if all nodes may have forgotten the lock.
+    """
     lock, node = first.asked.about[2], first.program.life[0]
     work = [one for one in first.program.heard if (one.event, one.content) == ("works", (lock,))]
     if not work or any(who == node and first.since < end for _, end, who in history.stood_still):
@@ -59,8 +62,8 @@ def _work_of_command(history: History, first: Grant, second: Grant) -> list[Hear
     return work if is_known else []
 
 
-def _stood_still(history: History, first: Grant, second: Grant, until: float) -> bool:
-    """Did its node do nothing when the other one got the lock, and goes on just now?"""
+def _was_paused(history: History, first: Grant, second: Grant, until: float) -> bool:
+    """Return True if the first holder's node was paused during the second grant and has only just resumed."""
     node = first.program.life[0]
     return any(
         name == node and begin < second.since + STOPPING and second.since < end <= until <= end + STOPPING

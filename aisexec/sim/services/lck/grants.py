@@ -1,4 +1,4 @@
-"""Locks that programs had, as they know it: what all checkers of the lock service look at."""
+"""Extracts from a history the locks that clients were granted, for use by the lock checkers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from aisexec_ipc.layouts.lck import LckStatus
 
 
 class Outcome(NamedTuple):
-    """Of a request."""
+    """The result of a lock request, as its client saw it."""
 
     at: float
     status: int
@@ -18,24 +18,24 @@ class Outcome(NamedTuple):
 
 
 class Grant(NamedTuple):
-    """A lock that a program has got."""
+    """A lock that a simulated client was granted."""
 
     program: UsingProgram
     asked: Called
     resource: str
-    alone: bool
+    exclusive: bool
     since: float
-    """When it was told."""
+    """Time at which the client learnt of the grant."""
     number: int
     until: float
-    """When it gave it back, or ended."""
+    """Time at which the client released the lock or exited."""
     uses: list[Call]
     stays: bool
-    """Also when its program has gone."""
+    """True for a lock with the ORPHAN flag, which outlives its client."""
 
 
 def grants(program: UsingProgram) -> list[Grant]:
-    """All of a program's."""
+    """Return all locks that one client was granted."""
     found = []
     for call in program.calls.values():
         if call.request not in ("lck.lock", "lck.ask") or not call.done:
@@ -47,8 +47,8 @@ def grants(program: UsingProgram) -> list[Grant]:
         open_as, name, lock, mode = call.about
         until = _end(program, open_as, lock)
         uses = [one for one in program.calls.values() if one.request == "lck.use" and one.about[2] == lock]
-        alone, stays = mode != "shared", mode == "orphan"
-        found.append(Grant(program, call.called, name, alone, since, number, until, uses, stays))
+        exclusive, stays = mode != "shared", mode == "orphan"
+        found.append(Grant(program, call.called, name, exclusive, since, number, until, uses, stays))
     return found
 
 

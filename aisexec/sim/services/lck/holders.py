@@ -1,4 +1,4 @@
-"""A node relies on locks that its programs have, and on no others."""
+"""Checks that a node records local holders only for locks that are granted in the table."""
 
 from __future__ import annotations
 
@@ -10,11 +10,10 @@ PROPERTY = "lock holders"
 
 
 def check(history: History) -> None:
-    """Who has given a lock back, or has taken back what he asked for, is no holder: else its node would renew
-    its lease for ever."""
+    """Raise Violation for a stale holder, which would make its node renew the lease for ever."""
     for record in held(history, "lck", "in step", "end", "soon", "rest"):
         resources = record.content.resources.values()
         granted = {key for resource in resources for key, number in resource.locks.items() if number}
-        ghosts = sorted(record.content.relied_on - granted)
-        if ghosts:
-            raise Violation(PROPERTY, f"{name(record.life)} believes that programs have {ghosts}", (record,))
+        stale = sorted(record.content.relied_on - granted)
+        if stale:
+            raise Violation(PROPERTY, f"{name(record.life)} has stale holders of {stale}", (record,))

@@ -1,4 +1,4 @@
-"""A job that is in the crontabs of all nodes is done by one of them, however their clocks differ."""
+"""Checks that a cron job scheduled on all nodes runs on only one, even if their clocks differ."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ PROPERTY = "jobs once"
 
 
 def check(history: History) -> None:
-    """Within one ring: what says that it is done is in memory, and may go with nodes that are lost."""
+    """Compare runs within one ring only: the record of a run is in memory and can be lost with its nodes."""
     if history.corrupted or not history.one_holder:
         return
     done: dict[tuple[int, object], Heard] = {}

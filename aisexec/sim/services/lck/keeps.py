@@ -1,4 +1,4 @@
-"""With `two_node` what a program has stays its own when the other node is lost: nobody may take it."""
+"""Checks that with `two_node` and no takeover, a client keeps its lock when the other node is lost."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ PROPERTY = "lock keeps"
 
 
 def check(history: History) -> None:
-    """Of nodes that are there until the end: only a planned stop takes locks from programs, and one that was
-    begun may have been cut short."""
+    """Check only nodes that run to the end, because a clean shutdown, even an unfinished one, revokes locks.
+    """
     votes = history.votes
     if history.corrupted or votes is None or not (votes.provider and votes.two_node) or votes.takeover:
         return
@@ -18,5 +18,5 @@ def check(history: History) -> None:
     for program in programs(history, "lck"):
         for heard in program.heard:
             if heard.event == "lost" and program.life not in ended:
-                text = f"{program} loses a lock that nobody else may take"
+                text = f"{program} loses a lock that no other node may take over"
                 raise Violation(PROPERTY, text, (heard,))

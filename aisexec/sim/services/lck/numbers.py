@@ -1,6 +1,6 @@
-"""The number of a lock is higher than those of all that were granted before, whatever they lock.
+"""Checks that each fencing token is higher than all earlier ones, across all resources.
 
-Nodes that have not heard of a number, or have lost their disks since, have only their clocks for that.
+Nodes that never learnt of a token, or have lost their disks since, can rely only on their clocks.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ PROPERTY = "lock numbers"
 
 
 def check(history: History) -> None:
-    """Before: it was known to its program when the other one was asked for."""
+    """A token counts as earlier if its client had it before the other lock was requested."""
     if history.corrupted or not history.one_holder:
         return
     granted = [grant for program in programs(history, "lck") for grant in grants(program)]
@@ -45,13 +45,13 @@ def check(history: History) -> None:
 
 
 def _may_be_ahead(history: History, one: Grant) -> bool:
-    """Of the clocks: a node that is started anew goes on behind the numbers that it has reserved."""
+    """Return True if the token may be ahead of the clocks, after a clock change or a node restart."""
     starts = (start for start in history.records if isinstance(start, Started) and start.at <= one.since)
     return history.clocks_set or any(start.ring_seq for start in starts)
 
 
 def _unheard_of(history: History, one: Grant, later: Grant) -> bool:
-    """No node of the later one's ring has been with one that knew of the first, and has kept its disk."""
+    """Return True if knowledge of the token of `one` cannot have reached the ring that granted `later`."""
     stays = [stay for some in index(history).passages.values() for stay in some]
     lost = [start for start in history.records if isinstance(start, Started) and not start.ring_seq]
     knowing = _ring_of(history, one)

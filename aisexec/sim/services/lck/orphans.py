@@ -1,4 +1,4 @@
-"""A lock that its program has left behind on purpose stays until somebody purges it."""
+"""Checks that an orphan lock stays held until it is purged."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ PROPERTY = "lock orphans"
 
 
 def check(history: History) -> None:
-    """Nobody gets what it excludes."""
+    """Raise Violation if a conflicting lock is granted while an orphan lock should still exist."""
     if history.corrupted or not history.one_holder:
         return
     using = programs(history, "lck")
@@ -20,28 +20,28 @@ def check(history: History) -> None:
         purges = (one for one in calls if one.request == "lck.purge" and one.about[1] == first.resource)
         purged = min((one.called.at for one in purges), default=float("inf"))
         for later in found:
-            excluded = later.resource == first.resource and (first.alone or later.alone)
+            excluded = later.resource == first.resource and (first.exclusive or later.exclusive)
             if excluded and first.since < later.since < purged and _is_known(history, first, later):
-                text = f"{later.program} gets {later.resource!r}, which {first.program} has left behind"
+                text = f"{later.program} gets {later.resource!r} despite the orphan of {first.program}"
                 raise Violation(PROPERTY, text, (first.asked, later.asked))
 
 
 def _is_left(grant: Grant) -> bool:
-    """Its program has not given it back."""
+    """Return True if the client never released the lock."""
     lock, calls = grant.asked.about[2], grant.program.calls.values()
     return not any(one.request in ("lck.unlock", "lck.take_back") and one.about[2] == lock for one in calls)
 
 
 def _is_known(history: History, first: Grant, later: Grant) -> bool:
-    """All nodes have got what its node said next in that ring, and no other one has ended since."""
+    """Return True if all nodes delivered a later message from the holder's node, and no other has stopped."""
     life, unaware = first.program.life, {record.life[0] for record in history.records}
-    others, said = unaware - {life[0]}, set[int]()
+    others, sent = unaware - {life[0]}, set[int]()
     for record in history.records:
         if not first.since < record.at < later.since:
             continue
         if isinstance(record, Submitted) and record.life == life:
-            said.add(record.message)
-        elif isinstance(record, Delivered) and record.message in said:
+            sent.add(record.message)
+        elif isinstance(record, Delivered) and record.message in sent:
             unaware.discard(record.life[0])
         elif record.life[0] in {Transitional: unaware, Ended: others}.get(type(record), ()):
             return False

@@ -1,4 +1,4 @@
-"""A program that uses the lock service: one resource at a time, and one lock on it."""
+"""A simulated lock client. It has at most one resource open and one lock on it."""
 
 from __future__ import annotations
 
@@ -19,65 +19,66 @@ from aisexec_ipc.layouts.sa import pack_name
 MODES = {"shared": LckMode.SHARED, "exclusive": LckMode.EXCLUSIVE, "orphan": LckMode.EXCLUSIVE}
 
 STOPPING_TIME = 0.1
-"""Seconds that it takes to stop when its lock is lost; other nodes wait a whole one."""
+"""Seconds that the client takes to stop after losing its lock. Other nodes allow a full second."""
 
 LAST_USES = 4
-"""In that time."""
+"""Number of steps into which STOPPING_TIME is divided; the lock is used between them."""
 
 WORK_TIME = 0.1
-"""Seconds between two things that a command does."""
+"""Seconds between two recorded actions of a running command."""
 
 COMMAND_STOPS = 0.7
-"""Seconds that `aisexec-lck run` takes at most to end one that does not listen to SIGTERM."""
+"""Longest time in seconds that `aisexec-lck run` takes to stop a command that ignores SIGTERM."""
 
 
 class LckProgram(Caller):
-    """Calls are about the program's number for the open resource and its name, and then
+    """A simulated client of the lock service.
 
-    lock, ask: its number for the lock, the mode; use, unlock, take_back: number of the lock.  The result of
-    lock is what came of it (LckStatus) and the lock's number in the cluster.  It hears "granted" with its
-    number of a lock, and the same of what it has asked for; and "lost" with its number of a lock.  What
-    its command does is "works" with that number, also when its connection is gone.
+    Every recorded call starts with the resource handle and name. `lock` and `ask` add the lock id and mode;
+    `use`, `unlock` and `take_back` add the lock id. The result of `lock` is (LckStatus, fencing token).
+
+    Recorded events: "granted" (lock id, status, token), "lost" (lock id), and "works" (lock id) for each
+    action of its command, even after the connection has closed.
     """
 
     service: ClassVar[str] = lck.SERVICE_NAME
     verbs: ClassVar[Mapping[str, str]] = {
-        "open": "NODE PID NAME: a resource that can be locked",
-        "lock": "NODE PID LOCK TIME: `shared`, `exclusive` or `orphan`, which outlives it; it waits for TIME",
-        "ask": "NODE PID LOCK TIME: the same, and it does other things meanwhile",
-        "try": "NODE PID LOCK: if it is free",
-        "take_back": "NODE PID: what it has asked for last, or the lock if it has got it",
-        "use": "NODE PID: it does what only holders of the lock may do",
+        "open": "NODE PID NAME: open a lock resource",
+        "lock": "NODE PID LOCK TIME: wait up to TIME for a `shared`, `exclusive` or `orphan` lock",
+        "ask": "NODE PID LOCK TIME: like lock, but asynchronous",
+        "try": "NODE PID LOCK: take the lock only if it is free",
+        "take_back": "NODE PID: cancel the last request, or release the lock if it was granted",
+        "use": "NODE PID: do something that requires the lock",
         "unlock": "NODE PID",
-        "run": "NODE PID TIME: a command works under its lock for so long, as with `aisexec-lck run`",
-        "kill": "NODE PID: that wrapper is killed, or its guard; the other one ends the command",
-        "job": "NODE PID MINUTE: cron begins `aisexec-lck run --no-wait`, as its clock shows that minute",
+        "run": "NODE PID TIME: run a command under the lock for TIME, like `aisexec-lck run`",
+        "kill": "NODE PID: kill that wrapper or its guard; the survivor stops the command",
+        "job": "NODE PID MINUTE: start `aisexec-lck run --no-wait` as the cron job for MINUTE",
         "close": "NODE PID",
-        "purge": "NODE PID: what programs have left behind of its resource",
+        "purge": "NODE PID: release the orphan locks on its resource",
     }
 
     def __init__(self, recorder: Recorder, life: Life, client: int, pid: int) -> None:
         super().__init__(recorder, life, client, pid)
         self._resource = 0
         self._name = ""
-        """Of the resource that will be open when all that is to do is done."""
+        """Name of the resource that will be open once all queued calls are done."""
         self._refused = 0
         self._lock = 0
-        """Of the latest lock that it has asked for, or is about to."""
+        """Id of the most recent lock request, sent or queued."""
         self._held = 0
-        """The lock that it has, as far as it knows."""
+        """Id of the lock that the client believes it holds, or 0."""
         self._asked = 0
-        """That it waits for while it does other things."""
+        """Id of the asynchronous request that is waiting, or 0."""
         self._stops_at = float("inf")
-        """It was told to."""
+        """Time by which the client stops using a lock that it was told is lost."""
         self._command_until: float | None = None
-        """None: it has none."""
+        """Time at which the running command ends; None if there is no command."""
         self._has_ended = False
 
-    # What the plan wants of it.
+    # Plan verbs.
 
     def want_open(self, name: str) -> None:
-        """Created if it is not there."""
+        """Open a resource, creating it if necessary."""
         if self._name:
             return
         self._resource += 1
@@ -89,26 +90,26 @@ class LckProgram(Caller):
         self._with("open", request)
 
     def want_close(self) -> None:
-        """The resource, not the connection."""
+        """Close the resource. The connection stays open."""
         layout = lck.LCK_RESOURCE_REQUEST
         self._with("close", pack(layout, LckRequest.RESOURCE_CLOSE, layout.size, self._resource))
         self._name = ""
 
     def want_purge(self) -> None:
-        """Without knowing whether there is something."""
+        """Purge the resource's orphan locks, whether or not there are any."""
         layout = lck.LCK_RESOURCE_REQUEST
         self._with("purge", pack(layout, LckRequest.PURGE, layout.size, self._resource))
 
     def want_lock(self, mode: str, time: str) -> None:
-        """Unless it has one then."""
+        """Request a lock and wait for it, unless the client already has one by then."""
         self._want_lock("lock", LckRequest.LOCK, mode, time)
 
     def want_ask(self, mode: str, time: str) -> None:
-        """The same."""
+        """Request a lock asynchronously, unless the client already has one by then."""
         self._want_lock("ask", LckRequest.LOCK_ASYNC, mode, time)
 
     def want_try(self, mode: str) -> None:
-        """Recorded as `lock`."""
+        """Request a lock without waiting. The call is recorded as `lock`."""
         self._want_lock("lock", LckRequest.LOCK, mode, "0", LckFlag.NO_QUEUE)
 
     def _want_lock(self, what: str, call: LckRequest, mode: str, time: str, flags: int = 0) -> None:
@@ -120,27 +121,27 @@ class LckProgram(Caller):
         self._with(what, request, number, mode, patience=float(time) if what == "lock" else 0)
 
     def want_use(self) -> None:
-        """If it has one then.  Any request will do."""
+        """Record a use of the lock, if one is held by then. A LIST request stands in for the work."""
         layout = lck.LCK_LIST_REQUEST
         self._with("use", pack(layout, LckRequest.LIST, layout.size, 0), 0)
 
     def want_unlock(self) -> None:
-        """If it has one then."""
+        """Release the lock, if one is held by then."""
         self._with("unlock", b"", 0)
 
     def want_run(self, time: str) -> None:
-        """If it has a lock now."""
+        """Start a command for `time` seconds, if the client holds a lock now."""
         if self._held and self._command_until is None and self._stops_at == float("inf"):
             self._command_until = self.recorder.now + float(time)
             self._work(self._held)
 
     def want_job(self, minute: str) -> None:
-        """When it has nothing else to do."""
+        """Start the cron job for `minute`, if the client is idle."""
         if not (self.todo or self.awaited or self.then):
             begin_job(self, int(minute))
 
     def want_kill(self) -> None:
-        """Both have the connection."""
+        """Kill the wrapper or its guard. The survivor keeps the connection open until the command stops."""
         self._end_command()
 
     def _end_command(self) -> None:
@@ -159,7 +160,7 @@ class LckProgram(Caller):
             self.want_close()
 
     def ended(self, how: str) -> None:
-        """Its command outlives the executive; who dies otherwise is a program without a guard."""
+        """Handle the end of the connection. The command lingers only if it was the daemon that died."""
         super().ended(how)
         self._has_ended = True
         self._end_command()
@@ -167,17 +168,17 @@ class LckProgram(Caller):
             self._command_until = None
 
     def want_take_back(self) -> None:
-        """Granted or not."""
+        """Cancel the last request, or release the lock if it has been granted."""
         self._with("take_back", b"", 0)
 
     def _with(self, what: str, request: bytes, *about: Any, patience: float = 0) -> None:
         if self._name:
             self.call(what, request, self._resource, self._name, *about, patience=patience)
 
-    # Between it and the executive.
+    # Exchange with the daemon.
 
     def ready(self, pending: Pending) -> Pending | None:
-        """Only what makes sense by then."""
+        """Return the call with the current lock id filled in, or None if it no longer applies."""
         about = pending.about.about
         if about[0] == self._refused or (pending.what in ("lock", "ask") and (self._held or self._asked)):
             return None
@@ -192,7 +193,7 @@ class LckProgram(Caller):
         return pending._replace(request=request, about=pending.about._replace(about=(*about[:2], number)))
 
     def taken_one(self, pending: Pending) -> None:
-        """What it gives back it has no more."""
+        """Update the client's view of its lock once the daemon has accepted a call."""
         super().taken_one(pending)
         if pending.what in ("unlock", "take_back", "close"):
             self._held = self._asked = 0
@@ -201,12 +202,12 @@ class LckProgram(Caller):
             self._asked = pending.about.about[2]
 
     def tries_again(self, pending: Pending) -> bool:
-        """Not who does not want to wait."""
+        """Return False for a no-wait lock request, which is not retried after TRY_AGAIN."""
         is_lock = pending.what == "lock" and len(pending.request) == lck.LCK_LOCK_REQUEST.size
         return not (is_lock and lck.LCK_LOCK_REQUEST.unpack(pending.request).flags & LckFlag.NO_QUEUE)
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
-        """A lock that is not free has a ticket: that is what it waits for next."""
+        """Handle a response. If it carries a ticket, queue a WAIT call for the outcome."""
         if pending.what == "lock" and error == CsError.OK:
             outcome = lck.LCK_LOCK_RESPONSE.unpack(answer)
             if outcome.ticket:
@@ -225,14 +226,14 @@ class LckProgram(Caller):
                 self._name = ""
 
     def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
-        """See the class."""
+        """Return (status, fencing token) for a lock call, and () for any other."""
         if pending.what == "lock" and error == CsError.OK:
             outcome = lck.LCK_LOCK_RESPONSE.unpack(answer)
             return (int(outcome.status), outcome.number)
         return ()
 
     def event(self, event: bytes) -> None:
-        """Of a lock that it has asked for, or one that others may have in a moment."""
+        """Handle a notification that a lock was granted or lost."""
         kind = RESPONSE_HEADER.unpack(event).id
         if kind == LckNotice.GRANTED:
             notice = lck.LCK_GRANTED_NOTICE.unpack(event)
@@ -254,7 +255,7 @@ class LckProgram(Caller):
             self._later(STOPPING_TIME, number, self.want_unlock)
 
     def _later(self, delay: float, number: int, want: Callable[[], None]) -> None:
-        """Before all else, if it has that lock then."""
+        """After `delay`, put `want` at the front of the call queue if lock `number` is still held."""
 
         def act() -> None:
             if number == self._held:

@@ -1,4 +1,4 @@
-"""When all is healed, who waits gets the lock as soon as those have let go who had it."""
+"""Checks that waiting lock requests are granted once all faults have healed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ PROPERTY = "lock progress"
 
 
 def check(history: History) -> None:
-    """In the end nobody waits for a lock that nobody has, and all nodes know the same."""
+    """Check that at the end no request waits for a free resource, and all lock tables agree."""
     if history.corrupted or history.settled_at is None:
         return
     ends = held(history, "lck", "end")
@@ -20,12 +20,12 @@ def check(history: History) -> None:
             if record.content.grants and here and not any(content.locks.values()):
                 raise Violation(
                     PROPERTY,
-                    f"{name(record.life)}: {sorted(content.locks)} wait for {resource!r}, which nobody has",
+                    f"{name(record.life)}: {sorted(content.locks)} wait for {resource!r}, which is free",
                     (record,),
                 )
         if record.content.resources != ends[0].content.resources:
             raise Violation(
                 PROPERTY,
-                f"{name(record.life)} and {name(ends[0].life)} know different locks",
+                f"{name(record.life)} and {name(ends[0].life)} have different lock tables",
                 (ends[0], record),
             )

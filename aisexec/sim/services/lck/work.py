@@ -1,4 +1,4 @@
-"""What is drawn for a program to do."""
+"""Random workload for a simulated lock client."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from aisexec.sim.plans.step import Step, Worker
 
 
 def draw_work(worker: Worker) -> list[Step]:
-    """See SimulatedService."""
+    """Return random steps that open a resource and repeatedly lock, use and unlock it."""
     draw, at = worker.random, worker.begin
     steps = [worker.step("lck.open", worker.name(), at=at)]
     for _ in range(draw.randint(2, 6)):
@@ -18,7 +18,7 @@ def draw_work(worker: Worker) -> list[Step]:
         steps += [worker.step("lck.use", at=use) for use in uses]
         if draw.random() < 0.8:
             steps.append(worker.step("lck.unlock", at=uses[-1]))
-            if draw.random() < 0.5:  # the same at once again
+            if draw.random() < 0.5:  # exercise the relock fast path
                 steps.append(worker.step("lck.lock", mode, worker.span(0.2, 0.5), at=uses[-1]))
                 steps += [worker.step("lck.use", at=uses[-1]), worker.step("lck.unlock", at=uses[-1])]
     if draw.random() < 0.3:

@@ -1,4 +1,4 @@
-"""The quorum service in simulated clusters."""
+"""Clients and workload for simulating the quorum service."""
 
 from aisexec.sim.services.quorum.program import QuorumProgram
 from aisexec.sim.services.quorum.work import draw_work

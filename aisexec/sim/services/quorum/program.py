@@ -1,4 +1,4 @@
-"""A program that follows quorum."""
+"""A simulated client of the quorum service."""
 
 from __future__ import annotations
 
@@ -14,32 +14,32 @@ from aisexec_ipc.layouts.quorum import QuorumEvent, QuorumRequest, Track
 
 
 class QuorumProgram(Caller):
-    """The result of ask is whether there is quorum.  It hears "quorum": that, the ring's number, members."""
+    """A simulated client that tracks quorum. A "quorum" event is (quorate, ring sequence, members)."""
 
     service: ClassVar[str] = quorum.SERVICE_NAME
     verbs: ClassVar[Mapping[str, str]] = {
-        "track": "NODE PID: it hears of the present state and of changes",
-        "ask": "NODE PID: whether there is quorum",
+        "track": "NODE PID: track the current quorum state and its changes",
+        "ask": "NODE PID: query whether the node is quorate",
     }
 
     def want_track(self) -> None:
-        """Hear now, and at each change."""
+        """Request the current quorum state and a notification of each change."""
         layout = quorum.TRACKSTART_REQUEST
         request = pack(layout, QuorumRequest.TRACKSTART, layout.size, Track.CURRENT | Track.CHANGES)
         self.call("track", request)
 
     def want_ask(self) -> None:
-        """Ask once."""
+        """Query whether the node is quorate."""
         self.call("ask", pack(REQUEST_HEADER, QuorumRequest.GETQUORATE, REQUEST_HEADER.size))
 
     def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
-        """See the class."""
+        """Return (quorate,) for a successful `ask`, and () for any other call."""
         if pending.what == "ask" and error == CsError.OK:
             return (bool(quorum.GETQUORATE_RESPONSE.unpack(answer).quorate),)
         return ()
 
     def event(self, event: bytes) -> None:
-        """What quorum_dispatch would call back with."""
+        """Record a quorum notification."""
         if RESPONSE_HEADER.unpack(event).id == QuorumEvent.NOTIFICATION:
             head, members = quorum.unpack_notification(event)
             self.heard("quorum", bool(head.quorate), head.ring_seq, members)

@@ -1,4 +1,4 @@
-"""What is drawn for a program to do."""
+"""Random workload for a simulated quorum client."""
 
 from __future__ import annotations
 
@@ -6,6 +6,6 @@ from aisexec.sim.plans.step import Step, Worker
 
 
 def draw_work(worker: Worker) -> list[Step]:
-    """See SimulatedService."""
+    """Return random steps that track and query quorum."""
     steps = [worker.step("quorum.track", at=worker.begin)]
     return steps + [worker.step("quorum.ask") for _ in range(worker.random.randint(0, 5))]

@@ -1,4 +1,4 @@
-"""The configuration service, on a stage: what depends on time, on room and on wrong input."""
+"""The cfg service: timeouts, a full send queue and invalid input."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Stage:
         return self.clients[number]
 
     def call(self, number: int, request: CfgRequest, message: bytes | None = None) -> bytes | None:
-        """The answer, if there is one at once."""
+        """Make a call and return its immediate response, if any."""
         before = len(self.context.answers)
         entry = self.service.requests()[request]
         message = pack_request(request) if message is None else message
@@ -78,7 +78,7 @@ class Stage:
         return error(answer)
 
     def asked(self) -> list[tuple[int, int]]:
-        """Clients that were told of a shutdown since the last look, and how."""
+        """Return the shutdown notifications sent since the last call, with their clients."""
         events, self.context.events = self.context.events, []
         return [(client, TEST_SHUTDOWN_EVENT.unpack(event).error) for client, event in events]
 
@@ -102,7 +102,7 @@ def stage() -> Stage:
     return Stage()
 
 
-def test_links(stage: Stage) -> None:
+def test_link_status(stage: Stage) -> None:
     answer = stage.call(1, CfgRequest.RING_STATUS_GET)
     assert answer is not None
     assert unpack_ring_status(answer) == ((b"0 10.0.0.1", b"OK"),)
@@ -117,7 +117,7 @@ def node_status(stage: Stage, nodeid: int, version: int = 1) -> bytes:
     return answer
 
 
-def test_nodes_that_are_there_that_are_not_and_that_nobody_knows(stage: Stage) -> None:
+def test_status_of_reachable_unreachable_and_unknown_nodes(stage: Stage) -> None:
     stage.context.link_up = False
     there, away, unknown = (unpack_node_status(node_status(stage, n)) for n in (2, 3, 9))
     assert (there.head.reachable, there.links[0].connected, there.links[0].enabled) == (1, 1, 0)
@@ -126,13 +126,13 @@ def test_nodes_that_are_there_that_are_not_and_that_nobody_knows(stage: Stage) -
 
 
 @pytest.mark.parametrize("version", [0, 2, 3, 4, 2**32 - 1])
-def test_versions_of_a_node_status_that_nobody_speaks(stage: Stage, version: int) -> None:
+def test_unsupported_node_status_version_is_refused(stage: Stage, version: int) -> None:
     answer = node_status(stage, 1, version)
     assert error(answer) is CsError.NOT_SUPPORTED
     assert len(answer) == 32
 
 
-def test_addresses_of_both_families(stage: Stage) -> None:
+def test_ipv4_and_ipv6_addresses(stage: Stage) -> None:
     def addresses(nodeid: int) -> tuple[int, tuple[bytes, ...]]:
         request = NODE_REQUEST.pack(NodeRequest(CfgRequest.GET_NODE_ADDRS, NODE_REQUEST.size, nodeid))
         return unpack_node_addrs(stage.call(1, CfgRequest.GET_NODE_ADDRS, request) or b"")
@@ -149,7 +149,7 @@ def kill(stage: Stage, nodeid: int, reason: bytes, length: int) -> CsError:
     return error(answer)
 
 
-def test_only_members_are_killed_and_a_forged_length_is_cut(stage: Stage) -> None:
+def test_only_members_are_killed_and_the_reason_length_is_clamped(stage: Stage) -> None:
     assert kill(stage, 3, b"why", 4) is CsError.NOT_EXIST
     assert stage.context.sent == []
     assert kill(stage, 2, b"x" * 256, 65535) is CsError.OK
@@ -161,7 +161,7 @@ def test_only_members_are_killed_and_a_forged_length_is_cut(stage: Stage) -> Non
     assert stage.context.lines == ["Killed by node 1 : " + "x" * 256]
 
 
-def test_who_vanishes_agrees_and_the_vote_ends(stage: Stage) -> None:
+def test_disconnected_tracker_counts_as_agreeing(stage: Stage) -> None:
     stage.track(2)
     stage.track(3)
     assert stage.shut_down(1) is None
@@ -172,7 +172,7 @@ def test_who_vanishes_agrees_and_the_vote_ends(stage: Stage) -> None:
     assert stage.announced() == 1
 
 
-def test_a_program_has_one_voice_however_often_it_speaks(stage: Stage) -> None:
+def test_client_has_only_one_vote(stage: Stage) -> None:
     stage.track(2)
     stage.track(3)
     stage.shut_down(1)
@@ -183,7 +183,7 @@ def test_a_program_has_one_voice_however_often_it_speaks(stage: Stage) -> None:
     assert stage.answers_to(1) == [CsError.BUSY]
 
 
-def test_time_runs_out_as_the_map_says(stage: Stage) -> None:
+def test_vote_timeout_follows_cmap(stage: Stage) -> None:
     stage.context.map.set("cfg.shutdown_timeout", u32(200))
     stage.track(2)
     stage.shut_down(1)
@@ -200,7 +200,7 @@ def test_time_runs_out_as_the_map_says(stage: Stage) -> None:
     assert stage.announced() == 0
 
 
-def test_regardless_of_what_they_say_but_not_before(stage: Stage) -> None:
+def test_regardless_overrides_refusals_after_all_replies(stage: Stage) -> None:
     stage.track(2)
     stage.shut_down(1, ShutdownFlag.REGARDLESS)
     assert stage.announced() == 0
@@ -209,7 +209,7 @@ def test_regardless_of_what_they_say_but_not_before(stage: Stage) -> None:
     assert stage.announced() == 1
 
 
-def test_regardless_of_those_who_say_nothing(stage: Stage) -> None:
+def test_regardless_shuts_down_after_the_timeout(stage: Stage) -> None:
     stage.track(2)
     stage.shut_down(1, ShutdownFlag.REGARDLESS)
     stage.wait(5.1)
@@ -217,7 +217,7 @@ def test_regardless_of_those_who_say_nothing(stage: Stage) -> None:
     assert stage.announced() == 1
 
 
-def test_the_requester_vanishes(stage: Stage) -> None:
+def test_vote_is_cancelled_when_the_requester_disconnects(stage: Stage) -> None:
     stage.track(2)
     stage.shut_down(1)
     stage.service.disconnected(stage.client(1))
@@ -227,7 +227,7 @@ def test_the_requester_vanishes(stage: Stage) -> None:
     assert stage.shut_down(3) is None
 
 
-def test_an_announcement_waits_for_room(stage: Stage) -> None:
+def test_shutdown_announcement_waits_for_room(stage: Stage) -> None:
     stage.context.room = 0
     for _ in range(2 * CFG_OUTBOX_MAX):
         stage.shut_down(1, ShutdownFlag.IMMEDIATE)
@@ -238,7 +238,7 @@ def test_an_announcement_waits_for_room(stage: Stage) -> None:
     assert not stage.service.wants_token
 
 
-def test_orders_to_open_the_log_files_anew_are_answered_by_who_does_it(stage: Stage) -> None:
+def test_log_reopen_is_answered_by_the_context(stage: Stage) -> None:
     assert stage.call(1, CfgRequest.REOPEN_LOG_FILES) is None
     [(client, done, failed)] = stage.context.reopened
     assert (client, error(done), error(failed)) == (1, CsError.OK, CsError.LIBRARY)

@@ -1,4 +1,4 @@
-"""Redundant links as corosync-cfgtool is told of them."""
+"""The status of redundant links as reported to corosync-cfgtool."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from aisexec_ipc.layouts.cfg import unpack_node_status
 from tests.unit.net.knet.simulated import Wires
 
 
-def test_a_link_that_is_cut() -> None:
+def test_status_of_a_disconnected_link() -> None:
     wires = Wires(nodes=3, links=2)
     wires.run(1.0)
     wires.drops = lambda link, sender, target, _: link == 1 and 3 in (sender, target)

@@ -1,4 +1,4 @@
-"""Cluster membership: one view on all nodes, whatever happened to them before (SA Forum B.01.01)."""
+"""The cluster membership service must give all nodes the same view (SA Forum B.01.01)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from aisexec.services.base import AnomalyError, Client
 from aisexec.services.clm.engine import Clm
-from aisexec.services.clm.messages import CLM_FACTS, FACTS, ClmFacts
+from aisexec.services.clm.messages import CLM_NODE_INFO, NODE_INFO, ClmNodeInfo
 from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import RingId
 from aisexec_ipc.errors import CsError
@@ -38,7 +38,7 @@ PROGRAM = Client(7, 4711, 0, 0)
 
 
 class Context(StageContext):
-    """`speaking`: nodes with our service among the members."""
+    """A test context in which `speaking` holds the members that run this service."""
 
     speaking: frozenset[int] = frozenset()
 
@@ -47,7 +47,7 @@ class Context(StageContext):
 
 
 class Node:
-    """An engine with a program that tracks changes."""
+    """A membership engine with one client that tracks changes."""
 
     def __init__(self, nodeid: int, now: float) -> None:
         self.context = Context(nodeid)
@@ -66,7 +66,7 @@ class Node:
         return self.context.answers.pop()[1]
 
     def track(self, flags: int, room: int = ANY_NUMBER) -> tuple[int, int, list[tuple[int, int]]]:
-        """Error, member count, and the nodes with their changes."""
+        """Start tracking; return the error, the member count and the nodes with their changes."""
         request = ClmTrackRequest(ClmRequest.TRACK, CLM_TRACK_REQUEST.size, flags, room)
         answer = self.ask(CLM_TRACK_REQUEST.pack(request))
         head = CLM_TRACK_RESPONSE.unpack(answer)
@@ -79,7 +79,7 @@ class Node:
         return answer.error, answer.node
 
     def told(self) -> list[list[tuple[int, int]]]:
-        """What the program's callbacks got since the last look."""
+        """Return the notifications that the client has received since the last call."""
         events, self.context.events = self.context.events, []
         return [
             changed(event, CLM_TRACK_EVENT.size, CLM_TRACK_EVENT.unpack(event).notification_count)
@@ -96,7 +96,7 @@ def changed(message: bytes, offset: int, count: int) -> list[tuple[int, int]]:
 
 
 class Cluster:
-    """Engines whose ring is what a test says; `mute` nodes run corosync."""
+    """Engines whose rings the test controls. The `mute` nodes run corosync."""
 
     def __init__(self, *mute: int) -> None:
         self.nodes: dict[int, Node] = {}
@@ -110,7 +110,7 @@ class Cluster:
             self.nodes[nodeid] = Node(nodeid, self.now)
 
     def ring(self, *members: int) -> int:
-        """These form a ring and bring it in step; the number of its view, on which they agree."""
+        """Form and synchronise a ring of these nodes; return the view number on which they agree."""
         self.seq += 4
         self.now += 10
         speaking = [n for n in members if n not in self.mute]
@@ -132,13 +132,13 @@ class Cluster:
             sent, self.nodes[sender].context.sent = self.nodes[sender].context.sent, []
             for message in sent:
                 for receiver in members:
-                    self.nodes[receiver].clm.messages()[FACTS].handler(sender, message)
+                    self.nodes[receiver].clm.messages()[NODE_INFO].handler(sender, message)
 
     def told(self, nodeid: int) -> list[list[tuple[int, int]]]:
         return self.nodes[nodeid].told()
 
 
-def test_who_comes_and_goes() -> None:
+def test_joins_and_leaves_are_reported() -> None:
     cluster = Cluster()
     cluster.start(1, 2)
     first = cluster.ring(1, 2)
@@ -150,10 +150,10 @@ def test_who_comes_and_goes() -> None:
     cluster.ring(1, 3)
     assert cluster.told(1) == [[(2, ClmChange.LEFT), (1, ClmChange.NO_CHANGE), (3, ClmChange.NO_CHANGE)]]
     cluster.ring(1, 3)
-    assert cluster.told(1) == []  # another ring, but nobody came or went
+    assert cluster.told(1) == []  # a new ring with the same members
 
 
-def test_what_is_known_of_a_node() -> None:
+def test_node_description() -> None:
     cluster = Cluster()
     cluster.start(1, 3)
     view = cluster.ring(1, 3)
@@ -168,7 +168,7 @@ def test_what_is_known_of_a_node() -> None:
     assert cluster.nodes[1].get(99)[0] == CsError.INVALID_PARAM
 
 
-def test_a_node_that_restarts_before_it_is_missed_has_left_and_joined() -> None:
+def test_quick_restart_is_reported_as_leave_and_join() -> None:
     cluster = Cluster()
     cluster.start(1, 2)
     cluster.ring(1, 2)
@@ -180,7 +180,7 @@ def test_a_node_that_restarts_before_it_is_missed_has_left_and_joined() -> None:
     assert cluster.nodes[1].joined_in[2] == view
 
 
-def test_after_a_partition_the_part_of_the_oldest_node_is_the_cluster() -> None:
+def test_partition_with_the_oldest_daemon_keeps_its_view_numbers() -> None:
     cluster = Cluster()
     cluster.start(3, 1, 2, 4)
     first = cluster.ring(1, 2, 3, 4)
@@ -194,7 +194,7 @@ def test_after_a_partition_the_part_of_the_oldest_node_is_the_cluster() -> None:
     assert [nodeid for nodeid, change in cluster.told(1)[0] if change == ClmChange.JOINED] == [3, 4]
 
 
-def test_nodes_that_run_corosync_are_shown_alike_to_all() -> None:
+def test_corosync_nodes_have_the_same_description_everywhere() -> None:
     cluster = Cluster(4)
     cluster.start(1)
     first = cluster.ring(1, 4)
@@ -205,20 +205,20 @@ def test_nodes_that_run_corosync_are_shown_alike_to_all() -> None:
     assert (node.name.value[:4], node.address[:8], node.boot_timestamp) == (b"four", b"10.0.0.4", 0)
 
 
-def test_a_synchronisation_that_is_cut_short_leaves_nothing_behind() -> None:
+def test_aborted_synchronisation_leaves_no_state() -> None:
     cluster = Cluster()
     cluster.start(1, 2)
     cluster.ring(1, 2)
     cluster.told(1)
     clm = cluster.nodes[1].clm
     clm.sync_init([1], [1, 3], RingId(1, 1000))
-    clm.messages()[FACTS].handler(3, facts(clm, 3))
+    clm.messages()[NODE_INFO].handler(3, info(clm, 3))
     clm.sync_abort()
     cluster.ring(1, 2)
     assert cluster.told(1) == []
 
 
-def test_a_full_send_queue_only_delays() -> None:
+def test_full_send_queue_only_delays_synchronisation() -> None:
     cluster = Cluster()
     cluster.start(1)
     clm, context = cluster.nodes[1].clm, cluster.nodes[1].context
@@ -230,7 +230,7 @@ def test_a_full_send_queue_only_delays() -> None:
     assert len(context.sent) == 1
 
 
-def test_a_new_name_is_told_at_once() -> None:
+def test_name_change_is_announced_at_once() -> None:
     cluster = Cluster()
     cluster.start(1, 2)
     view = cluster.ring(1, 2)
@@ -251,7 +251,7 @@ def test_a_new_name_is_told_at_once() -> None:
     assert (renamed.name.value[:7], renamed.initial_view_number) == (b"renamed", view)
 
 
-def test_flags_of_a_track() -> None:
+def test_track_flags() -> None:
     cluster = Cluster()
     cluster.start(1, 2)
     cluster.ring(1, 2)
@@ -265,7 +265,7 @@ def test_flags_of_a_track() -> None:
     assert node.told() == [everybody]
     for wrong in (0, 8, Track.CHANGES | Track.CHANGES_ONLY):
         assert node.track(wrong)[0] == CsError.BAD_FLAGS
-    cluster.ring(1)  # what was refused has changed nothing: all members are still wanted
+    cluster.ring(1)  # the refused calls have not changed the tracking mode
     assert node.told() == [[(2, ClmChange.LEFT), (1, ClmChange.NO_CHANGE)]]
     assert node.track(Track.CHANGES_ONLY) == (CsError.OK, 1, [])
     cluster.ring(1, 2)
@@ -281,20 +281,20 @@ def test_flags_of_a_track() -> None:
     assert node.told() == []
 
 
-def facts(clm: Clm, nodeid: int, address_length: int = 8) -> bytes:
+def info(clm: Clm, nodeid: int, address_length: int = 8) -> bytes:
     node = clm._member(nodeid)._replace(address_length=address_length)
-    return CLM_FACTS.pack(ClmFacts(clm.header(FACTS, CLM_FACTS.size), 1, nodeid, node))
+    return CLM_NODE_INFO.pack(ClmNodeInfo(clm.header(NODE_INFO, CLM_NODE_INFO.size), 1, nodeid, node))
 
 
-def test_facts_that_cannot_be_true_are_refused() -> None:
+def test_impossible_descriptions_are_rejected() -> None:
     cluster = Cluster()
     cluster.start(1, 2)
     cluster.ring(1, 2)
     clm = cluster.nodes[1].clm
     for sender, message in (
-        (2, facts(clm, 3)),  # no member
-        (2, facts(clm, 1)),  # can speak for itself
-        (2, facts(clm, 2, address_length=65)),
+        (2, info(clm, 3)),  # not a member
+        (2, info(clm, 1)),  # describes itself
+        (2, info(clm, 2, address_length=65)),
     ):
         with pytest.raises(AnomalyError):
-            clm.messages()[FACTS].handler(sender, message)
+            clm.messages()[NODE_INFO].handler(sender, message)

@@ -1,4 +1,4 @@
-"""cmap served to programs: what libcmap cannot ask for, limits; the configuration's version on the ring."""
+"""The cmap service: malformed requests, limits, and the exchange of config versions."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ RING = RingId(1, 4)
 
 
 class Stage:
-    """The engine and one program."""
+    """A cmap engine with one client."""
 
     def __init__(self, version: int = 0) -> None:
         self.context = StageContext(1)
@@ -39,7 +39,7 @@ class Stage:
         self.engine.connected(self.client)
 
     def ask(self, number: CmapRequest, message: bytes) -> bytes:
-        """The answer to a request; empty when there is none."""
+        """Return the response to a request, or b"" if there is none."""
         self.context.answers.clear()
         self.requests[number].handler(self.client, message)
         return self.context.answers[0][1] if self.context.answers else b""
@@ -76,10 +76,10 @@ class Stage:
         return cmap.HANDLE_REQUEST.pack(cmap.HandleRequest(number, cmap.HANDLE_REQUEST.size, handle))
 
 
-# What no library sends.
+# Requests that libcmap never sends.
 
 
-def test_a_value_that_is_not_there_cuts_the_program_off() -> None:
+def test_truncated_value_disconnects_the_client() -> None:
     stage = Stage()
     assert stage.ask(CmapRequest.SET, stage.set(b"some.key", b"ab", announced=3)) == b""
     assert stage.ask(CmapRequest.SET, stage.set(b"some.key", b"", announced=2**64 - 1)) == b""
@@ -87,7 +87,7 @@ def test_a_value_that_is_not_there_cuts_the_program_off() -> None:
     assert len(stage.context.map) == 0
 
 
-def test_a_key_longer_than_its_field_cuts_the_program_off() -> None:
+def test_overlong_key_disconnects_the_client() -> None:
     stage = Stage()
     size = cmap.GET_REQUEST.size
     stage.ask(CmapRequest.GET, cmap.GET_REQUEST.pack(cmap.GetRequest(CmapRequest.GET, size, 300, b"key", 0)))
@@ -95,12 +95,12 @@ def test_a_key_longer_than_its_field_cuts_the_program_off() -> None:
 
 
 @pytest.mark.parametrize("kind", [0, 13, 255])
-def test_there_are_twelve_types(kind: int) -> None:
+def test_unknown_value_type_is_refused(kind: int) -> None:
     stage = Stage()
     assert stage.error(CmapRequest.SET, stage.set(b"some.key", b"", kind)) is CsError.INVALID_PARAM
 
 
-def test_an_answer_is_never_longer_than_a_value_can_be() -> None:
+def test_response_is_capped_at_the_largest_value_size() -> None:
     stage = Stage()
     stage.context.map.set("some.key", u8(1))
     answer = stage.ask(CmapRequest.GET, stage.get(b"some.key", 2**63))
@@ -114,7 +114,7 @@ def test_a_key_ends_at_its_nul() -> None:
     assert stage.context.map.keys() == ["some.key"]
 
 
-def test_the_map_is_not_changed_under_iterations_and_tracks() -> None:
+def test_map_cannot_be_switched_with_open_iterations_or_tracks() -> None:
     stage = Stage()
     iteration = cmap.HANDLE_RESPONSE.unpack(
         stage.ask(CmapRequest.ITER_INIT, stage.named(CmapRequest.ITER_INIT))
@@ -130,8 +130,8 @@ def test_the_map_is_not_changed_under_iterations_and_tracks() -> None:
     assert stage.error(CmapRequest.SET, stage.set(b"some.key", b"1", ValueType.U8)) is CsError.ACCESS
 
 
-def test_only_root_names_files_and_admits_others() -> None:
-    """The executive writes there as root; whom uidgid{} admits is not root."""
+def test_only_root_can_set_log_files_and_uidgid() -> None:
+    """The daemon writes log files as root, and users admitted by uidgid are not root."""
     stage = Stage()
     for uid, error in ((1000, CsError.ACCESS), (0, CsError.OK)):
         stage.client = stage.client._replace(uid=uid)
@@ -141,8 +141,8 @@ def test_only_root_names_files_and_admits_others() -> None:
         assert stage.error(CmapRequest.SET, stage.set(b"some.key", b"1", ValueType.U8)) is CsError.OK
 
 
-def test_only_root_sees_the_rings_key() -> None:
-    """Whoever has it may do on all nodes what he wants."""
+def test_only_root_can_see_totem_key() -> None:
+    """The key gives full control of all nodes."""
     stage = Stage()
     for key in ("totem.cluster_name", "totem.key", "totem.token"):
         stage.context.map.set(key, text("secret"))
@@ -161,7 +161,7 @@ def test_only_root_sees_the_rings_key() -> None:
 # Limits.
 
 
-def test_a_program_has_so_many_iterations() -> None:
+def test_iterations_per_client_are_limited() -> None:
     stage = Stage()
     init = stage.named(CmapRequest.ITER_INIT)
     errors = [stage.error(CmapRequest.ITER_INIT, init) for _ in range(CMAP_ITERATIONS_PER_CLIENT_MAX + 1)]
@@ -169,7 +169,7 @@ def test_a_program_has_so_many_iterations() -> None:
     assert errors[-1] is CsError.NO_RESOURCES
 
 
-def test_a_program_has_so_many_tracks_and_they_end_with_it() -> None:
+def test_tracks_per_client_are_limited_and_removed_on_disconnect() -> None:
     stage = Stage()
     errors = [
         stage.error(CmapRequest.TRACK_ADD, stage.track()) for _ in range(CMAP_TRACKS_PER_CLIENT_MAX + 1)
@@ -184,7 +184,7 @@ def test_a_program_has_so_many_tracks_and_they_end_with_it() -> None:
     assert len(stage.context.events) == CMAP_TRACKS_PER_CLIENT_MAX
 
 
-def test_all_programs_together_have_so_many_tracks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_total_tracks_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cmap_requests, "CMAP_TRACKS_MAX", 3)
     stage = Stage()
     others = [Client(number, 100, 0, 0) for number in (2, 3)]
@@ -197,7 +197,7 @@ def test_all_programs_together_have_so_many_tracks(monkeypatch: pytest.MonkeyPat
     assert stage.error(CmapRequest.TRACK_ADD, stage.track()) is CsError.OK
 
 
-def test_handles_are_of_one_program() -> None:
+def test_handles_are_private_to_a_client() -> None:
     stage = Stage()
     answer = cmap.HANDLE_RESPONSE.unpack(stage.ask(CmapRequest.ITER_INIT, stage.named(CmapRequest.ITER_INIT)))
     other = Client(2, 101, 0, 0)
@@ -229,7 +229,7 @@ def test_versions_of_all_members_are_in_the_map() -> None:
     assert stage.context.shutdowns == []
 
 
-def test_a_node_with_an_old_configuration_goes() -> None:
+def test_node_with_an_older_config_version_exits() -> None:
     stage = Stage(3)
     stage.engine.sync_init([1], [1, 2], RING)
     stage.engine.messages()[0].handler(*version_from(2, 4))
@@ -237,7 +237,7 @@ def test_a_node_with_an_old_configuration_goes() -> None:
     assert [(code, leave) for _, code, leave in stage.context.shutdowns] == [(0, True)]
 
 
-def test_a_version_that_changes_while_rings_meet_is_no_reason_to_go() -> None:
+def test_version_change_during_synchronisation_causes_no_exit() -> None:
     stage = Stage()
     stage.engine.sync_init([1], [1], RING)
     assert stage.engine.sync_process()
@@ -247,7 +247,7 @@ def test_a_version_that_changes_while_rings_meet_is_no_reason_to_go() -> None:
     assert stage.context.shutdowns == []
 
 
-def test_a_changed_version_is_told_as_soon_as_there_is_room() -> None:
+def test_changed_version_is_sent_once_there_is_room() -> None:
     stage = Stage(3)
     stage.context.room = 0
     stage.context.map.set("totem.config_version", u64(4))
@@ -259,7 +259,7 @@ def test_a_changed_version_is_told_as_soon_as_there_is_room() -> None:
     assert len(stage.context.sent) == 1
 
 
-def test_one_alarm_waits_for_room_however_often_the_version_changes() -> None:
+def test_repeated_version_changes_share_one_retry_timer() -> None:
     stage = Stage(3)
     stage.context.room = 0
     for version in range(4, 4 + 2 * SERVICE_TIMERS_MAX):
@@ -275,7 +275,7 @@ def test_one_alarm_waits_for_room_however_often_the_version_changes() -> None:
     assert stage.context.alarms.next() == inf
 
 
-def test_alarms_for_the_same_are_shared_when_there_are_too_many() -> None:
+def test_alarms_with_the_same_callback_are_shared_at_the_limit() -> None:
     rung: list[str] = []
     alarms = Alarms()
 
@@ -314,8 +314,8 @@ def test_a_change_is_packed_once_for_all_tracks() -> None:
     assert told[2][2] is told[3][2]
 
 
-def test_what_a_running_node_cannot_change_is_read_only() -> None:
-    """As corosync has it, ip_dscp since 3.1.10."""
+def test_keys_fixed_at_run_time_are_read_only() -> None:
+    """The keys are the same as in corosync, which added ip_dscp in 3.1.10."""
     stage = Stage()
     runtime_keys.begin(stage.context.map, ExecutiveOptions())
     for name in (b"totem.ip_dscp", b"totem.transport", b"totem.secauth"):

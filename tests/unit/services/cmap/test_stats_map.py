@@ -18,7 +18,7 @@ BOTH = ADD | DELETE
 
 
 class Numbers:
-    """A source."""
+    """A statistics source with values set by the test."""
 
     def __init__(self) -> None:
         self.numbers = {
@@ -68,7 +68,7 @@ class Stage:
         self.numbers.clients = [client for client in self.numbers.clients if client.id != number]
 
 
-def test_types_are_stocks() -> None:
+def test_value_types_match_corosync() -> None:
     stage = Stage()
     prefix = stage.connect(16, procname="cpgbench", queueing=1, requests=2**40)
     types = {}
@@ -87,7 +87,7 @@ def test_types_are_stocks() -> None:
     assert list(types) == sorted(types)
 
 
-def test_clients_are_among_the_other_keys_in_order() -> None:
+def test_connection_keys_are_sorted_among_the_others() -> None:
     stage = Stage()
     heads = [stage.connect(number) for number in (1, 16, 2, 258)]
     stage.disconnect(16)
@@ -106,7 +106,7 @@ def test_clients_are_among_the_other_keys_in_order() -> None:
     assert stage.map.get(f"{heads[1]}.none") is None
 
 
-def test_counters_are_cleared_and_states_are_not() -> None:
+def test_counters_are_cleared_and_gauges_are_not() -> None:
     stage = Stage()
     prefix = stage.connect(1, requests=7, queued=2)
     stage.map.set("stats.clear.totem")
@@ -122,7 +122,7 @@ def test_counters_are_cleared_and_states_are_not() -> None:
     assert stage.number(f"{prefix}.queued") == 2
 
 
-def test_pauses_are_numbered_from_the_last() -> None:
+def test_pauses_are_numbered_newest_first() -> None:
     stage = Stage()
     stage.numbers.times = [(2000, 900.5), (1000, 800.0)]
     assert stage.number("stats.schedmiss.0.timestamp") == 2000
@@ -141,7 +141,7 @@ def test_pauses_are_numbered_from_the_last() -> None:
         ("x", CsError.ACCESS),
     ],
 )
-def test_the_rest_is_refused(key: str, error: CsError) -> None:
+def test_other_writes_are_refused(key: str, error: CsError) -> None:
     stage = Stage()
     with pytest.raises(MapError) as refused:
         stage.map.set(key)
@@ -152,14 +152,14 @@ def test_the_rest_is_refused(key: str, error: CsError) -> None:
 
 
 @pytest.mark.parametrize("bits", [PREFIX, PREFIX | ADD, PREFIX | DELETE, PREFIX | MODIFY])
-def test_a_prefix_is_tracked_for_both(bits: TrackEvent) -> None:
+def test_prefix_track_needs_both_add_and_delete(bits: TrackEvent) -> None:
     stage = Stage()
     with pytest.raises(MapError) as refused:
         stage.map.track("stats.ipcs.", bits, lambda change: None)
     assert refused.value.error is CsError.NOT_SUPPORTED
 
 
-def test_connections_come_and_go() -> None:
+def test_trackers_see_connections_added_and_deleted() -> None:
     stage = Stage()
     told: list[Change] = []
     stage.map.track("stats.ipcs.", BOTH | PREFIX, told.append)
@@ -173,7 +173,7 @@ def test_connections_come_and_go() -> None:
     assert all(change.old == change.new for change in told)
 
 
-def test_a_value_is_looked_at_now_and_then() -> None:
+def test_tracked_value_is_polled() -> None:
     stage = Stage()
     told: list[Change] = []
     track = stage.map.track("stats.srp.mcast_tx", MODIFY, told.append)
@@ -190,14 +190,14 @@ def test_a_value_is_looked_at_now_and_then() -> None:
     assert len(told) == 1
 
 
-def test_nothing_is_looked_at_when_nobody_tracks() -> None:
+def test_nothing_is_polled_without_tracks() -> None:
     stage = Stage()
     stage.map.untrack(stage.map.track("stats.srp.mcast_tx", MODIFY, lambda change: None))
     stage.context.pass_time(STATS_INTERVAL)
     assert stage.context.alarms.next() == inf
 
 
-def test_what_was_cleared_is_forgotten_with_its_client() -> None:
+def test_clear_baseline_is_dropped_with_its_client() -> None:
     stage = Stage()
     prefix = stage.connect(5, requests=9)
     stage.map.set("stats.clear.ipc")
@@ -206,7 +206,7 @@ def test_what_was_cleared_is_forgotten_with_its_client() -> None:
     assert stage.number(f"{prefix}.requests") == 2
 
 
-def test_there_are_so_many_tracks() -> None:
+def test_tracks_are_limited() -> None:
     stage = Stage()
     tracks = [stage.map.track("stats.", BOTH | PREFIX, lambda change: None) for _ in range(STATS_TRACKS_MAX)]
     with pytest.raises(MapError) as refused:
@@ -216,7 +216,7 @@ def test_there_are_so_many_tracks() -> None:
     stage.map.track("stats.srp.mcast_tx", MODIFY, lambda change: None)
 
 
-def test_all_tracks_are_told_of_the_same_change() -> None:
+def test_all_tracks_get_the_same_change_object() -> None:
     stage = Stage()
     first: list[Change] = []
     second: list[Change] = []
@@ -227,7 +227,7 @@ def test_all_tracks_are_told_of_the_same_change() -> None:
     assert all(one is other for one, other in zip(first, second, strict=True))
 
 
-def test_clearing_takes_a_step_for_each_client() -> None:
+def test_clearing_is_linear_in_the_number_of_clients() -> None:
     stage = Stage()
     for number in range(1, 5):
         stage.connect(number, requests=number, procname="x", queued=number)

@@ -1,4 +1,4 @@
-"""The cpg engine by itself: its table, its lists, and what synchronisation does to them."""
+"""The CPG engine in isolation: its process table, join lists and synchronisation."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.unit.services.support import StageContext
 
 
 class Node:
-    """The engine of node 1."""
+    """The CPG engine of node 1, with a recording context."""
 
     def __init__(self) -> None:
         self.context = StageContext(1)
@@ -54,7 +54,7 @@ class Node:
         trans: Sequence[int],
         joinlists: Sequence[Process] = (),
     ) -> list[bytes]:
-        """A synchronised ring; returns what we sent in it."""
+        """Install and synchronise a ring; return the messages that we sent meanwhile."""
         self.seq += 4
         self.cpg.sync_init(trans, members, RingId(1, self.seq))
         start = len(self.context.sent)
@@ -106,7 +106,7 @@ def test_table_finds_by_group_and_node() -> None:
     assert Process(2, 5, b"a") not in table
 
 
-def test_a_process_is_listed_in_its_groups_as_it_joined_them() -> None:
+def test_groups_of_a_process_are_listed_in_join_order() -> None:
     table = ProcessTable()
     joined = [Process(1, 7, group) for group in (b"z", b"a", b"m")]
     for process in (*joined, Process(1, 3, b"m")):
@@ -118,7 +118,7 @@ def test_a_process_is_listed_in_its_groups_as_it_joined_them() -> None:
 
 
 def corosync_order(processes: Sequence[Process]) -> list[Process]:
-    """Entry by entry as corosync builds it."""
+    """Build the expected iteration entry by entry, as corosync does."""
     entries: list[Process] = []
     for process in processes:
         known = [i for i, entry in enumerate(entries) if entry.group == process.group]
@@ -138,7 +138,7 @@ def test_iterations_are_in_the_order_of_corosync() -> None:
 # Membership.
 
 
-def test_states_follow_the_messages_not_the_requests() -> None:
+def test_state_changes_on_delivery_not_on_request() -> None:
     node = Node()
     node.cpg.connected(Client(1, 10, 0, 0))
     node.request(1, CpgRequest.JOIN, join_request(b"g", 10))
@@ -146,11 +146,11 @@ def test_states_follow_the_messages_not_the_requests() -> None:
     assert node.views(1) == []
     node.deliver(1, PROCJOIN, node.context.sent[-1])
     assert node.views(1)[0].members == (cpg.Address(1, 10, 0),)
-    node.deliver(1, PROCJOIN, node.context.sent[-1])  # once more: nothing new
+    node.deliver(1, PROCJOIN, node.context.sent[-1])  # a duplicate changes nothing
     assert len(node.views(1)) == 1
 
 
-def test_reason_of_a_join_is_ours_to_say_and_that_of_a_leave_the_senders() -> None:
+def test_join_reason_is_fixed_and_leave_reason_comes_from_the_sender() -> None:
     node = Node()
     node.join(1, 10)
     node.process(PROCJOIN, 2, 20, reason=99)
@@ -172,7 +172,7 @@ def test_join_that_finds_no_room_changes_nothing() -> None:
     assert RESPONSE_HEADER.unpack(node.context.answers[-1][1]).error == CsError.OK
 
 
-def test_leave_of_a_dead_program_waits_for_room() -> None:
+def test_leave_of_a_disconnected_client_waits_for_room() -> None:
     node = Node()
     node.join(1, 10)
     node.join(2, 11)
@@ -190,7 +190,7 @@ def test_leave_of_a_dead_program_waits_for_room() -> None:
     assert pids == [10, 11]
 
 
-def test_leave_of_a_dead_program_waits_for_the_end_of_synchronisation() -> None:
+def test_leave_of_a_disconnected_client_waits_for_synchronisation() -> None:
     node = Node()
     node.join(1, 10)
     node.cpg.sync_init((1,), (1, 2), RingId(1, 9))
@@ -238,7 +238,7 @@ def test_message_of_a_node_without_member_is_dropped() -> None:
     assert len(node.context.events) == count + 2
 
 
-def test_messages_that_lie_about_their_lengths_are_bad() -> None:
+def test_messages_with_wrong_lengths_are_rejected() -> None:
     node = Node()
     node.join(1, 10)
     node.request(1, CpgRequest.MCAST, mcast_request(b"hello"))
@@ -302,7 +302,7 @@ def test_downlist_and_joinlist_are_sent_once_each() -> None:
     assert len(joinlist) == 24 + 144
 
 
-def test_lost_nodes_take_their_processes_along_in_one_view() -> None:
+def test_processes_of_lost_nodes_leave_in_one_event() -> None:
     node = Node()
     node.ring((1, 2, 3), ())
     node.join(1, 10)
@@ -358,7 +358,7 @@ def test_aborted_synchronisation_leaves_everything_as_it_was() -> None:
 
 
 def test_thousands_of_processes_take_several_join_lists() -> None:
-    """Each a message of bounded size, one a token visit; together they are everybody."""
+    """Each list has a bounded size, one is sent per token visit, and together they are complete."""
     node = Node()
     count = 2 * limits.JOINLIST_ENTRIES_MAX + 5
     node.context.room = 10 * count
@@ -385,7 +385,7 @@ def test_join_lists_start_over_with_each_synchronisation() -> None:
     node.context.room = 5
     node.cpg.sync_init([1], [1], RingId(1, 13))
     assert node.cpg.sync_process()
-    assert node.cpg.sync_process()  # called again, it has nothing more to say
+    assert node.cpg.sync_process()  # a further call sends nothing
     kinds = [messages.EXEC_HEADER.unpack(m).id & 0xFFFF for m in node.context.sent[-3:]]
     assert kinds == [DOWNLIST, DOWNLIST, JOINLIST]
 
@@ -410,8 +410,8 @@ def test_full_table_refuses_joins(monkeypatch: pytest.MonkeyPatch) -> None:
     assert errors(node, 4) == [CsError.NO_RESOURCES]
 
 
-def test_a_crowd_joins_bit_by_bit(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every join is an event for every member, and all of them come with one token."""
+def test_mass_joins_are_throttled(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each join causes an event for every member, and all are delivered in one token visit."""
     monkeypatch.setattr("aisexec.services.cpg.engine.JOIN_EVENTS_MAX", 50)
     node = Node()
     for number in range(1, 21):
@@ -442,7 +442,7 @@ def step(node: Node, client: int, handle: int) -> CsError:
 
 
 def test_entries_of_open_iterations_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Who has most open loses all when somebody else needs room, and gets no more itself."""
+    """The client with the most open entries loses them when another needs room, and cannot add more."""
     monkeypatch.setattr("aisexec.services.cpg.queries.ITERATION_ENTRIES_MAX", 20)
     node = Node()
     for number in (1, 2, 3, 4):

@@ -1,4 +1,4 @@
-"""Extended virtual synchrony: who gets a message, and what clients and other nodes may not do."""
+"""The EVS service: message routing, and the rejection of invalid requests and messages."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def to_groups(groups: Sequence[str], message: bytes) -> bytes:
 
 
 class Node:
-    """Node 1, whose messages come back to it when told to."""
+    """The EVS engine of node 1, whose multicasts are delivered on demand."""
 
     def __init__(self, clients: int) -> None:
         self.context = StageContext(1)
@@ -68,7 +68,7 @@ class Node:
             self.evs.connected(client)
 
     def ask(self, client: int, request: bytes) -> CsError | None:
-        """The answer's error, None when there is none."""
+        """Make a call and return the error of its response, or None if there is no response."""
         number = REQUEST_HEADER.unpack(request).id
         self.evs.requests()[number].handler(self.clients[client], request)
         if not self.context.answers:
@@ -82,7 +82,7 @@ class Node:
         return self.ask(client, groups_request(EvsRequest.LEAVE, groups))
 
     def deliver(self) -> list[tuple[int, bytes]]:
-        """Messages by client."""
+        """Return the messages that each client has received."""
         self.context.events.clear()
         for message in self.context.sent:
             self.evs.messages()[MCAST].handler(2, message)
@@ -91,7 +91,7 @@ class Node:
         return [(client, event[EVS_DELIVER_EVENT.size :]) for client, event in self.context.events]
 
 
-def test_a_program_in_several_of_the_groups_gets_the_message_once() -> None:
+def test_client_in_several_addressed_groups_gets_the_message_once() -> None:
     node = Node(4)
     node.join(0, "a", "b")
     node.join(1, "b")
@@ -121,7 +121,7 @@ def test_groups_are_joined_and_left_all_or_none() -> None:
     assert node.evs.counters() == {"groups": 0, "joined": 0}
 
 
-def test_configurations_come_to_everybody_in_their_place() -> None:
+def test_configurations_reach_all_clients_in_order() -> None:
     node = Node(1)
     node.join(0, "a")
     assert unpack_confchg(node.context.events[0][1])[:4] == (1, 9, False, (1, 2))
@@ -140,7 +140,7 @@ def test_configurations_come_to_everybody_in_their_place() -> None:
     assert unpack_membership(node.context.answers[-1][1]) == (1, (1, 3))
 
 
-def test_clients_that_break_the_rules_are_closed() -> None:
+def test_malformed_requests_disconnect_the_client() -> None:
     too_many = [str(number) for number in range(GROUPS_PER_MESSAGE_MAX + 1)]
     for request in (
         to_groups(too_many, b"x"),
@@ -156,7 +156,7 @@ def test_clients_that_break_the_rules_are_closed() -> None:
         assert node.context.sent == []
 
 
-def test_messages_of_other_nodes_are_looked_at() -> None:
+def test_malformed_messages_from_other_nodes_are_rejected() -> None:
     node = Node(1)
     for count, rest in ((GROUPS_PER_MESSAGE_MAX + 1, 4000), (2, 63), (1 << 31, 0), (0, MESSAGE_MAX + 1)):
         message = EVS_MCAST.pack(EvsMcast(node.evs.header(MCAST, 0), count)) + bytes(rest)

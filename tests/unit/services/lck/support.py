@@ -1,10 +1,10 @@
-"""Locks by hand."""
+"""Helpers for driving a lock table directly."""
 
 from __future__ import annotations
 
 from itertools import count
 
-from aisexec.services.lck.table import End, Lock, Owner, Table
+from aisexec.services.lck.table import Lock, Owner, Result, Table
 from aisexec.services.serials import Key
 from aisexec_ipc.layouts.lck import LckFlag, LckMode
 
@@ -12,12 +12,12 @@ EX, PR = LckMode.EXCLUSIVE, LckMode.SHARED
 
 
 class Locks:
-    """A table, and programs 1, 2, 3 ... of nodes of the same numbers that have `r` open."""
+    """A lock table in which one client on each of the given nodes has resource `r` open."""
 
     def __init__(self, *nodes: int) -> None:
         self.table = Table()
         self.table.present = frozenset(nodes)
-        self.table.grants = True
+        self.table.is_granting = True
         self._serials = count(1)
         for nodeid in nodes:
             self.open(nodeid, b"r")
@@ -33,22 +33,22 @@ class Locks:
         self.table.request(name, lock)
         return lock
 
-    def now(self, nodeid: int, mode: LckMode, name: bytes = b"r", **how: int) -> End:
-        """What comes of a request at once."""
+    def now(self, nodeid: int, mode: LckMode, name: bytes = b"r", **how: int) -> Result:
+        """Request a lock and return the immediate result."""
         self.table.take_outcomes()
         lock = self.ask(nodeid, mode, name, flags=how.get("flags", 0), thread=how.get("thread", 1))
         (outcome,) = self.table.take_outcomes()
         assert outcome.lock is lock
-        return outcome.end
+        return outcome.result
 
-    def unlock(self, lock: Lock) -> list[tuple[int, End]]:
-        """What comes of it: nodes of programs."""
+    def unlock(self, lock: Lock) -> list[tuple[int, Result]]:
+        """Release a lock and return the outcomes as (node id, result) pairs."""
         self.table.take_outcomes()
         assert self.table.unlock(lock.key, 5000)
         return self.ends()
 
-    def ends(self) -> list[tuple[int, End]]:
-        return [(lock.key.nodeid, end) for lock, end in self.table.take_outcomes()]
+    def ends(self) -> list[tuple[int, Result]]:
+        return [(lock.key.nodeid, result) for lock, result in self.table.take_outcomes()]
 
 
 NO_QUEUE, ORPHAN, TELL = map(int, (LckFlag.NO_QUEUE, LckFlag.ORPHAN, LckFlag.TELL))

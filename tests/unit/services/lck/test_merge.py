@@ -1,10 +1,11 @@
-"""Locks when nodes meet."""
+"""Merging the lock tables of partitions."""
 
 from __future__ import annotations
 
 from aisexec.services.exchange import Version
+from aisexec.services.lck.codec import pack_entry, unpack_entries
 from aisexec.services.lck.merge import merge
-from aisexec.services.lck.messages import Entry, pack_entry, unpack_entries
+from aisexec.services.lck.messages import Entry
 from aisexec.services.lck.table import Lock, Owner
 from aisexec.services.serials import Key
 from tests.unit.services.lck.support import EX, PR
@@ -21,46 +22,46 @@ def side(quorate_ring: int, members: tuple[int, ...], *locks: Lock) -> Version[E
 
 
 def agreed(*tables: Version[Entry], keeps_absent: bool = True) -> dict[int, int]:
-    """Numbers by node, 0 for who waits."""
+    """Merge the tables and return each node's fencing token, 0 for a waiting request."""
     found = list(merge(tables, keeps_absent=keeps_absent))
-    assert found == list(merge(reversed(tables), keeps_absent=keeps_absent)), "whoever speaks first"
+    assert found == list(merge(reversed(tables), keeps_absent=keeps_absent)), "order must not matter"
     return {one.key.nodeid: one.number for resource in found for one in resource.locks}
 
 
-def test_back_within_the_lease_as_if_nothing_had_happened() -> None:
+def test_holder_that_rejoins_within_its_lease_keeps_the_lock() -> None:
     majority = side(8, (1, 2), lock(3, 5), lock(1, 0))
     assert agreed(majority, side(4, (3,), lock(3, 5), lock(1, 0))) == {3: 5, 1: 0}
 
 
-def test_what_the_majority_has_given_to_others_is_lost() -> None:
+def test_lock_regranted_by_the_majority_is_lost() -> None:
     assert agreed(side(8, (1, 2), lock(1, 6)), side(4, (3,), lock(3, 5))) == {1: 6}
 
 
-def test_what_was_given_back_meanwhile_is_free() -> None:
+def test_lock_released_during_the_partition_is_free() -> None:
     assert agreed(side(8, (1, 2), lock(3, 5), lock(1, 0)), side(4, (3,), lock(1, 0))) == {1: 0}
 
 
-def test_who_waits_in_any_part_waits_on() -> None:
+def test_waiting_requests_of_all_partitions_are_kept() -> None:
     assert agreed(side(8, (1, 2), lock(1, 6)), side(4, (3,), lock(3, 0))) == {1: 6, 3: 0}
 
 
-def test_without_quorum_the_larger_part_keeps_its_locks() -> None:
+def test_without_quorum_the_larger_partition_keeps_its_locks() -> None:
     one, two = side(0, (1,), lock(1, 6)), side(0, (2, 3), lock(2, 6))
     assert agreed(one, two, keeps_absent=False) == {2: 6}
     sharing = side(0, (1,), lock(1, 6, PR)), side(0, (2, 3), lock(2, 6, PR))
     assert agreed(*sharing, keeps_absent=False) == {2: 6, 1: 6}
 
 
-def test_nodes_that_are_away_keep_what_they_had_if_that_is_known() -> None:
+def test_absent_nodes_keep_locks_known_to_the_newest_partition() -> None:
     tables = side(8, (1,), lock(4, 5)), side(4, (2,), lock(5, 3))
     assert agreed(*tables) == {4: 5}
     assert agreed(*tables, keeps_absent=False) == {}
 
 
-def test_all_goes_over_the_wire() -> None:
+def test_entries_survive_encoding_and_decoding() -> None:
     entries = [Entry(b"free", Key(2, 3)), Entry(b"r", Key(1, 1), lock(1, 6))]
-    told = unpack_entries(b"".join(map(pack_entry, entries)))
-    assert told[0] == entries[0]
-    found, sent = told[1].lock, entries[1].lock
+    received = unpack_entries(b"".join(map(pack_entry, entries)))
+    assert received[0] == entries[0]
+    found, sent = received[1].lock, entries[1].lock
     assert found is not None
     assert [getattr(found, slot) for slot in Lock.__slots__] == [getattr(sent, s) for s in Lock.__slots__]

@@ -1,4 +1,4 @@
-"""Programs that give a lock back and want it again at once."""
+"""The fast path for clients that release a lock and take it again at once."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from aisexec.services.lck import engine
+from aisexec.services.lck.codec import Function
 from aisexec.services.lck.limits import LCK_NUMBERS
-from aisexec.services.lck.messages import Function
 from aisexec.services.messages import EXEC_HEADER
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.lck import LckFlag, LckMode, LckRequest, LckStatus
 from tests.twins.relocks import RelockRequests as Twin
-from tests.unit.services.lck.test_requests import SECOND, Node, Program
+from tests.unit.services.lck.test_requests import SECOND, LockClient, Node
 
 
 @pytest.fixture(params=["compiled", "plain"])
@@ -24,154 +24,154 @@ def node(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Nod
     return Node()
 
 
-class Caller(Program):
-    """Nothing is heard until it says so."""
+class Caller(LockClient):
+    """A client whose multicasts stay undelivered until the test delivers them."""
 
     def take(self, number: int, mode: int = LckMode.EXCLUSIVE, flags: int = 0, thread: int = 1) -> None:
         how = (1, number, thread, 0, SECOND, mode, flags)
-        self.say(lck.LCK_LOCK_REQUEST, LckRequest.LOCK, *how)
+        self.send(lck.LCK_LOCK_REQUEST, LckRequest.LOCK, *how)
 
     def give(self, number: int) -> None:
-        self.say(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, number, 0)
+        self.send(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, number, 0)
 
     def answer(self) -> lck.LckLockResponse:
         return lck.LCK_LOCK_RESPONSE.unpack(self.node.context.answers.pop()[1])
 
 
-def said(node: Node) -> list[int]:
+def sent_functions(node: Node) -> list[int]:
     return [EXEC_HEADER.unpack(message).id & 0xFFFF for message in node.context.sent]
 
 
 def holder(node: Node) -> Caller:
     program = Caller(node, 1)
     program.take(1)
-    node.hear()
+    node.deliver()
     return program
 
 
-def test_nobody_hears_of_it(node: Node) -> None:
+def test_relock_sends_no_messages(node: Node) -> None:
     program = holder(node)
     numbers = [program.answer().number]
     for number in range(2, 20):
         program.give(number - 1)
-        assert said(node) == [Function.UNLOCK]
+        assert sent_functions(node) == [Function.UNLOCK]
         program.take(number)
-        assert said(node) == []
+        assert sent_functions(node) == []
         answer = program.answer()
         assert answer.status == LckStatus.GRANTED
         numbers.append(answer.number)
     program.give(19)
-    node.hear()
+    node.deliver()
     other = Caller(node, 2)
     other.take(1)
-    node.hear()
+    node.deliver()
     numbers.append(other.answer().number)
     assert numbers == sorted(set(numbers)), "each is higher than all before"
 
 
-def test_what_others_have_heard_stays_said(node: Node) -> None:
+def test_delivered_unlock_cannot_be_cancelled(node: Node) -> None:
     program = holder(node)
     program.give(1)
-    node.hear()
+    node.deliver()
     program.take(2)
-    assert said(node) == [Function.REQUEST]
+    assert sent_functions(node) == [Function.REQUEST]
 
 
-def test_who_waits_comes_first(node: Node) -> None:
+def test_waiting_request_disables_the_fast_path(node: Node) -> None:
     program, other = holder(node), Caller(node, 2)
     other.take(1)
-    node.hear()
+    node.deliver()
     program.give(1)
     program.take(2)
-    assert said(node) == [Function.UNLOCK, Function.REQUEST]
+    assert sent_functions(node) == [Function.UNLOCK, Function.REQUEST]
 
 
-def test_a_lock_that_may_be_lost_is_not_kept(node: Node) -> None:
+def test_expired_lease_disables_the_fast_path(node: Node) -> None:
     program = holder(node)
     program.give(1)
     node.context.away_since = node.context.now
     node.context.pass_time(60)
     program.take(2)
-    assert said(node)[-1] == Function.REQUEST
+    assert sent_functions(node)[-1] == Function.REQUEST
 
 
-def test_numbers_grow_over_all_locks(node: Node) -> None:
+def test_fencing_tokens_increase_across_resources(node: Node) -> None:
     program, other = holder(node), Caller(node, 2, b"another")
     other.take(1)
-    node.hear()
+    node.deliver()
     last = other.answer().number
     program.give(1)
     program.take(2)
-    node.hear()
+    node.deliver()
     assert program.answer().number > last
 
 
-def test_others_may_get_a_lock_just_now(node: Node) -> None:
+def test_waiter_on_another_resource_disables_the_fast_path(node: Node) -> None:
     for other in (Caller(node, 2, b"another"), Caller(node, 3, b"another")):
         other.take(1)
-    node.hear()
+    node.deliver()
     program = holder(node)
     program.give(1)
     program.take(2)
-    assert said(node) == [Function.UNLOCK, Function.REQUEST]
+    assert sent_functions(node) == [Function.UNLOCK, Function.REQUEST]
 
 
-def test_others_may_have_got_one_of_which_we_have_not_heard(node: Node) -> None:
+def test_undelivered_messages_disable_the_fast_path(node: Node) -> None:
     program = holder(node)
     node.context.is_up_to_date = False
     program.give(1)
     program.take(2)
-    assert said(node) == [Function.UNLOCK, Function.REQUEST]
+    assert sent_functions(node) == [Function.UNLOCK, Function.REQUEST]
 
 
-def test_its_numbers_run_out(node: Node) -> None:
+def test_fast_path_ends_when_the_reserved_tokens_run_out(node: Node) -> None:
     program = holder(node)
     for number in range(2, LCK_NUMBERS + 1):
         program.give(number - 1)
         program.take(number)
-    assert said(node) == []
+    assert sent_functions(node) == []
     program.give(LCK_NUMBERS)
     program.take(LCK_NUMBERS + 1)
-    assert said(node) == [Function.UNLOCK, Function.REQUEST]
+    assert sent_functions(node) == [Function.UNLOCK, Function.REQUEST]
 
 
 @pytest.mark.parametrize(
     "other", [{"mode": LckMode.SHARED}, {"flags": LckFlag.ORPHAN}, {"flags": LckFlag.TELL}, {"thread": 2}]
 )
-def test_another_lock_is_asked_for(node: Node, other: dict[str, int]) -> None:
+def test_different_mode_flags_or_thread_disable_the_fast_path(node: Node, other: dict[str, int]) -> None:
     program = holder(node)
     program.give(1)
     program.take(2, **other)
-    assert said(node) == [Function.UNLOCK, Function.REQUEST]
+    assert sent_functions(node) == [Function.UNLOCK, Function.REQUEST]
 
 
-def life(seed: int) -> list[object]:
-    """What two programs are told, and what is said to the other nodes."""
+def random_run(seed: int) -> list[object]:
+    """Run random calls of two clients; return all multicasts, responses, events and counters."""
     draw = random.Random(seed)
     node = Node()
-    programs = [Caller(node, 1), Caller(node, 2)]
-    told: list[object] = []
+    sessions = [Caller(node, 1), Caller(node, 2)]
+    received: list[object] = []
     for number in range(2, 300):
-        program = draw.choice((programs[0], programs[0], programs[0], programs[1]))
+        program = draw.choice((sessions[0], sessions[0], sessions[0], sessions[1]))
         flags, mode = draw.choice((0, 0, 0, 0, 1, 2, 128, 4)), draw.choice((1, 2, 2, 2, 3))
         what: Any = draw.random()
         if what < 0.4:
             thread = draw.choice((1, 1, 1, 2))
             program.take(number - draw.choice((0, 0, 0, 1)), mode, flags, thread)
         elif what < 0.9:
-            locks = node.lck._requests.programs[program.client.id].locks
+            locks = node.lck._requests.sessions[program.client.id].locks
             program.give(next(reversed(locks), 1))
-        told.append(said(node))
+        received.append(sent_functions(node))
         if draw.random() < 0.2:
-            node.hear()
+            node.deliver()
         if draw.random() < 0.02:
             node.pass_time(draw.choice((0.1, 9)))
-    node.hear()
-    return [*told, node.context.answers, node.context.events, node.lck.counters()]
+    node.deliver()
+    return [*received, node.context.answers, node.context.events, node.lck.counters()]
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_compiled_and_plain_say_the_same(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    compiled = life(seed)
+def test_compiled_and_python_handlers_agree(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    compiled = random_run(seed)
     monkeypatch.setattr(engine, "RelockRequests", Twin)
-    assert life(seed) == compiled
+    assert random_run(seed) == compiled

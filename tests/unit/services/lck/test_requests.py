@@ -1,4 +1,4 @@
-"""Programs and the lock service of a node that is alone."""
+"""Client calls to the lock service of a single node."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ SECOND = 10**9
 
 
 class Node:
-    """Hears what it says."""
+    """A lock service in a ring of one, which delivers its own multicasts on demand."""
 
     def __init__(self) -> None:
         self.context = StageContext()
@@ -34,23 +34,23 @@ class Node:
         self.lck.configuration(Configuration(False, (1,), (), (), ring))
         self.lck.sync_init((1,), (1,), ring)
         while not self.lck.sync_process():
-            self.hear()
-        self.hear()
+            self.deliver()
+        self.deliver()
         self.lck.sync_activate()
         self.lck.synchronised()
-        self.hear()
+        self.deliver()
 
-    def hear(self) -> None:
+    def deliver(self) -> None:
         while self.context.sent:
             message = self.context.sent.pop(0)
             self.lck.messages()[EXEC_HEADER.unpack(message).id & 0xFFFF].handler(1, message)
 
     def pass_time(self, seconds: float) -> None:
         self.context.pass_time(seconds)
-        self.hear()
+        self.deliver()
 
 
-class Program:
+class LockClient:
     """A client with resource 1 open."""
 
     def __init__(self, node: Node, number: int, resource: bytes = b"r") -> None:
@@ -59,13 +59,13 @@ class Program:
         node.lck.connected(self.client)
         self.call(lck.LCK_OPEN_REQUEST, LckRequest.RESOURCE_OPEN, 1, 1, pack_name(resource))
 
-    def say(self, layout: Layout[Any], call: LckRequest, *values: Any) -> None:
+    def send(self, layout: Layout[Any], call: LckRequest, *values: Any) -> None:
         request = layout.pack(layout.cls(call, layout.size, *values))
         self.node.handlers[REQUEST_HEADER.unpack(request).id].handler(self.client, request)
 
     def call(self, layout: Layout[Any], call: LckRequest, *values: Any) -> bytes:
-        self.say(layout, call, *values)
-        self.node.hear()
+        self.send(layout, call, *values)
+        self.node.deliver()
         client, answer = self.node.context.answers.pop()
         assert client == self.client.id
         return answer
@@ -75,9 +75,9 @@ class Program:
         return lck.LCK_LOCK_RESPONSE.unpack(self.call(lck.LCK_LOCK_REQUEST, LckRequest.LOCK, *how))
 
 
-def test_who_never_asks_for_the_outcome_leaves_nothing() -> None:
+def test_uncollected_outcomes_are_limited_and_freed_on_disconnect() -> None:
     node = Node()
-    one, other = Program(node, 1), Program(node, 2)
+    one, other = LockClient(node, 1), LockClient(node, 2)
     assert one.lock(1).status == LckStatus.GRANTED
     for number in range(LCK_CALLS_MAX):
         assert other.lock(number).ticket
@@ -85,19 +85,19 @@ def test_who_never_asks_for_the_outcome_leaves_nothing() -> None:
     refused = other.lock(LCK_CALLS_MAX)
     assert (refused.error, refused.status) == (CsError.NO_RESOURCES, LckStatus.NO_MORE)
     node.lck.disconnected(other.client)
-    node.hear()
-    assert not node.lck._requests._asked
+    node.deliver()
+    assert not node.lck._requests._pending
     assert not len(node.lck._requests._tickets)
 
 
-def ask(program: Program, number: int, call: LckRequest = LckRequest.LOCK) -> None:
-    """Without hearing what comes of it."""
+def ask(program: LockClient, number: int, call: LckRequest = LckRequest.LOCK) -> None:
+    """Request a lock without delivering the resulting multicast."""
     how = (1, number, 1 + program.client.id, 0, 1000 * SECOND, LckMode.EXCLUSIVE, 0)
-    program.say(lck.LCK_LOCK_REQUEST, call, *how)
+    program.send(lck.LCK_LOCK_REQUEST, call, *how)
 
 
 def outcomes(node: Node) -> list[tuple[int, int]]:
-    """Client and status of each answer to a lock, and of each notice."""
+    """Return and clear the (client, status) pairs of all lock responses and grant notifications."""
     context = node.context
     answers = [(client, lck.LCK_LOCK_RESPONSE.unpack(answer).status) for client, answer in context.answers]
     notices = [
@@ -110,42 +110,42 @@ def outcomes(node: Node) -> list[tuple[int, int]]:
     return answers + notices
 
 
-def test_a_request_that_is_taken_back_on_its_way_leaves_no_holder() -> None:
+def test_request_cancelled_in_flight_leaves_no_holder() -> None:
     node = Node()
-    program = Program(node, 1)
+    program = LockClient(node, 1)
     ask(program, 1, LckRequest.LOCK_ASYNC)
-    program.say(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
+    program.send(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
     node.context.answers.clear()
-    node.hear()
+    node.deliver()
     assert outcomes(node) == [(1, LckStatus.NOT_QUEUED)]
-    assert not node.lck._requests.hold_any
+    assert not node.lck._requests.has_holders
     assert not node.lck.table.locks
 
 
-class Cut(Node):
-    """It has stood still for a minute, and reads what had come before."""
+class PausedNode(Node):
+    """A node that was paused for a minute and then processes a grant from before the pause."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.first, self.second = Program(self, 1), Program(self, 2)
+        self.first, self.second = LockClient(self, 1), LockClient(self, 2)
         self.first.lock(1)
         ask(self.second, 1)
-        self.hear()
+        self.deliver()
         self.context.answers.clear()
-        self.first.say(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
+        self.first.send(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
         self.context.answers.clear()
         self.context.away_since = self.context.now
         self.context.now += 60
-        self.hear()
+        self.deliver()
 
 
-def claim(program: Program) -> None:
+def claim(program: LockClient) -> None:
     (ticket,) = program.node.lck._requests._tickets.made_by(program.client.id)
-    program.say(lck.LCK_WAIT_REQUEST, LckRequest.WAIT, ticket)
+    program.send(lck.LCK_WAIT_REQUEST, LckRequest.WAIT, ticket)
 
 
-def test_a_grant_from_before_is_none() -> None:
-    node = Cut()
+def test_stale_grant_is_withheld_until_the_lease_is_renewed() -> None:
+    node = PausedNode()
     assert not node.lck._requests.holders
     node.context.away_since = None
     claim(node.second)
@@ -153,10 +153,10 @@ def test_a_grant_from_before_is_none() -> None:
     assert outcomes(node) == [(2, LckStatus.GRANTED)], "nobody has got it meanwhile"
 
 
-def test_who_had_a_late_grant_waits_once_more() -> None:
-    node = Cut()
+def test_withheld_grant_that_was_dropped_is_requested_again() -> None:
+    node = PausedNode()
     (key,) = node.lck.table.locks
-    node.lck.table.unlock(key, 0)  # the others have given it away
+    node.lck.table.unlock(key, 0)  # as if the other nodes had released it
     node.context.away_since = None
     claim(node.second)
     node.pass_time(0.1)
@@ -164,17 +164,17 @@ def test_who_had_a_late_grant_waits_once_more() -> None:
 
 
 class TestLeaving:
-    """The node is stopped in good order."""
+    """Clean shutdown of a node whose clients use locks."""
 
-    def test_its_programs_stop_first(self) -> None:
+    def test_locks_are_handed_over_after_holders_release_them(self) -> None:
         node = Node()
-        holder, other = Program(node, 1), Program(node, 2)
+        holder, other = LockClient(node, 1), LockClient(node, 2)
         holder.lock(1)
         ask(other, 1)
-        node.hear()
+        node.deliver()
         node.context.answers.clear()
         assert node.lck.leaving()
-        node.hear()
+        node.deliver()
         assert [(client, RESPONSE_HEADER.unpack(event).id) for client, event in node.context.events] == [
             (1, LckNotice.LOST)
         ]
@@ -182,24 +182,24 @@ class TestLeaving:
         assert node.lck.is_stopping_processes
         assert node.lck.table.locks, "nobody else gets it yet"
         holder.call(lck.LCK_UNLOCK_REQUEST, LckRequest.UNLOCK, 1, 0)
-        assert not node.lck.table.locks, "nor does who has waited here"
+        assert not node.lck.table.locks, "the local waiter must not get the lock"
         node.pass_time(0.1)
         assert not node.lck.is_stopping_processes
         assert not node.lck.table.opens
 
-    def test_who_does_not_listen_has_a_second(self) -> None:
+    def test_unresponsive_holder_is_awaited_while_processes_are_being_stopped(self) -> None:
         node = Node()
-        Program(node, 1).lock(1)
+        LockClient(node, 1).lock(1)
         node.lck.leaving()
         node.context.others_are_stopping_processes = True
         node.pass_time(20)
-        assert node.lck.table.locks, "somebody sees to his end"
+        assert node.lck.table.locks, "another service is still stopping processes"
         node.context.others_are_stopping_processes = False
         node.pass_time(0.1)
         assert not node.lck.table.locks
 
-    def test_nothing_is_granted_then(self) -> None:
+    def test_new_requests_are_refused(self) -> None:
         node = Node()
-        program = Program(node, 1)
+        program = LockClient(node, 1)
         node.lck.leaving()
         assert program.lock(1).error == CsError.TRY_AGAIN

@@ -36,7 +36,7 @@ from tests.unit.services.support import StageContext
 
 
 class Node:
-    """Node 1 with votequorum, in rings that change at will."""
+    """The votequorum service of node 1, in rings that the test controls."""
 
     def __init__(self, expected: int, **options: Any) -> None:
         self.context = StageContext(1)
@@ -50,7 +50,7 @@ class Node:
         self.service.start()
 
     def ring(self, *members: int, flags: int = 0, expected: int | None = None, votes: int = 1) -> None:
-        """A synchronised ring; the others announce these flags and votes."""
+        """Install and synchronise a ring whose other members announce these flags and votes."""
         self.seq += 4
         self.service.sync_init([n for n in self.members if n in members], members, RingId(1, self.seq))
         self.members = members
@@ -109,7 +109,7 @@ def test_quorum_is_more_than_half_of_the_expected_votes(expected: int, quorum: i
         assert node.state == (quorum, present >= quorum)
 
 
-def test_more_votes_than_expected_raise_the_expectation_for_good() -> None:
+def test_surplus_votes_raise_expected_votes_permanently() -> None:
     node = Node(3)
     node.ring(1, 2, 3, 4, 5)
     assert node.ballot.us.expected_votes == 5
@@ -118,7 +118,7 @@ def test_more_votes_than_expected_raise_the_expectation_for_good() -> None:
     assert node.state == (3, False)
 
 
-def test_votes_weigh() -> None:
+def test_votes_are_weighted() -> None:
     node = Node(5, votes=3)
     node.ring(1)
     assert node.state == (3, True)
@@ -132,7 +132,7 @@ def test_two_nodes() -> None:
     assert node.state == (1, True)
     node.ring(1)
     assert node.state == (1, True)
-    node.ring(1, 2, 3)  # a third one: no shortcut any more
+    node.ring(1, 2, 3)  # with a third node, two_node no longer applies
     assert node.state == (2, True)
 
 
@@ -160,7 +160,7 @@ def test_wait_for_all_ends_with_a_quorate_partition_that_has_seen_all() -> None:
     assert node.state == (2, True)
 
 
-def test_operator_ends_waiting() -> None:
+def test_operator_can_cancel_wait_for_all() -> None:
     node = Node(3, wait_for_all=True)
     node.ring(1, 2)
     node.reconfigure(PARAM_CANCEL_WAIT_FOR_ALL, 0)
@@ -181,7 +181,7 @@ def test_leaving_node_lowers_quorum_by_count() -> None:
     assert node.state == (2, True)
 
 
-def test_quorate_node_sets_the_expectation_of_one_that_is_not() -> None:
+def test_inquorate_node_adopts_expected_votes_of_a_quorate_one() -> None:
     node = Node(7)
     node.ring(1, 2, flags=Flag.QUORATE, expected=3)
     assert node.state == (2, True)
@@ -195,7 +195,7 @@ def test_reconfiguration_at_run_time() -> None:
     node.ring(1, 2, 3)
     node.reconfigure(PARAM_EXPECTED_VOTES, 5)
     assert node.state == (3, True)
-    node.reconfigure(PARAM_EXPECTED_VOTES, 0)  # means nothing
+    node.reconfigure(PARAM_EXPECTED_VOTES, 0)  # 0 is ignored
     assert node.ballot.us.expected_votes == 5
     node.reconfigure(PARAM_EXPECTED_VOTES, 3)
     assert node.state == (2, True)
@@ -207,7 +207,7 @@ def test_reconfiguration_at_run_time() -> None:
     assert node.state == (3, True)
 
 
-def test_flags_tell_first_and_quorate() -> None:
+def test_first_and_quorate_flags_are_announced() -> None:
     node = Node(1)
     assert VOTE_NODE_INFO.unpack(node.context.sent[0]).flags == Flag.FIRST | Flag.QUORATE
     node = Node(3)
@@ -232,7 +232,7 @@ def test_forged_votes_do_not_break_anything() -> None:
     assert isinstance(node.announced(), Flag)
 
 
-def test_a_node_speaks_for_itself_only() -> None:
+def test_node_cannot_announce_votes_of_another() -> None:
     node = Node(3)
     node.ring(1, 2)
     for nodeid in (1, 3):
@@ -241,7 +241,7 @@ def test_a_node_speaks_for_itself_only() -> None:
     assert {voter.nodeid: voter.votes for voter in node.ballot.roll.members} == {1: 1, 2: 1}
 
 
-def test_synchronisation_goes_on_when_the_queue_was_full() -> None:
+def test_synchronisation_resumes_after_a_full_queue() -> None:
     node = Node(3)
     node.service.sync_init((), (1, 2), RingId(1, 9))
     node.context.sent.clear()
@@ -254,13 +254,13 @@ def test_synchronisation_goes_on_when_the_queue_was_full() -> None:
     assert [VOTE_NODE_INFO.unpack(m).nodeid for m in node.context.sent] == [1, 0]
 
 
-def test_executive_takes_votequorum_along_when_asked() -> None:
+def test_votequorum_is_loaded_when_configured() -> None:
 
     assert 5 not in Executive(FAST, 1, 0, ExecutiveOptions(), Memory()).services
     assert 5 in Executive(FAST, 1, 0, ExecutiveOptions(votequorum=True), Memory()).services
 
 
-def test_a_full_roll_takes_a_new_node_for_a_dead_one() -> None:
+def test_full_voter_list_evicts_a_dead_node() -> None:
     node = Node(3)
     node.context.options = ExecutiveOptions(addresses={2: "10.0.0.2"})
     node.ring(1, 2)
@@ -278,7 +278,7 @@ def test_a_full_roll_takes_a_new_node_for_a_dead_one() -> None:
     assert node.ballot.roll.get(2) is not None
 
 
-def test_waiting_for_all_is_told_once_for_each_count() -> None:
+def test_wait_for_all_is_logged_once_per_vote_count() -> None:
     node = Node(3, wait_for_all=True)
     node.ring(1, 2)
     node.context.lines.clear()

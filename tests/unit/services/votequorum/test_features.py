@@ -1,6 +1,6 @@
-"""votequorum's features, orders and events, one node at a time (votequorum(5), exec/votequorum.c).
+"""votequorum's features, calls and events on a single node (votequorum(5), exec/votequorum.c).
 
-That they count as corosync counts is for tests/quorum to show.
+The comparison with corosync's counting is in tests/quorum.
 """
 
 from __future__ import annotations
@@ -50,10 +50,10 @@ TRACK_CHANGES = quorum_layouts.Track.CHANGES_ONLY
 
 
 class Served(Node):
-    """A node with programs."""
+    """A votequorum node with clients."""
 
     def ask(self, number: int, layout: Layout[Any], *fields: object, client: Client = CLIENT) -> int | None:
-        """The error of the answer; None when there is none yet."""
+        """Make a call and return the error of its response, or None if there is no response yet."""
         self.context.answers.clear()
         message = layout.pack(layout.cls(number, layout.size, *fields))
         self.service.requests()[number].handler(client, message)
@@ -80,7 +80,7 @@ class Served(Node):
         return kinds
 
     def loop(self) -> None:
-        """What was sent comes back."""
+        """Deliver this node's own multicasts."""
         sent, self.context.sent = list(self.context.sent), []
         for message in sent:
             self.deliver(1, int.from_bytes(message[:2], "little"), message)
@@ -111,7 +111,7 @@ def with_device(**options: Any) -> Served:
 # --- features ------------------------------------------------------------------------------------------
 
 
-def test_last_man_standing_counts_anew_after_its_window() -> None:
+def test_last_man_standing_recalculates_after_its_window() -> None:
     node = Node(5, last_man_standing=True, last_man_standing_window=10000)
     node.ring(1, 2, 3, 4, 5)
     node.ring(1, 2, 3)
@@ -127,7 +127,7 @@ def test_last_man_standing_counts_anew_after_its_window() -> None:
     assert node.state == (2, False)
 
 
-def test_last_man_standing_wants_one_vote_each() -> None:
+def test_last_man_standing_requires_one_vote_per_node() -> None:
     node = Node(3, last_man_standing=True)
     node.ring(1, 2, 3, votes=2)
     assert any("Disabling LMS" in line for line in node.context.lines)
@@ -146,7 +146,7 @@ def test_last_man_standing_wants_one_vote_each() -> None:
         (TieBreaker.LIST, (3,), (1, 2), True),
     ],
 )
-def test_one_half_goes_on(
+def test_tie_breaker_keeps_one_half_quorate(
     breaker: TieBreaker, nodes: tuple[int, ...], stays: tuple[int, ...], goes: bool
 ) -> None:
     node = Node(4, tie_breaker=breaker, configured_tie_breaker=breaker, tie_breaker_nodes=nodes)
@@ -155,7 +155,7 @@ def test_one_half_goes_on(
     assert node.ballot.quorate is not goes
 
 
-def test_leaving_only_with_downscale_and_not_below_what_was_configured() -> None:
+def test_downscale_stops_at_the_configured_votes() -> None:
     node = Node(3, allow_downscale=True, expected_votes_tracking=True)
     node.ring(1, 2, 3, 4, 5)
     assert node.ballot.us.expected_votes == 5
@@ -169,7 +169,7 @@ def test_leaving_only_with_downscale_and_not_below_what_was_configured() -> None
     assert not Node(3).service.leaving()
 
 
-def test_tracked_votes_are_stored_and_the_least_that_is_expected() -> None:
+def test_tracked_votes_are_stored_and_bound_expected_votes() -> None:
     node = Node(3, expected_votes_tracking=True)
     node.ring(1, 2, 3, 4)
     assert node.context.stored_votes[-1] == 4
@@ -201,8 +201,8 @@ def test_a_device_votes_as_long_as_it_polls() -> None:
     assert any("lost contact with quorum device dev" in line for line in node.context.lines)
 
 
-def test_an_old_word_of_ours_does_not_bring_back_the_vote_of_the_device() -> None:
-    """It was said just as the ring broke, and waits until the services are in step again."""
+def test_stale_nodeinfo_does_not_restore_the_device_vote() -> None:
+    """The message was sent just as the ring broke, and is delivered after synchronisation."""
     node = with_device()
     node.ring(1, 2)
     node.ring(1)
@@ -237,13 +237,13 @@ def test_synchronisation_waits_for_the_device() -> None:
         node.service.sync_activate()
 
 
-def test_synchronisation_does_not_wait_for_a_device_that_is_said_to_be_dead() -> None:
+def test_synchronisation_does_not_wait_for_a_dead_device() -> None:
     node = with_device()
     node.ring(1)
     node.register()
     node.poll()
     node.service.sync_init((1,), (1, 2), RingId(1, 77))
-    node.info(1, flags=Flag.QDEVICE_REGISTERED)  # an older word of ours, which comes late
+    node.info(1, flags=Flag.QDEVICE_REGISTERED)  # our own stale message, delivered late
     assert not node.service.sync_process()
     node.context.pass_time(3)
     assert node.service.sync_process()
@@ -260,7 +260,7 @@ def test_one_device_and_one_name() -> None:
     assert node.info().qdevice_name.rstrip(b"\0") == b"dev"
 
 
-def test_a_name_is_that_of_the_whole_cluster() -> None:
+def test_device_name_is_cluster_wide() -> None:
     node = with_device()
     node.ring(1, 2)
     header = ExecHeader(exec_id(5, QDEVICE_REG), VOTE_QDEVICE_REG.size)
@@ -269,7 +269,7 @@ def test_a_name_is_that_of_the_whole_cluster() -> None:
     assert node.register(b"theirs") == CsError.OK
 
 
-def test_second_registration_while_one_is_under_way() -> None:
+def test_second_registration_while_one_is_in_flight() -> None:
     node = with_device()
     node.ring(1)
     number = lib.VotequorumRequest.QDEVICE_REGISTER
@@ -277,8 +277,8 @@ def test_second_registration_while_one_is_under_way() -> None:
     assert node.ask(number, lib.QDEVICE_NAME_REQUEST, b"dev", client=OTHER) == CsError.TRY_AGAIN
 
 
-def test_names_without_an_end_harm_nobody() -> None:
-    """corosync's strcpy would run over."""
+def test_unterminated_names_are_rejected() -> None:
+    """Such a name would overrun corosync's strcpy."""
     node = with_device()
     node.ring(1)
     assert node.register(b"x" * 255) == CsError.INVALID_PARAM
@@ -303,10 +303,10 @@ def test_master_wins_for_a_minority() -> None:
     assert node.context.map.number("runtime.votequorum.qdevice_master_wins") == 1
 
 
-# --- programs ------------------------------------------------------------------------------------------
+# --- clients -------------------------------------------------------------------------------------------
 
 
-def test_track_tells_members_then_quorum_then_answers() -> None:
+def test_track_sends_members_then_quorum_then_the_response() -> None:
     node = Served(2)
     node.ring(1, 2)
     start = lib.VotequorumRequest.TRACKSTART
@@ -332,7 +332,7 @@ def test_track_tells_members_then_quorum_then_answers() -> None:
     assert node.events() == []
 
 
-def test_expected_votes_are_told() -> None:
+def test_expected_votes_changes_are_notified() -> None:
     node = Served(2)
     node.ring(1, 2)
     node.track()
@@ -351,7 +351,7 @@ def test_info_of_other_nodes() -> None:
     assert lib.InfoFlag(other.flags) & lib.InfoFlag.QDEVICE_REGISTERED
 
 
-def test_orders_are_checked_and_sent() -> None:
+def test_vote_changes_are_validated_and_multicast() -> None:
     node = Served(3)
     node.ring(1, 2, 3)
     node.context.sent.clear()
@@ -362,11 +362,11 @@ def test_orders_are_checked_and_sent() -> None:
     assert not node.context.sent
     assert node.ask(expected, lib.SETEXPECTED_REQUEST, 4) == CsError.OK
     assert node.ask(votes, lib.SETVOTES_REQUEST, 2, 1) == CsError.OK
-    orders = [VOTE_RECONFIGURE.unpack(message) for message in node.context.sent]
-    assert [(order.param, order.nodeid, order.value) for order in orders] == [(1, 1, 4), (2, 1, 2)]
+    changes = [VOTE_RECONFIGURE.unpack(message) for message in node.context.sent]
+    assert [(order.param, order.nodeid, order.value) for order in changes] == [(1, 1, 4), (2, 1, 2)]
 
 
-def test_orders_wait_for_room_but_not_without_end() -> None:
+def test_queue_of_vote_changes_is_bounded() -> None:
     node = Served(3)
     node.ring(1, 2, 3)
     node.context.sent.clear()
@@ -383,7 +383,7 @@ def test_orders_wait_for_room_but_not_without_end() -> None:
     assert not node.service.wants_token
 
 
-def test_what_is_refused_changes_nothing_here() -> None:
+def test_refused_change_has_no_local_effect() -> None:
     node = with_device()
     node.ring(1, 2)
     node.context.room = 0
@@ -401,7 +401,7 @@ def test_what_is_refused_changes_nothing_here() -> None:
     assert node.register() == CsError.OK
 
 
-def test_what_a_device_says_is_told_later_when_too_much_waits() -> None:
+def test_device_state_is_sent_later_if_the_queue_is_full() -> None:
     node = with_device()
     node.ring(1, 2)
     assert node.register() == CsError.OK
@@ -417,7 +417,7 @@ def test_what_a_device_says_is_told_later_when_too_much_waits() -> None:
     assert not node.service.wants_token
 
 
-def test_a_device_that_cannot_leave_is_told_so() -> None:
+def test_unregister_fails_if_the_queue_is_full() -> None:
     node = with_device()
     node.ring(1, 2)
     assert node.register() == CsError.OK
@@ -438,7 +438,7 @@ def test_a_device_that_cannot_leave_is_told_so() -> None:
 # --- the map -------------------------------------------------------------------------------------------
 
 
-def test_keys_at_the_start() -> None:
+def test_initial_cmap_keys() -> None:
     node = Node(2, two_node=True, wait_for_all=True, wait_for_all_follows_two_node=True)
     runtime = {key: node.context.map.number(key) for key in node.context.map.keys("runtime.votequorum.")}
     assert runtime == {
@@ -464,7 +464,7 @@ def test_waiting_is_cancelled_through_the_map() -> None:
 
 
 def configured(node: Node, **keys: int) -> None:
-    """As a reload leaves the map."""
+    """Set the cmap keys as a reload would."""
     keys = {"nodelist.local_node_pos": 0, **keys}
     node.context.map.set("config.totemconfig_reload_in_progress", u8(1))
     for key, number in keys.items():
@@ -475,7 +475,7 @@ def configured(node: Node, **keys: int) -> None:
     node.context.map.set("config.totemconfig_reload_in_progress", u8(0))
 
 
-def orders(node: Node) -> list[tuple[int, int]]:
+def changes(node: Node) -> list[tuple[int, int]]:
     functions = {exec_id(5, NODEINFO): None, exec_id(5, RECONFIGURE): VOTE_RECONFIGURE}
     found = []
     for message in node.context.sent:
@@ -491,11 +491,11 @@ def test_nodes_added_by_a_reload() -> None:
     node.ring(1, 2)
     nodes = {f"nodelist__node__{place}__nodeid": place + 1 for place in range(4)}
     configured(node, **nodes, nodelist__node__0__quorum_votes=2)
-    assert orders(node) == [(2, 2), (1, 5)]
+    assert changes(node) == [(2, 2), (1, 5)]
     assert node.ballot.us.expected_votes == 5
 
 
-def test_two_node_switched_by_a_reload_takes_waiting_along() -> None:
+def test_wait_for_all_follows_two_node_on_reload() -> None:
     node = Node(2, two_node=True, wait_for_all=True, wait_for_all_follows_two_node=True)
     nodes = {f"nodelist__node__{place}__nodeid": place + 1 for place in range(2)}
     configured(node, **nodes, quorum__two_node=0)
@@ -508,13 +508,13 @@ def test_a_single_key_takes_effect_at_once() -> None:
     node.ring(1, 2, 3)
     node.context.sent.clear()
     node.context.map.set("quorum.expected_votes", u32(5))
-    assert orders(node) == [(1, 5)]
+    assert changes(node) == [(1, 5)]
 
 
 @pytest.mark.parametrize("key", ["expected_votes", "votes", "device.votes", "device.timeout"])
 @pytest.mark.parametrize("value", [i32(-1), u64(2**40), u8(7), text("5")])
 def test_keys_of_another_type_count_as_missing(key: str, value: Value) -> None:
-    """As in corosync; a number that does not fit would have to go into messages."""
+    """This matches corosync, and keeps numbers that do not fit out of messages."""
     node = Node(3)
     node.context.map.set("quorum.expected_votes", u32(3))
     node.context.map.set("quorum.device.model", text("net"))
@@ -530,7 +530,7 @@ def test_more_votes_than_a_message_can_hold() -> None:
     assert node.ballot.us.expected_votes == 2**32 - 1
 
 
-def test_contradiction_at_run_time_switches_the_device_off() -> None:
+def test_contradiction_at_run_time_disables_the_device() -> None:
     node = Served(3, last_man_standing=True)
     node.context.map.set("quorum.expected_votes", u32(3))
     node.context.map.set("quorum.device.votes", u32(1))
@@ -540,13 +540,13 @@ def test_contradiction_at_run_time_switches_the_device_off() -> None:
     assert node.register() == CsError.ACCESS
 
 
-# --- whatever comes ---------------------------------------------------------------------------------------
+# --- arbitrary input -----------------------------------------------------------------------------------
 
 
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.tuples(st.booleans(), st.integers(0, 9), st.binary(max_size=600)), max_size=12))
-def test_nonsense_harms_nobody(words: list[tuple[bool, int, bytes]]) -> None:
-    """Any bytes as requests and as messages, as the executive lets them through."""
+def test_arbitrary_input_is_handled(words: list[tuple[bool, int, bytes]]) -> None:
+    """Feed arbitrary bytes as requests and messages, subject to the dispatcher's size checks."""
     node = Served(3, allow_downscale=True, expected_votes_tracking=True, last_man_standing=True)
     node.ring(1, 2, 3)
     requests, messages = node.service.requests(), node.service.messages()
@@ -564,7 +564,7 @@ def test_nonsense_harms_nobody(words: list[tuple[bool, int, bytes]]) -> None:
     assert node.info().error == CsError.OK
 
 
-# --- corners --------------------------------------------------------------------------------------------
+# --- edge cases ----------------------------------------------------------------------------------------
 
 
 def test_nodes_are_listed_in_corosyncs_order() -> None:
@@ -602,15 +602,15 @@ def test_extra_information_lives_as_long_as_the_device() -> None:
     node.loop()
     assert extra_of(node, 1) == b"word"
     assert node.info().flags & lib.InfoFlag.QDEVICE_HAS_EXTRA_INFO
-    node.poll()  # what the node says of its votes keeps it
+    node.poll()  # a node info message keeps it
     assert extra_of(node, 1) == b"word"
     node.ask(lib.VotequorumRequest.QDEVICE_UNREGISTER, lib.QDEVICE_NAME_REQUEST, b"dev")
     node.loop()
     assert extra_of(node, 1) == b""
 
 
-def test_who_has_an_older_library_is_not_told_of_extra_information() -> None:
-    """libvotequorum 3.1 takes the event for an error."""
+def test_older_library_gets_no_extra_information_event() -> None:
+    """libvotequorum 3.1 treats the event as an error."""
     node = with_device()
     node.ring(1, 2)
     node.register()
@@ -625,7 +625,7 @@ def test_who_has_an_older_library_is_not_told_of_extra_information() -> None:
 
 
 @pytest.mark.parametrize("size", [5, 4097, 2**32 - 1])
-def test_extra_information_that_is_not_there(size: int) -> None:
+def test_extra_information_of_invalid_size_is_rejected(size: int) -> None:
     node = with_device()
     node.ring(1, 2)
     message = VOTE_EXTRA_INFO.pack(VoteExtraInfo(ExecHeader(exec_id(5, EXTRA_INFO), 28), 2, size)) + b"four"

@@ -1,4 +1,4 @@
-"""The watchdog service: when the device is fed, and what makes it stop."""
+"""The watchdog service: when the device is fed, and what stops the feeding."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Dog:
 
 
 class Computer(NoMachine):
-    """Its clock is the stage's."""
+    """A fake machine that uses the test's clock."""
 
     def __init__(self, context: StageContext) -> None:
         self.context = context
@@ -58,7 +58,7 @@ class Computer(NoMachine):
 
 
 class Stage:
-    """wd with a clock."""
+    """The watchdog service with a simulated clock."""
 
     def __init__(self, device: str | None = "/dev/watchdog", *, start: bool = True) -> None:
         self.context = StageContext()
@@ -78,7 +78,7 @@ class Stage:
         self.context.pass_time(seconds)
 
     def register(self, recovery: str = "quit", period: int = 1000) -> None:
-        """As libsam does it."""
+        """Register a process in cmap, as libsam does."""
         self.map.set(SAM + "recovery", text(recovery))
         self.map.set(SAM + "poll_period", u64(period))
         self.map.set(SAM + "last_updated", u64(0))
@@ -106,14 +106,14 @@ def test_the_device_is_not_touched_before_the_start() -> None:
     assert stage.computer.opened == ["/dev/watchdog"]
 
 
-def test_it_is_fed_twice_in_its_time() -> None:
+def test_device_is_fed_twice_per_timeout() -> None:
     stage = Stage()
     assert stage.dog.timeout == 6
     stage.wait(30)
     assert stage.dog.fed == [float(n) for n in range(0, 31, 3)]
 
 
-def test_a_shorter_time_is_kept_at_once_and_a_wrong_one_taken_back() -> None:
+def test_shorter_timeout_applies_at_once_and_an_invalid_one_is_reverted() -> None:
     stage = Stage()
     stage.wait(1)
     stage.map.set(TIMEOUT_KEY, u32(2))
@@ -126,7 +126,7 @@ def test_a_shorter_time_is_kept_at_once_and_a_wrong_one_taken_back() -> None:
     assert stage.said("out of range (2..120)")
 
 
-def test_a_device_that_keeps_its_own_time_is_fed_by_that() -> None:
+def test_device_with_a_fixed_timeout_is_fed_by_that() -> None:
     stage = Stage(start=False)
     stage.dog.trained = False
     stage.dog.timeout = 10
@@ -136,7 +136,7 @@ def test_a_device_that_keeps_its_own_time_is_fed_by_that() -> None:
     assert stage.dog.fed == [0.0, 5.0, 10.0, 15.0, 20.0]
 
 
-def test_a_device_that_does_not_tell_its_time_is_fed_by_ours() -> None:
+def test_device_that_reports_no_timeout_is_fed_by_ours() -> None:
     stage = Stage(start=False)
     stage.dog.trained = False
     stage.dog.timeout = 0
@@ -146,7 +146,7 @@ def test_a_device_that_does_not_tell_its_time_is_fed_by_ours() -> None:
 
 
 @pytest.mark.parametrize("error", [FileNotFoundError(2, "No such file"), PermissionError(13, "Denied")])
-def test_a_device_that_cannot_be_opened_is_told(error: OSError) -> None:
+def test_failure_to_open_the_device_is_logged(error: OSError) -> None:
     stage = Stage(start=False)
     stage.computer.error = error
     stage.wd.start()
@@ -155,7 +155,7 @@ def test_a_device_that_cannot_be_opened_is_told(error: OSError) -> None:
 
 
 @pytest.mark.parametrize("recovery", ["quit", "watchdog"])
-def test_a_process_that_falls_silent_lets_the_dog_starve(recovery: str) -> None:
+def test_missed_heartbeat_stops_the_feeding(recovery: str) -> None:
     stage = Stage()
     stage.register(recovery)
     for _ in range(20):
@@ -180,7 +180,7 @@ def test_other_recoveries(recovery: str, ended: list[bool]) -> None:
     assert stage.said(f'{recovery} resource "4711" failed!')
 
 
-def test_a_process_that_stops_or_goes_is_not_missed() -> None:
+def test_stopped_or_deleted_process_is_not_a_failure() -> None:
     stage = Stage()
     stage.register()
     stage.beat()
@@ -196,7 +196,7 @@ def test_a_process_that_stops_or_goes_is_not_missed() -> None:
     assert stage.dog.fed[-1] > stage.context.now - 3.1
 
 
-def test_what_is_failed_by_its_own_account_has_failed() -> None:
+def test_resource_that_reports_failed_has_failed() -> None:
     stage = Stage()
     stage.register()
     stage.beat()
@@ -224,12 +224,12 @@ def test_resources_of_the_configuration_are_found_at_the_start() -> None:
     assert stage.said("NOT tickling")
 
 
-def test_resources_are_bounded_and_nonsense_in_keys_is_harmless() -> None:
+def test_resources_are_limited_and_invalid_keys_are_harmless() -> None:
     stage = Stage()
     for n in range(WATCHED_RESOURCES_MAX + 50):
         stage.map.set(f"resources.process.{n}.recovery", text("quit"))
         stage.map.set(f"resources.process.{n}.state", text("running"))
-    assert stage.said(f"{WATCHED_RESOURCES_MAX} resources are already")
+    assert stage.said(f"limit of {WATCHED_RESOURCES_MAX} resources reached")
     stage.map.set("resources.process.1.poll_period", text("often"))
     stage.map.set("resources.process.1.last_updated", text("never"))
     stage.map.set("resources.process.2.state", u32(1))

@@ -1,4 +1,4 @@
-"""What has just been done under a lock, for lines of a crontab that all nodes have: see aisexec_ipc.jobs."""
+"""Records recent runs of a cron job in a checkpoint, so that other nodes skip it; see aisexec_ipc.jobs."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from libais import ckpt, cpg
 from libais.errors import CsException, ExistError, NotExistError
 
 NAME: Final = "aisexec-lck"
-"""Of the checkpoint."""
+"""The name of the checkpoint that holds the records."""
 
 JOBS_MAX: Final = 16384
 
 ATTRIBUTES: Final = ckpt.Attributes(
     max_sections=JOBS_MAX, max_section_size=64, max_section_id_size=32, retention_duration=2 * KEPT
 )
-"""The same in all versions: nodes with others could not open it."""
+"""The checkpoint's attributes. They must never change, or nodes of another version could not open it."""
 
 
-class Done:
-    """A job, as this node sees it.  Where checkpoints cannot be had nothing is known, and it is run."""
+class JobRecord:
+    """The cluster's record of one run of a job. If checkpoints are unavailable, the job counts as not run."""
 
     def __init__(self, lock: str, program: str, retry_for: float) -> None:
         self._job = Job(lock, program, time.time())
@@ -38,8 +38,8 @@ class Done:
                     self._node = groups.local_get()
             yield handle.open(NAME, ATTRIBUTES)
 
-    def elsewhere(self) -> bool:
-        """Another node has begun it at the same time."""
+    def ran_elsewhere(self) -> bool:
+        """Return True if another node has started this job at about the same time."""
         with contextlib.suppress(CsException), self._checkpoint() as checkpoint:
             return any(self._is_of_another(checkpoint, section) for section in self._job.to_read)
         return False
@@ -51,7 +51,7 @@ class Done:
             return False
 
     def note(self) -> None:
-        """This node begins it."""
+        """Record that this node is starting the job."""
         with contextlib.suppress(CsException), self._checkpoint() as checkpoint:
             content, until = self._job.note(self._node), self._job.at + KEPT
             for section in self._job.to_write:
@@ -62,7 +62,7 @@ class Done:
                     checkpoint.section_expiration_time_set(section, until)
 
     def forget(self) -> None:
-        """This node cannot do it; another one may."""
+        """Delete this node's record after a failed start, so that another node can run the job."""
         with contextlib.suppress(CsException), self._checkpoint() as checkpoint:
             for section in self._job.to_write:
                 checkpoint.section_delete(section)

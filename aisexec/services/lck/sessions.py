@@ -1,0 +1,63 @@
+"""The lock service's records of local clients: their handles, held locks and pending requests."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import NamedTuple
+
+from aisexec.services.base import Client
+from aisexec.services.lck.messages import LockRequest
+from aisexec.services.tickets import Awaited
+
+
+class Opened(NamedTuple):
+    """A resource that a client has open or is opening."""
+
+    name: bytes
+    serial: int
+
+
+@dataclass(slots=True)
+class Session:
+    """The lock service's state for one client connection."""
+
+    client: Client
+    opens: dict[int, Opened] = field(default_factory=dict)
+    """Open resources, by the client's handle for them."""
+    locks: dict[int, int] = field(default_factory=dict)
+    """Serial numbers of held and awaited locks, by the client's id for them."""
+
+
+class Holder(NamedTuple):
+    """A local client that has been told that it holds a lock."""
+
+    session: Session
+    lock: int
+    """The client's id for the lock."""
+    number: int
+    """The lock's fencing token."""
+
+
+class Reply(Enum):
+    """How the outcome of a lock request will reach its client."""
+
+    RESPONSE = "as the response to the LOCK call, which is still unanswered"
+    TICKET = "as the response to a WAIT call with the ticket that LOCK returned"
+    EVENT = "as a notification, because the call was asynchronous"
+
+
+@dataclass(slots=True, kw_only=True)
+class PendingLock(Awaited):
+    """A lock request whose outcome is not yet decided, or not yet collected by its client."""
+
+    session: Session
+    lock: int
+    """The client's id for the lock."""
+    reply: Reply
+    cancelled: bool = False
+    """The client no longer wants the lock, though the request in flight may still be granted."""
+    withheld: bool = False
+    """The table has granted the lock, but the client is not told yet because it cannot rely on it."""
+    message: LockRequest
+    """The multicast request, kept in case it has to be sent again."""
