@@ -1,4 +1,4 @@
-"""The programs of the documents do on a node what their pages say, or at least nothing else."""
+"""The manual's Python and C examples run on a real node without errors."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from tests.harness.node import PATIENCE, Node
 from tests.harness.pages import PAGES, Block, blocks
 from tests.harness.wait import wait_until
 
-SOME_TIME = 2.0
-"""Seconds after which a program that goes on is good, from when Python has loaded it."""
+RUN_TIME = 2.0
+"""Seconds for which a program that never exits must run without an error, not counting its imports."""
 
-EVERYWHERE = """
+PRELUDE = """
 import asyncio, time
 from libais import cfg, ckpt, cmap, cpg, evs, evt, lck, msg, votequorum
 
@@ -35,16 +35,16 @@ working = False
 parts = range(3)
 """
 
-EARLIER = {
+PAGE_SETUP = {
     "cmap": "handle = cmap.Handle()",
     "cpg": "handle = cpg.Handle(); handle.join('letters')",
-    "lck": "locks = lck.Handle(); lock = locks.exclusive('parts')",
-    "msg": "messages = msg.Handle(); messages.open('orders', create=True, notify=True).close()",
+    "locks": "locks = lck.Handle(); lock = locks.exclusive('parts')",
+    "queues": "messages = msg.Handle(); messages.open('orders', create=True, notify=True).close()",
 }
-"""What a page has shown before, for blocks that are no whole programs."""
+"""Setup code, by page, for snippets that continue an earlier example."""
 
-TOLD_ELSEWHERE = "saAmf.h"
-"""Programs that only AMF can start: tests/cluster/test_amf_story.py."""
+AMF_HEADER = "saAmf.h"
+"""Examples with this header must be started by AMF; tests/cluster/test_amf_story.py runs them."""
 
 
 def python(block: Block, directory: Path) -> list[str | Path]:
@@ -53,9 +53,9 @@ def python(block: Block, directory: Path) -> list[str | Path]:
         text += "\nasyncio.run(main())\n"
     elif re.search(r"^(async|await|.*\bawait) ", text, re.M):
         text = "async def main():\n" + re.sub("^", "    ", text, flags=re.M) + "\nasyncio.run(main())\n"
-    earlier = "" if "from libais import" in text else EARLIER.get(block.page.stem, "")
+    setup = "" if "from libais import" in text else PAGE_SETUP.get(block.page.stem, "")
     program = directory / f"{block.page.stem}{block.line}.py"
-    program.write_text(f"{EVERYWHERE}\nopen(__file__ + '.loaded', 'w').close()\n{earlier}\n{text}")
+    program.write_text(f"{PRELUDE}\nopen(__file__ + '.loaded', 'w').close()\n{setup}\n{text}")
     return [sys.executable, program]
 
 
@@ -66,8 +66,11 @@ def compiled(block: Block, directory: Path) -> list[str | Path]:
     return [program]
 
 
-def complaint(node: Node, command: list[str | Path]) -> str:
-    """What a program says when it ends badly; one that goes on is ended."""
+def failure(node: Node, command: list[str | Path]) -> str:
+    """Run the program, and return its output if it fails or an empty string if it succeeds.
+
+    A program that is still running after RUN_TIME is killed.
+    """
     loaded = Path(f"{command[-1]}.loaded")
     words = node.host.enter([str(word) for word in command])
     with subprocess.Popen(
@@ -76,7 +79,7 @@ def complaint(node: Node, command: list[str | Path]) -> str:
         if command[0] == sys.executable:
             wait_until(lambda: loaded.exists() or program.poll() is not None, PATIENCE, f"{loaded}")
         try:
-            output, _ = program.communicate(timeout=SOME_TIME)
+            output, _ = program.communicate(timeout=RUN_TIME)
         except subprocess.TimeoutExpired:
             os.killpg(program.pid, signal.SIGKILL)
             output, _ = program.communicate(timeout=PATIENCE)
@@ -84,21 +87,21 @@ def complaint(node: Node, command: list[str | Path]) -> str:
     return "" if program.returncode == 0 else f"{output}\nexit status {program.returncode}"
 
 
-def test_programs_run(new_cluster: NewCluster, tmp_path: Path) -> None:
+def test_examples_run_without_errors(new_cluster: NewCluster, tmp_path: Path) -> None:
     cluster = new_cluster("a")
     cluster.start()
     node = cluster[1]
     make = {"python": python, "c": compiled}
 
-    def complaints(page: Path) -> list[str]:
-        """One after the other: later ones find what earlier ones have left."""
+    def page_failures(page: Path) -> list[str]:
+        """Run the page's examples in order, because later ones use the state that earlier ones leave."""
         found = []
         for block in blocks([page]):
-            if block.language in make and TOLD_ELSEWHERE not in block.text:
-                said = complaint(node, make[block.language](block, tmp_path))
-                found += [f"{block}\n{said}"] if said else []
+            if block.language in make and AMF_HEADER not in block.text:
+                output = failure(node, make[block.language](block, tmp_path))
+                found += [f"{block}\n{output}"] if output else []
         return found
 
     with ThreadPoolExecutor(len(PAGES)) as pool:
-        wrong = [text for found in pool.map(complaints, PAGES) for text in found]
-    assert not wrong, "\n".join(wrong)
+        failures = [text for found in pool.map(page_failures, PAGES) for text in found]
+    assert not failures, "\n".join(failures)

@@ -1,4 +1,4 @@
-"""README's section "Try the services" does what it says: its commands, in a shell, on a host of their own."""
+"""The tutorial's commands work when they are run in order on a fresh host."""
 
 from __future__ import annotations
 
@@ -12,25 +12,28 @@ import pytest
 from tests.conftest import need
 from tests.harness.cluster import prefix
 from tests.harness.node import ROOT
+from tests.harness.pages import blocks
 from tools.lab import Host, Network
 
+TUTORIAL = ROOT / "docs" / "programming" / "tutorial.md"
+
 TIMEOUT = 100.0
-"""Seconds for all steps together."""
+"""Timeout in seconds for the whole tutorial."""
 
-WRITTEN = ("/etc/corosync", "/var/lib/corosync", "/var/log", "/run", "/dev/shm")
-"""Where the commands write: below these the host has folders of its own.
+PRIVATE_DIRECTORIES = ("/etc/corosync", "/var/lib/corosync", "/var/log", "/run", "/dev/shm")
+"""The directories that the tutorial writes to. Each is replaced by a private tmpfs.
 
-Its process ids are its own, too, so that another executive that starts in a shared /dev/shm would take its
-rings for those of the dead.
+/dev/shm must be private because the PID namespace is. Otherwise a daemon of another test would mistake this
+daemon's shared memory for that of a dead process, and delete it.
 """
 
 
-def edited(address: str) -> str:
-    """What a person makes of the example: one node, with this machine's address."""
+def single_node_config(address: str) -> str:
+    """Return the example configuration, reduced to one node with this address."""
     example = (ROOT / "etc" / "corosync.conf.example").read_text()
-    alone = re.sub(r"^\tnode \{\n\t\tnodeid: [23]\n.*?^\t\}\n", "", example, flags=re.M | re.S)
-    assert alone.count("ring0_addr") == 1
-    return alone.replace("192.0.2.1", address)
+    config = re.sub(r"^\tnode \{\n\t\tnodeid: [23]\n.*?^\t\}\n", "", example, flags=re.M | re.S)
+    assert config.count("ring0_addr") == 1
+    return config.replace("192.0.2.1", address)
 
 
 @pytest.fixture
@@ -41,18 +44,16 @@ def host() -> Iterator[Host]:
 
 
 def commands() -> list[str]:
-    """Of the section, in order."""
-    section = re.search(r"^## Try the services\n(.*?)^## ", (ROOT / "README.md").read_text(), re.M | re.S)
-    assert section is not None
-    return re.findall(r"^    (\S.*)$", section[1], re.M)
+    """Return the tutorial's commands in order."""
+    return [line for block in blocks([TUTORIAL]) for line in block.text.splitlines()]
 
 
 def run(host: Host, script: str) -> str:
-    """What a shell on the host prints; it and all that it started are gone afterwards."""
-    mounts = "".join(f"mkdir -p {place} && mount -t tmpfs none {place} && " for place in WRITTEN)
-    alone = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    """Run the script in private mount and PID namespaces, and return its output. No process survives it."""
+    mounts = "".join(f"mkdir -p {place} && mount -t tmpfs none {place} && " for place in PRIVATE_DIRECTORIES)
+    unshare = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
     shell = subprocess.run(
-        host.enter([*alone, "timeout", str(TIMEOUT), "bash", "-c", f"{mounts} bash -eux -c '{script}'"]),
+        host.enter([*unshare, "timeout", str(TIMEOUT), "bash", "-c", f"{mounts} bash -eux -c '{script}'"]),
         cwd=ROOT,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
@@ -64,7 +65,7 @@ def run(host: Host, script: str) -> str:
     return shell.stdout
 
 
-def test_each_step_works(host: Host, tmp_path: Path) -> None:
+def test_every_tutorial_step_succeeds(host: Host, tmp_path: Path) -> None:
     steps = commands()
     assert [step.split()[0].rpartition("/")[2] for step in steps if step.startswith("build/")] == [
         "testclm",
@@ -77,7 +78,7 @@ def test_each_step_works(host: Host, tmp_path: Path) -> None:
         "testevs",
     ]
     configuration = tmp_path / "corosync.conf"
-    configuration.write_text(edited(host.address))
+    configuration.write_text(single_node_config(host.address))
     editor = f'export EDITOR="cp {configuration}"'
-    output = run(host, "\n".join([editor, *steps, "pkill -x corosync"]))
+    output = run(host, "\n".join([editor, *steps]))
     print(output)

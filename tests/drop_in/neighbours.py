@@ -1,9 +1,10 @@
-"""Which versions of corosync run beside this one: tries them together, and writes the table for people.
+"""Tests aisexec in mixed clusters with corosync, and updates the compatibility table in the manual.
 
     make neighbours        or: python -m tests.drop_in.neighbours docs/operating/moving-from-corosync.md
 
-Debian's corosync, and with AISEXEC_COROSYNC_SOURCES the next one (`tests.harness.next_corosync`).  In each
-ring all nodes send messages of 1 byte to 1 MB at once, and a node dies and comes back.  Needs root.
+It uses Debian's corosync, and the development branch if AISEXEC_COROSYNC_SOURCES is set (see
+`tests.harness.next_corosync`). In each cluster, all nodes send messages of 1 byte to 1 MB concurrently, and
+one node is killed and restarted. It needs root.
 """
 
 from __future__ import annotations
@@ -27,14 +28,14 @@ END = "<!-- neighbours: end -->"
 
 
 class Ring(NamedTuple):
-    """A letter for each node, as in `tests.harness.node.KINDS`, and how they are connected."""
+    """A cluster to test. `mix` has one letter per node, as in `tests.harness.node.KINDS`."""
 
     mix: str
     transport: str
     encrypted: bool
 
     def __str__(self) -> str:
-        return f"{self.transport}, {'encrypted' if self.encrypted else 'open'}"
+        return f"{self.transport}, {'encrypted' if self.encrypted else 'unencrypted'}"
 
 
 RINGS = (
@@ -47,8 +48,8 @@ RINGS = (
 )
 
 
-def runs(ring: Ring, directory: Path) -> bool:
-    """Does it stand what it has to?"""
+def passes(ring: Ring, directory: Path) -> bool:
+    """Return True if the cluster keeps total order and survives the restart of a node."""
     totem: dict[str, object] = {"token": 1000, **(encryption(directory) if ring.encrypted else {})}
     try:
         with Cluster(ring.mix, directory / "cluster", Settings(ring.transport, totem)) as cluster:
@@ -62,10 +63,10 @@ def runs(ring: Ring, directory: Path) -> bool:
 
 
 def versions(mix: str) -> str:
-    """Of corosync and libknet in a ring."""
+    """Return the versions of corosync and libknet that these nodes run."""
     found = []
     if "n" in mix:
-        found.append(", ".join(plain(next_corosync.version(name)) for name in ("corosync", "kronosnet")))
+        found.append(", ".join(readable(next_corosync.version(name)) for name in ("corosync", "kronosnet")))
     if "s" in mix:
         query = ["dpkg-query", "-W", "-f", "${Version} ", "corosync", "libknet1"]
         asked = subprocess.run(query, capture_output=True, text=True, check=True)
@@ -73,31 +74,31 @@ def versions(mix: str) -> str:
     return " and ".join(found)
 
 
-def plain(described: str) -> str:
-    """`v3.1.10-24-g65235a81` as people say it."""
+def readable(described: str) -> str:
+    """Turn a `git describe` result such as `v3.1.10-24-g65235a81` into "3.1.10 and 24 commits"."""
     release, _, commits = described.removeprefix("v").partition("-")
     return f"{release} and {commits.partition('-')[0]} commits" if commits else release
 
 
 def rows() -> Iterator[str]:
-    """Of the table."""
-    yield "| corosync, libknet | connected by | nodes of theirs and ours | |"
+    """Test each cluster, and yield the lines of the result table."""
+    yield "| corosync, libknet | Transport | corosync and aisexec nodes | Result |"
     yield "|---|---|---|---|"
     for ring in RINGS:
-        if lacking := missing(ring.mix):
-            print(f"{ring.mix}, {ring}: left out, {lacking}", file=sys.stderr)
+        if reason := missing(ring.mix):
+            print(f"{ring.mix}, {ring}: skipped: {reason}", file=sys.stderr)
             continue
         with tempfile.TemporaryDirectory() as directory:
-            result = "works" if runs(ring, Path(directory)) else "fails"
+            result = "works" if passes(ring, Path(directory)) else "fails"
         ours = ring.mix.count("a")
         yield f"| {versions(ring.mix)} | {ring} | {len(ring.mix) - ours} and {ours} | {result} |"
 
 
 def main() -> int:
-    """Rewrite what stands between the two marker lines of the file named on the command line."""
+    """Replace the table between the markers in the file named on the command line. Return 1 on a failure."""
     path = Path(sys.argv[1])
     table = "\n".join(rows())
-    text = f"{BEGIN}\nTried with aisexec {VERSION}:\n\n{table}\n{END}"
+    text = f"{BEGIN}\nTested with aisexec {VERSION}:\n\n{table}\n{END}"
     path.write_text(re.sub(f"{BEGIN}.*{END}", lambda _: text, path.read_text("utf-8"), flags=re.S), "utf-8")
     return "| fails |" in table
 

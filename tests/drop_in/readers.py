@@ -1,4 +1,4 @@
-"""People who go through a page on fresh machines, and type what it says."""
+"""Runs the commands of a manual page on fresh Debian machines, as a reader would."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ from tests.harness.wait import wait_until
 from tools.lab import Network
 
 SUBNET = "192.0.2"
-"""As the pages have it."""
+"""The subnet that the manual uses in its examples."""
 
 NUMBERS = {"alpha": 1, "beta": 2, "gamma": 3, "witness": 9}
 
 PATIENCE = 240.0
-"""Seconds for a command, or until a cluster looks as a page says."""
+"""Timeout in seconds for a command, or for its expected output to appear."""
 
-LOOKS_FOR = 5
-"""Seconds that somebody looks at a command that goes on."""
+RUN_TIME = 5
+"""Seconds for which a command that never exits is left running."""
 
 PROGRAM = re.compile(
     r"(aisexec|apt-get|cc|cibadmin|corosync|crm|crm_\w+|journalctl|kill|make|mv|pcs|scp|sha256sum|ssh|systemctl|tar"
-    r"|tcpdump)[-\w]*( |$)"
+    r"|tcpdump|python3|/opt/aisexec/bin/pip)[-\w]*( |$)"
 )
-"""What a line of a page begins with that is to be typed; others are files, and what programs print."""
+"""Matches lines that are commands, as opposed to file contents or output."""
 
-# Everybody has them for the machines of a cluster.
+# The manual assumes that root can reach the other nodes by SSH.
 SSH = """\
 install -m 700 -d /root/.ssh
 cp /root/key /root/.ssh/id_ed25519
@@ -43,18 +43,18 @@ chmod 600 /root/.ssh/*
 
 
 def file_name(package: Path) -> str:
-    """As dpkg-buildpackage calls it."""
+    """Return the file name that dpkg-buildpackage would give the package."""
     command = ["dpkg-deb", "--show", "--showformat=${Package}_${Version}_${Architecture}.deb", str(package)]
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
 
 class Site:
-    """Machines with a Debian and a package of ours where root types commands."""
+    """A set of Debian machines on one network, each with the aisexec package file in /root."""
 
     def __init__(
         self, release: str, directory: Path, names: Sequence[str], package: Path, kind: str = "fresh"
     ) -> None:
-        """kind: of tests/drop_in/debian.py."""
+        """Boot the machines. `kind` selects a base image of tests/drop_in/debian.py."""
         self.network = Network(prefix(), SUBNET)
         self.machines: dict[str, DebianMachine] = {}
         directory.mkdir(parents=True, exist_ok=True)
@@ -85,7 +85,10 @@ class Site:
 
 
 class Page:
-    """A page of docs/operating, or FOLDER/PAGE: each of its commands is typed, or somebody says why not."""
+    """A page whose commands must each be run or explicitly skipped.
+
+    `name` is a page in docs/operating, or FOLDER/PAGE, without the suffix.
+    """
 
     def __init__(self, name: str, site: Site) -> None:
         self.name = name
@@ -94,86 +97,91 @@ class Page:
         self.blocks = list(blocks([self.path]))
         self.commands = [line for block in self.blocks for line in commands(block)]
         self.left = list(self.commands)
-        self.not_here: dict[str, str] = {}
+        self.skipped: dict[str, str] = {}
 
     def command(self, start: str) -> str:
-        """The one that begins so, as it is written."""
+        """Return the page's command that begins with `start`, and mark it as covered."""
         inline = re.findall("`([^`]+)`", self.path.read_text())
         found = [line for line in [*self.left, *self.commands, *inline] if line.startswith(start)]
-        assert found, f"{self.path} does not say `{start}...` (any more)"
+        assert found, f"{self.path} has no command `{start}...`"
         if found[0] in self.left:
             self.left.remove(found[0])
         return found[0]
 
-    def type(self, start: str, on: str, *, see: str = "", keys: str = "", goes_on: bool = False) -> str:
-        """Type the command that begins so on these machines; what the last one prints.
+    def type(self, start: str, on: str, *, see: str = "", keys: str = "", never_exits: bool = False) -> str:
+        """Run the command that begins with `start` on the machines in `on`, and return the last output.
 
-        see: what it prints in the end.  keys: what is typed into it.  goes_on: somebody has to end it.
+        The command is repeated until its output contains `see`. `keys` is its standard input. Set `never_exits`
+        for a command that never exits; it is then stopped after RUN_TIME.
         """
-        return self._type(self.command(start), on, see, keys, goes_on)
+        return self._type(self.command(start), on, see, keys, never_exits)
 
     def type_at_once(self, start: str, on: str, keys: str = "") -> None:
-        """On all of them at the same time."""
+        """Run the command on all the machines concurrently."""
         command = self.command(start)
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda name: self._type(command, name, keys=keys), on.split()))
 
     def type_with(self, start: str, on: str, values: dict[str, str]) -> str:
-        """The same with something else for some words of the page."""
+        """Run the command with some of its words replaced by `values`."""
         command = self.command(start)
         for word, value in values.items():
             assert word in command, command
             command = command.replace(word, value)
         return self._type(command, on)
 
-    def _type(self, command: str, on: str, see: str = "", keys: str = "", goes_on: bool = False) -> str:
-        if goes_on:
-            command = f"TERM=xterm timeout {LOOKS_FOR} {command.partition('#')[0]} || [ $? = 124 ]"
+    def _type(self, command: str, on: str, see: str = "", keys: str = "", never_exits: bool = False) -> str:
+        if never_exits:
+            command = f"TERM=xterm timeout {RUN_TIME} {command.partition('#')[0]} || [ $? = 124 ]"
         output = ""
         for name in on.split():
             machine = self.site.machines[name]
             status, output = machine.call(f"cd /root\n{command}", PATIENCE, keys)
             assert see or status == 0, f"{self.name}: {command} on {machine}: {status}\n{output}"
             if see not in output:
-                output = self._look_again(machine, command, see)
+                output = self._wait_for_output(machine, command, see)
         return output
 
-    def _look_again(self, machine: DebianMachine, command: str, see: str) -> str:
-        """Until it is there."""
+    def _wait_for_output(self, machine: DebianMachine, command: str, see: str) -> str:
+        """Repeat the command until its output contains `see`, and return that output."""
         output = ""
 
-        def is_there() -> bool:
+        def has_output() -> bool:
             nonlocal output
             output = machine.call(f"cd /root\n{command}", PATIENCE)[1]
             return see in output
 
         def explain() -> str:
             log = machine.call("journalctl -n 40 --no-pager", PATIENCE)[1]
-            return f"{self.name}: {command} on {machine} does not say {see!r}:\n{output}\n{log}"
+            return f"{self.name}: {command} on {machine} did not print {see!r}:\n{output}\n{log}"
 
-        wait_until(is_there, PATIENCE, explain, poll=0.5)
+        wait_until(has_output, PATIENCE, explain, poll=0.5)
         return output
 
-    def write(self, start: str, path: str, on: str) -> None:
-        """The file of the page that begins so."""
+    def block(self, start: str) -> str:
+        """Return the code block that begins with `start`."""
         texts = [block.text for block in self.blocks if block.text.startswith(start)]
-        assert texts, f"{self.path} has no file that begins with {start!r}"
+        assert texts, f"{self.path} has no code block that begins with {start!r}"
+        return texts[0]
+
+    def write(self, start: str, path: str, on: str) -> None:
+        """Write the code block that begins with `start` to `path` on the machines."""
         for name in on.split():
-            self.site.machines[name].path(path).write_text(texts[0])
+            self.site.machines[name].path(path).write_text(self.block(start))
 
     def skip(self, start: str, why: str) -> None:
-        """It cannot be typed here."""
-        self.not_here[self.command(start)] = why
+        """Record why a command cannot be run in this test."""
+        self.skipped[self.command(start)] = why
 
     def end(self) -> None:
-        """All has been typed, or excused."""
-        for command, why in self.not_here.items():
-            print(f"{self.name}: not typed here: {command}\n    {why}")
-        assert not self.left, f"{self.name}: nobody has typed {self.left}"
+        """Assert that every command was run or skipped, and print the skipped ones."""
+        for command, why in self.skipped.items():
+            print(f"{self.name}: skipped: {command}\n    {why}")
+        assert not self.left, f"{self.name}: commands that were not run: {self.left}"
 
 
 def commands(block: Block) -> list[str]:
-    """Of a block: behind a prompt, or lines that begin with a program."""
+    """Return the block's commands: the lines after a `$` prompt, or those that match PROGRAM."""
     lines = block.text.splitlines()
     if lines[0].startswith("$ "):
         return [line[2:] for line in lines if line.startswith("$ ")]

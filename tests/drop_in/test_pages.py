@@ -1,7 +1,7 @@
-"""The commands of docs/operating, typed as they stand there on fresh Debian machines.
+"""The manual's commands work as written on fresh Debian machines.
 
-Tests go on with the cluster that those before them have left, as readers do.  With -rP they also print what
-cannot be typed here, and why.
+Each test continues with the cluster that the previous tests left. With -rP, the tests also print the commands
+that they skip, and why.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ import pytest
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for
 from tests.drop_in.readers import PATIENCE, Page, Site, commands
-from tests.harness.pages import ROOT, blocks
+from tests.harness.pages import PAGES, ROOT, blocks
 
 pytestmark = [pytest.mark.timeout(3000), pytest.mark.flaky(reruns=0)]
-"""Building counts."""
+"""The timeout includes building the package."""
 
 SERVERS = "alpha beta gamma"
 SLEEPER = "service db {\n    run = sleep 1000000\n}\n"
@@ -30,15 +30,16 @@ ELSEWHERE = {
     "moving-from-corosync": "tests/drop_in/test_debian.py",
     "pcs-and-crmsh": "tests/drop_in/test_pcs.py and test_crmsh.py",
     "postgresql": "tests/drop_in/test_replica.py",
+    "programming/tutorial": "tests/cluster/test_quick_start.py",
     "upgrading": "tests/drop_in/test_upgrades.py",
 }
-"""Pages whose commands are typed in other tests."""
+"""Pages whose commands other tests run."""
 
 
 @pytest.fixture(scope="module", params=["12", "13"])
 def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    if lacking := debian.missing():
-        pytest.skip(lacking)
+    if reason := debian.missing():
+        pytest.skip(reason)
     names = [*SERVERS.split(), "witness"]
     site = Site(request.param, tmp_path_factory.mktemp("site"), names, package_for(request.param))
     yield site
@@ -46,7 +47,7 @@ def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 
 
 def on(site: Site, names: str, script: str, keys: str = "") -> None:
-    """What readers do besides."""
+    """Run a script that is not on the page, on each of the named machines."""
     for name in names.split():
         status, output = site.machines[name].call(script, PATIENCE, keys)
         assert status == 0, f"{script} on {name}: {status}\n{output}"
@@ -64,16 +65,16 @@ def test_installation(site: Site) -> None:
     page.type("aisexec -t", SERVERS)
     page.type("systemctl enable --now corosync", SERVERS)
     page.type("corosync-quorumtool", SERVERS, see=THREE)
-    page.type("aisexec-top", "alpha", goes_on=True)
+    page.type("aisexec-top", "alpha", never_exits=True)
 
-    for command in ("pcs host auth", "pcs cluster setup"):
-        page.skip(command, "needs pcs: test_the_shortest_way")
+    for command in ("python3 -m venv", "/opt/aisexec/bin/pip install"):
+        page.skip(command, "needs a checkout: tests/drop_in/test_wheels.py installs with pip")
     for command in ("make install", "systemctl daemon-reload"):
-        page.skip(command, "is for a checkout: tests/drop_in/test_install.py")
+        page.skip(command, "needs a checkout: tests/drop_in/test_install.py")
     page.end()
 
 
-def test_looking_at_a_cluster(site: Site) -> None:
+def test_status_commands(site: Site) -> None:
     page = Page("configuration", site)
     page.type("aisexec -t", "alpha")
     page.type("aisexec --explain", "alpha")
@@ -83,7 +84,7 @@ def test_looking_at_a_cluster(site: Site) -> None:
     page.type("aisexec --explain", "alpha")
     page.end()
 
-    page = Page("cmap", site)
+    page = Page("programming/cmap", site)
     for command in ("corosync-cmapctl  ", "corosync-cmapctl -g", "corosync-cmapctl -s"):
         page.type(command, "alpha")
     page.end()
@@ -92,18 +93,15 @@ def test_looking_at_a_cluster(site: Site) -> None:
     for options in ("  ", "stats.srp", "-s"):
         page.type(f"corosync-cmapctl -m stats {options}", "alpha")
     page.type_with("kill -USR2", "alpha", {"PID": "$(systemctl show --property=MainPID --value corosync)"})
-    page.type("aisexec-top", "alpha", goes_on=True)
-    page.end()
-
-    page = Page("flight-recorder", site)
-    page.type("corosync-blackbox", "alpha")
+    page.type("aisexec-top", "alpha", never_exits=True)
     page.end()
 
     page = Page("logs", site)
     page.type("journalctl", "alpha", see="A new membership")
     page.end()
 
-    page = Page("queues", site)
+    page = Page("programming/queues", site)
+    page.skip("cc ", "is run by test_c_examples_compile")
     page.type("aisexec-msg", "alpha")
     page.end()
 
@@ -117,26 +115,27 @@ def test_monitoring(site: Site) -> None:
     page = Page("monitoring", site)
     page.type("systemctl enable --now aisexec-exporter", SERVERS)
     page.type("aisexec-exporter report", "alpha", see="in the ring")
-    page.skip("ssh -L", "is for a machine with a browser: tests/cluster/test_page.py")
+    page.skip("ssh -L", "needs a browser: tests/cluster/test_page.py")
     page.end()
 
-    page = Page("split-brain", site)
+    page = Page("partitions", site)
     page.type("journalctl -u corosync", "alpha", see="primary component")
     page.type("aisexec-exporter report", "alpha")
     page.end()
 
 
-def test_a_node_does_not_join(site: Site) -> None:
+def test_troubleshooting_a_node_with_the_wrong_key(site: Site) -> None:
     on(site, "gamma", "apt-get install --yes --no-install-recommends tcpdump")
     on(site, "gamma", "corosync-keygen; systemctl restart corosync")
-    page = Page("joining", site)
+    page = Page("troubleshooting", site)
+    page.type("corosync-blackbox", "alpha")
     page.type("systemctl status corosync", "gamma")
     page.type("corosync-cfgtool -s", "gamma", see="disconnected")
     page.type("journalctl -u corosync", "gamma", see="Unable to decrypt packet from")
     sums = [page.site.machines[name].run("sha256sum /etc/corosync/authkey") for name in SERVERS.split()]
     assert sums[0] == sums[1] != sums[2]
     page.type("sha256sum", SERVERS)
-    page.type("tcpdump", "gamma", goes_on=True)
+    page.type("tcpdump", "gamma", never_exits=True)
     on(site, "gamma", "scp -p alpha:/etc/corosync/authkey /etc/corosync/")
     page.type("systemctl restart corosync", "gamma")
     Page("quorum", site).type("corosync-quorumtool", SERVERS, see=THREE)
@@ -156,7 +155,7 @@ def test_reload(site: Site) -> None:
 
 
 def test_backup(site: Site) -> None:
-    """Gamma is lost, and a new machine takes its place."""
+    """Purge gamma, and rebuild it from the backup."""
     page = Page("backup", site)
     page.type("tar -czf", "alpha")
     on(site, "gamma", "apt-get purge --yes aisexec; rm -rf /etc/corosync /var/lib/corosync")
@@ -188,13 +187,13 @@ def test_services(site: Site) -> None:
     page.type("aisexec-rehearse", "alpha", see="failures were played")
     page.end()
 
-    page = Page("locks", site)
-    assert not page.left  # its line is for a crontab
+    page = Page("programming/locks", site)
+    assert not page.left  # its only command is a crontab line
     on(site, "alpha", "aisexec-lck run --no-wait nightly-report -- true")
 
 
-def test_programs_in_c(site: Site) -> None:
-    """They are run by tests/cluster/test_documents.py, like those in Python."""
+def test_c_examples_compile(site: Site) -> None:
+    """tests/cluster/test_documents.py runs these examples; this test checks the compiler commands."""
     on(site, "alpha", "apt-get install --yes --no-install-recommends gcc libc6-dev pkg-config")
     for path in sorted((ROOT / "docs" / "programming").glob("*.md")):
         page = Page(f"programming/{path.stem}", site)
@@ -206,9 +205,6 @@ def test_programs_in_c(site: Site) -> None:
                 if name := re.search(r"\w+\.c\b", command):
                     site.machines["alpha"].path(f"/root/{name[0]}").write_text(source)
                     page.type(command, "alpha")
-                else:
-                    page.skip(command, "is no whole command")
-        page.end()
     on(site, "alpha", "cd /root && ./counter")
     on(site, "alpha", "python3 -c 'from libais import cpg; cpg.Handle()'")
 
@@ -232,9 +228,13 @@ def test_quorum_device(site: Site) -> None:
 
 
 def test_two_servers(site: Site) -> None:
-    """Without a fence, since nothing here can switch a machine off: the reader says that one is off."""
+    """These machines have no fence device, so the test uses manual fencing."""
     page = Page("two-servers", site)
-    page.write("totem {", "/etc/corosync/corosync.conf", "alpha beta")
+    # The fencing page has the same node list, with the fence options added.
+    config = re.sub(r"^nodelist \{.*?^\}\n", "", page.block("totem {"), flags=re.M | re.S)
+    config += Page("fencing", site).block("amf {")
+    for name in ("alpha", "beta"):
+        site.machines[name].path("/etc/corosync/corosync.conf").write_text(config)
     page.write("service db {", "/etc/corosync/amf.conf", "alpha beta")
     found = site.machines["alpha"].call("aisexec -t")[1]
     assert "/dev/drbd0" in found
@@ -262,28 +262,33 @@ def test_two_servers(site: Site) -> None:
 
 
 @pytest.mark.parametrize("release", ["12", "13"])
-def test_the_shortest_way(release: str, tmp_path: Path) -> None:
-    """With machines that have pcs already, which takes long."""
-    if lacking := debian.missing():
-        pytest.skip(lacking)
+def test_cluster_setup_with_pcs(release: str, tmp_path: Path) -> None:
+    """The machines have pcs preinstalled, because installing it is slow."""
+    if reason := debian.missing():
+        pytest.skip(reason)
     site = Site(release, tmp_path, SERVERS.split(), package_for(release), "pcs")
     try:
-        page = Page("installation", site)
-        # As if nobody had started them.
+        page = Page("pcs-and-crmsh", site)
+        # Undo the cluster that Debian's packages create and start.
         on(site, SERVERS, "systemctl stop pacemaker corosync")
         on(site, SERVERS, "rm -r /etc/corosync/corosync.conf /var/lib/pacemaker/cib/*")
-        page.type_at_once("apt-get install ./aisexec", SERVERS, keys=YES)
+        Page("installation", site).type_at_once("apt-get install ./aisexec", SERVERS, keys=YES)
         page.type("passwd hacluster", SERVERS, keys="secret\nsecret\n")
         page.type("pcs host auth", "alpha", keys="secret\n")
         page.type("pcs cluster setup", "alpha")
-        page.type("corosync-quorumtool", SERVERS, see=THREE)
-        page.type("systemctl disable --now pacemaker", SERVERS)
+        Page("installation", site).type("corosync-quorumtool", SERVERS, see=THREE)
+        Page("coming-from-pacemaker", site).type("systemctl disable --now pacemaker", SERVERS)
     finally:
         site.close()
 
 
-def test_no_page_is_left_out() -> None:
-    typed = Path(__file__).read_text()
-    pages = sorted((ROOT / "docs" / "operating").glob("*.md"))
-    left = [page.stem for page in pages if any(commands(block) for block in blocks([page]))]
-    assert [name for name in left if f'Page("{name}", site)' not in typed and name not in ELSEWHERE] == []
+def test_every_page_with_commands_is_tested() -> None:
+    source = Path(__file__).read_text()
+    pages = [page for page in PAGES if page.parent.name in ("operating", "programming")]
+    left = [
+        f"{page.parent.name}/{page.stem}".removeprefix("operating/")
+        for page in pages
+        # test_c_examples_compile covers the compiler commands of all pages.
+        if any(not command.startswith("cc ") for block in blocks([page]) for command in commands(block))
+    ]
+    assert [name for name in left if f'Page("{name}", site)' not in source and name not in ELSEWHERE] == []

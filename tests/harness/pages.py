@@ -1,4 +1,4 @@
-"""What the documents tell people to type: their blocks of code."""
+"""Extracts the code blocks from the manual, so that tests can run them."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ PAGES: Final = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
 
 
 class Block(NamedTuple):
-    """A block of code of a page."""
+    """One code block and its location."""
 
     page: Path
     line: int
     language: str
-    """Of a fenced one."""
+    """The language tag of a fenced block, or an empty string for an indented block."""
     text: str
 
     def __str__(self) -> str:
@@ -25,7 +25,7 @@ class Block(NamedTuple):
 
 
 def blocks(pages: Sequence[Path] = PAGES) -> Iterator[Block]:
-    """All of these pages: between fences, or indented by four columns behind an empty line."""
+    """Yield the pages' code blocks: fenced ones, and those indented by four columns after a blank line."""
     for page in pages:
         lines = [(number, line) for number, line in enumerate(page.read_text().splitlines(), 1)][::-1]
         previous = ""

@@ -1,4 +1,4 @@
-"""What the documents promise, sentence by sentence, and the table that says who holds each."""
+"""Reads the promise markers in the manual, and the table that says how each promise is checked."""
 
 from __future__ import annotations
 
@@ -7,64 +7,54 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-ROOT = Path(__file__).parents[2]
-OPERATING = ROOT / "docs" / "operating"
+from tests.harness.pages import PAGES, ROOT
+
 TABLE = ROOT / "docs" / "internals" / "promises.md"
+MANUAL = [page for page in PAGES if page != TABLE]
 
 SECTION = "What is guaranteed"
-"""In a page that has one, each sentence below this heading has to be held."""
+"""Every paragraph, list item and table row under this heading must end with a marker."""
 
-
-NO_PROMISE = "no promise"
-"""Stands in place of who holds it."""
+PROMISE = re.compile(r"<!-- promise: ([\w-]+) -->")
+NO_PROMISE = "<!-- no promise -->"
+"""The marker for text that gives advice or states a limitation."""
 
 
 class Row(NamedTuple):
-    """Of the table."""
+    """One promise in the table."""
 
-    page: str
-    """Its name in docs/operating."""
-    words: str
-    """Some of the sentence's."""
-    holders: tuple[str, ...]
-    """Properties that checkers look at, or tests."""
+    page: Path
+    identifier: str
+    checks: tuple[str, ...]
+    """The checker properties and the tests that verify the promise."""
     mutations: tuple[str, ...]
+    """The planted faults that those checkers must detect."""
 
 
 def rows() -> Iterator[Row]:
-    """All of the table, below a heading for each page."""
-    page = ""
+    """Yield the table's rows. Each belongs to the page that the preceding heading links to."""
+    page = None
     for line in TABLE.read_text(encoding="utf-8").splitlines():
-        if heading := re.match(r"## .*\(\.\./operating/(\S+)\)", line):
-            page = heading[1]
-        elif page and line.startswith("| ") and not line.startswith("| it says "):
-            words, holders, mutations = (cell.strip() for cell in line.strip("| ").split(" | "))
-            yield Row(page, words, _names(holders), _names(mutations))
+        if heading := re.match(r"## .*\((\S+\.md)\)", line):
+            page = (TABLE.parent / heading[1]).resolve()
+        elif page and line.startswith("| ") and not line.startswith("| promise "):
+            identifier, checks, mutations = line.strip("| ").split(" | ")
+            yield Row(page, identifier.strip("`"), _names(checks), _names(mutations))
 
 
 def _names(cell: str) -> tuple[str, ...]:
     return tuple(name.strip("` ") for name in cell.split(", ") if name.strip("` -"))
 
 
-def sentences(page: str) -> list[str]:
-    """What a page says below SECTION, in plain text: sentences, and the rows of tables."""
-    text = (OPERATING / page).read_text(encoding="utf-8")
-    _, heading, rest = text.partition(f"\n## {SECTION}\n")
-    return list(_sentences(rest.partition("\n## ")[0])) if heading else []
-
-
-def plain(text: str) -> str:
-    """Without marks and line breaks."""
-    text = re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", text)
-    return " ".join(re.sub(r"[`*]", "", text).split())
-
-
-def _sentences(text: str) -> Iterator[str]:
-    for block in re.split(r"\n\n|\n(?=[|*] )", text.strip()):
-        if block.startswith("    "):
-            continue  # an example
-        if not block.startswith("|"):
-            parts = re.split(r"(?<=[.!?]) (?=[A-Z`*])", " ".join(block.removeprefix("* ").split()))
-            yield from map(plain, parts)
-        elif not re.match(r"\|[^|]*\| *\|", block):  # nor the head of a table
-            yield plain(block.split("\n|-")[0].strip("| "))
+def unmarked(text: str) -> list[str]:
+    """Return the paragraphs, list items and table rows under SECTION that do not end with a marker."""
+    section = text.partition(f"\n## {SECTION}\n")[2].partition("\n## ")[0]
+    section = re.sub(r"^(#+ .*|\|.*\n\|-.*)$", "", section, flags=re.M)  # headings and table headers
+    statements = [part.rstrip("|\n ").lstrip("\n") for part in re.split(r"\n\n|\n(?=[|*] )", section)]
+    return [
+        statement
+        for statement in statements
+        if statement
+        and not statement.startswith("    ")  # a code block
+        and not re.search(rf"({PROMISE.pattern}|{NO_PROMISE})\Z", statement)
+    ]

@@ -1,6 +1,8 @@
-"""The table of promises: each sentence is held, by a checker that sees the mistake beside it or by a test."""
+"""Every promise in the manual is verified by a test, or by a checker that detects a planted fault."""
 
 from __future__ import annotations
+
+from pathlib import Path
 
 import pytest
 
@@ -8,66 +10,96 @@ from aisexec.sim.checkers.registry import ALL, Checker
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.mutations import MUTATIONS
 from tests.conftest import variant
-from tests.harness.promises import NO_PROMISE, OPERATING, ROOT, SECTION, TABLE, Row, plain, rows, sentences
+from tests.harness.pages import ROOT
+from tests.harness.promises import MANUAL, NO_PROMISE, PROMISE, SECTION, TABLE, Row, rows, unmarked
 from tests.sim.shows import EVENTS_MAX, plans, property_of, small_plan
 
 ROWS = list(rows())
 WHERE = TABLE.relative_to(ROOT)
-CHECKERS: dict[str, Checker] = {property_of(check): check for check in ALL}
+CHECKERS: dict[str, Checker] = {property_of(checker): checker for checker in ALL}
 
 FOUND = sorted(
     {
-        (holder, name)
+        (check, name)
         for row in ROWS
-        for holder in row.holders
+        for check in row.checks
         for name in row.mutations
-        if name in MUTATIONS and holder in MUTATIONS[name].caught_by
+        if name in MUTATIONS and check in MUTATIONS[name].caught_by
     }
 )
 
 
-QUICK = {holder: name for holder, name in reversed(FOUND) if small_plan(name)}
-"""One mistake for each property; `make promises` tries all."""
+QUICK = {check: name for check, name in reversed(FOUND) if small_plan(name)}
+"""One planted fault per property, for `make test`. `make promises` runs all of them."""
 
 
-@pytest.mark.parametrize("page", sorted(path.name for path in OPERATING.glob("*.md")))
-def test_each_sentence_has_a_row(page: str) -> None:
-    held = [plain(row.words) for row in ROWS if row.page == page]
-    for sentence in sentences(page):
-        assert any(words in sentence for words in held), (
-            f'docs/operating/{page} says below "{SECTION}":\n    {sentence}\n'
-            f"{WHERE} has no row with its words."
-            " Change the row that held the old sentence, or add one: | some of its words | the property whose"
-            " checker holds it, or a test | a planted mistake that it finds |"
-        )
+@pytest.mark.parametrize("page", MANUAL, ids=lambda page: str(page.relative_to(ROOT)))
+def test_every_guarantee_has_a_marker(page: Path) -> None:
+    assert unmarked(page.read_text(encoding="utf-8")) == [], (
+        f"End each statement with <!-- promise: IDENTIFIER --> and add its row to {WHERE},"
+        f" or with {NO_PROMISE} if it guarantees nothing."
+    )
 
 
-@pytest.mark.parametrize("row", ROWS, ids=lambda row: f"{row.page}: {row.words}")
-def test_each_row_is_of_today(row: Row) -> None:
-    page = plain((OPERATING / row.page).read_text(encoding="utf-8"))
-    where = f"{WHERE}, row '{row.words}'"
-    assert plain(row.words) in page, f"{where}: docs/operating/{row.page} does not say so any more"
-    assert row.holders, f"{where}: who holds it?"
-    found: set[str] = set()
-    for holder in row.holders:
-        if holder.startswith("tests/"):
-            path, _, test = holder.partition("::")
-            assert (ROOT / path).is_file(), f"{where}: there is no {path}"
+def test_statements_without_a_final_marker_are_found() -> None:
+    page = f"""
+## {SECTION}
+
+Marked. <!-- promise: a -->
+
+Marked. <!-- promise: b --> Appended.
+
+### Heading
+
+| Event | Result |
+|---|---|
+| marked | row {NO_PROMISE} |
+| plain | row |
+
+* Plain item.
+* Marked item. <!-- promise: c -->
+
+    code
+
+## Next section
+
+Ignored.
+"""
+    assert unmarked(page) == ["Marked. <!-- promise: b --> Appended.", "| plain | row", "* Plain item."]
+
+
+def test_promises_and_rows_match_one_to_one() -> None:
+    marked = [(page, name) for page in MANUAL for name in PROMISE.findall(page.read_text(encoding="utf-8"))]
+    listed = [(row.page, row.identifier) for row in ROWS]
+    assert set(marked) - set(listed) == set(), f"these promises have no row in {WHERE}"
+    assert set(listed) - set(marked) == set(), f"these rows of {WHERE} have no promise on their page"
+    assert len(marked) == len(listed) == len({name for _, name in listed}), "an identifier is used twice"
+
+
+@pytest.mark.parametrize("row", ROWS, ids=lambda row: row.identifier)
+def test_row_names_existing_tests_checkers_and_faults(row: Row) -> None:
+    where = f"{WHERE}, row '{row.identifier}'"
+    assert row.checks, f"{where}: names no checker or test"
+    detected: set[str] = set()
+    for check in row.checks:
+        if check.startswith("tests/"):
+            path, _, test = check.partition("::")
+            assert (ROOT / path).is_file(), f"{where}: {path} does not exist"
             assert f"def {test}(" in (ROOT / path).read_text(), f"{where}: {path} has no {test}"
-        elif holder != NO_PROMISE:
-            assert holder in CHECKERS, f"{where}: no checker has the property '{holder}'"
-            found |= {name for name in row.mutations if holder in MUTATIONS[name].caught_by}
-            assert found, f"{where}: which planted mistake does the checker of '{holder}' find?"
-    unseen = set(row.mutations) - found
-    assert not unseen, f"{where}: {unseen} is found by none of its checkers"
+        else:
+            assert check in CHECKERS, f"{where}: no checker has the property '{check}'"
+            detected |= {name for name in row.mutations if check in MUTATIONS[name].caught_by}
+            assert detected, f"{where}: names no planted fault that the checker of '{check}' detects"
+    undetected = set(row.mutations) - detected
+    assert not undetected, f"{where}: none of its checkers detects {undetected}"
 
 
 @pytest.mark.parametrize(
-    ("holder", "name"), [one if one in QUICK.items() else variant(*one) for one in FOUND]
+    ("check", "name"), [one if one in QUICK.items() else variant(*one) for one in FOUND]
 )
-def test_the_checker_finds_the_mistake(holder: str, name: str) -> None:
+def test_checker_detects_the_planted_fault(check: str, name: str) -> None:
     for plan in plans(name):
-        violation = run(plan, mutation=name, checkers=[CHECKERS[holder]], events_max=EVENTS_MAX).violation
-        if violation is not None and violation.property == holder:
+        violation = run(plan, mutation=name, checkers=[CHECKERS[check]], events_max=EVENTS_MAX).violation
+        if violation is not None and violation.property == check:
             return
-    pytest.fail(f"{holder} does not notice that {MUTATIONS[name].text}")
+    pytest.fail(f"{check} does not detect the fault {name}: {MUTATIONS[name].text}")

@@ -1,4 +1,4 @@
-"""The documents: their links lead somewhere, and files that they name are there."""
+"""The links, files, log messages and limits that the manual mentions all exist."""
 
 import ast
 import re
@@ -7,8 +7,8 @@ from typing import Final
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
-PAGES: Final = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+from tests.harness.pages import PAGES, ROOT
+
 SOURCES: Final = [
     path
     for folder in ("aisexec", "guard", "ipc", "libais", "tools", "tests", "etc", "debian")
@@ -17,7 +17,7 @@ SOURCES: Final = [
 ]
 
 LINK: Final = re.compile(r"\]\(([^)\s]+)\)")
-# `aisexec/totem/ring.py`, and the same with a function or a line behind it.
+# `aisexec/totem/ring.py`, optionally followed by a function name or line number.
 NAMED: Final = re.compile(r"`((?:aisexec|debian|docs|etc|guard|ipc|libais|tests|tools)/[\w./*-]*)")
 DOCUMENT: Final = re.compile(r"\bdocs/[\w./-]+\.(?:md|[58])\b")
 
@@ -27,7 +27,7 @@ def without_code(text: str) -> str:
 
 
 def anchors(page: Path) -> set[str]:
-    """What GitHub makes of the headings."""
+    """Return the anchors that GitHub generates for the page's headings."""
     headings = re.findall(r"^#+ (.*)$", without_code(page.read_text()), re.M)
     return {re.sub(r"[^\w\- ]", "", heading.lower()).strip().replace(" ", "-") for heading in headings}
 
@@ -48,14 +48,20 @@ def test_links_and_named_files_exist(page: Path) -> None:
     assert not wrong
 
 
-def test_documents_that_comments_cite_exist() -> None:
+def test_readme_links_to_every_user_page() -> None:
+    links = set(LINK.findall((ROOT / "README.md").read_text()))
+    pages = {page for page in PAGES if page.parent.name in ("operating", "programming")}
+    assert {str(page.relative_to(ROOT)) for page in pages} - links == set()
+
+
+def test_pages_cited_in_sources_exist() -> None:
     cited = {(path, name) for path in SOURCES for name in DOCUMENT.findall(path.read_text(errors="replace"))}
     assert cited
     assert not [(path, name) for path, name in sorted(cited) if not (ROOT / name).exists()]
 
 
-def texts() -> str:
-    """All strings in our sources, one a line, with `\\0` for what is put into them."""
+def string_literals() -> str:
+    """Return all string literals of the daemon, one per line, with `\\0` for each f-string field."""
     found = []
     for folder in ("aisexec", "guard", "ipc"):
         for path in (ROOT / folder).rglob("*.py"):
@@ -70,9 +76,9 @@ def texts() -> str:
     return "\n".join(text.replace("\n", " ") for text in found)
 
 
-def test_log_lines_that_are_explained_exist() -> None:
+def test_documented_log_messages_exist() -> None:
     page = (ROOT / "docs/operating/logs.md").read_text()
-    tables = re.findall(r"^\| line \|.*\n\|---.*\n((?:\|.*\n)*)", page, re.M)
+    tables = re.findall(r"^\| Message \|.*\n\|---.*\n((?:\|.*\n)*)", page, re.M)
     lines = [
         line
         for table in tables
@@ -80,12 +86,12 @@ def test_log_lines_that_are_explained_exist() -> None:
         for line in re.findall("`(.*?)`", cell)
     ]
     assert len(lines) > 50
-    corpus = texts()
+    corpus = string_literals()
     patterns = {line: ".*".join(map(re.escape, filter(None, line.split("...")))) for line in lines}
     assert not [line for line, pattern in patterns.items() if not re.search(pattern, corpus)]
 
 
-def test_limits_that_are_listed_exist() -> None:
+def test_documented_limits_exist() -> None:
     page = (ROOT / "docs/operating/limits.md").read_text()
     names = set(re.findall(r"`(?:[\w.]+\.)?([A-Z][A-Z_\d]{3,})`", page))
     assert len(names) > 100
