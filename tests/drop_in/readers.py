@@ -111,8 +111,8 @@ class Page:
     def type(self, start: str, on: str, *, see: str = "", keys: str = "", never_exits: bool = False) -> str:
         """Run the command that begins with `start` on the machines in `on`, and return the last output.
 
-        The command is repeated until its output contains `see`. `keys` is its standard input. Set `never_exits`
-        for a command that never exits; it is then stopped after RUN_TIME.
+        The command is repeated until its output contains `see`. `keys` is its standard input. With
+        `never_exits`, the command is stopped after RUN_TIME.
         """
         return self._type(self.command(start), on, see, keys, never_exits)
 
