@@ -1,10 +1,12 @@
-"""Client library of the cluster executive, for programs in Python.
+"""Python client library for the aisexec daemon.
 
     from libais import cpg
 
-The services are modules: `cpg` (process groups), `cmap` (keys and values), `cfg` (configuration and
-shutdown), `quorum`, `votequorum`, and `sam` (supervised processes) on top of them; what they raise is in
-`libais.errors`.
+Each service is a module.  These also work with corosync: `cpg` (process groups), `cmap` (keys and values),
+`cfg` (configuration and shutdown), `quorum`, `votequorum` and `sam` (process supervision).  These need
+aisexec: `amf` and `amf_admin` (failover), `lck` (locks and leader election), `ckpt` (replicated state), `msg`
+(queues), `evt` (publish and subscribe), `clm` (membership) and `evs` (extended virtual synchrony).  The
+exceptions are in `libais.errors`.
 """
 
 from __future__ import annotations
@@ -15,14 +17,14 @@ __all__ = ["CsError", "CsException", "get_include", "get_library_dir"]
 
 
 def get_include() -> str:
-    """The directory with the headers for C: see `libais.linking`."""
-    from libais import linking  # only who compiles needs it
+    """Return the directory of the C headers.  See `libais.linking`."""
+    from libais import linking  # imported late: only build scripts need it
 
     return linking.get_include()
 
 
 def get_library_dir() -> str:
-    """The directory with libais.so.  Raises FileNotFoundError in a checkout where it was not built."""
+    """Return the directory of libais.so.  Raises FileNotFoundError if the library has not been built."""
     from libais import linking
 
     return linking.get_library_dir()

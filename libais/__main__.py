@@ -1,4 +1,4 @@
-"""`python -m libais`: see libais.linking."""
+"""Entry point of `python -m libais`, which prints C compiler flags.  See `libais.linking`."""
 
 import sys
 

@@ -1,4 +1,5 @@
-"""Calls for asyncio: answers have no descriptor that its loop could watch, so calls wait in a thread."""
+"""Runs blocking calls in a thread for asyncio, because responses have no descriptor that a loop could watch.
+"""
 
 from __future__ import annotations
 
@@ -14,35 +15,35 @@ T = TypeVar("T")
 
 
 class CallThread:
-    """One thread for a handle's calls, which the connection puts in order anyway."""
+    """The worker thread of a handle.  One is enough, because the connection serialises calls anyway."""
 
     def __init__(self) -> None:
         self._executor: ThreadPoolExecutor | None = None
 
     def submit(self, call: Callable[[], T]) -> Future[T]:
-        """Start the thread if need be, and the call in its turn."""
+        """Queue a call, and start the thread on first use."""
         if self._executor is None:
             self._executor = ThreadPoolExecutor(1, "libais")
         return self._executor.submit(call)
 
     def close(self) -> None:
-        """End it after the call that is under way."""
+        """Cancel the queued calls and stop the thread after the running call."""
         if self._executor is not None:
             self._executor.shutdown(wait=False, cancel_futures=True)
 
 
 async def finished(call: Future[T]) -> T:
-    """Its result, also if others were cancelled while they waited for it; it goes on in any case."""
+    """Wait for a call and return its result.  Cancelling the waiting task does not cancel the call."""
     loop = asyncio.get_running_loop()
     over: asyncio.Future[None] = loop.create_future()
 
-    def tell() -> None:
+    def set_done() -> None:
         if not over.done():
             over.set_result(None)
 
     def wake(_: Future[T]) -> None:
         with contextlib.suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(tell)
+            loop.call_soon_threadsafe(set_done)
 
     call.add_done_callback(wake)
     await over
@@ -50,7 +51,7 @@ async def finished(call: Future[T]) -> T:
 
 
 class HasCallThread(Protocol):
-    """What `awaitable` needs of a class."""
+    """An object whose methods can be wrapped with `awaitable`."""
 
     @property
     def call_thread(self) -> CallThread: ...
@@ -60,7 +61,7 @@ S = TypeVar("S", bound=HasCallThread)
 
 
 def awaitable(method: Callable[Concatenate[S, P], T]) -> Callable[Concatenate[S, P], Coroutine[Any, Any, T]]:
-    """The method as a coroutine; cancelling it does not stop a call that has begun."""
+    """Wrap a blocking method as a coroutine.  Cancelling it does not stop a call that has already started."""
 
     @functools.wraps(method)
     async def run(self: S, /, *args: P.args, **kwargs: P.kwargs) -> T:

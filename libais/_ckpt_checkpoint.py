@@ -1,4 +1,4 @@
-"""An open checkpoint: its sections and their data."""
+"""The `Checkpoint` class, which reads and writes the sections of an open checkpoint."""
 
 from __future__ import annotations
 
@@ -32,19 +32,21 @@ from libais._ckpt_iteration import SectionIteration
 from libais._ckpt_types import ReadParts, Status, WriteParts, attributes_of
 from libais._ckpt_vectors import Reading, section_id, write_batches
 from libais._handle import ServiceHandle
-from libais._sa_types import Name, to_time
+from libais._sa_types import Name, as_bytes, to_time
 from libais.errors import BadHandleError, InvalidParamError
 
 
 class Checkpoint:
-    """Made by `Handle.open`; closed as a context manager, or with its handle.
+    """An open checkpoint, returned by `Handle.open`.  Close it with `close`, a `with` block or its handle.
 
-    Methods are named as the C library's functions, saCkptSectionCreate is `section_create`.  Each has a
-    twin for asyncio with an `a` before its name: `await checkpoint.aread("state")`.
+    The methods are named after the C functions: saCkptSectionCreate is `section_create`.  All except
+    `sections` and `synchronize_async` have an asyncio variant with the prefix `a`: `await
+    checkpoint.aread("state")`.
 
-    All of them raise BadHandleError after close(), LibraryError when the executive is gone, and TryAgainError
-    when it asks to wait longer than the handle's `retry_for`; those that change something AccessError
-    without OpenFlag.WRITE, and NotExistError without active replica (see `active_replica_set`).
+    Every method raises BadHandleError after close(), LibraryError if the daemon has exited, and TryAgainError
+    if the daemon stays unavailable for longer than the handle's `retry_for`.  Methods that modify the
+    checkpoint raise AccessError without OpenFlag.WRITE, and NotExistError if there is no active replica (see
+    `active_replica_set`).
     """
 
     def __init__(self, handle: ServiceHandle[Any], call_thread: CallThread, number: int, name: bytes) -> None:
@@ -56,7 +58,7 @@ class Checkpoint:
 
     @property
     def closed(self) -> bool:
-        """True after close(), its own or the handle's."""
+        """True if the checkpoint or its handle has been closed."""
         return self._closed or self._handle.closed
 
     def _check_open(self, what: str) -> None:
@@ -72,7 +74,7 @@ class Checkpoint:
         return self._request(what, CKPT_CHECKPOINT_REQUEST.pack(head))
 
     def close(self) -> None:
-        """Give it back; twice is harmless.  saCkptCheckpointClose."""
+        """Close the checkpoint (saCkptCheckpointClose).  Closing it again has no effect."""
         if not self.closed:
             self._ask("saCkptCheckpointClose", CkptRequest.CHECKPOINT_CLOSE)
             self._closed = True
@@ -92,31 +94,35 @@ class Checkpoint:
     # --- the checkpoint ------------------------------------------------------------------------
 
     def retention_duration_set(self, seconds: float | None) -> None:
-        """How long it is kept after the last close, None for ever."""
+        """Set how long the checkpoint is kept after its last user closes it.  None keeps it indefinitely."""
         request = CkptRetentionRequest(
             CkptRequest.RETENTION_DURATION_SET, CKPT_RETENTION_REQUEST.size, to_time(seconds), self._number
         )
         self._request("saCkptCheckpointRetentionDurationSet", CKPT_RETENTION_REQUEST.pack(request))
 
     def active_replica_set(self) -> None:
-        """Make this node's replica the active one of a collocated checkpoint.
+        """Make this node's replica the active replica of a collocated checkpoint.
 
-        Raises BadOperationError for any other checkpoint.
+        Raises BadOperationError if the checkpoint is not collocated.
         """
         self._ask("saCkptActiveReplicaSet", CkptRequest.ACTIVE_REPLICA_SET)
 
     def status_get(self) -> Status:
-        """Attributes, number of sections, memory."""
+        """Return the checkpoint's attributes, number of sections and memory use."""
         what = "saCkptCheckpointStatusGet"
         answer = self._handle._unpack(what, CKPT_STATUS_RESPONSE, self._ask(what, CkptRequest.STATUS_GET))
         return Status(attributes_of(answer.attributes), answer.section_count, answer.memory_used)
 
     def synchronize(self) -> None:
-        """Return when every replica has all that was written; BadOperationError when writes wait anyway."""
+        """Wait until every replica has all writes.
+
+        Raises BadOperationError if the checkpoint's writes are already synchronous.
+        """
         self._ask("saCkptCheckpointSynchronize", CkptRequest.SYNCHRONIZE)
 
     def synchronize_async(self, invocation: int = 0) -> None:
-        """The same without waiting: a `Synchronized` event with this number tells the end."""
+        """Start `synchronize` without waiting.  A `Synchronized` event with `invocation` reports the result.
+        """
         request = CkptSynchronizeRequest(
             CkptRequest.SYNCHRONIZE_ASYNC, CKPT_SYNCHRONIZE_REQUEST.size, invocation, self._number
         )
@@ -127,14 +133,14 @@ class Checkpoint:
     def section_create(
         self, section: Name = b"", data: Buffer = b"", expiration_time: float | None = None
     ) -> bytes:
-        """A new section, and its id: without a name one is generated.
+        """Create a section and return its id.  If `section` is empty, the daemon generates an id.
 
-        expiration_time: the moment it vanishes, as time.time() gives them; None for never.
-        Raises ExistError, NoSpaceError beyond what the attributes allow, InvalidParamError for a longer id or
-        more data than they allow.
+        expiration_time: the time.time() value at which the section is deleted, or None for never.
+        Raises ExistError, NoSpaceError if the checkpoint is full, and InvalidParamError if the id or the data
+        is longer than the checkpoint's attributes allow.
         """
         what = "saCkptSectionCreate"
-        content = memoryview(data).cast("B")
+        content = as_bytes(data, what)
         first = content[:DATA_MAX]
         key = section_id(section, what)
         request = CkptSectionCreateRequest(
@@ -153,12 +159,14 @@ class Checkpoint:
         return made
 
     def section_delete(self, section: Name) -> None:
-        """Raises NotExistError, InvalidParamError for the default section."""
+        """Delete a section.  Raises NotExistError, or InvalidParamError for the default section."""
         self._section_request("saCkptSectionDelete", CkptRequest.SECTION_DELETE, section, 0)
 
     def section_expiration_time_set(self, section: Name, expiration_time: float | None) -> None:
-        """The moment it vanishes, None for never; raises NotExistError, InvalidParamError for the default
-        section."""
+        """Set the time.time() value at which a section is deleted, or None for never.
+
+        Raises NotExistError, or InvalidParamError for the default section.
+        """
         self._section_request(
             "saCkptSectionExpirationTimeSet",
             CkptRequest.EXPIRATION_TIME_SET,
@@ -174,9 +182,9 @@ class Checkpoint:
         self._request(what, [CKPT_SECTION_REQUEST.pack(request), key])
 
     def section_overwrite(self, section: Name, data: Buffer) -> None:
-        """Let it hold these bytes and no others; raises NotExistError, InvalidParamError when too long."""
+        """Replace a section's content.  Raises NotExistError, or InvalidParamError if `data` is too long."""
         what = "saCkptSectionOverwrite"
-        content = memoryview(data).cast("B")
+        content = as_bytes(data, what)
         first = content[:DATA_MAX]
         key = section_id(section, what)
         request = CkptOverwriteRequest(
@@ -193,10 +201,10 @@ class Checkpoint:
     def sections(
         self, chosen: CkptSectionsChosen = CkptSectionsChosen.ANY, expiration_time: float | None = None
     ) -> SectionIteration:
-        """The sections as they are now.  saCkptSectionIterationInitialize.
+        """Iterate over a snapshot of the checkpoint's sections (saCkptSectionIterationInitialize).
 
-        chosen: ANY; FOREVER those that never expire; LEQ_EXPIRATION_TIME, GEQ_EXPIRATION_TIME those that
-        expire until or from that moment on; CORRUPTED.
+        `chosen` selects the sections: ANY, FOREVER (those that never expire), LEQ_EXPIRATION_TIME or
+        GEQ_EXPIRATION_TIME (those that expire no later or no earlier than `expiration_time`), or CORRUPTED.
         """
         self._check_open("saCkptSectionIterationInitialize")
         return SectionIteration(self._handle, self._number, chosen, to_time(expiration_time))
@@ -204,15 +212,17 @@ class Checkpoint:
     # --- data ----------------------------------------------------------------------------------
 
     def write(self, section: Name, data: Buffer, offset: int = 0) -> None:
-        """Replace a part of the section, which grows when need be.  saCkptCheckpointWrite.
+        """Write `data` into a section at `offset`, extending the section if needed (saCkptCheckpointWrite).
 
-        Raises NotExistError, InvalidParamError beyond the largest section, NoSpaceError beyond the largest
-        checkpoint.
+        Raises NotExistError, InvalidParamError if the section would exceed max_section_size, and NoSpaceError
+        if the checkpoint would exceed checkpoint_size.
         """
         self.write_parts([(section, offset, data)])
 
     def write_parts(self, parts: WriteParts) -> None:
-        """Several writes, each (section, offset, data): all or nothing up to a million bytes."""
+        """Perform several writes, each (section, offset, data).  They are atomic up to 1,000,000 bytes in
+        total.
+        """
         what = "saCkptCheckpointWrite"
         for batch in write_batches(parts, what):
             self._request(what, pack_vectors(CkptRequest.WRITE, self._number, batch.vectors))
@@ -222,22 +232,25 @@ class Checkpoint:
             self.write_parts([(section, DATA_MAX, content[DATA_MAX:])])
 
     def read(self, section: Name = b"", size: int | None = None, offset: int = 0) -> bytes:
-        """The section's bytes from `offset` on, at most `size`.  saCkptCheckpointRead.
+        """Return up to `size` bytes of a section, starting at `offset` (saCkptCheckpointRead).
 
-        Answered by this node.  Raises NotExistError, InvalidParamError beyond the end, AccessError without
-        OpenFlag.READ.
+        The local replica serves the read.  Raises NotExistError, InvalidParamError if `offset` is past the
+        end, and AccessError without OpenFlag.READ.
         """
         return self.read_parts([(section, offset, size)])[0]
 
     def read_parts(self, parts: ReadParts) -> list[bytes]:
-        """Several reads, each (section, offset, size or None); of one moment up to a million bytes."""
+        """Perform several reads, each (section, offset, size or None), and return their data.
+
+        The reads see one consistent state if they total at most 1,000,000 bytes.
+        """
         what = "saCkptCheckpointRead"
         reading = Reading(parts, what)
         while batch := reading.next_batch():
             try:
                 response = self._request(what, pack_vectors(CkptRequest.READ, self._number, batch.vectors))
             except InvalidParamError:
-                # A section that became shorter since the request before has no more.
+                # If the section has shrunk since the previous request, this part is complete.
                 if not reading.end_part():
                     raise
             else:

@@ -1,4 +1,4 @@
-"""Walks over a checkpoint's sections."""
+"""Iteration over a checkpoint's sections."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ SECTIONS_AT_ONCE = 256
 
 
 class SectionIteration(ServiceIteration[Section]):
-    """The sections that there were when it began.  It finalizes itself at its end or as a context manager."""
+    """An iterator over a snapshot of the sections.  It is finalized when exhausted or by a `with` block."""
 
     def __init__(
         self, handle: ServiceHandle[Any], checkpoint: int, chosen: CkptSectionsChosen, time: int
@@ -50,7 +50,7 @@ class SectionIteration(ServiceIteration[Section]):
     def _decode(self, response: bytes) -> Section:
         self._ready.extend(section_of(packed, key) for packed, key in unpack_sections(response))
         if not self._ready:
-            raise ValueError("an answer without sections")
+            raise ValueError("the response contains no sections")
         return self._ready.popleft()
 
     def _request_finalize(self) -> None:

@@ -1,4 +1,4 @@
-"""A checkpoint in the shape of a dictionary."""
+"""A dictionary interface to a checkpoint."""
 
 from __future__ import annotations
 
@@ -18,27 +18,27 @@ DEFAULT: Final = Attributes(
     checkpoint_size=256_000_000,
     retention_duration=None,
 )
-"""Kept for ever, until `unlink`."""
+"""The default attributes of a mapping.  The checkpoint is kept until it is unlinked."""
 
 
 class Mapping(MutableMapping[Name, bytes]):
-    """A dictionary that all nodes of the cluster share: each key is a section of a checkpoint.
+    """A dictionary that all nodes of the cluster share.  Each key is a section of a checkpoint.
 
         with ckpt.Handle(retry_for=60) as handle:
             state = handle.mapping("state")
             state["position"] = b"42"
 
-    What it promises:
-    - An assignment or deletion that has returned survives the death of this program and of this node.
-    - All nodes see all changes in the same order.  A read is answered by the own node: it shows every change
-      that a program of this node was told to be done, and those of other nodes a moment later.
-    - An assignment of a million bytes or less is seen wholly or not at all.  Of several `setdefault` at once
-      exactly one wins.  `pop`, `popitem` and `update` are several steps.
-    - When parts of a cluster that were separated meet again, one part's state wins as a whole; the log says
-      which.
+    Guarantees:
+    - An assignment or deletion that has returned survives a crash of this program or this node.
+    - All nodes see all changes in the same order.  Reads are local: they show every change acknowledged to a
+      program on this node, and changes from other nodes shortly afterwards.
+    - An assignment of up to 1,000,000 bytes is atomic.  Of several concurrent `setdefault` calls in one
+      partition, exactly one wins.  `pop`, `popitem` and `update` are not atomic.
+    - When a network partition heals, one side's state replaces the other's entirely.  The log names the side.
 
-    Keys are text or bytes, "x" is b"x"; iteration gives text.  "" is no key.  Values are bytes.  Several
-    threads may use it at once.  A missing key is a KeyError, everything else fails as `Checkpoint` does.
+    Keys are str or bytes and must not be empty; "x" and b"x" are the same key, and iteration yields str.
+    Values are bytes.  The mapping is thread-safe.  A missing key raises KeyError; other errors are those of
+    `Checkpoint`.
     """
 
     def __init__(self, checkpoint: Checkpoint) -> None:
@@ -65,7 +65,7 @@ class Mapping(MutableMapping[Name, bytes]):
                 pass
 
     def setdefault(self, key: Name, default: bytes = b"") -> bytes:
-        """The value of the key, which is `default` from now on if it was missing."""
+        """Return the value of `key`, after setting it to `default` if the key is missing."""
         name = _checked(key)
         while True:
             try:
@@ -85,7 +85,7 @@ class Mapping(MutableMapping[Name, bytes]):
             raise KeyError(key) from None
 
     def __iter__(self) -> Iterator[str]:
-        """The keys that there are now, as text; bytes that are no UTF-8 become surrogates, and back."""
+        """Iterate over a snapshot of the keys, as str.  Bytes that are not UTF-8 become surrogate escapes."""
         with self.checkpoint.sections() as sections:
             for section in sections:
                 yield decode(section.section_id)
@@ -103,7 +103,7 @@ class Mapping(MutableMapping[Name, bytes]):
         return True
 
     def close(self) -> None:
-        """Give the checkpoint back; what is in it stays."""
+        """Close the checkpoint.  Its content is kept."""
         self.checkpoint.close()
 
     def __enter__(self) -> Self:

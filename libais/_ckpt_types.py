@@ -1,4 +1,4 @@
-"""What checkpoints are made of, as Python programs see it.  Sizes are bytes, times are seconds."""
+"""Data types of the checkpoint API.  Sizes are in bytes and times in seconds."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from libais._sa_types import NANOSECONDS, Name, from_time, to_time
 
 @dataclass(frozen=True, slots=True)
 class Attributes:
-    """What a checkpoint is created with (SaCkptCheckpointCreationAttributesT).
+    """The attributes with which a checkpoint is created (SaCkptCheckpointCreationAttributesT).
 
-    checkpoint_size: of all sections' data together; None: as much as the sections may hold.
-    max_sections: 1 means that there is only the default section, b"", which is there from the beginning.
-    retention_duration: how long it is kept after the last close, None for ever.
-    creation_flags: when writes return, and COLLOCATED.
+    checkpoint_size: the limit on the data of all sections; None means max_sections * max_section_size.
+    max_sections: with 1, the checkpoint has only the default section b"", which always exists.
+    retention_duration: how long the checkpoint is kept after its last close; None means indefinitely.
+    creation_flags: when a write is acknowledged, and whether the checkpoint is COLLOCATED.
     """
 
     max_sections: int = 1
@@ -28,7 +28,7 @@ class Attributes:
     creation_flags: CkptCreationFlag = CkptCreationFlag.WR_ALL_REPLICAS
 
     def pack(self) -> CkptAttributes:
-        """As it goes over the border."""
+        """Convert the attributes to their IPC form."""
         size = self.checkpoint_size
         return CkptAttributes(
             checkpoint_size=self.max_sections * self.max_section_size if size is None else size,
@@ -41,7 +41,7 @@ class Attributes:
 
 
 def attributes_of(packed: CkptAttributes) -> Attributes:
-    """Inverse of `Attributes.pack`."""
+    """Convert attributes from their IPC form.  This is the inverse of `Attributes.pack`."""
     return Attributes(
         max_sections=packed.max_sections,
         max_section_size=packed.max_section_size,
@@ -54,7 +54,7 @@ def attributes_of(packed: CkptAttributes) -> Attributes:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """A checkpoint now (SaCkptCheckpointDescriptorT)."""
+    """The current attributes and usage of a checkpoint (SaCkptCheckpointDescriptorT)."""
 
     attributes: Attributes
     number_of_sections: int
@@ -63,9 +63,9 @@ class Status:
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """A section as an iteration met it (SaCkptSectionDescriptorT); moments as time.time() gives them.
+    """The description of a section, as an iteration returns it (SaCkptSectionDescriptorT).
 
-    expiration_time: None for never.
+    Times are time.time() values.  `expiration_time` is None if the section never expires.
     """
 
     section_id: bytes
@@ -76,7 +76,7 @@ class Section:
 
 
 def section_of(packed: CkptSection, section_id: bytes) -> Section:
-    """From what came over the border; ValueError for a state that nobody knows."""
+    """Convert a section from its IPC form.  Raises ValueError for an unknown state."""
     return Section(
         section_id=section_id,
         size=packed.section_size,
@@ -87,10 +87,10 @@ def section_of(packed: CkptSection, section_id: bytes) -> Section:
 
 
 WritePart = tuple[Name, int, Buffer]
-"""Of a write: section, offset in it, data."""
+"""One write: (section, offset, data)."""
 
 ReadPart = tuple[Name, int, int | None]
-"""Of a read: section, offset in it, bytes at most; None: all that is there."""
+"""One read: (section, offset, maximum size).  A size of None reads to the end."""
 
 WriteParts = Sequence[WritePart]
 ReadParts = Sequence[ReadPart]

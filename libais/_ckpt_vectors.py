@@ -1,4 +1,4 @@
-"""Reads and writes of any length, cut into the requests that the executive takes."""
+"""Splits checkpoint reads and writes of any length into requests that fit the daemon's limits."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from aisexec_ipc.layouts.ckpt import (
     Vector,
 )
 from libais._ckpt_types import ReadParts, WriteParts
-from libais._sa_types import encode
+from libais._sa_types import as_bytes, encode
 from libais.errors import InvalidParamError, LibraryError, NotExistError
 
 UNLIMITED = 2**64 - 1
@@ -23,14 +23,14 @@ UNLIMITED = 2**64 - 1
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """What goes into one request; `first`: the index of its first element in the caller's list."""
+    """The I/O vectors of one request.  `first` is the index of the first one in the caller's list."""
 
     first: int
     vectors: list[Vector]
 
 
 def section_id(name: str | bytes, what: str) -> bytes:
-    """The bytes of a section's id; NotExistError when no section can have it."""
+    """Encode a section id.  Raises NotExistError if it is too long for any section to have it."""
     encoded = encode(name)
     if len(encoded) > SECTION_ID_MAX:
         raise NotExistError(f"{what}: a section id of {len(encoded)} bytes, limit {SECTION_ID_MAX}")
@@ -38,14 +38,14 @@ def section_id(name: str | bytes, what: str) -> bytes:
 
 
 def write_batches(parts: WriteParts, what: str) -> Iterator[Batch]:
-    """As few requests as possible: each is atomic, several are not.
+    """Pack writes into as few requests as possible, because only a single request is atomic.
 
-    A part is cut only when it does not fit into a request of its own.
+    A write is split only if it does not fit into a request by itself.
     """
     batch = Batch(0, [])
     heads = data = 0
     for index, (name, offset, buffer) in enumerate(parts):
-        content = memoryview(buffer).cast("B")
+        content = as_bytes(buffer, what)
         key = section_id(name, what)
         head = CKPT_VECTOR.size + len(key)
         if batch.vectors and (heads + head > HEADS_MAX or data + len(content) > DATA_MAX):
@@ -70,7 +70,7 @@ def _piece(key: bytes, offset: int, content: memoryview, start: int) -> Vector:
 
 
 class Reading:
-    """A read under way: what to ask for next, and what has come."""
+    """The progress of a read that may take several requests."""
 
     def __init__(self, parts: ReadParts, what: str) -> None:
         self._what = what
@@ -79,12 +79,12 @@ class Reading:
             raise InvalidParamError(f"{what}: negative offset or size")
         self._pieces: list[list[bytes]] = [[] for _ in parts]
         self._at = 0
-        """The first part that is not complete."""
+        """The index of the first incomplete part."""
         self._done = 0
-        """Bytes of it."""
+        """The number of bytes already received of that part."""
 
     def next_batch(self) -> Batch | None:
-        """What to ask for; None when all is there."""
+        """Return the vectors of the next request, or None if the read is complete."""
         batch = Batch(self._at, [])
         heads, done = 0, self._done
         for key, offset, size in self._wanted[self._at :]:
@@ -97,11 +97,11 @@ class Reading:
         return batch if batch.vectors else None
 
     def take(self, batch: Batch, response: bytes) -> None:
-        """The response to it; LibraryError."""
+        """Store the data in the response to `batch`.  Raises LibraryError if the response is malformed."""
         head = CKPT_READ_RESPONSE.unpack(response)
         at = CKPT_READ_RESPONSE.size + len(batch.vectors) * CKPT_READ_RESULT.size
         if head.vector_count != len(batch.vectors) or at > len(response):
-            raise LibraryError(f"{self._what}: the executive's answer is not for these sections")
+            raise LibraryError(f"{self._what}: the daemon's response does not match the requested sections")
         before = (self._at, self._done)
         for index, vector in enumerate(batch.vectors):
             result = CKPT_READ_RESULT.unpack(
@@ -115,15 +115,15 @@ class Reading:
                 break
             self.end_part()
         if before == (self._at, self._done) or at > len(response):
-            raise LibraryError(f"{self._what}: the executive's answer is too short")
+            raise LibraryError(f"{self._what}: the daemon's response is too short")
 
     def end_part(self) -> bool:
-        """No more comes of the present part; False when nothing had come."""
+        """Mark the current part as complete, and return whether any of its data had been received."""
         begun = self._done > 0
         self._at += 1
         self._done = 0
         return begun
 
     def results(self) -> list[bytes]:
-        """The data of each part."""
+        """Return the data of each part."""
         return [pieces[0] if len(pieces) == 1 else b"".join(pieces) for pieces in self._pieces]

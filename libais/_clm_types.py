@@ -1,4 +1,4 @@
-"""Nodes and views as Python programs see them."""
+"""Data types of the cluster membership API."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ Change = ClmChange
 class Node:
     """A node of the cluster (SaClmClusterNodeT).
 
-    boot_timestamp: when its computer was started, in seconds since 1970.  initial_view_number: of the view
-    in which it became a member.  Both are 0 when it is no member; of a node that runs corosync the first is
-    not known either.
+    boot_timestamp: when the machine booted, in seconds since the epoch; unknown for a corosync node.
+    initial_view_number: the number of the view in which the node became a member.
+    Both are 0 if the node is not a member.
     """
 
     nodeid: int
@@ -29,7 +29,7 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Notification:
-    """A node and what has happened to it (SaClmClusterNotificationT)."""
+    """A node and the change in its membership (SaClmClusterNotificationT)."""
 
     node: Node
     change: ClmChange
@@ -37,9 +37,10 @@ class Notification:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """The membership, or what has changed in it (SaClmClusterNotificationBufferT).
+    """The cluster membership, or the changes to it (SaClmClusterNotificationBufferT).
 
-    number: the same on all members, and only growing.  member_count: members of the view, whatever is listed.
+    number: the view number, which only increases and is the same on all members.
+    member_count: the number of members in the view, including those that are not listed.
     """
 
     number: int
@@ -48,17 +49,17 @@ class View:
 
     @property
     def members(self) -> tuple[Node, ...]:
-        """The listed nodes that are members: all of them, unless only changes are tracked."""
+        """The listed nodes that are members.  The list is complete unless only changes are tracked."""
         return tuple(item.node for item in self.notifications if item.node.member)
 
     @property
     def joined(self) -> tuple[Node, ...]:
-        """Nodes that have come."""
+        """The nodes that joined in this view."""
         return self._changed(ClmChange.JOINED)
 
     @property
     def left(self) -> tuple[Node, ...]:
-        """Nodes that have gone; one that is back already is in `joined`, too."""
+        """The nodes that left in this view.  A node that has already rejoined is also in `joined`."""
         return self._changed(ClmChange.LEFT)
 
     def _changed(self, change: ClmChange) -> tuple[Node, ...]:
@@ -67,14 +68,14 @@ class View:
 
 @dataclass(frozen=True, slots=True)
 class NodeFound:
-    """The answer to `cluster_node_get_async`: None when there is no such node."""
+    """The result of `cluster_node_get_async`.  `node` is None if there is no such node."""
 
     invocation: int
     node: Node | None
 
 
 def to_node(node: ClmNode) -> Node:
-    """Raises ValueError when its name's length is out of range."""
+    """Convert a node from its IPC form.  Raises ValueError if the length of its name is invalid."""
     return Node(
         nodeid=node.nodeid,
         name=name_of(node.name).decode(errors="surrogateescape"),
@@ -86,6 +87,6 @@ def to_node(node: ClmNode) -> Node:
 
 
 def to_view(number: int, member_count: int, notifications: tuple[ClmNotification, ...]) -> View:
-    """Raises ValueError when something in it is out of range."""
+    """Convert notifications from their IPC form to a `View`.  Raises ValueError if a field is invalid."""
     items = tuple(Notification(to_node(item.node), ClmChange(item.change)) for item in notifications)
     return View(number, member_count, items)

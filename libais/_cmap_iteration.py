@@ -1,4 +1,4 @@
-"""Walking over the keys of a map."""
+"""Iteration over cmap keys."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from libais._iteration import ServiceIteration
 
 
 class Iteration(ServiceIteration[Entry]):
-    """A walk over keys in the order of their bytes.  It finalizes itself at its end or as a context manager.
+    """An iterator over keys in byte order.  It is finalized when exhausted or by a `with` block.
 
-    cmap_iter_init(3), cmap_iter_next(3), cmap_iter_finalize(3).
-    The map is not frozen: keys may be set and deleted on the way, and the one just given may be deleted.
+    The iterator is live: keys may be set and deleted meanwhile, including the key just returned.
+    See cmap_iter_init(3), cmap_iter_next(3) and cmap_iter_finalize(3).
     """
 
     def __init__(self, handle: ServiceHandle[Notification], prefix: str | bytes) -> None:

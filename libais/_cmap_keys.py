@@ -1,4 +1,4 @@
-"""Names of keys, as they go to the executive."""
+"""Encodes and checks cmap key names."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from libais.errors import InvalidParamError, NameTooLongError
 
 
 def checked_key(what: str, key: str | bytes) -> bytes:
-    """The bytes of a key or a prefix; NameTooLongError, and InvalidParamError for a NUL inside.
+    """Encode a key or prefix.  Raises NameTooLongError, or InvalidParamError if it contains a NUL.
 
-    Which characters a key may have, and that it has at least three, is left to the executive, as in C.
+    As with the C library, the daemon checks the allowed characters and the minimum length of three.
     """
     name = encode_text(key)
     if len(name) > KEY_MAX:

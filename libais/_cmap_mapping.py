@@ -1,10 +1,10 @@
-"""Keys of cmap in the shape of a dictionary."""
+"""A dictionary interface to cmap."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, MutableMapping
+from typing import TYPE_CHECKING
 
-from aisexec_ipc.annotations import TYPE_CHECKING
 from aisexec_ipc.layouts.cmap import ValueType
 from libais._cmap_types import FLOATS, INTEGERS, Plain
 from libais.errors import InvalidParamError, NotExistError
@@ -14,9 +14,9 @@ if TYPE_CHECKING:
 
 
 class MapView(MutableMapping[str, Plain]):
-    """What lies behind a prefix, live: nothing is copied, every use asks the executive.
+    """A live dictionary view of the keys under a prefix.  Every access is a request to the daemon.
 
-    A missing key is a KeyError; everything else fails as the handle's calls do.
+    A missing key raises KeyError; other errors are those of the handle's methods.
     """
 
     def __init__(self, handle: Handle, prefix: str) -> None:
@@ -30,7 +30,7 @@ class MapView(MutableMapping[str, Plain]):
             raise KeyError(key) from None
 
     def __setitem__(self, key: str, value: Plain) -> None:
-        """A key keeps its type where the value fits it; a new key with a whole number has none to keep."""
+        """Set a key, keeping its type if the value suits it.  An int needs an existing integer key."""
         name = self._prefix + key
         self._handle.set(name, value, self._type(name, value))
 
@@ -46,7 +46,7 @@ class MapView(MutableMapping[str, Plain]):
         if isinstance(value, float):
             return present if present is not None and present in FLOATS else ValueType.DOUBLE
         if present is None or present not in INTEGERS:
-            raise InvalidParamError(f"cmap_set {name}: how wide is the number? Use set_uint32 or the like")
+            raise InvalidParamError(f"cmap_set {name}: unknown integer width; use set_uint32 or similar")
         return present
 
     def __delitem__(self, key: str) -> None:

@@ -1,10 +1,10 @@
-"""What cmap holds: values with their types, and the news about them."""
+"""Data types of the cmap API: typed values and change notifications."""
 
 from __future__ import annotations
 
 import struct
+from typing import TYPE_CHECKING
 
-from aisexec_ipc.annotations import TYPE_CHECKING
 from aisexec_ipc.layouts.cmap import NUMBER_FORMATS, TrackEvent, ValueType
 from aisexec_ipc.structure import NamedTuple
 from libais._records import record
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from libais.cmap import Track
 
 Plain = int | float | str | bytes
-"""A value without its type: whole numbers, floating point, strings, binary."""
+"""A cmap value as a plain Python object, without its cmap type."""
 
 INTEGERS = frozenset(
     {
@@ -31,7 +31,7 @@ FLOATS = frozenset({ValueType.FLOAT, ValueType.DOUBLE})
 
 
 class Entry(NamedTuple):
-    """A key with the type and the length in bytes of its value; a string's length counts its NUL."""
+    """A key with the type and length of its value.  The length is in bytes and includes a string's NUL."""
 
     key: str
     type: ValueType
@@ -40,10 +40,10 @@ class Entry(NamedTuple):
 
 @record
 class Value(NamedTuple):
-    """A value of cmap with its type.
+    """A cmap value with its type.
 
-    plain: int for the integer types, float, str, or bytes for BINARY.
-    raw: the bytes that the executive holds, of a string with its NUL.
+    plain: the value as int, float, str, or bytes for BINARY.
+    raw: the bytes that the daemon stores, including a string's NUL.
     """
 
     type: ValueType
@@ -53,10 +53,11 @@ class Value(NamedTuple):
 
 @record
 class Notification(NamedTuple):
-    """A tracked key changed.
+    """An event that reports a change of a tracked key.
 
-    event: ADD, DELETE or MODIFY.  new: None when the key was deleted; old: None when it was added.
-    track: what `track_add` returned; it has no part in comparisons.
+    event: ADD, DELETE or MODIFY.
+    new, old: the values after and before; `new` is None for DELETE, and `old` is None for ADD.
+    track: the object that `track_add` returned.  Comparisons ignore it.
     """
 
     key: str
@@ -68,7 +69,7 @@ class Notification(NamedTuple):
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Notification) and self[:4] == other[:4]
 
-    def __ne__(self, other: object) -> bool:  # a tuple has its own
+    def __ne__(self, other: object) -> bool:  # tuple.__ne__ would compare `track`
         return not self == other
 
     def __hash__(self) -> int:
@@ -79,22 +80,22 @@ class Notification(NamedTuple):
 
 
 def encode_text(text: str | bytes) -> bytes:
-    """As the executive keeps it; what came as surrogate escapes goes back as it was."""
+    """Encode text as UTF-8, turning surrogate escapes back into their original bytes."""
     return text if isinstance(text, bytes) else text.encode("utf-8", "surrogateescape")
 
 
 def decode_text(data: bytes) -> str:
-    """The text before the first NUL."""
+    """Decode the text before the first NUL."""
     return data.split(b"\0", 1)[0].decode("utf-8", "surrogateescape")
 
 
 def encode_value(kind: ValueType, value: Plain) -> bytes:
-    """The bytes of a request to set it; ValueError when the value does not fit the type."""
+    """Encode a value for a set request.  Raises ValueError if the value does not fit the type."""
     if kind in NUMBER_FORMATS:
         return _encode_number(kind, value)
     if kind == ValueType.STRING:
         if not isinstance(value, str | bytes):
-            raise ValueError(f"{value!r} is no string")
+            raise ValueError(f"{value!r} is not a string")
         return encode_text(value)
     if not isinstance(value, bytes):
         raise ValueError(f"{value!r} is not bytes")
@@ -104,7 +105,7 @@ def encode_value(kind: ValueType, value: Plain) -> bytes:
 def _encode_number(kind: ValueType, value: Plain) -> bytes:
     wanted: type | tuple[type, ...] = int if kind in INTEGERS else (int, float)
     if not isinstance(value, wanted):
-        raise ValueError(f"{value!r} is no number of type {kind.name.lower()}")
+        raise ValueError(f"{value!r} is not a number of type {kind.name.lower()}")
     try:
         return struct.pack(NUMBER_FORMATS[kind], value)
     except (struct.error, OverflowError):
@@ -112,7 +113,7 @@ def _encode_number(kind: ValueType, value: Plain) -> bytes:
 
 
 def decode_value(kind: int, data: bytes) -> Value:
-    """Inverse of encode_value; ValueError for a type nobody defined or a number of the wrong size."""
+    """Decode a stored value.  Raises ValueError for an unknown type or a number of the wrong size."""
     known = ValueType(kind)
     if known == ValueType.STRING:
         return Value(known, decode_text(data), data)

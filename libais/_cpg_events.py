@@ -1,4 +1,4 @@
-"""From event messages to `Event` objects; long messages are put together from their fragments."""
+"""Decodes CPG event messages into `Event` objects, and reassembles fragmented messages."""
 
 from __future__ import annotations
 
@@ -25,25 +25,25 @@ from libais.limits import MESSAGE_MAX, REASSEMBLY_BYTES_MAX
 
 
 def decode_group(name: bytes) -> str:
-    """Group names are bytes; what is not UTF-8 survives as lone surrogates."""
+    """Decode a group name.  Bytes that are not UTF-8 become surrogate escapes."""
     return name.decode("utf-8", "surrogateescape")
 
 
 def encode_group(group: str | bytes) -> bytes:
-    """Inverse of decode_group; bytes stay as they are."""
+    """Encode a group name.  This is the inverse of `decode_group`; bytes are returned unchanged."""
     return group if isinstance(group, bytes) else group.encode("utf-8", "surrogateescape")
 
 
 def checked_group(what: str, group: str | bytes) -> bytes:
-    """A group's name for call `what`; NameTooLongError above 128 bytes."""
+    """Encode a group name for the call `what`.  Raises NameTooLongError above 128 bytes."""
     name = encode_group(group)
     if len(name) > GROUP_NAME_MAX:
-        raise NameTooLongError(f"{what}: group name of {len(name)} bytes")
+        raise NameTooLongError(f"{what}: group name of {len(name)} bytes, limit {GROUP_NAME_MAX}")
     return name
 
 
 def processes(addresses: Iterable[Address]) -> tuple[Process, ...]:
-    """Addresses of a message as `Process` objects."""
+    """Convert the addresses in a message to `Process` objects."""
     return tuple(Process(nodeid, pid, _reason(reason)) for nodeid, pid, reason in addresses)
 
 
@@ -62,10 +62,10 @@ class Decoder:
         self._held = 0
 
     def decode(self, message: bytes) -> Event | None:
-        """The event, or None for a fragment that does not complete its message.
+        """Return the event in `message`, or None if it is a fragment of an incomplete message.
 
-        Raises ValueError when lengths contradict each other, LibraryError for an unknown event,
-        NoMemoryError when a long message exceeds the limits: it is dropped, later ones are not hurt.
+        Raises ValueError for inconsistent lengths and LibraryError for an unknown event.  Raises
+        NoMemoryError if a fragmented message exceeds the limits; only that message is dropped.
         """
         identifier = RESPONSE_HEADER.unpack(message).id
         if identifier == CpgEvent.DELIVER:
@@ -77,7 +77,7 @@ class Decoder:
         if identifier == CpgEvent.TOTEM_CONFCHG:
             change = unpack_totem_confchg(message)
             return TotemChange(RingId(change.ring_nodeid, change.ring_seq), change.members)
-        raise LibraryError(f"the executive sent an event of unknown kind {identifier}")
+        raise LibraryError(f"the daemon sent an event of unknown type {identifier}")
 
     def _confchg(self, message: bytes) -> ConfigChange:
         change = unpack_confchg(message)
@@ -95,7 +95,7 @@ class Decoder:
         fragment = payload(message, PARTIAL_DELIVER_EVENT.size, head.fraglen)
         sender = (head.nodeid, head.pid)
         if head.type == PartialType.FIRST:
-            # A FIRST while another is unfinished: the sender was interrupted and starts again.
+            # If an earlier message is incomplete, its sender was interrupted and has started again.
             self._drop(sender)
             self._fragments[sender] = bytearray()
         collected = self._fragments.get(sender)
@@ -107,7 +107,7 @@ class Decoder:
             self._drop(sender)
             raise NoMemoryError(
                 f"message of {head.msglen} bytes from process {head.pid} on node {head.nodeid} dropped: "
-                f"{size} bytes of it came, {held} bytes of all senders wait, "
+                f"{size} bytes received, {held} bytes buffered for all senders, "
                 f"limits are {MESSAGE_MAX} and {REASSEMBLY_BYTES_MAX}"
             )
         collected += fragment

@@ -1,4 +1,4 @@
-"""Walking over the groups of the cluster."""
+"""Iteration over the cluster's CPG groups."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from libais.errors import InvalidParamError
 
 
 class Iteration(ServiceIteration[GroupEntry]):
-    """A walk over a snapshot of groups.  It finalizes itself at its end or as a context manager.
+    """An iterator over a snapshot of the groups.  It is finalized when exhausted or by a `with` block.
 
-    cpg_iteration_initialize(3), cpg_iteration_next(3), cpg_iteration_finalize(3).
+    See cpg_iteration_initialize(3), cpg_iteration_next(3) and cpg_iteration_finalize(3).
     """
 
     def __init__(self, handle: ServiceHandle[Event], kind: IterationType, group: str | bytes | None) -> None:
         super().__init__(handle, "cpg_iteration_next")
         what = "cpg_iteration_initialize"
         if (kind == IterationType.ONE_GROUP) != (group is not None):
-            raise InvalidParamError(f"{what}: a group goes with ONE_GROUP and with nothing else")
+            raise InvalidParamError(f"{what}: pass a group with ONE_GROUP, and only with ONE_GROUP")
         name = checked_group(what, group or b"")
         request = IterationInitializeRequest(
             CpgRequest.ITERATION_INITIALIZE, ITERATION_INITIALIZE_REQUEST.size, len(name), name, kind

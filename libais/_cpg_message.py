@@ -1,4 +1,4 @@
-"""The pieces of an outgoing message."""
+"""Splits an outgoing message into buffers and fragments."""
 
 from __future__ import annotations
 
@@ -6,13 +6,14 @@ from collections.abc import Iterator, Sequence
 
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.limits import WRITE_PARTS_MAX
+from libais._sa_types import as_bytes
 
-# One place is taken by the request's head.
+# The request header takes one of the parts.
 PARTS_MAX = WRITE_PARTS_MAX - 1
 
 
 def flatten(message: Buffer | Sequence[Buffer]) -> list[Buffer]:
-    """The message as a few flat buffers; TypeError when it is not bytes-like, or not contiguous."""
+    """Return the message as a short list of flat buffers.  Raises TypeError unless it is contiguous bytes."""
     if isinstance(message, bytes):
         return [message]
     if not isinstance(message, list | tuple):
@@ -25,16 +26,16 @@ def flatten(message: Buffer | Sequence[Buffer]) -> list[Buffer]:
 def _flat(part: object) -> Buffer:
     if isinstance(part, bytes):
         return part
-    return memoryview(part).cast("B")  # type: ignore[arg-type]
+    return as_bytes(part, "multicast")  # type: ignore[arg-type]
 
 
 def total_size(parts: Sequence[Buffer]) -> int:
-    """Bytes of all parts, which `flatten` made."""
+    """Return the total size in bytes of the buffers that `flatten` returned."""
     return sum(map(len, parts))
 
 
 def fragments(parts: Sequence[Buffer], limit: int) -> Iterator[list[Buffer]]:
-    """The parts cut into groups of `limit` bytes, the last one shorter; nothing is copied."""
+    """Split the buffers into fragments of `limit` bytes without copying.  The last one may be shorter."""
     group: list[Buffer] = []
     room = limit
     for part in parts:

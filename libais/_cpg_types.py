@@ -1,4 +1,4 @@
-"""What CPG tells its user: processes, and the events of a group."""
+"""Data types of the CPG API: group members and events."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from libais._types import RingId
 
 
 class FlowControlState(IntEnum):
-    """cpg_flow_control_state_t."""
+    """The result of `flow_control_state_get` (cpg_flow_control_state_t)."""
 
     DISABLED = 0
     ENABLED = 1
@@ -19,7 +19,7 @@ class FlowControlState(IntEnum):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Process:
-    """A member of a group: node id, process id, and in joined and left lists the reason."""
+    """A member of a group.  `reason` is meaningful only in the lists of joined and left members."""
 
     nodeid: int
     pid: int
@@ -38,7 +38,7 @@ class Deliver:
 
 @dataclass(frozen=True, slots=True)
 class ConfigChange:
-    """The members of `group` from here on, and who left or joined and why."""
+    """An event that reports the new members of `group`, and which processes left or joined."""
 
     group: str
     members: tuple[Process, ...]
@@ -48,7 +48,7 @@ class ConfigChange:
 
 @dataclass(frozen=True, slots=True)
 class TotemChange:
-    """The nodes of totem's new configuration, by node id."""
+    """An event that reports a new Totem ring and the node ids of its members."""
 
     ring_id: RingId
     members: tuple[int, ...]
@@ -58,7 +58,7 @@ Event = Deliver | ConfigChange | TotemChange
 
 
 class GroupEntry(NamedTuple):
-    """One entry of an iteration; nodeid and pid are 0 when only names were asked for."""
+    """One entry of a group iteration.  With NAME_ONLY, `nodeid` and `pid` are 0."""
 
     group: str
     nodeid: int

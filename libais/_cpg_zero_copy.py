@@ -1,4 +1,4 @@
-"""Zero-copy buffers: shared memory that client and executive both map, so a send copies nothing."""
+"""Zero-copy buffers: shared memory that both client and daemon map, so that sending needs no copy."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ SIZE_MAX = 2**31 - 1 - ZC_PAYLOAD_OFFSET
 
 
 def create_shared_memory(map_size: int) -> tuple[str, mmap.mmap]:
-    """A new file in /dev/shm with the name the executive expects: (its path, the mapping).
+    """Create a file in /dev/shm with the prefix that the daemon expects, and return (path, mapping).
 
-    Raises NoSpaceError when it cannot be made.
+    Raises NoSpaceError if the file cannot be created.
     """
     try:
-        import posix_ipc  # all else of libais works without it, on a system's Python
+        import posix_ipc  # imported late: the rest of libais must work without it
     except ModuleNotFoundError as error:
         what = "cpg_zcb_alloc needs posix_ipc: apt-get install python3-posix-ipc, or pip install posix_ipc"
         raise ModuleNotFoundError(what, name="posix_ipc") from error
@@ -45,7 +45,7 @@ def create_shared_memory(map_size: int) -> tuple[str, mmap.mmap]:
         except (OSError, posix_ipc.Error, ValueError) as error:
             raise NoSpaceError(f"cpg_zcb_alloc: no shared memory of {map_size} bytes: {error}") from None
         try:
-            # Reserved now, so that a full /dev/shm is an error here and not a SIGBUS later.
+            # Reserve the pages now: otherwise a full /dev/shm raises SIGBUS on a later write.
             os.posix_fallocate(memory.fd, 0, map_size)
             return f"/dev/shm{name}", mmap.mmap(memory.fd, map_size)
         except (OSError, ValueError) as error:
@@ -57,9 +57,9 @@ def create_shared_memory(map_size: int) -> tuple[str, mmap.mmap]:
 
 
 class ZeroCopyBuffer:
-    """A buffer of `Handle.zcb_alloc`.  `data` is its writable memory, `len(buffer)` its bytes.
+    """A buffer returned by `Handle.zcb_alloc`.  Write the message to `data`; `len(buffer)` is its size.
 
-    As a context manager it frees itself.
+    A `with` block frees the buffer on exit.
     """
 
     def __init__(self, mapping: mmap.mmap, size: int, free: Callable[[ZeroCopyBuffer], None]) -> None:
@@ -69,7 +69,7 @@ class ZeroCopyBuffer:
         self.size = size
         self.freed = False
         self.shared = True
-        """With the executive; one that has no zero copy gets the data as an ordinary message."""
+        """False if the daemon does not support zero copy.  The data is then sent as an ordinary message."""
         self.data = self._view[ZC_PAYLOAD_OFFSET : ZC_PAYLOAD_OFFSET + size]
 
     def __len__(self) -> int:
@@ -86,27 +86,28 @@ class ZeroCopyBuffer:
 
     @property
     def map_size(self) -> int:
-        """Bytes of the mapping, the executive's head included."""
+        """The size of the mapping in bytes, including the header before the data."""
         return ZC_PAYLOAD_OFFSET + self.size
 
     @property
     def server_address(self) -> int:
-        """The executive's name for this buffer, which it wrote into the mapping."""
+        """The daemon's identifier for this buffer, which the daemon wrote into the header."""
         return ZC_HEADER.unpack(self._view).server_address
 
     def write_head(self, length: int, guarantee: Guarantee) -> None:
-        """Put the head of a multicast of `length` bytes before the data."""
+        """Write the header of a multicast of `length` bytes in front of the data."""
         if not 0 <= length <= self.size:
             raise InvalidParamError(f"cpg_zcb_mcast_joined: {length} bytes of a buffer of {self.size}")
         head = McastRequest(CpgRequest.MCAST, MCAST_REQUEST.size + length, 0, guarantee, length)
         MCAST_REQUEST.pack_into(self._view, ZC_MCAST_OFFSET, head)
 
     def finish_allocation(self) -> None:
-        """Note the size where the C library keeps it."""
+        """Store the mapping's size in the header, where the C library keeps it."""
         ZC_HEADER.pack_into(self._view, 0, ZcHeader(self.map_size, self.server_address))
 
     def release(self) -> None:
-        """Unmap; memory that the program still holds views of goes when the last view goes."""
+        """Unmap the buffer.  If the program still holds views of it, the memory is freed with the last view.
+        """
         self.freed = True
         with contextlib.suppress(BufferError):
             self.data.release()

@@ -1,4 +1,4 @@
-"""An open event channel: publishing on it, and subscribing to what is published."""
+"""The `Channel` class, which publishes and subscribes on an open event channel."""
 
 from __future__ import annotations
 
@@ -28,28 +28,33 @@ from aisexec_ipc.layouts.evt import (
     pack_filters,
 )
 from libais._call_thread import CallThread, awaitable
-from libais._evt_fetched import Fetched
+from libais._evt_fetched import EventBuffer
 from libais._evt_types import Pattern, to_filter, to_patterns
 from libais._handle import ServiceHandle
-from libais._sa_types import encode, to_time
+from libais._sa_types import as_bytes, encode, to_time
 from libais.errors import BadHandleError, InvalidParamError, TooBigError
 
 
 class Channel:
-    """Made by `Handle.open`; closed as a context manager, or with its handle.
+    """An open event channel, returned by `Handle.open`.  Close it with `close`, a `with` block or its handle.
 
-    Each call has a twin for asyncio with an `a` before its name: `await channel.apublish(b"data")`.
+    Every method except `close` has an asyncio variant with the prefix `a`: `await channel.apublish(b"data")`.
 
-    All of them raise BadHandleError after close(), LibraryError when the executive is gone, and TryAgainError
-    when it asks to wait longer than the handle's `retry_for`.
+    Every method raises BadHandleError after close(), LibraryError if the daemon has exited, and TryAgainError
+    if the daemon stays unavailable for longer than the handle's `retry_for`.
     """
 
     def __init__(
-        self, handle: ServiceHandle[Any], fetched: Fetched, call_thread: CallThread, number: int, name: bytes
+        self,
+        handle: ServiceHandle[Any],
+        fetched: EventBuffer,
+        call_thread: CallThread,
+        number: int,
+        name: bytes,
     ) -> None:
         self.name = name
         self.number = number
-        """By which the executive knows it on this connection."""
+        """The number that identifies the channel on this connection."""
         self.call_thread = call_thread
         self._handle = handle
         self._fetched = fetched
@@ -58,7 +63,7 @@ class Channel:
 
     @property
     def closed(self) -> bool:
-        """True after close(), its own or the handle's."""
+        """True if the channel or its handle has been closed."""
         return self._closed or self._handle.closed
 
     def _request(self, what: str, parts: Sequence[Buffer] | Buffer) -> bytes:
@@ -75,19 +80,22 @@ class Channel:
         retention_time: float | None = 0.0,
         publisher: str | bytes = b"",
     ) -> int:
-        """Send an event to all subscribers in the cluster that want it; returns its id.
+        """Publish an event to all matching subscribers in the cluster, and return its id (saEvtEventPublish).
 
-        data: 65,536 bytes at most.  patterns: by which subscribers choose, one or several.  priority: 0
-        comes first, 3 last.  retention_time: seconds for which it is kept for later subscribers, None for
-        ever.  publisher: a name for whoever is interested.  saEvtEventPublish.
-        Raises AccessError without OpenFlag.PUBLISHER, TooBigError, InvalidParamError, NoResourcesError when
-        too much is retained already.
+        data: at most 65,536 bytes.
+        patterns: one or more strings that subscribers' filters are matched against.
+        priority: 0 (delivered first) to 3 (delivered last).
+        retention_time: seconds for which the event is kept for later subscribers; None means indefinitely.
+        publisher: an optional name that is passed on to subscribers.
+        Raises AccessError without OpenFlag.PUBLISHER, TooBigError, InvalidParamError, and NoResourcesError if
+        the limit on retained events is reached.
         """
         what = "saEvtEventPublish"
+        as_bytes(data, what)
         if len(data) > EVENT_DATA_MAX:
             raise TooBigError(f"{what}: {len(data)} bytes, limit {EVENT_DATA_MAX}")
         if not 0 <= priority <= EvtPriority.LOWEST:
-            raise InvalidParamError(f"{what}: there is no priority {priority}")
+            raise InvalidParamError(f"{what}: priority {priority} is not between 0 and 3")
         packed, name = to_patterns(patterns), encode(publisher)
         tail = pack_event_tail(packed, name, b"")
         event = EvtEvent(
@@ -109,12 +117,13 @@ class Channel:
     apublish = awaitable(publish)
 
     def subscribe(self, *patterns: Pattern, subscription: int | None = None) -> int:
-        """Have events delivered; returns the number of the subscription.
+        """Subscribe to matching events, and return the subscription's number (saEvtEventSubscribe).
 
-        Each of the patterns has to match the one in the same place of an event: text as it is, but for a `*`
-        at its beginning or end, bytes exactly, and a `Filter` as it says.  None of them: every event.
-        Retained events come first.  subscription: a number of your own.  saEvtEventSubscribe.
-        Raises AccessError without OpenFlag.SUBSCRIBER, ExistError for a number that is in use,
+        Each pattern must match the event's pattern at the same position.  A str matches exactly, except that
+        a leading or trailing `*` is a wildcard.  Bytes match exactly, and a `Filter` matches by its type.
+        Without patterns, every event matches.  Retained events are delivered first.
+        subscription: a number to use instead of a generated one.
+        Raises AccessError without OpenFlag.SUBSCRIBER, ExistError if the number is in use, and
         NoResourcesError.
         """
         number = next(self._subscriptions) if subscription is None else subscription
@@ -128,7 +137,10 @@ class Channel:
     asubscribe = awaitable(subscribe)
 
     def unsubscribe(self, subscription: int) -> None:
-        """End a subscription, also for events that wait.  saEvtEventUnsubscribe.  Raises NotExistError."""
+        """Cancel a subscription and drop its undelivered events (saEvtEventUnsubscribe).
+
+        Raises NotExistError for an unknown subscription.
+        """
         request = EvtUnsubscribeRequest(
             EvtRequest.UNSUBSCRIBE, EVT_UNSUBSCRIBE_REQUEST.size, self.number, subscription
         )
@@ -138,9 +150,9 @@ class Channel:
     aunsubscribe = awaitable(unsubscribe)
 
     def retention_time_clear(self, event_id: int) -> None:
-        """Keep an event no longer for later subscribers.  saEvtEventRetentionTimeClear.
+        """Stop retaining an event for later subscribers (saEvtEventRetentionTimeClear).
 
-        Raises NotExistError when it is not retained, or not on this channel, InvalidParamError.
+        Raises InvalidParamError, or NotExistError if the event is not retained on this channel.
         """
         request = EvtClearRequest(
             EvtRequest.RETENTION_TIME_CLEAR, EVT_CLEAR_REQUEST.size, self.number, event_id
@@ -150,7 +162,7 @@ class Channel:
     aretention_time_clear = awaitable(retention_time_clear)
 
     def close(self) -> None:
-        """No more events; twice is harmless.  The channel itself stays.  saEvtChannelClose."""
+        """Close the channel without deleting it (saEvtChannelClose).  Closing it again has no effect."""
         if self.closed:
             return
         request = EvtChannelRequest(EvtRequest.CHANNEL_CLOSE, EVT_CHANNEL_REQUEST.size, self.number)

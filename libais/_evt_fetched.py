@@ -1,4 +1,4 @@
-"""Events that were fetched together, until the program takes them."""
+"""Buffers events that were fetched in a batch until the program takes them."""
 
 from __future__ import annotations
 
@@ -13,62 +13,62 @@ from libais._evt_types import Event
 
 EVENTS_AT_ONCE: Final = 64
 BYTES_AT_ONCE: Final = 128 * 1024
-"""A larger event comes alone."""
+"""The size limit of a batch.  A larger event is fetched by itself."""
 
 
-class Fetched:
-    """Those of a handle, which are already off the executive's queue.
+class EventBuffer:
+    """The events of a handle that have left the daemon's queue but have not yet been delivered.
 
-    A program may leave some and come back when its descriptor is readable, so the notice of them stays on the
-    socket.  Another thread that sleeps there would not see it a second time: while there is one, events are
-    fetched one by one, and each finds its taker.
+    A program may take only some and then wait for its descriptor, so the notification byte stays on the
+    socket while events remain.  A thread that is already blocked on the socket would not be woken again, so
+    events are fetched one at a time while such a thread exists.
     """
 
     def __init__(self, lock: AbstractContextManager[Any]) -> None:
         self._fetching = lock
-        """Held while the executive is asked: who has it knows what there is."""
+        """Held during a request to the daemon, so its holder knows that no events are in flight."""
         self._changing = threading.Lock()
-        """Never held while anything is waited for."""
+        """Protects `_events`.  It is never held during a blocking call."""
         self._events: deque[Event] = deque()
-        self._choosy = 0
+        self._single_fetchers = 0
 
     def __bool__(self) -> bool:
         return bool(self._events)
 
     def take(self) -> Event | None:
-        """The next one, if there is one."""
+        """Remove and return the next event, or None if the buffer is empty."""
         with self._changing:
             return self._events.popleft() if self._events else None
 
     def add(self, events: Iterable[Event]) -> None:
-        """Behind the others."""
+        """Append events to the buffer."""
         with self._changing:
             self._events.extend(events)
 
     def fetch(self, request: Callable[[int], Iterable[Event]]) -> None:
-        """More of them; `request` is told how many there may be."""
+        """Fetch more events by calling `request` with the maximum number to fetch."""
         with self._fetching:
-            self.add(request(1 if self._choosy else EVENTS_AT_ONCE))
+            self.add(request(1 if self._single_fetchers else EVENTS_AT_ONCE))
 
     def forget(self, unwanted: Callable[[Event], bool]) -> None:
-        """Also those that are on their way."""
+        """Drop the events that match `unwanted`, including those in flight."""
         with self._fetching, self._changing:
             self._events = deque(event for event in self._events if not unwanted(event))
 
-    def unless_any(self, action: Callable[[], object]) -> None:
-        """Do it if there are none, and none on their way."""
+    def if_empty(self, action: Callable[[], object]) -> None:
+        """Call `action` if no events are buffered or in flight."""
         with self._fetching:
             if not self._events:
                 action()
 
     @contextlib.contextmanager
     def one_by_one(self) -> Iterator[bool]:
-        """Inside, events come alone; tells whether there are some already."""
+        """Fetch events one at a time inside this context.  Yields whether events are already buffered."""
         with self._fetching:
-            self._choosy += 1
+            self._single_fetchers += 1
             found = bool(self._events)
         try:
             yield found
         finally:
             with self._fetching:
-                self._choosy -= 1
+                self._single_fetchers -= 1

@@ -1,4 +1,4 @@
-"""Events and filters as Python programs see them.  Times are seconds."""
+"""Data types of the event API: events and filters.  Times are in seconds."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ FilterType = EvtFilterType
 
 @dataclass(frozen=True, slots=True)
 class Filter:
-    """What the pattern in the same place has to look like (SaEvtEventFilterT)."""
+    """A condition on the event's pattern at the same position as this filter (SaEvtEventFilterT)."""
 
     type: EvtFilterType
     pattern: bytes = b""
 
 
 Pattern = str | bytes | Filter
-"""In a subscription.  Text may have a `*` at its beginning or end, which stands for anything."""
+"""A subscription pattern.  In a str, a leading or trailing `*` is a wildcard."""
 
 
 def to_filter(pattern: Pattern) -> Filter:
-    """What a program means by it."""
+    """Convert a subscription pattern to a `Filter`."""
     if isinstance(pattern, Filter):
         return pattern
     if isinstance(pattern, str) and pattern.endswith("*"):
@@ -47,7 +47,7 @@ def to_filter(pattern: Pattern) -> Filter:
 
 
 def to_patterns(patterns: str | bytes | Iterable[str | bytes]) -> list[bytes]:
-    """Of an event; one needs no list."""
+    """Encode an event's patterns, given as a single pattern or an iterable."""
     return [encode(p) for p in ([patterns] if isinstance(patterns, str | bytes) else patterns)]
 
 
@@ -55,9 +55,10 @@ def to_patterns(patterns: str | bytes | Iterable[str | bytes]) -> list[bytes]:
 class Event:
     """An event that was published on a channel.
 
-    subscription: which one of the channel wanted it.  publisher: the name that the publisher gave itself,
-    publisher_node: the id of its node.  publish_time: as time.time() of that node.  retention_time: for how
-    long it is kept for later subscribers, None for ever.
+    subscription: the number of the subscription that matched.
+    publisher, publisher_node: the name that the publisher gave, and the id of its node.
+    publish_time: the time.time() value on the publisher's node.
+    retention_time: how long the event is kept for later subscribers; None means indefinitely.
     """
 
     channel: Channel
@@ -73,13 +74,13 @@ class Event:
 
     @property
     def lost(self) -> bool:
-        """No event: a notice that others were lost, because the program did not take them in time."""
+        """True if this is a notice that events were dropped because the program read too slowly."""
         return self.event_id == EVENT_ID_LOST
 
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """What came of `Handle.open_async`: the channel, or the exception that `open` would have raised."""
+    """The result of `Handle.open_async`: the channel, or the exception that `open` would have raised."""
 
     invocation: int
     channel: Channel | None
@@ -87,7 +88,7 @@ class Opened:
 
 
 def event_of(channel: Channel, subscription: int, packed: Buffer) -> Event:
-    """From what came over the border; raises ValueError."""
+    """Convert an event from its IPC form.  Raises ValueError if it is malformed."""
     head = EVT_EVENT.unpack(packed)
     return Event(
         channel=channel,

@@ -1,4 +1,4 @@
-"""What the handles of all services have in common: calls with errors as exceptions, and events."""
+"""The base classes of all service handles: requests, conversion of errors to exceptions, and events."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import time
 import warnings
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from types import GenericAlias, TracebackType
+from typing import TYPE_CHECKING, Self, TypeVar
 
-from aisexec_ipc.annotations import TYPE_CHECKING, Self, TypeVar
 from aisexec_ipc.client import LIMIT_NORMAL, Connection, connect
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer, Layout, ShortBufferError
@@ -28,37 +28,36 @@ from libais.errors import (
 from libais.limits import EVENTS_PER_TURN, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN
 
 if TYPE_CHECKING:
-    # They take longer to import than a short command runs.
-    import asyncio
+    import asyncio  # imported late at run time, because it slows down short commands
     from typing import Generic
 else:
 
     class Generic:
-        """So that a handle can be subscripted."""
+        """Makes handles subscriptable.  It is one of the released base classes of every handle."""
 
         __class_getitem__ = classmethod(GenericAlias)
 
 
 NOT_RUNNING = frozenset({errno.ECONNREFUSED, errno.ENOTCONN, errno.ECONNRESET, errno.EPIPE})
-"""What connecting says while the executive is about to start or to end."""
+"""The errors that connecting gives while the daemon is starting or stopping."""
 
 _ERROR = slice(RESPONSE_HEADER.offset_of("error"), RESPONSE_HEADER.size)
 _OK = RESPONSE_HEADER.pack(ResponseHeader(0, 0, CsError.OK))[_ERROR]
-"""Most answers need not be taken apart to see that they are good."""
+"""The error field of a successful response.  Comparing it avoids unpacking most responses."""
 
 E = TypeVar("E")
 T = TypeVar("T")
 
 
 class Retry:
-    """Pauses between attempts, doubling, until `seconds` are over."""
+    """Exponential back-off that expires after `seconds`."""
 
     def __init__(self, seconds: float) -> None:
         self._deadline = time.monotonic() + seconds
         self._pause = RETRY_PAUSE_MIN
 
     def next_pause(self) -> float | None:
-        """Seconds to sleep before the next attempt; None when time is up."""
+        """Return the seconds to sleep before the next attempt, or None if the deadline has passed."""
         left = self._deadline - time.monotonic()
         if left <= 0:
             return None
@@ -68,15 +67,14 @@ class Retry:
 
 
 class ServiceHandle(Generic[E]):
-    """A connection to one service whose events are of type E.
+    """A connection to one service, whose events have the type E.
 
-    retry_for: seconds for which a call that the executive answers with TRY_AGAIN is repeated before
-    TryAgainError is raised, and for which connecting waits for an executive that does not run yet;
-    0 raises at once, as the C library returns.
+    retry_for: seconds for which a call is retried after TRY_AGAIN before it raises TryAgainError, and for
+    which connecting waits for the daemon to start.  With 0, errors are raised at once, as in the C library.
     """
 
     _prefix: str
-    """What the names of the C library's functions begin with."""
+    """The common prefix of this service's C function names, used in error messages."""
 
     def __init__(
         self, service: str, *, retry_for: float, connect_timeout: float | None, waiter: Waiter | None
@@ -85,8 +83,8 @@ class ServiceHandle(Generic[E]):
         self._async_waiting = False
         self._connection = self._connect(service, connect_timeout, waiter)
         self._waiter = self._connection.waiter
-        # Held during callbacks, so that threads see events in their order; recursive, so that a
-        # callback may dispatch.
+        # Held during callbacks, so that threads see events in order.  It is recursive, so that a callback may
+        # call dispatch.
         self._dispatch_lock = self._waiter.recursive_lock()
 
     def _connect(self, service: str, timeout: float | None, waiter: Waiter | None) -> Connection:
@@ -105,11 +103,11 @@ class ServiceHandle(Generic[E]):
     # --- for the services ----------------------------------------------------------------------
 
     def _decode(self, message: bytes) -> E | None:
-        """An event message as object; None when it is only a part of one."""
+        """Decode an event message.  Return None if it yields no event, as a fragment does."""
         raise NotImplementedError
 
     def _call_back(self, event: E) -> None:
-        """Hand an event to the program's callback."""
+        """Pass an event to the program's callback."""
         raise NotImplementedError
 
     def _request(
@@ -119,19 +117,19 @@ class ServiceHandle(Generic[E]):
         *,
         limit: int = LIMIT_NORMAL,
         retry_for: float | None = None,
-        vague: bool = False,
+        lenient: bool = False,
         late: Callable[[bytes], object] | None = None,
     ) -> bytes:
-        """The response to a request, when its error is OK; else the exception for it.
+        """Send a request and return its response, or raise the exception for the response's error code.
 
-        vague: the stock executive leaves the error of this response uninitialised, so only TRY_AGAIN,
-        with which it refuses to look at a request, is believed.
+        lenient: ignore every error code except TRY_AGAIN.  corosync leaves the code uninitialised in some
+        responses.
         late: see `Connection.call`.
         """
         retry = None
         while True:
             try:
-                return self._request_once(what, parts, limit, vague, late)
+                return self._request_once(what, parts, limit, lenient, late)
             except TryAgainError:
                 retry = retry or Retry(self.retry_for if retry_for is None else retry_for)
                 pause = retry.next_pause()
@@ -144,7 +142,7 @@ class ServiceHandle(Generic[E]):
         what: str,
         parts: Sequence[Buffer] | Buffer,
         limit: int,
-        vague: bool,
+        lenient: bool,
         late: Callable[[bytes], object] | None,
     ) -> bytes:
         try:
@@ -154,7 +152,7 @@ class ServiceHandle(Generic[E]):
         if response[_ERROR] == _OK:
             return response
         code = self._unpack(what, RESPONSE_HEADER, response).error
-        if code == CsError.TRY_AGAIN or (code != CsError.OK and not vague):
+        if code == CsError.TRY_AGAIN or (code != CsError.OK and not lenient):
             raise from_code(code, what)
         return response
 
@@ -162,14 +160,14 @@ class ServiceHandle(Generic[E]):
         try:
             return layout.unpack(response)
         except ShortBufferError as error:
-            raise LibraryError(f"{what}: the executive's answer is too short: {error}") from None
+            raise LibraryError(f"{what}: the daemon's response is too short: {error}") from None
 
     # --- events --------------------------------------------------------------------------------
 
     def fileno(self) -> int:
-        """Descriptor that is readable while events wait: for select and poll, never to be read.
+        """Return a descriptor for select or poll that is readable while events are pending.  Do not read it.
 
-        Raises BadHandleError.
+        Raises BadHandleError if the handle is closed.
         """
         try:
             return self._connection.fileno()
@@ -177,17 +175,17 @@ class ServiceHandle(Generic[E]):
             raise from_os_error(error, "fd_get") from None
 
     def fd_get(self) -> int:
-        """The same as `fileno`, by its name in C."""
+        """Return `fileno()`.  This is the name of the C function."""
         return self.fileno()
 
     def dispatch(self, kind: Dispatch = Dispatch.ALL) -> int:
-        """Call the callbacks for waiting events; returns how many events were handled.
+        """Call the callbacks for pending events, and return the number of events handled.
 
-        kind: ALL handles what is there and returns; ONE waits for one event; BLOCKING goes on until
-        the handle is closed; ONE_NONBLOCKING handles one event and raises TryAgainError when there is
-        none.  A long message counts once, when it is complete.
-        Raises LibraryError when the executive is gone, BadHandleError, MessageError, and whatever a
-        callback raises (its event counts as handled).
+        kind: ALL handles the pending events and returns.  ONE waits for one event.  BLOCKING runs until the
+        handle is closed.  ONE_NONBLOCKING handles one event, or raises TryAgainError if none is pending.  A
+        fragmented message counts once, when it is complete.
+        Raises LibraryError if the daemon has exited, BadHandleError, MessageError, and any exception from a
+        callback (whose event counts as handled).
         """
         self._check_open("dispatch")
         blocking = kind in (Dispatch.ONE, Dispatch.BLOCKING)
@@ -218,10 +216,10 @@ class ServiceHandle(Generic[E]):
         return handled
 
     def events(self, timeout: float | None = None) -> Iterator[E]:
-        """The events as they come, instead of callbacks.
+        """Iterate over events as they arrive.  This is an alternative to callbacks.
 
-        Ends when none came for `timeout` seconds (None: never, 0: takes what is there) or when the
-        handle is closed.  Raises LibraryError when the executive is gone.
+        The iteration stops when the handle is closed, or after `timeout` seconds without an event (None: no
+        timeout; 0: only the pending events).  Raises LibraryError if the daemon has exited.
         """
         self._check_open("events")
         return self._events(timeout)
@@ -246,9 +244,9 @@ class ServiceHandle(Generic[E]):
             self._acknowledge()
 
     async def aevents(self, timeout: float | None = None) -> AsyncIterator[E]:
-        """`events` for asyncio: `async for event in handle.aevents()`.  One task at a time.
+        """Iterate over events without blocking the asyncio loop: `async for event in handle.aevents()`.
 
-        The loop runs on while nothing is there.
+        This is the asyncio variant of `events`.  Only one task may iterate at a time.
         """
         import asyncio
 
@@ -275,12 +273,12 @@ class ServiceHandle(Generic[E]):
         import asyncio
 
         if self._async_waiting:
-            raise RuntimeError("another task already waits for the events of this handle")
+            raise RuntimeError("another task is already waiting for this handle's events")
         loop = asyncio.get_running_loop()
         ready: asyncio.Future[None] = loop.create_future()
         self._async_waiting = True
         try:
-            # Pinned: the loop must not keep watching a number that may belong to another file.
+            # Pin the descriptor: after a close, its number could be reused while the loop still watches it.
             with self._connection.pinned() as descriptor:
                 loop.add_reader(descriptor, _set_ready, ready)
                 try:
@@ -311,7 +309,7 @@ class ServiceHandle(Generic[E]):
                 return event
 
     async def _atake(self) -> E | None:
-        """`_take` for asyncio."""
+        """Take the next event without blocking the asyncio loop."""
         with self._dispatch_lock:
             return self._take()
 
@@ -329,7 +327,7 @@ class ServiceHandle(Generic[E]):
         with contextlib.suppress(OSError):
             self._connection.acknowledge()
 
-    # --- life ----------------------------------------------------------------------------------
+    # --- life cycle ----------------------------------------------------------------------------
 
     @property
     def closed(self) -> bool:
@@ -338,7 +336,7 @@ class ServiceHandle(Generic[E]):
 
     @property
     def executive_pid(self) -> int:
-        """Process id of the executive that this handle is, or was, connected to."""
+        """The process id of the daemon that this handle is or was connected to."""
         return self._connection.server_pid
 
     def _check_open(self, what: str) -> None:
@@ -348,14 +346,14 @@ class ServiceHandle(Generic[E]):
             raise from_os_error(error, what) from None
 
     def close(self) -> None:
-        """Disconnect without asking the executive; never fails, twice is harmless.
+        """Disconnect without a request to the daemon.  This never fails, and a second call has no effect.
 
-        Threads waiting in this handle's `dispatch` or `events` come back.
+        Threads that are blocked in this handle's `dispatch` or `events` return.
         """
         self._connection.close()
 
     def finalize(self) -> None:
-        """The same as `close`, but BadHandleError when done twice.  As cmap_finalize(3)."""
+        """Close the handle, as cmap_finalize(3) does.  Raises BadHandleError if it is already closed."""
         self._check_open(f"{self._prefix}_finalize")
         self.close()
 
@@ -369,29 +367,29 @@ class ServiceHandle(Generic[E]):
 
     def __del__(self) -> None:
         connection = getattr(self, "_connection", None)
-        # At the interpreter's end half of what close() needs is gone, and the kernel closes anyway.
+        # At interpreter shutdown, modules that close() needs may be gone, and the kernel closes the socket.
         if connection is not None and not connection.closed and not sys.is_finalizing():
             warnings.warn(f"unclosed {self!r}", ResourceWarning, stacklevel=1, source=self)
             connection.close()
 
     def __repr__(self) -> str:
         connection = self._connection
-        state = "closed" if connection.closed else f"executive pid {connection.server_pid}"
+        state = "closed" if connection.closed else f"daemon pid {connection.server_pid}"
         return f"<{type(self).__module__}.{type(self).__name__} {state}>"
 
 
 class ContextHandle(ServiceHandle[E]):
-    """A handle with which the program keeps something of its own, in the attribute `context`."""
+    """A handle that stores an arbitrary object for the program in its `context` attribute."""
 
     context: object
 
     def context_get(self) -> object:
-        """What `context_set` stored.  As cmap_context_get(3)."""
+        """Return the object stored by `context_set`, as cmap_context_get(3) does."""
         self._check_open(f"{self._prefix}_context_get")
         return self.context
 
     def context_set(self, context: object) -> None:
-        """Keep `context` with the handle.  As cmap_context_set(3)."""
+        """Store `context` in the handle, as cmap_context_set(3) does."""
         self._check_open(f"{self._prefix}_context_set")
         self.context = context
 

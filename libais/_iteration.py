@@ -1,12 +1,12 @@
-"""Walks whose place the executive keeps, whatever is walked over."""
+"""The base class of iterators whose position is kept by the daemon."""
 
 from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Iterator
 from types import TracebackType
+from typing import Any, Self, TypeVar
 
-from aisexec_ipc.annotations import Any, Self, TypeVar
 from libais._handle import ServiceHandle
 from libais.errors import LibraryError, NoSectionsError
 
@@ -14,9 +14,9 @@ T = TypeVar("T")
 
 
 class ServiceIteration(Iterator[T]):
-    """A walk that finalizes itself at its end or as a context manager.
+    """An iterator that is finalized when it is exhausted or by a `with` block.
 
-    what: the function of the C library that gives the next entry; errors name it.
+    what: the name of the C function that returns the next entry, used in error messages.
     """
 
     def __init__(self, handle: ServiceHandle[Any], what: str) -> None:
@@ -28,17 +28,17 @@ class ServiceIteration(Iterator[T]):
 
     @abstractmethod
     def _request_next(self) -> bytes:
-        """The response with the next entry; raises NoSectionsError at the end."""
+        """Request the next entry and return the response.  Raises NoSectionsError at the end."""
 
     @abstractmethod
     def _decode(self, response: bytes) -> T:
-        """The entry in it; raises ValueError."""
+        """Decode the entry in a response.  Raises ValueError if it is malformed."""
 
     @abstractmethod
     def _request_finalize(self) -> None:
-        """Let the executive forget the walk."""
+        """Ask the daemon to release the iteration."""
 
-    # --- walking -------------------------------------------------------------------------------
+    # --- iterating -----------------------------------------------------------------------------
 
     def __next__(self) -> T:
         if self._finalized:
@@ -54,7 +54,7 @@ class ServiceIteration(Iterator[T]):
             raise LibraryError(f"{self._what}: {error}") from None
 
     def finalize(self) -> None:
-        """Tell the executive that it is over; twice is harmless."""
+        """Release the iteration in the daemon.  A second call has no effect."""
         if not self._finalized:
             self._finalized = True
             self._request_finalize()

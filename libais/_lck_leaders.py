@@ -1,7 +1,7 @@
-"""What leaders say of themselves: a section for each name, in a checkpoint that all nodes share.
+"""Stores the values that leaders publish, in a shared checkpoint with one section per lock name.
 
-Who leads is whoever has the lock.  A value counts with its lock's number alone, so that of a leader who has
-died is no harm.
+The holder of the lock is the leader.  Each value is stored with the lock's fencing token and is valid only
+for that token, so a value left by a dead leader is ignored.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from libais import ckpt
 from libais.errors import CsException, ExistError, InvalidParamError, NotExistError
 
 NAME: Final = "aisexec-leaders"
-"""Of the checkpoint."""
+"""The name of the checkpoint."""
 
 VALUE_MAX: Final = 4096
-"""Bytes that a leader may say."""
+"""The maximum size of a leader's value in bytes."""
 
 _NUMBER: Final = struct.Struct("<Q")
 
@@ -28,24 +28,25 @@ _ATTRIBUTES: Final = ckpt.Attributes(
     max_section_id_size=256,
     retention_duration=600.0,
 )
-"""The same in all versions: nodes with others could not open it."""
+"""These must not change between releases, or nodes with different attributes could not open the checkpoint.
+"""
 
 
 class Leader(NamedTuple):
-    """Who leads."""
+    """The current leader, as returned by `Handle.who_leads`."""
 
     node: int
     pid: int
     value: bytes | None
-    """What it says to all who ask; None: nothing yet."""
+    """The value that the leader has published, or None if it has not published one yet."""
     since: float
-    """Seconds since 1970 by its node's clock."""
+    """When the leader got the lock, in seconds since the epoch by its node's clock."""
     number: int
-    """Of its lock: higher than those of all leaders before."""
+    """The fencing token of the leader's lock.  It is higher than those of all previous leaders."""
 
 
-class Values:
-    """The checkpoint, opened when it is first needed."""
+class LeaderValues:
+    """The checkpoint of leader values, opened on first use."""
 
     def __init__(self, retry_for: float, waiter: Waiter) -> None:
         self._retry_for = retry_for
@@ -62,10 +63,11 @@ class Values:
                 self._checkpoint = self._handle.open(NAME, _ATTRIBUTES)
             return self._checkpoint
 
-    def say(self, name: bytes, number: int, value: bytes) -> None:
-        """Whoever has the lock of this number; raises what checkpoints raise."""
+    def store(self, name: bytes, number: int, value: bytes) -> None:
+        """Store the value of the leader whose fencing token is `number`.  Raises the errors of `Checkpoint`.
+        """
         if len(value) > VALUE_MAX:
-            raise InvalidParamError(f"leader {name!r}: its value has {len(value)} bytes, above {VALUE_MAX}")
+            raise InvalidParamError(f"leader {name!r}: value of {len(value)} bytes, limit {VALUE_MAX}")
         checkpoint = self._open()
         content = _NUMBER.pack(number) + value
         try:
@@ -73,8 +75,8 @@ class Values:
         except ExistError:
             checkpoint.section_overwrite(name, content)
 
-    def said(self, name: bytes, number: int) -> bytes | None:
-        """By the leader whose lock has this number."""
+    def load(self, name: bytes, number: int) -> bytes | None:
+        """Return the value of the leader whose fencing token is `number`, or None if it has none."""
         try:
             content = self._open().read(name)
         except NotExistError:
@@ -82,12 +84,12 @@ class Values:
         return content[_NUMBER.size :] if content[: _NUMBER.size] == _NUMBER.pack(number) else None
 
     def forget(self, name: bytes) -> None:
-        """By the one who leads yet."""
+        """Delete the value for `name`, ignoring errors.  The caller must still hold the lock."""
         with contextlib.suppress(CsException):
             self._open().section_delete(name)
 
     def close(self) -> None:
-        """What was said is forgotten some minutes after the last one who asks."""
+        """Close the checkpoint.  The daemon deletes it ten minutes after its last user has closed it."""
         with self._lock:
             if self._handle is not None:
                 self._handle.close()

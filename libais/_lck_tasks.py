@@ -1,4 +1,4 @@
-"""Locks for asyncio: `async with locks.aexclusive("name") as lock`."""
+"""Lock acquisition for asyncio: `async with locks.aexclusive("name") as lock`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from libais.errors import CsException
 
 
 class Releasable(Protocol):
-    """A lock."""
+    """A lock that can be released."""
 
     def release(self) -> None: ...
 
@@ -24,7 +24,8 @@ T = TypeVar("T")
 
 
 def _in_thread(call: Callable[[], T]) -> Future[T]:
-    """A thread of its own: who waits for a lock must not hold up the one that is to release it."""
+    """Run `call` in a new thread, so that a waiting acquisition cannot block the release that it waits for.
+    """
     future: Future[T] = Future()
 
     def run() -> None:
@@ -40,12 +41,12 @@ def _in_thread(call: Callable[[], T]) -> Future[T]:
     return future
 
 
-class Wanted(Awaitable[L], Generic[L]):
-    """A lock to come: `await` it, or enter it with `async with`, which releases it, too."""
+class PendingLock(Awaitable[L], Generic[L]):
+    """A pending lock acquisition.  Use `await`, or `async with`, which also releases the lock."""
 
-    def __init__(self, get: Callable[[], L], give_up: Callable[[], object]) -> None:
+    def __init__(self, get: Callable[[], L], cancel: Callable[[], object]) -> None:
         self._get = get
-        self._give_up = give_up
+        self._cancel = cancel
         self._lock: L | None = None
 
     def __await__(self) -> Generator[Any, Any, L]:
@@ -57,9 +58,9 @@ class Wanted(Awaitable[L], Generic[L]):
         try:
             return await asyncio.shield(there)
         except asyncio.CancelledError:
-            there.add_done_callback(asyncio.Future.exception)  # nobody else will look
+            there.add_done_callback(asyncio.Future.exception)  # avoids "exception was never retrieved"
             future.add_done_callback(_release)
-            _in_thread(self._give_up)
+            _in_thread(self._cancel)
             raise
 
     async def __aenter__(self) -> L:
@@ -74,7 +75,7 @@ class Wanted(Awaitable[L], Generic[L]):
 
 
 def _release(future: Future[L]) -> None:
-    """Nobody waits for it any more."""
+    """Release a lock that was granted after its task had been cancelled."""
     if future.exception() is None:
         with contextlib.suppress(CsException):
             future.result().release()

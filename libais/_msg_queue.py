@@ -1,4 +1,4 @@
-"""An open queue: taking messages from it."""
+"""The `Queue` class, which receives messages from an open queue."""
 
 from __future__ import annotations
 
@@ -47,16 +47,16 @@ from libais.errors import (
 )
 
 Reply = Callable[[int, Buffer, int, int, Name], bool]
-"""To whoever has a sender id."""
+"""A function that sends a reply: (sender id, data, type, version, sender name) -> whether it was awaited."""
 
 
 def wait_for(ticket: int) -> bytes:
-    """The request that waits for a message."""
+    """Build the request that blocks until the message for `ticket` arrives."""
     return MSG_WAIT_REQUEST.pack(MsgWaitRequest(MsgRequest.WAIT, MSG_WAIT_REQUEST.size, ticket))
 
 
 def received(what: str, answer: bytes, reply: Reply) -> Message:
-    """The message in an answer."""
+    """Decode the message in a response."""
     head = MSG_RECEIVED_RESPONSE.unpack(answer)
     try:
         sender, data = parts_of(answer, MSG_RECEIVED_RESPONSE.size, head.message)
@@ -71,51 +71,53 @@ def _has_message(answer: bytes) -> bool:
 
 
 class Queue:
-    """Made by `Handle.open`; closed as a context manager, or with its handle.
+    """An open queue, returned by `Handle.open`.  Close it with `close`, a `with` block or its handle.
 
-    `for message in queue` takes the messages as they come, until the queue is closed or `cancel` is called.
+    `for message in queue` receives messages until the queue is closed or `cancel` is called.
     """
 
     def __init__(self, handle: WaitingHandle[Any], reply: Reply, number: int, name: bytes) -> None:
         self.name = name
         self.number = number
-        """By which the executive knows it on this connection."""
+        """The number that identifies the queue on this connection."""
         self._handle = handle
         self._reply = reply
         self._late: deque[bytes] = deque()
-        """Answers to calls that were interrupted: the executive has taken their messages from the queue."""
+        """Responses not yet returned to the program.  Their messages have already left the daemon's queue."""
         self._closed = False
 
     @property
     def closed(self) -> bool:
-        """True after close(), its own or the handle's."""
+        """True if the queue or its handle has been closed."""
         return self._closed or self._handle.closed
 
     def get(self, timeout: float | None = None) -> Message:
-        """The next message: the most urgent, and of these the oldest.  saMsgMessageGet.
+        """Remove and return the oldest message of the highest priority (saMsgMessageGet).
 
-        timeout: seconds to wait for one, None for ever, 0 not at all.
-        Raises EmptyError; CancelledError when the queue is closed, or `cancel` called, meanwhile.
+        timeout: seconds to wait for a message; None waits indefinitely, and 0 does not wait.
+        Raises EmptyError on timeout, and CancelledError if the queue is closed or `cancel` is called
+        meanwhile.
         """
         what = "saMsgMessageGet"
         self._check_open(what)
-        answer = self._left_behind()
+        answer = self._take_buffered()
         if answer is None:
             answer = self._next(what, timeout)
             if self._late:
-                self._late.append(answer)  # first, for the rest may be interrupted, too
-                answer = self._left_behind() or self._next(what, timeout)
+                self._late.append(answer)  # store it first: the next step can be interrupted too
+                answer = self._take_buffered() or self._next(what, timeout)
         return received(what, answer, self._reply)
 
     def get_many(self, most: int = 100, timeout: float | None = None) -> list[Message]:
-        """The next message as with `get`, and those that wait behind it: up to `most` with one call.
+        """Wait for a message as `get` does, and return up to `most` messages with one call.
 
-        They are all out of the queue then, also if this program dies before it has looked at them.
+        All returned messages have left the queue, so they are lost if the program dies before processing
+        them.
         """
         what = "get_many"
         self._check_open(what)
         if most < 1:
-            raise InvalidParamError(f"{what}: {most} messages; ask for 1 or more")
+            raise InvalidParamError(f"{what}: most is {most}; it must be at least 1")
         if not self._late:
             self._fetch(what, most)
         answers = list(takewhile(_has_message, islice(self._late, most)))
@@ -127,14 +129,14 @@ class Queue:
         return messages
 
     def _fetch(self, what: str, most: int) -> None:
-        """What is there goes behind the late answers, where an interruption does not lose it."""
+        """Append the available messages to `_late`, where an interruption cannot lose them."""
 
         def keep(answer: bytes) -> None:
             self._late.extend(answers_in(answer))
 
         size = MSG_GET_MANY_REQUEST.size
         request = MsgGetManyRequest(MsgRequest.GET_MANY, size, self.number, min(most, ANY_NUMBER))
-        with contextlib.suppress(InvalidParamError):  # an executive before 1.3, which gives them one by one
+        with contextlib.suppress(InvalidParamError):  # daemons before 1.3 lack GET_MANY
             keep(self._handle._request(what, MSG_GET_MANY_REQUEST.pack(request), late=keep))
 
     def _next(self, what: str, timeout: float | None) -> bytes:
@@ -144,20 +146,22 @@ class Queue:
         )
         layout = MSG_RECEIVED_RESPONSE
         try:
-            return self._handle._settle(what, request, layout, wait_for, self._late.append, self._give_up)[1]
+            return self._handle._resolve(what, request, layout, wait_for, self._late.append, self._cancel)[1]
         except TimedOutError:
-            raise EmptyError(f"{what}: nothing came for {self.name!r} in {timeout} s") from None
+            raise EmptyError(f"{what}: no message in {self.name!r} within {timeout} s") from None
         except InterruptError:
             raise CancelledError(f"{what}: {self.name!r}") from None
 
-    def _left_behind(self) -> bytes | None:
-        """The first message in late answers."""
+    def _take_buffered(self) -> bytes | None:
+        """Return the first buffered response that holds a message, cancelling any interrupted waits before
+        it.
+        """
         while self._late:
             answer = self._late.popleft()
             head = MSG_RECEIVED_RESPONSE.unpack(answer)
             if head.ticket:
                 try:
-                    self._give_up(head.ticket)
+                    self._cancel(head.ticket)
                 except BaseException:
                     self._late.appendleft(answer)
                     raise
@@ -165,8 +169,8 @@ class Queue:
                 return answer
         return None
 
-    def _give_up(self, ticket: int) -> None:
-        """The next message is not for a call that was interrupted, unless it is on its way."""
+    def _cancel(self, ticket: int) -> None:
+        """Cancel an interrupted wait, so that it takes no message unless one is already in flight."""
         request = MsgWaitRequest(MsgRequest.GIVE_UP, MSG_WAIT_REQUEST.size, ticket)
         with contextlib.suppress(NotExistError):
             self._handle._request("saMsgMessageGet", MSG_WAIT_REQUEST.pack(request))
@@ -184,13 +188,14 @@ class Queue:
             yield message
 
     def cancel(self) -> None:
-        """Wake those who wait for a message.  saMsgMessageCancel.  Raises NotExistError when nobody does."""
+        """Wake the calls that wait for a message (saMsgMessageCancel).  Raises NotExistError if none waits.
+        """
         self._ask("saMsgMessageCancel", MsgRequest.CANCEL)
 
     def retention_time_set(self, seconds: float) -> None:
-        """How long it stays after it was closed.  saMsgQueueRetentionTimeSet.
+        """Set how long the queue is kept after it is closed (saMsgQueueRetentionTimeSet).
 
-        Raises BadOperationError if it is persistent, or unlinked.
+        Raises BadOperationError if the queue is persistent or unlinked.
         """
         request = MsgRetentionRequest(
             MsgRequest.RETENTION_TIME_SET, MSG_RETENTION_REQUEST.size, self.number, to_time(seconds)
@@ -198,9 +203,10 @@ class Queue:
         self._request("saMsgQueueRetentionTimeSet", MSG_RETENTION_REQUEST.pack(request))
 
     def thresholds_set(self, reached: tuple[int, ...], available: tuple[int, ...]) -> None:
-        """Bytes by priority from which on it counts as full, and below which it has room again.
+        """Set the queue's capacity thresholds, in bytes per priority (saMsgQueueCapacityThresholdsSet).
 
-        Both are told on the event channel `msg`.  saMsgQueueCapacityThresholdsSet.
+        The queue counts as full from `reached` upwards, and as available again below `available`.  Both
+        transitions are published on the event channel `msg`.
         """
         thresholds = MsgThresholds(reached, available)
         request = MsgThresholdsRequest(
@@ -209,14 +215,17 @@ class Queue:
         self._request("saMsgQueueCapacityThresholdsSet", MSG_THRESHOLDS_REQUEST.pack(request))
 
     def thresholds_get(self) -> tuple[tuple[int, ...], tuple[int, ...]]:
-        """What `thresholds_set` was given."""
+        """Return the thresholds (reached, available) that `thresholds_set` has set."""
         what = "saMsgQueueCapacityThresholdsGet"
         answer = self._ask(what, MsgRequest.THRESHOLDS_GET)
         thresholds = self._handle._unpack(what, MSG_THRESHOLDS_RESPONSE, answer).thresholds
         return thresholds.reached, thresholds.available
 
     def close(self) -> None:
-        """Let others read it; messages that wait stay.  Twice is harmless.  saMsgQueueClose."""
+        """Close the queue so that another program can open it (saMsgQueueClose).
+
+        Pending messages are kept.  Closing the queue again has no effect.
+        """
         if not self.closed:
             self._ask("saMsgQueueClose", MsgRequest.QUEUE_CLOSE)
             self._closed = True

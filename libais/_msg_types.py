@@ -1,4 +1,4 @@
-"""Messages, queues and groups as Python programs see them."""
+"""Data types of the message queue API: messages, queues and queue groups."""
 
 from __future__ import annotations
 
@@ -21,36 +21,36 @@ from aisexec_ipc.layouts.msg import (
     MsgStatusResponse,
 )
 from aisexec_ipc.layouts.sa import NAME_MAX, name_of
-from libais._sa_types import NANOSECONDS, Name, from_time
+from libais._sa_types import NANOSECONDS, Name, as_bytes, from_time
 from libais.errors import BusyError, InterruptError, InvalidParamError, TimedOutError, TooBigError
 
 NORMAL: Final = 2
-"""The priority of messages for which none is named; 0 comes first, 3 last."""
+"""The default message priority.  Priority 0 is delivered first and 3 last."""
 
 AREA_BYTES: Final = 16_000_000
-"""Data that a new queue takes of each priority, unless it is told otherwise; no memory is set aside."""
+"""The default capacity of a new queue, in bytes per priority.  The memory is not allocated in advance."""
 
 
 class EmptyError(TimedOutError):
-    """No message came in time, or no reply."""
+    """No message or reply arrived within the timeout."""
 
-    advice = "`aisexec-msg` shows who reads a queue, and what waits in it"
+    advice = "`aisexec-msg` shows each queue's reader and pending messages"
 
 
 class CancelledError(InterruptError):
-    """The queue was closed, or `Queue.cancel` called, while this waited for a message."""
+    """The queue was closed, or `Queue.cancel` was called, during a wait for a message."""
 
     advice = "no message was taken"
 
 
 class InUseError(BusyError):
-    """A queue has one reader at a time."""
+    """Another program has the queue open.  A queue has one reader at a time."""
 
-    advice = "`aisexec-msg` shows who it is"
+    advice = "`aisexec-msg` shows the current reader"
 
 
 class MessageId(NamedTuple):
-    """The same whoever gets a message, and how often."""
+    """The identifier of a message.  It is the same for every recipient and every delivery."""
 
     node: int
     serial: int
@@ -58,10 +58,11 @@ class MessageId(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """What somebody has sent (SaMsgMessageT).
+    """A received message (SaMsgMessageT).
 
-    size: of the data, of which `Handle.browse` may show less.  sent: seconds since 1970 by the clock of the
-    sender's node.  sender, type, version: what he gave.
+    size: the full size of the data; `Handle.browse` may return less in `data`.
+    sent: the time of sending, in seconds since the epoch by the clock of the sender's node.
+    sender, type, version: the values that the sender passed.
     """
 
     data: bytes
@@ -73,19 +74,20 @@ class Message:
     sent: float
     id: MessageId
     wants_reply: bool
-    """He waits for an answer, or did when the message came."""
+    """True if the sender was waiting for a reply when the message was received."""
     _answer: Callable[[Buffer, int, int, Name], bool] = field(repr=False, compare=False)
 
     def reply(self, data: Buffer = b"", *, type: int = 0, version: int = 0, sender: Name = b"") -> bool:
-        """Answer who has sent it with `ask`; False: nobody waits for an answer, or not any more.
+        """Reply to a message that was sent with `ask` (saMsgMessageReply).
 
-        Raises NoSpaceError when it is longer than he can take, TooBigError.  saMsgMessageReply.
+        Returns False if the sender is not waiting for a reply.  Raises TooBigError, or NoSpaceError if the
+        reply does not fit the sender's buffer.
         """
         return self.wants_reply and self._answer(data, type, version, sender)
 
 
 class Area(NamedTuple):
-    """What a queue has of one priority (SaMsgQueueUsageT); sizes in bytes of data."""
+    """The capacity and usage of one priority of a queue (SaMsgQueueUsageT).  Sizes are bytes of data."""
 
     size: int
     used: int
@@ -94,10 +96,11 @@ class Area(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """A queue.
+    """The status of a queue.
 
-    areas: by priority.  closed_since: seconds since 1970, None while somebody has it open.
-    retention_time: seconds that it stays after it was closed, None for ever.
+    areas: the capacity and usage of each priority.
+    closed_since: seconds since the epoch, or None while the queue is open.
+    retention_time: seconds for which the queue is kept after it is closed; None means indefinitely.
     """
 
     areas: tuple[Area, ...]
@@ -107,16 +110,16 @@ class Status:
 
     @property
     def messages(self) -> int:
-        """Of all priorities."""
+        """The number of pending messages of all priorities."""
         return sum(area.messages for area in self.areas)
 
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    """A queue of the cluster and who reads it.
+    """A queue and its reader, as listed by `Handle.queues`.
 
-    node, pid: 0 when nobody has it open.  oldest: when the message was sent that has waited longest, as
-    time.time() gives it; None without any.
+    node, pid: the reader, or 0 if the queue is not open.
+    oldest: the time.time() value at which the oldest pending message was sent, or None if the queue is empty.
     """
 
     name: bytes
@@ -137,26 +140,26 @@ class Group:
 
 @dataclass(frozen=True, slots=True)
 class GroupView:
-    """A group that is tracked, or what has changed in it (SaMsgQueueGroupNotificationBufferT)."""
+    """The members of a tracked queue group, or the changes to them (SaMsgQueueGroupNotificationBufferT)."""
 
     group: bytes
     policy: MsgPolicy
     member_count: int
     notifications: tuple[tuple[bytes, MsgChange], ...]
-    """Queues and what has happened to them; one that was removed is in here once more."""
+    """Pairs of queue name and change.  A removed queue is listed one last time."""
 
 
 def message_head(
     what: str, data: Buffer, priority: int, type: int, version: int, sender: bytes
 ) -> MsgMessage:
-    """Raises TooBigError, InvalidParamError."""
-    size = memoryview(data).nbytes
+    """Validate a message and build its header.  Raises TooBigError or InvalidParamError."""
+    size = as_bytes(data, what).nbytes
     if size > DATA_MAX:
         raise TooBigError(f"{what}: {size} bytes, limit {DATA_MAX}")
     if len(sender) > NAME_MAX:
         raise InvalidParamError(f"{what}: a name of {len(sender)} bytes, limit {NAME_MAX}")
     if not 0 <= priority < PRIORITIES:
-        raise InvalidParamError(f"{what}: there is no priority {priority}")
+        raise InvalidParamError(f"{what}: priority {priority} is not between 0 and {PRIORITIES - 1}")
     return MsgMessage(type, version, size, len(sender), priority)
 
 
@@ -166,7 +169,7 @@ def to_message(
     data: bytes,
     answer: Callable[[Buffer, int, int, Name], bool],
 ) -> Message:
-    """answer: `Message.reply`, for who waits."""
+    """Build a `Message` from its IPC form.  `answer` is the function that `Message.reply` calls."""
     return Message(
         data=data,
         size=head.message.data_size,
@@ -182,7 +185,7 @@ def to_message(
 
 
 def to_status(answer: MsgStatusResponse | MsgListed) -> Status:
-    """Of a queue."""
+    """Convert a queue's status from its IPC form."""
     usage = answer.usage
     return Status(
         areas=tuple(map(Area, usage.area_sizes, usage.used, usage.messages)),
@@ -193,7 +196,7 @@ def to_status(answer: MsgStatusResponse | MsgListed) -> Status:
 
 
 def to_notifications(message: Buffer, offset: int, count: int) -> tuple[tuple[bytes, MsgChange], ...]:
-    """Raises ValueError when they cannot be there."""
+    """Decode `count` group notifications at `offset`.  Raises ValueError if the message is malformed."""
     size = MSG_NOTIFICATION.size
     if offset + count * size > len(message):
         raise ShortBufferError(f"{count} notifications announced, in {len(message)} bytes")

@@ -1,4 +1,4 @@
-"""Sending what is never answered, with flow control, for the services that multicast."""
+"""The base class of handles that multicast: requests without a response, subject to flow control."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from libais.errors import TryAgainError, from_os_error
 
 
 class MulticastHandle(ContextHandle[E]):
-    """A handle whose multicasts are repeated for `retry_for` seconds while there is no room for them."""
+    """A handle that retries a multicast for `retry_for` seconds while flow control rejects it."""
 
     def _multicast(self, what: str, request: Sequence[Buffer]) -> None:
         retry = Retry(self.retry_for) if self.retry_for > 0 else None
@@ -27,7 +27,7 @@ class MulticastHandle(ContextHandle[E]):
                 self._waiter.sleep(pause)
 
     async def _amulticast(self, what: str, request: Sequence[Buffer]) -> None:
-        """Without ever blocking the asyncio loop."""
+        """Multicast a request without blocking the asyncio loop."""
         retry = Retry(self.retry_for)
         while True:
             try:

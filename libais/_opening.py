@@ -1,4 +1,4 @@
-"""What handles have in common with which something is opened by its name: checkpoints, channels."""
+"""The base class of handles that open objects by name: checkpoints and event channels."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from libais.errors import CsException, from_code
 
 
 class Closable(Protocol):
-    """What was opened."""
+    """An opened checkpoint or channel."""
 
     def close(self) -> None: ...
 
@@ -29,7 +29,10 @@ T = TypeVar("T", bound=Closable)
 
 
 class OpeningHandle(ServiceHandle[E], Generic[E, T]):
-    """Programs choose the numbers of what they open: so it can be closed even if no answer was seen."""
+    """A handle that opens named objects.
+
+    The client chooses each object's number, so that it can close the object even if it missed the response.
+    """
 
     def __init__(
         self, service: str, *, retry_for: float, connect_timeout: float | None, waiter: Waiter | None
@@ -41,25 +44,25 @@ class OpeningHandle(ServiceHandle[E], Generic[E, T]):
         super().__init__(service, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
 
     def close(self) -> None:
-        """Disconnect and close all that is open; never fails, twice is harmless."""
+        """Disconnect and close all open objects.  This never fails, and a second call has no effect."""
         super().close()
         self.call_thread.close()
 
     # --- for the services ----------------------------------------------------------------------
 
-    def _made(self, number: int, name: bytes) -> T:
-        """What the program gets when it is open."""
+    def _wrap(self, number: int, name: bytes) -> T:
+        """Create the Python object for an opened checkpoint or channel."""
         raise NotImplementedError
 
-    def _give_up(self, number: int) -> None:
-        """Have the executive close it, if it is open at all."""
+    def _cancel(self, number: int) -> None:
+        """Ask the daemon to close the object `number`, if it is open."""
         raise NotImplementedError
 
     def _open(self, what: str, name: Name, request: Callable[[int], bytes]) -> T:
-        """request: for a number."""
+        """Open an object.  `request` builds the request from the number chosen for the object."""
         while self._abandoned:
             with contextlib.suppress(IndexError, CsException, OSError):
-                self._give_up(self._abandoned.popleft())
+                self._cancel(self._abandoned.popleft())
         number = self._number()
         message = request(number)
         try:
@@ -67,13 +70,13 @@ class OpeningHandle(ServiceHandle[E], Generic[E, T]):
         except CsException:
             raise
         except BaseException:
-            # Interrupted, by a signal or as a greenlet: the executive may open it all the same.
+            # A signal or greenlet kill interrupted the call, but the daemon may still open the object.
             self._abandoned.append(number)
             raise
-        return self._made(number, encode(name))
+        return self._wrap(number, encode(name))
 
     def _open_async(self, what: str, name: Name, request: Callable[[int], bytes]) -> None:
-        """An event tells what came of it, see `_outcome`."""
+        """Start opening an object.  The result arrives as an event, which `_outcome` decodes."""
         number = self._number()
         message = request(number)
         self._opening[number] = encode(name)
@@ -87,10 +90,10 @@ class OpeningHandle(ServiceHandle[E], Generic[E, T]):
         name = self._opening.pop(number, b"")
         if error != CsError.OK:
             return None, from_code(error, f"{what} of {name!r}")
-        return self._made(number, name), None
+        return self._wrap(number, name), None
 
     async def _aopen(self, call: Callable[[], T]) -> T:
-        """`call` in the thread; when this is cancelled nothing stays open."""
+        """Run the open `call` in the worker thread.  If the task is cancelled, close the opened object."""
         future = self.call_thread.submit(call)
         try:
             return await asyncio.wrap_future(future)

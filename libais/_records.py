@@ -1,14 +1,15 @@
-"""Named tuples that programs may treat as the data classes they once were."""
+"""Makes named tuples work with the `dataclasses` functions, which released programs call on them."""
 
 from __future__ import annotations
 
-from aisexec_ipc.annotations import Any, TypeVar
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 
 
 class _Fields:
-    """Worked out when `dataclasses` asks: importing it takes longer than a short command runs."""
+    """Computes `__dataclass_fields__` on demand, because importing `dataclasses` slows down short commands.
+    """
 
     def __get__(self, instance: object, owner: Any) -> dict[str, Any]:
         import dataclasses
@@ -26,6 +27,6 @@ class _Fields:
 
 
 def record(cls: type[T]) -> type[T]:
-    """For a NamedTuple class: `dataclasses.fields`, `asdict` and `replace` take it."""
+    """Decorate a NamedTuple class so that `dataclasses.fields`, `asdict` and `replace` accept it."""
     cls.__dataclass_fields__ = _Fields()  # type: ignore[attr-defined]
     return cls

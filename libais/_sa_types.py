@@ -1,28 +1,38 @@
-"""Names and times of the Application Interface Specification, as Python programs give them."""
+"""Converts names, data and times between Python and the SA Forum's IPC types."""
 
 from __future__ import annotations
 
+from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.sa import TIME_END, SaName, pack_name
 from libais.errors import InvalidParamError
 
 NANOSECONDS = 1_000_000_000
 
 Name = str | bytes
-"""Of a channel, a checkpoint, a section; text is encoded as UTF-8."""
+"""The name of a channel, checkpoint, section, lock or queue.  A str is encoded as UTF-8."""
 
 
 def encode(name: Name) -> bytes:
-    """As it goes over the border; what `decode` made of any bytes becomes these bytes again."""
+    """Encode a name as UTF-8, turning surrogate escapes back into their original bytes."""
     return name.encode("utf-8", "surrogateescape") if isinstance(name, str) else name
 
 
 def decode(name: bytes) -> str:
-    """Text for any bytes."""
+    """Decode a name.  Bytes that are not UTF-8 become surrogate escapes."""
     return name.decode("utf-8", "surrogateescape")
 
 
+def as_bytes(data: Buffer, what: str) -> memoryview:
+    """Return a flat view of the data for the call `what`.  Raises TypeError unless it is bytes-like."""
+    try:
+        view = memoryview(data)
+    except TypeError:
+        raise TypeError(f"{what}: values must be bytes, not {type(data).__name__}") from None
+    return view.cast("B")
+
+
 def packed_name(what: str, name: Name) -> SaName:
-    """For a request of the call `what`.  Raises InvalidParamError."""
+    """Convert a name to an SaName for the call `what`.  Raises InvalidParamError if it is too long."""
     try:
         return pack_name(encode(name))
     except ValueError as error:
@@ -30,10 +40,10 @@ def packed_name(what: str, name: Name) -> SaName:
 
 
 def to_time(seconds: float | None) -> int:
-    """SaTimeT; None is SA_TIME_END."""
+    """Convert seconds to SaTimeT nanoseconds.  None becomes SA_TIME_END."""
     return TIME_END if seconds is None else min(round(seconds * NANOSECONDS), TIME_END)
 
 
 def from_time(time: int) -> float | None:
-    """Inverse of `to_time`."""
+    """Convert SaTimeT nanoseconds to seconds.  SA_TIME_END becomes None."""
     return None if time == TIME_END else time / NANOSECONDS

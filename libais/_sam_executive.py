@@ -1,4 +1,4 @@
-"""What a supervisor has to do with the executive: keys in cmap, and quorum."""
+"""The SAM supervisor's connections to the daemon: its cmap keys and quorum tracking."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from libais.errors import CsException, LibraryError
 
 
 class State(StrEnum):
-    """The words of key `state`, which the executive's mon and wd services look for."""
+    """The values of the cmap key `state`, which the daemon's mon and wd services read."""
 
     STOPPED = "stopped"
     RUNNING = "running"
@@ -21,10 +21,10 @@ class State(StrEnum):
 
 
 class Keys:
-    """`resources.process.<pid>.*`, of the supervisor's process id.
+    """The cmap keys `resources.process.<pid>.*`, where pid is the supervisor's process id.
 
-    recovery: quit or restart.  period: milliseconds between two signs of life.
-    When the executive was restarted since, the keys are made anew.
+    recovery: "quit" or "restart".  period: the heartbeat interval in milliseconds.
+    The keys are created again after a restart of the daemon.
     """
 
     def __init__(self, pid: int, recovery: str, period: int) -> None:
@@ -35,17 +35,17 @@ class Keys:
         self._handle: cmap.Handle | None = None
 
     def set_state(self, state: State) -> None:
-        """Raises CsException."""
+        """Set the key `state`.  Raises CsException."""
         self._state = state
         try:
             self._open().set_string(f"{self._prefix}state", state.value)
         except LibraryError:
-            # The executive may have been restarted, which makes the handle useless.
+            # The daemon may have restarted, so reconnect once.
             self._drop()
             self._open().set_string(f"{self._prefix}state", state.value)
 
     def updated(self) -> None:
-        """Something was heard of the process just now; nothing is done about an error."""
+        """Set the key `last_updated` to the current time, ignoring errors."""
         try:
             self._open().set_uint64(f"{self._prefix}last_updated", time.monotonic_ns())
         except LibraryError:
@@ -54,7 +54,7 @@ class Keys:
             pass
 
     def remove(self) -> None:
-        """All of them; nothing is done about an error."""
+        """Delete all the keys, ignoring errors."""
         with contextlib.suppress(CsException), self._open() as handle:
             for entry in handle.iteration(self._prefix):
                 handle.delete(entry.key)
@@ -79,7 +79,7 @@ class Keys:
 
 
 class Quorum:
-    """Whether this node is quorate, as it was told last.  Raises CsException."""
+    """Tracks whether this node is quorate.  The constructor raises CsException if it cannot connect."""
 
     def __init__(self) -> None:
         self.quorate = False
@@ -87,7 +87,7 @@ class Quorum:
         self.open()
 
     def open(self) -> None:
-        """Connect, unless it is; returns knowing whether the node is quorate."""
+        """Connect if necessary, and wait for the first quorum notification."""
         if self._handle is not None:
             return
         handle = quorum.Handle(notify=self._notify, model=quorum.QuorumModel.V0)
@@ -103,11 +103,11 @@ class Quorum:
         self.quorate = change.quorate
 
     def fileno(self) -> int | None:
-        """Readable when there is news; None when the executive has gone."""
+        """Return a descriptor that is readable when a notification is pending, or None if disconnected."""
         return None if self._handle is None else self._handle.fileno()
 
     def refresh(self) -> None:
-        """Take the news; without an executive there is no quorum."""
+        """Process pending notifications.  If the daemon has exited, the node counts as not quorate."""
         if self._handle is None:
             return
         try:
@@ -116,7 +116,7 @@ class Quorum:
             self.close()
 
     def close(self) -> None:
-        """Not connected any more."""
+        """Disconnect.  The node then counts as not quorate."""
         self.quorate = False
         if self._handle is not None:
             self._handle.close()

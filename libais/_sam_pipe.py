@@ -1,4 +1,4 @@
-"""What a process and its supervisor say to each other, over two pipes."""
+"""The protocol between a SAM process and its supervisor, over two pipes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _NUMBER: Final = struct.Struct("=q")
 
 
 class Command(IntEnum):
-    """First byte from the process; all but BEAT and MARK_FAILED are answered with a number."""
+    """The first byte of a command from the process.  All but BEAT and MARK_FAILED get a numeric reply."""
 
     START = 0
     STOP = 1
@@ -26,7 +26,7 @@ class Command(IntEnum):
 
 
 class Pipes:
-    """The ends that one of the two holds; in a child of the process they are closed by its exec or end."""
+    """One side's ends of the two pipes.  A child process closes its copies when it calls exec or exits."""
 
     def __init__(self, reading: int, writing: int) -> None:
         self.reading = reading
@@ -37,13 +37,13 @@ class Pipes:
         os.close(self.writing)
 
     def send(self, data: bytes) -> None:
-        """All of it; BrokenPipeError when the other one has gone."""
+        """Write all of `data`.  Raises BrokenPipeError if the peer has exited."""
         view = memoryview(data)
         while view:
             view = view[os.write(self.writing, view) :]
 
     def receive(self, size: int) -> bytes:
-        """Just so many bytes; less when the other one has gone."""
+        """Read exactly `size` bytes, or fewer if the peer has exited."""
         data = bytearray()
         while len(data) < size:
             part = os.read(self.reading, size - len(data))
@@ -53,16 +53,16 @@ class Pipes:
         return bytes(data)
 
     def send_number(self, number: int) -> None:
-        """A signal, a length, or an answer."""
+        """Send a number: a signal, a length or a reply code."""
         self.send(_NUMBER.pack(number))
 
     def receive_number(self) -> int | None:
-        """None when the other one has gone."""
+        """Receive a number, or return None if the peer has exited."""
         data = self.receive(_NUMBER.size)
         return int(_NUMBER.unpack(data)[0]) if len(data) == _NUMBER.size else None
 
     def receive_data(self) -> bytes | None:
-        """What `send_data` sent; None when the other one has gone or it is too long to be true."""
+        """Receive length-prefixed data.  Return None if the peer has exited or the length is invalid."""
         size = self.receive_number()
         if size is None or not 0 <= size <= SAM_DATA_MAX:
             return None
@@ -70,7 +70,8 @@ class Pipes:
         return data if len(data) == size else None
 
     def ask(self, what: str, command: Command, data: bytes = b"") -> None:
-        """A command and its answer, which is raised when it is an error; LibraryError without one."""
+        """Send a command and wait for its reply.  Raises the reply's error, or LibraryError without a reply.
+        """
         try:
             self.send(bytes([command]) + data)
             answer = self.receive_number()
@@ -79,10 +80,10 @@ class Pipes:
         if answer is None:
             raise LibraryError(f"{what}: the supervisor is gone")
         if answer != CsError.OK:
-            raise from_code(answer, f"{what}: so the supervisor was told")
+            raise from_code(answer, f"{what}: the supervisor's request failed")
 
-    def tell(self, what: str, command: Command) -> None:
-        """A command that has no answer; LibraryError."""
+    def notify(self, what: str, command: Command) -> None:
+        """Send a command that has no reply.  Raises LibraryError if the supervisor has exited."""
         try:
             self.send(bytes([command]))
         except OSError as error:
@@ -90,12 +91,12 @@ class Pipes:
 
 
 def pack_number(number: int) -> bytes:
-    """As `send_number` does."""
+    """Encode a number as `send_number` does."""
     return _NUMBER.pack(number)
 
 
 def pair() -> tuple[Pipes, Pipes]:
-    """The process's ends and the supervisor's."""
+    """Create the two pipes, and return the process's ends and the supervisor's ends."""
     reading, answering = os.pipe()
     try:
         listening, writing = os.pipe()

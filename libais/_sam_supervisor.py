@@ -1,4 +1,4 @@
-"""The process that watches another one, its child, and acts when that fails."""
+"""The SAM supervisor, which monitors its child process and reacts when the child fails."""
 
 from __future__ import annotations
 
@@ -19,22 +19,23 @@ GONE: Final = select.POLLHUP | select.POLLERR | select.POLLNVAL
 
 
 class End(Enum):
-    """How the watch over a process has ended."""
+    """The outcome of supervising a process."""
 
     STOPPED = auto()
-    """It went while it was not watched: no failure."""
+    """The process exited while monitoring was stopped, which is not a failure."""
     FAILED = auto()
-    """It died while it was watched, or was killed."""
+    """The process died while it was monitored, or the supervisor killed it."""
     MARKED_FAILED = auto()
-    """It said so itself: whatever the policy, it is not to be started again."""
+    """The process called `mark_failed`.  It is not restarted, regardless of the policy."""
 
 
 class Watch:
-    """Over one process.
+    """Supervises one child process.
 
-    pid: of the process.  period: milliseconds it may be silent, 0 for ever.
-    warn_signal: what is sent first when it fails.
-    data: what it stored; both change as it says and are for the next process.
+    period: the heartbeat timeout in milliseconds; 0 disables it.
+    warn_signal: the signal that is sent before SIGKILL.
+    data: the bytes that the process has stored.
+    The process can change `warn_signal` and `data`; its successor inherits both.
     """
 
     def __init__(
@@ -59,22 +60,22 @@ class Watch:
         self._end: End | None = None
 
     def run(self) -> End:
-        """Until the process has ended, or has been sent SIGKILL."""
+        """Supervise the process until it exits or has been sent SIGKILL."""
         while self._end is None:
             ready = self._poll(select.POLLIN, self._period if self._watched and self._period else None)
             if not ready:
-                self._punish()
+                self._escalate()
                 continue
             if self._pipes.reading in ready:
                 self._take_command()
             if self._quorum is not None and self._quorum.fileno() in ready and self._end is None:
                 self._quorum.refresh()
                 if self._watched and not self._quorum.quorate:
-                    self._punish()
+                    self._escalate()
         return self._end
 
     def _poll(self, events: int, timeout: int | None) -> dict[int, int]:
-        """Descriptors and what is with them; empty after `timeout` milliseconds."""
+        """Return the ready descriptors with their events, or nothing after `timeout` milliseconds."""
         poller = original(select, "poll")()
         poller.register(self._pipes.reading, events)
         quorum = None if self._quorum is None else self._quorum.fileno()
@@ -89,11 +90,11 @@ class Watch:
             return
         if self._keys is not None:
             self._keys.updated()
-        # A process that has gone in the meantime is noticed at the next look.
+        # If the process has exited meanwhile, the next poll detects that.
         with contextlib.suppress(BrokenPipeError):
-            self._obey(byte[0])
+            self._on_command(byte[0])
 
-    def _obey(self, command: int) -> None:
+    def _on_command(self, command: int) -> None:
         match command:
             case Command.START:
                 self._start()
@@ -127,7 +128,7 @@ class Watch:
             self._watched = True
 
     def _wait_quorate(self) -> bool:
-        """False when the process has ended meanwhile."""
+        """Wait until the node is quorate.  Return False if the process exits first."""
         if self._quorum is None:
             return True
         if self._keys is not None:
@@ -135,7 +136,7 @@ class Watch:
         self._quorum.open()
         self._quorum.refresh()
         while not self._quorum.quorate:
-            # After the executive's end this raises: nobody can tell any more.
+            # This raises if the daemon has exited, because quorum is then unknown.
             self._quorum.open()
             if self._poll(0, None).get(self._pipes.reading, 0) & GONE:
                 return False
@@ -143,7 +144,7 @@ class Watch:
         return True
 
     def _answer_state(self, state: State) -> bool:
-        """Publish the state and tell the process whether that went well."""
+        """Publish the state in cmap, send the result to the process, and return whether it succeeded."""
         try:
             if self._keys is not None:
                 self._keys.set_state(state)
@@ -153,8 +154,8 @@ class Watch:
         self._pipes.send_number(CsError.OK)
         return True
 
-    def _punish(self) -> None:
-        """A warning first; whoever goes on to fail is killed."""
+    def _escalate(self) -> None:
+        """Send the warning signal on the first failure, and SIGKILL on the next."""
         if not self._warned:
             self._warned = True
             self._kill(self.warn_signal)

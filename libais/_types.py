@@ -1,4 +1,4 @@
-"""What the handles of all services understand."""
+"""Data types that the handles of all services share."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from aisexec_ipc.structure import NamedTuple
 
 
 class Dispatch(IntEnum):
-    """How much `dispatch` handles (cs_dispatch_flags_t)."""
+    """Selects how many events `dispatch` handles and whether it waits (cs_dispatch_flags_t)."""
 
     ONE = 1
     ALL = 2
@@ -17,7 +17,7 @@ class Dispatch(IntEnum):
 
 
 class RingId(NamedTuple):
-    """A configuration of totem: its representative's node id and a number that only grows."""
+    """The id of a Totem ring: its representative's node id and an increasing sequence number."""
 
     nodeid: int
     seq: int

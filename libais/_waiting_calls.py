@@ -1,4 +1,4 @@
-"""Calls that wait for other programs: each on a connection of its own, so that it holds up no other call."""
+"""Calls that wait for other programs.  Each uses a separate connection, so that it blocks no other call."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from libais.errors import BadHandleError, CsException, from_code, from_os_error
 
 
 class WaitingCalls:
-    """Connections that are kept for the next call; one for each thread that waits at the same time."""
+    """A pool of connections for blocking calls, with one connection for each concurrently waiting thread."""
 
     def __init__(self, connect: Callable[[], Connection], waiter: Waiter) -> None:
         self._connect = connect
@@ -30,12 +30,14 @@ class WaitingCalls:
         self,
         request: bytes,
         late: Callable[[bytes], object] | None = None,
-        give_up: Callable[[], object] | None = None,
+        cancel: Callable[[], object] | None = None,
     ) -> bytes:
-        """The answer, however long it takes.
+        """Send a request and wait indefinitely for its response.
 
-        Raises IpcError as Connection.call; when this is interrupted the executive hears of it.
-        late: gets an answer that comes all the same.  give_up: has the executive answer now.
+        Raises IpcError as `Connection.call` does.  An interrupted call closes its connection, which cancels
+        it.
+        late: receives a response that arrives despite the interruption.
+        cancel: called on interruption, to make the daemon respond at once.
         """
         connection: Connection | None = None
         try:
@@ -46,9 +48,9 @@ class WaitingCalls:
             raise
         except BaseException:
             try:
-                if give_up is not None:
+                if cancel is not None:
                     with contextlib.suppress(CsException, OSError):
-                        give_up()
+                        cancel()
                         if connection is not None:
                             connection.settle()
             finally:
@@ -78,11 +80,11 @@ class WaitingCalls:
             self._busy.add(connection)
             closed = self._closed
         if closed:
-            connection.close()  # its call says so
+            connection.close()  # the call on it then raises
         return connection
 
     def close(self) -> None:
-        """Calls that wait come back with an error."""
+        """Close all connections.  Blocked calls raise an error."""
         with self._lock:
             self._closed = True
             connections = [*self._idle, *self._busy]
@@ -93,7 +95,7 @@ class WaitingCalls:
 
 
 class Outcome(Protocol):
-    """An answer that may have to be waited for."""
+    """A response whose `ticket` is non-zero if the client must wait for the final result."""
 
     @property
     def ticket(self) -> int: ...
@@ -104,7 +106,7 @@ T = TypeVar("T", bound=Outcome)
 
 
 class WaitingHandle(ServiceHandle[E]):
-    """A handle of a service that has calls which wait."""
+    """A handle of a service with calls that can block, such as acquiring a lock or receiving a message."""
 
     def __init__(
         self, service: str, *, retry_for: float, connect_timeout: float | None, waiter: Waiter | None
@@ -113,24 +115,27 @@ class WaitingHandle(ServiceHandle[E]):
         self._waiting = WaitingCalls(lambda: connect(service, waiter=self._waiter), self._waiter)
 
     def close(self) -> None:
-        """Disconnect and give all back; calls that wait raise BadHandleError.  Twice is harmless."""
+        """Disconnect and release everything.  Blocked calls raise BadHandleError.  A second call has no
+        effect.
+        """
         super().close()
         if hasattr(self, "_waiting"):
             self._waiting.close()
 
-    def _settle(
+    def _resolve(
         self,
         what: str,
         parts: Sequence[Buffer] | Buffer,
         layout: Layout[T],
         wait: Callable[[int], bytes],
         late: Callable[[bytes], object] | None = None,
-        give_up: Callable[[int], object] | None = None,
+        cancel: Callable[[int], object] | None = None,
     ) -> tuple[T, bytes]:
-        """What came of a request, and the answer that said so; who has to wait does so elsewhere.
+        """Send a request and return its final result, both unpacked and as bytes.
 
-        wait: the request that waits for a ticket.  late, give_up: see `WaitingCalls.call`; the latter gets
-        the ticket.
+        If the response carries a ticket, wait for the result on a separate connection.
+        wait: builds the request that waits for a ticket.
+        late, cancel: see `WaitingCalls.call`.  `cancel` is called with the ticket.
         """
         answer = self._request(what, parts, late=late)
         outcome = self._unpack(what, layout, answer)
@@ -138,7 +143,7 @@ class WaitingHandle(ServiceHandle[E]):
             return outcome, answer
         try:
             ticket = outcome.ticket
-            answer = self._waiting.call(wait(ticket), late, give_up and (lambda: give_up(ticket)))
+            answer = self._waiting.call(wait(ticket), late, cancel and (lambda: cancel(ticket)))
         except OSError as error:
             if self.closed:
                 raise BadHandleError(f"{what}: the handle was closed") from None

@@ -1,15 +1,14 @@
-"""A program that is one of several, and is told to be active, to stand by, or to end (SA Forum AMF B.02.01).
+"""API for AMF-aware applications, which are told to be active, stand by or exit (SA Forum AMF B.02.01).
 
     with amf.Component() as component:
         for role in component.roles():
             if role.active:
                 serve(until=role.changed)
 
-Its name is in the environment of programs that amf.conf starts.  Without one, on a desk, the program is
-active at once and nobody tells it anything else.  While one node's program is active no other is; it has
-stopped when the loop comes back for the next role.
-
-Failures are exceptions of `libais.errors`, one class per SaAisErrorT.
+A program started from amf.conf finds its component name in the environment.  Without a name, for example
+during development, the program runs standalone: it is active at once and gets no other role.  The program is
+active on at most one node at a time.  It must have stopped working when the loop asks for the next role.
+Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 """
 
 from __future__ import annotations
@@ -55,13 +54,13 @@ __all__ = ["Component", "HaState", "Role"]
 NAME_VARIABLE = "SA_AMF_COMPONENT_NAME"
 
 RESTART = 2
-"""SA_AMF_COMPONENT_RESTART."""
+"""The recommended recovery SA_AMF_COMPONENT_RESTART."""
 
 NEEDED = Callbacks.HEALTHCHECK | Callbacks.TERMINATE | Callbacks.CSI_SET | Callbacks.CSI_REMOVE
 
 
 class Order(NamedTuple):
-    """What the executive wants of this component."""
+    """A callback request from the daemon to this component, such as a new assignment or a health check."""
 
     kind: AmfNotice
     invocation: int
@@ -73,24 +72,24 @@ class Order(NamedTuple):
 
 
 class Role:
-    """What this program has to be for a while."""
+    """An assignment of this program, active or standby.  It is valid until `changed` is set."""
 
     def __init__(self, order: Order) -> None:
         self.state = order.state
         self.instance = order.instance
-        """The component service instance: what is to be done, where a program can do several things."""
+        """The name of the component service instance, which identifies the workload."""
         self.attributes = order.attributes
-        """Of that, by amf.conf."""
+        """The attributes of the component service instance, from amf.conf."""
         self.former = order.former
-        """Active: the component that was before, or "".  Standby: the one that is."""
+        """If active, the previously active component or "".  If standby, the currently active component."""
         self.rank = order.rank
-        """Standby: 1 takes over first."""
+        """The standby rank.  Rank 1 takes over first."""
         self.changed = threading.Event()
-        """Set when something else is wanted: stop, and let the loop go on."""
+        """Set when the role is revoked.  The program must then stop its work and continue the loop."""
 
     @property
     def active(self) -> bool:
-        """This one does the work; else it stands by."""
+        """True if the program is active, and False if it is a standby."""
         return self.state is HaState.ACTIVE
 
     def __repr__(self) -> str:
@@ -99,7 +98,7 @@ class Role:
 
 
 class Handle(ServiceHandle[Order]):
-    """A connection; `Component` is the way to use it."""
+    """A low-level connection to the AMF service.  Programs normally use `Component`."""
 
     _prefix = "saAmf"
 
@@ -121,28 +120,28 @@ class Handle(ServiceHandle[Order]):
         return None
 
     def respond(self, order: Order, kind: AmfRequest = AmfRequest.RESPONSE) -> None:
-        """It is done.  saAmfResponse, saAmfCSIQuiescingComplete."""
+        """Report that a callback request has been carried out (saAmfResponse, saAmfCSIQuiescingComplete)."""
         request = AmfResponseRequest(kind, AMF_RESPONSE_REQUEST.size, order.invocation, CsError.OK)
         self._request("saAmfResponse", AMF_RESPONSE_REQUEST.pack(request))
 
     def register(self, name: str) -> None:
-        """saAmfComponentRegister."""
+        """Register this process as the component `name` (saAmfComponentRegister)."""
         what = f"saAmfComponentRegister of {name!r}"
         names = packed_name(what, name), packed_name(what, "")
         request = AmfComponentRequest(AmfRequest.REGISTER, AMF_COMPONENT_REQUEST.size, NEEDED, *names)
         self._request(what, AMF_COMPONENT_REQUEST.pack(request))
 
     def start_healthcheck(self, name: str, key: str) -> None:
-        """saAmfHealthcheckStart, to be asked by the executive."""
+        """Start a health check that the daemon invokes (saAmfHealthcheckStart)."""
         what = f"saAmfHealthcheckStart of {key!r}"
-        said = key.encode()
+        encoded = key.encode()
         request = AmfHealthcheckRequest(
             AmfRequest.HEALTHCHECK_START,
             AMF_HEALTHCHECK_REQUEST.size,
             Invoked.BY_AMF,
             RESTART,
             CsError.OK,
-            AmfKey(said, len(said)),
+            AmfKey(encoded, len(encoded)),
             packed_name(what, name),
         )
         try:
@@ -151,7 +150,7 @@ class Handle(ServiceHandle[Order]):
             raise InvalidParamError(f"{what}: {error}") from None
 
     def report_error(self, name: str) -> None:
-        """saAmfComponentErrorReport."""
+        """Report an error of the component `name` and ask for a restart (saAmfComponentErrorReport)."""
         what = "saAmfComponentErrorReport"
         now = int(time.time() * NANOSECONDS)
         request = AmfErrorRequest(
@@ -161,16 +160,15 @@ class Handle(ServiceHandle[Order]):
 
 
 class Component:
-    """This program, as amf.conf knows it; a context manager.
+    """Registers this program as a component of amf.conf.  Use it as a context manager.
 
-    name: where the environment does not say it.
-    healthchecks: keys of those in amf.conf that are answered as long as `is_well`, called in another thread,
-    says so.
-    retry_for, connect_timeout, waiter: as in `libais.cpg.Handle`.
-
-    Raises InvalidParamError for a name that amf.conf does not have, ExistError when another program has
-    registered it, BadOperationError when it belongs to another node, NotExistError for an unknown
-    healthcheck, LibraryError when no executive runs.
+    name: the component's name; by default, the environment variable SA_AMF_COMPONENT_NAME.
+    healthchecks: keys of health checks in amf.conf.  They pass while `is_well` returns True.
+    is_well: called in a separate thread for each health check.
+    retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    Raises InvalidParamError if amf.conf has no such component, ExistError if another program has registered
+    it, BadOperationError if it belongs to another node, NotExistError for an unknown health check, and
+    LibraryError if the daemon is not running.
     """
 
     def __init__(
@@ -184,12 +182,12 @@ class Component:
         waiter: Waiter | None = None,
     ) -> None:
         self.name = name if name is not None else os.environ.get(NAME_VARIABLE, "")
-        """"" on a desk."""
+        """The component's name, or "" if the program runs standalone."""
         self._is_well = is_well
         self._orders: queue.SimpleQueue[Order | CsException] = queue.SimpleQueue()
         self._role: Role | None = None
-        self._farewell: Order | None = None
-        """To end; answered when all is put away."""
+        self._terminate_request: Order | None = None
+        """The terminate request, which `close` answers after the program has cleaned up."""
         self._lock = threading.Lock()
         self._handle: Handle | None = None
         if self.name:
@@ -206,9 +204,9 @@ class Component:
             threading.Thread(target=self._listen, args=(self._handle,), name="amf", daemon=True).start()
 
     def roles(self) -> Iterator[Role]:
-        """What this program has to be, one after the other; ends when it has to end.
+        """Iterate over the roles assigned to this program.  The iteration stops when the program must exit.
 
-        Raises LibraryError when the executive is gone: then others may have the work.
+        Raises LibraryError if the daemon has exited.  Another node may then have taken over the work.
         """
         if self._handle is None:
             yield Role(Order(AmfNotice.CSI_SET, 0, HaState.ACTIVE))
@@ -218,10 +216,10 @@ class Component:
             if isinstance(order, CsException):
                 raise order
             if order.kind is AmfNotice.TERMINATE:
-                self._farewell = order
+                self._terminate_request = order
                 return
             role = self._take(order)
-            with contextlib.suppress(InvalidParamError):  # it took us too long, and nobody waits any more
+            with contextlib.suppress(InvalidParamError):  # the request has already timed out
                 self._handle.respond(order)
                 if order.state is HaState.QUIESCING:
                     self._handle.respond(order, AmfRequest.QUIESCING_COMPLETE)
@@ -237,7 +235,7 @@ class Component:
         return role
 
     def report_error(self) -> None:
-        """Something is wrong: have this program started again.  Harmless on a desk."""
+        """Report an error, so that this program is restarted.  This has no effect in a standalone program."""
         if self._handle is not None:
             self._handle.report_error(self.name)
 
@@ -248,27 +246,27 @@ class Component:
                     if self._is_well():
                         handle.respond(order)
                 else:
-                    self._tell(order)
+                    self._enqueue(order)
         except CsException as error:
-            self._tell(error)
+            self._enqueue(error)
         else:
-            self._tell(BadHandleError("the component was closed"))
+            self._enqueue(BadHandleError("the component was closed"))
 
-    def _tell(self, order: Order | CsException) -> None:
+    def _enqueue(self, order: Order | CsException) -> None:
         with self._lock:
             self._orders.put(order)
             if self._role is not None:
                 self._role.changed.set()
 
     def close(self) -> None:
-        """Leave.  Twice is harmless.
+        """Disconnect from the daemon.  A second call has no effect.
 
-        A program that was to end is killed if it is still there then; another one is started again.
+        A program that was told to terminate is then killed if it is still running.  Any other is restarted.
         """
         if self._handle is not None and not self._handle.closed:
-            if self._farewell is not None:
+            if self._terminate_request is not None:
                 with contextlib.suppress(CsException):
-                    self._handle.respond(self._farewell)
+                    self._handle.respond(self._terminate_request)
             self._handle.close()
 
     def __enter__(self) -> Self:
@@ -280,4 +278,4 @@ class Component:
         self.close()
 
     def __repr__(self) -> str:
-        return f"<libais.amf.Component {self.name or 'on a desk'!r}>"
+        return f"<libais.amf.Component {self.name or 'standalone'!r}>"

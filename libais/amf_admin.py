@@ -1,11 +1,11 @@
-"""Application failover for operators: what runs where and why, and orders.
+"""Administration of application failover: service status, explanations and administrative commands.
 
     with amf_admin.Handle() as amf:
         for row in amf.entities():
             print(row.label, row.note)
         amf.order(Operation.SI_SWAP, "web", node="beta")
 
-Entities are called by their names or by short ones: `web`, a node's name, `web/alpha`, `cluster`.
+An entity is given by its full name or a short one: `web`, a node name, `web/alpha` or `cluster`.
 """
 
 from __future__ import annotations
@@ -55,11 +55,11 @@ __all__ = [
 
 
 class RefusedError(BadOperationError):
-    """An order that makes no sense now; the text says why."""
+    """The daemon refused an administrative command in the current state.  The message gives the reason."""
 
 
 class Handle(ServiceHandle[Never]):
-    """A connection; closed as a context manager."""
+    """A connection for AMF status and administrative commands.  Use it as a context manager."""
 
     _prefix = "amf_admin"
 
@@ -70,23 +70,24 @@ class Handle(ServiceHandle[Never]):
         connect_timeout: float | None = None,
         waiter: Waiter | None = None,
     ) -> None:
-        """See libais._handle.ServiceHandle."""
+        """Connect to the daemon.  For the arguments, see `libais.cpg.Handle`."""
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
 
     def entities(self, *, components: bool = False) -> list[Row]:
-        """The cluster, nodes, services, their assignments, units.
+        """Return the status of the cluster, nodes, services, assignments and units.
 
-        components: of units that have several; else only while one of them is started or ended.
+        components: also list the components of units that have several.  By default they are listed only
+        while one of them is starting or stopping.
         """
         wanted = "components" if components else ""
         return self._rows("entities", lambda skip: self._list_request(AmfRequest.LIST, skip, wanted))
 
     def history(self, entity: str = "") -> list[Row]:
-        """What has changed, the newest first; of everything, or of an entity.  Raises NotExistError."""
+        """Return the recent changes of one entity or of all, newest first.  Raises NotExistError."""
         return self._rows("history", lambda skip: self._list_request(AmfRequest.HISTORY, skip, entity))
 
     def what_if(self, nodes: Sequence[int]) -> list[Row]:
-        """Who takes over what when these nodes (by number) are lost together, and after how long."""
+        """Predict which nodes take over which services, and how soon, if the given node ids fail together."""
         size = AMF_WHAT_IF_REQUEST.size + 4 * len(nodes)
 
         def request(skip: int) -> bytes:
@@ -96,16 +97,17 @@ class Handle(ServiceHandle[Never]):
         return self._rows("what_if", request)
 
     def why(self, entity: str) -> str:
-        """Why it is as it is: lines for people.  Raises NotExistError."""
+        """Return a human-readable explanation of an entity's state.  Raises NotExistError."""
         error, text = self._text("why", AmfRequest.WHY, 0, entity, "")
         if error != CsError.OK:
             raise from_code(error, "why")
         return text
 
     def order(self, operation: Operation, entity: str, node: str = "") -> bool:
-        """Ordered when this returns, and carried out soon; False: it was so already.
+        """Submit an administrative command.  Return False if the entity is already in the requested state.
 
-        Raises RefusedError with the reason, NotExistError, TryAgainError.
+        The call returns once the command is accepted, which may be before it has been carried out.  Raises
+        RefusedError with the reason, NotExistError or TryAgainError.
         """
         error, text = self._text("order", AmfRequest.ADMIN, operation, entity, node)
         if error == CsError.NOT_EXIST:
@@ -117,7 +119,7 @@ class Handle(ServiceHandle[Never]):
     def _text(self, what: str, kind: int, operation: int, entity: str, node: str) -> tuple[int, str]:
         names = packed_name(what, entity), packed_name(what, node)
         request = AmfEntityRequest(kind, AMF_ENTITY_REQUEST.size, operation, *names)
-        answer = self._request(what, AMF_ENTITY_REQUEST.pack(request), vague=True)
+        answer = self._request(what, AMF_ENTITY_REQUEST.pack(request), lenient=True)
         head = self._unpack(what, AMF_TEXT_RESPONSE, answer)
         return head.error, answer[AMF_TEXT_RESPONSE.size : head.size].decode("utf-8", "replace")
 

@@ -1,9 +1,9 @@
-"""Cluster configuration: node and link state, reload, logs, orderly shutdown (libcfg, corosync/cfg.h).
+"""Cluster administration: node and link status, reload, logs and shutdown (libcfg, corosync/cfg.h).
 
-The names are those of the C library without their prefix: corosync_cfg_local_get is
-`Handle.local_get`.  Failures are exceptions of `libais.errors`, one class per cs_error_t.
+The names are those of the C library without the prefix: corosync_cfg_local_get is `Handle.local_get`.  Errors
+are raised as exceptions from `libais.errors`, one class per cs_error_t.
 
-An application that may object to a shutdown of this node:
+An application can veto the shutdown of its node:
 
     def asked(handle, request):
         handle.replyto_shutdown(cfg.ShutdownReply.NO if busy else cfg.ShutdownReply.YES)
@@ -12,15 +12,15 @@ An application that may object to a shutdown of this node:
         handle.trackstart()
         handle.dispatch(cfg.Dispatch.BLOCKING)
 
-A handle may be used by several threads or greenlets.  After a fork the child has to open its own.
+Threads and greenlets may share a handle.  After a fork, the child must open a new one.
 """
 
 from __future__ import annotations
 
 import socket
 from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
 
-from aisexec_ipc.annotations import TYPE_CHECKING, Any, Final
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import pack_request
 from aisexec_ipc.layouts.cfg import (
@@ -81,7 +81,7 @@ NODEID_MAX: Final = 2**32 - 1
 
 
 def __getattr__(name: str) -> Any:
-    """Few programs ask for addresses, and their module takes a while to import."""
+    """Provide `Address` lazily, because few programs need it and `ipaddress` is slow to import."""
     if name != "Address":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from ipaddress import IPv4Address, IPv6Address
@@ -91,11 +91,11 @@ def __getattr__(name: str) -> Any:
 
 @record
 class Shutdown(NamedTuple):
-    """Somebody wants this node to leave.
+    """An event that asks whether this node may shut down.
 
-    flags: REGARDLESS when the answer does not matter, else REQUEST.
-    timed_out: True tells that the vote is over because too few answered in time; nothing to reply to.
-    The executive tells this only to a handle that has asked for a shutdown itself.
+    flags: REGARDLESS if the reply cannot prevent the shutdown, otherwise REQUEST.
+    timed_out: True if the vote ended because too few applications replied in time.  Such an event needs no
+    reply, and only the handle that requested the shutdown receives it.
     """
 
     flags: ShutdownFlag
@@ -104,10 +104,11 @@ class Shutdown(NamedTuple):
 
 @record
 class RingStatus(NamedTuple):
-    """State of a link of this node.
+    """The status of one of this node's links.
 
-    name: "<link id> <address>".  status: "OK" with udp and udpu; with knet one character for each node
-    by node id: `n` this one, `d` not configured, `?` unknown, else a digit, 1 enabled + 2 connected.
+    name: "<link id> <address>".
+    status: "OK" with udp and udpu.  With knet, one character per node in order of node id: `n` for this node,
+    `d` for not configured, `?` for unknown, or a digit that adds 1 for enabled and 2 for connected.
     """
 
     name: str
@@ -116,7 +117,7 @@ class RingStatus(NamedTuple):
 
 @record
 class LinkStatus(NamedTuple):
-    """One link to a node.  mtu in bytes; addresses as text, empty where unknown."""
+    """The status of one link to a node.  `mtu` is in bytes.  An unknown address is an empty string."""
 
     link: int
     enabled: bool
@@ -129,7 +130,7 @@ class LinkStatus(NamedTuple):
 
 @record
 class NodeStatus(NamedTuple):
-    """A node as the transport sees it; `links` are eight, most of them not enabled."""
+    """The transport's status of a node.  `links` always has eight entries, including disabled links."""
 
     nodeid: int
     reachable: bool
@@ -145,17 +146,13 @@ ShutdownCallback = Callable[["Handle", Shutdown], object]
 
 
 class Handle(ServiceHandle[Shutdown]):
-    """A connection to the configuration service.  corosync_cfg_initialize.
+    """A connection to the configuration service (corosync_cfg_initialize).
 
-    shutdown: callback of `dispatch`, called with the handle and a `Shutdown` once `trackstart` was
-    called; `events` and `aevents` need none.
-    retry_for: seconds for which every call repeats what the executive answers with TRY_AGAIN, and for
-    which this one waits for an executive that is just starting.
-    connect_timeout: seconds to wait for the executive's answer, None for ever.
-    waiter: `libais.waiting.GeventWaiter()` makes it cooperative where gevent did not patch the standard
-    library; normally left out.
-
-    Raises LibraryError when no executive runs, TryAgainError when it is not ready yet, AccessError.
+    shutdown: called by `dispatch` with the handle and a `Shutdown`, after `trackstart`.  `events` and
+    `aevents` need no callback.
+    retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    Raises LibraryError if the daemon is not running, TryAgainError if it is not ready, and AccessError if the
+    user may not connect.
     """
 
     _prefix = "corosync_cfg"
@@ -174,13 +171,13 @@ class Handle(ServiceHandle[Shutdown]):
     # --- state ---------------------------------------------------------------------------------
 
     def local_get(self) -> int:
-        """The node id of this node.  corosync_cfg_local_get."""
+        """Return the id of the local node (corosync_cfg_local_get)."""
         what = "corosync_cfg_local_get"
         response = self._request(what, pack_request(CfgRequest.LOCAL_GET))
         return self._unpack(what, LOCAL_GET_RESPONSE, response).local_nodeid
 
     def ring_status_get(self) -> tuple[RingStatus, ...]:
-        """State of the links of this node.  corosync_cfg_ring_status_get."""
+        """Return the status of this node's links (corosync_cfg_ring_status_get)."""
         what = "corosync_cfg_ring_status_get"
         response = self._request(what, pack_request(CfgRequest.RING_STATUS_GET))
         try:
@@ -190,10 +187,10 @@ class Handle(ServiceHandle[Shutdown]):
         return tuple(RingStatus(_text(each.name), _text(each.status)) for each in interfaces)
 
     def node_status_get(self, nodeid: int) -> NodeStatus:
-        """State of a node, by the transport.  corosync_cfg_node_status_get, version 1.
+        """Return the transport's status of a node (corosync_cfg_node_status_get, version 1).
 
-        Raises InvalidParamError for a node id that cannot be; with knet FailedOperationError for a node
-        that is not configured (udp and udpu answer with nothing reachable).
+        Raises InvalidParamError for an invalid node id.  For a node that is not configured, knet raises
+        FailedOperationError, while udp and udpu report it as unreachable.
         """
         what = f"corosync_cfg_node_status_get of node {nodeid}"
         request = NodeStatusRequest(
@@ -202,7 +199,7 @@ class Handle(ServiceHandle[Shutdown]):
         response = self._request(what, NODE_STATUS_REQUEST.pack(request))
         version = self._unpack(what, NODE_STATUS_VERSION_RESPONSE, response).version
         if version != NODE_STATUS_VERSION:
-            raise NotSupportedError(f"{what}: version {version} came, {NODE_STATUS_VERSION} was asked for")
+            raise NotSupportedError(f"{what}: got version {version}, expected {NODE_STATUS_VERSION}")
         try:
             head, links = unpack_node_status(response)
         except ValueError as error:
@@ -230,17 +227,17 @@ class Handle(ServiceHandle[Shutdown]):
         )
 
     def get_node_addrs(self, nodeid: int = 0) -> tuple[Address, ...]:
-        """The addresses of a node that is or was in the ring, one a link; 0 is this node.
+        """Return the addresses of a current or former member, one per link (corosync_cfg_get_node_addrs).
 
-        corosync_cfg_get_node_addrs.  A link without an address is left out.
-        Raises NotExistError for an unknown node.
+        Node id 0 means the local node.  Links without an address are omitted.  Raises NotExistError for an
+        unknown node.
         """
         from ipaddress import ip_address
 
         return tuple(ip_address(text) for text in self.get_node_addrs_text(nodeid))
 
     def get_node_addrs_text(self, nodeid: int = 0) -> tuple[str, ...]:
-        """The same as text, for short programs: to import `ipaddress` takes a fifth of Python's own start."""
+        """Return `get_node_addrs` as strings, which saves short programs the import of `ipaddress`."""
         what = f"corosync_cfg_get_node_addrs of node {nodeid}"
         request = NodeRequest(CfgRequest.GET_NODE_ADDRS, NODE_REQUEST.size, _node(what, nodeid))
         response = self._request(what, NODE_REQUEST.pack(request))
@@ -251,23 +248,24 @@ class Handle(ServiceHandle[Shutdown]):
         size = {AF_INET: 4, AF_INET6: 16}.get(family, 0)
         return tuple(socket.inet_ntop(family, raw[:size]) for raw in addresses if any(raw[:size]))
 
-    # --- what is done --------------------------------------------------------------------------
+    # --- actions -------------------------------------------------------------------------------
 
     def reload_config(self) -> None:
-        """Have every node read its corosync.conf again; done when this node has.  corosync_cfg_reload_config.
+        """Make every node reload corosync.conf, and wait for the local node (corosync_cfg_reload_config).
 
-        Raises InvalidParamError and others when the file is wrong: nothing was changed, the log says why.
+        If the file is invalid, this raises InvalidParamError or another error and changes nothing.  The log
+        gives the reason.
         """
         self._request("corosync_cfg_reload_config", pack_request(CfgRequest.RELOAD_CONFIG))
 
     def reopen_log_files(self) -> None:
-        """Have this node close and open its log files, for logrotate(8).  corosync_cfg_reopen_log_files."""
+        """Make the local daemon reopen its log files, for logrotate(8) (corosync_cfg_reopen_log_files)."""
         self._request("corosync_cfg_reopen_log_files", pack_request(CfgRequest.REOPEN_LOG_FILES))
 
     def kill_node(self, nodeid: int, reason: str | bytes) -> None:
-        """End the executive of a node of the ring, which logs the reason.  corosync_cfg_kill_node.
+        """Make the daemon on a member node log `reason` and exit (corosync_cfg_kill_node).
 
-        Raises NotExistError when it is not in the ring, NameTooLongError for a reason above 255 bytes.
+        Raises NotExistError if the node is not a member, and NameTooLongError if `reason` exceeds 255 bytes.
         """
         what = f"corosync_cfg_kill_node {nodeid}"
         text = reason if isinstance(reason, bytes) else reason.encode("utf-8", "surrogateescape")
@@ -281,27 +279,27 @@ class Handle(ServiceHandle[Shutdown]):
         self._request(what, KILL_NODE_REQUEST.pack(request))
 
     def ring_reenable(self) -> None:
-        """Obsolete: raises NotSupportedError, as the executive answers since version 3."""
+        """Raise NotSupportedError.  This call is obsolete since corosync 3."""
         self._request("corosync_cfg_ring_reenable", pack_request(CfgRequest.RING_REENABLE))
 
     # --- shutdown ------------------------------------------------------------------------------
 
     def try_shutdown(self, flags: ShutdownFlag = ShutdownFlag.REQUEST) -> None:
-        """End the executive of this node, leaving the ring in order.  corosync_cfg_try_shutdown.
+        """Ask the local daemon to leave the cluster cleanly and exit (corosync_cfg_try_shutdown).
 
-        flags: REQUEST asks all tracking applications, and one NO prevents it; REGARDLESS asks them but
-        goes on whatever they say; IMMEDIATE asks nobody.
-        Returns when it is decided, after cfg.shutdown_timeout at the latest.
-        Raises BusyError when an application objected or did not answer in time, ExistError when another
-        shutdown is being decided.
+        flags: REQUEST asks all tracking applications, and a single NO prevents the shutdown.  REGARDLESS asks
+        them but ignores their replies.  IMMEDIATE does not ask.
+        The call returns when the decision is made, after cfg.shutdown_timeout at the latest.  Raises
+        BusyError if an application objected or did not reply in time, and ExistError if another shutdown
+        request is pending.
         """
         request = TryShutdownRequest(CfgRequest.TRY_SHUTDOWN, TRY_SHUTDOWN_REQUEST.size, flags)
         self._request("corosync_cfg_try_shutdown", TRY_SHUTDOWN_REQUEST.pack(request))
 
     def replyto_shutdown(self, response: ShutdownReply) -> None:
-        """Answer a `Shutdown`.  corosync_cfg_replyto_shutdown.
+        """Reply to a `Shutdown` event (corosync_cfg_replyto_shutdown).
 
-        Unlike C, which drops the executive's answer, it raises AccessError when nothing is being decided.
+        Raises AccessError if no shutdown request is pending.  The C library ignores that error.
         """
         request = ReplyToShutdownRequest(
             CfgRequest.REPLY_TO_SHUTDOWN, REPLY_TO_SHUTDOWN_REQUEST.size, response
@@ -309,18 +307,18 @@ class Handle(ServiceHandle[Shutdown]):
         self._request("corosync_cfg_replyto_shutdown", REPLY_TO_SHUTDOWN_REQUEST.pack(request))
 
     def trackstart(self, flags: int = 0) -> None:
-        """Be asked before this node is shut down; silence prevents a REQUEST.  corosync_cfg_trackstart.
+        """Subscribe to `Shutdown` events (corosync_cfg_trackstart).  Not replying to a REQUEST vetoes it.
 
-        flags: 0 to 255, without a meaning so far.  Twice is the same as once; who starts while a question
-        is open is asked too.
+        `flags` is 0 to 255 and currently unused.  A second call has no effect.  If a shutdown request is
+        already pending, this handle is asked too.
         """
         if not 0 <= flags <= 255:
-            raise InvalidParamError(f"corosync_cfg_trackstart: flags {flags} are no byte")
+            raise InvalidParamError(f"corosync_cfg_trackstart: flags {flags} are not between 0 and 255")
         request = TrackStartRequest(CfgRequest.TRACK_START, TRACK_START_REQUEST.size, flags)
         self._request("corosync_cfg_trackstart", TRACK_START_REQUEST.pack(request))
 
     def trackstop(self) -> None:
-        """No longer be asked; an open question counts as answered with YES.  corosync_cfg_trackstop."""
+        """Stop receiving `Shutdown` events (corosync_cfg_trackstop).  A pending request counts as YES."""
         self._request("corosync_cfg_trackstop", pack_request(CfgRequest.TRACK_STOP))
 
     def _decode(self, message: bytes) -> Shutdown | None:
@@ -340,5 +338,5 @@ def _text(raw: bytes) -> str:
 
 def _node(what: str, nodeid: int) -> int:
     if not 0 <= nodeid <= NODEID_MAX:
-        raise InvalidParamError(f"{what}: a node id has 32 bits")
+        raise InvalidParamError(f"{what}: a node id must be between 0 and {NODEID_MAX}")
     return nodeid

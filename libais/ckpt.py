@@ -1,14 +1,14 @@
-"""State that survives the death of a program and of its node: the checkpoint service (SA Forum B.01.01).
+"""The checkpoint service: replicated state that survives program and node failures (SA Forum B.01.01).
 
     with ckpt.Handle(retry_for=60) as handle, handle.mapping("state") as state:
         state["position"] = b"42"
 
-A checkpoint is a named set of sections, each some bytes, that every node holds.  `Handle.mapping` shows one
-as a dictionary, `Handle.open` with all that the specification offers.
-Failures are exceptions of `libais.errors`, one class per SaAisErrorT.
+A checkpoint is a named set of sections that is replicated on every node.  Each section holds bytes.
+`Handle.mapping` presents a checkpoint as a dictionary, and `Handle.open` gives the full SA Forum API.
+Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 
-Threads, greenlets and fork: as with `libais.cpg`.  For asyncio the calls have twins with an `a` before their
-names.
+For threads, greenlets and fork, see `libais.cpg`.  Most calls of `Handle` and `Checkpoint` have an asyncio
+variant with the prefix `a`; `Mapping` has none.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ READ_WRITE = OpenFlag.READ | OpenFlag.WRITE
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """What came of `Handle.open_async`: the checkpoint, or the exception that `open` would have raised."""
+    """The result of `Handle.open_async`: the checkpoint, or the exception that `open` would have raised."""
 
     invocation: int
     checkpoint: Checkpoint | None
@@ -81,7 +81,7 @@ class Opened:
 
 @dataclass(frozen=True, slots=True)
 class Synchronized:
-    """What came of `Checkpoint.synchronize_async`; error: None when every replica has everything."""
+    """The result of `Checkpoint.synchronize_async`.  `error` is None if every replica is up to date."""
 
     invocation: int
     error: CsException | None
@@ -93,13 +93,13 @@ SynchronizedCallback = Callable[["Handle", Synchronized], object]
 
 
 class Handle(OpeningHandle[Event, Checkpoint]):
-    """A connection to the checkpoint service.  saCkptInitialize.
+    """A connection to the checkpoint service (saCkptInitialize).
 
-    opened, synchronized: callbacks of `dispatch`, called with the handle and the event; `events` and
-    `aevents` need none of them.
-    retry_for, connect_timeout, waiter: as in `libais.cpg.Handle`.
-    Raises LibraryError when no executive runs, NotSupportedError when it is corosync, TryAgainError when it
-    is not ready yet, AccessError.
+    opened, synchronized: called by `dispatch` with the handle and the event.  `events` and `aevents` need no
+    callbacks.
+    retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    Raises LibraryError if the daemon is not running, NotSupportedError if it is corosync, TryAgainError if it
+    is not ready, and AccessError if the user may not connect.
     """
 
     _prefix = "saCkpt"
@@ -127,14 +127,15 @@ class Handle(OpeningHandle[Event, Checkpoint]):
         *,
         durable: bool = False,
     ) -> Checkpoint:
-        """Open a checkpoint.  saCkptCheckpointOpen.
+        """Open a checkpoint (saCkptCheckpointOpen).
 
-        attributes: create it with these unless it exists; flags: what is to be done with it.
-        durable: from now on it outlives a power cut of all nodes.  Then calls raise TryAgainError, after
-        `retry_for`, while a newer state may be on nodes that are off, and NotSupportedError without a quorum
-        provider.
-        Raises NotExistError, ExistError when it was created with other attributes (retention_duration does
-        not count), InvalidParamError, NoResourcesError beyond the limits in section ckpt of corosync.conf.
+        attributes: if given, the checkpoint is created with them unless it exists.
+        flags: the access that is needed, READ, WRITE or both.
+        durable: store the checkpoint on disk from now on, so that it survives a power failure of all nodes.
+        Calls then raise TryAgainError (after `retry_for`) while a node that is down may have newer state, and
+        NotSupportedError if there is no quorum provider.
+        Raises NotExistError, InvalidParamError, ExistError if the checkpoint has different attributes
+        (ignoring retention_duration), and NoResourcesError at a limit in the ckpt section of corosync.conf.
         """
         what = "saCkptCheckpointOpen"
         identifier = CkptRequest.CHECKPOINT_OPEN
@@ -152,9 +153,9 @@ class Handle(OpeningHandle[Event, Checkpoint]):
         *,
         durable: bool = False,
     ) -> None:
-        """`open` without waiting: an `Opened` event with this number tells what came of it.
+        """Start opening a checkpoint (saCkptCheckpointOpenAsync).
 
-        saCkptCheckpointOpenAsync.  Raises what is wrong with the arguments.
+        An `Opened` event with `invocation` reports the result.  Invalid arguments raise at once.
         """
         what = "saCkptCheckpointOpenAsync"
         identifier = CkptRequest.CHECKPOINT_OPEN_ASYNC
@@ -173,20 +174,20 @@ class Handle(OpeningHandle[Event, Checkpoint]):
         *,
         durable: bool = False,
     ) -> Checkpoint:
-        """`open` for asyncio; when it is cancelled nothing stays open."""
+        """Open a checkpoint from asyncio.  If the task is cancelled, the checkpoint does not stay open."""
         return await self._aopen(lambda: self.open(name, attributes, flags, durable=durable))
 
     def mapping(self, name: Name, attributes: Attributes = DEFAULT, *, durable: bool = False) -> Mapping:
-        """A dictionary that all nodes share, see `Mapping`; by default kept until `unlink`.
+        """Open or create a checkpoint as a cluster-wide dictionary.  See `Mapping`.
 
-        durable: see `open`.
+        By default the checkpoint is kept until `unlink`.  For `durable`, see `open`.
         """
         return Mapping(self.open(name, attributes, durable=durable))
 
     def unlink(self, name: Name) -> None:
-        """Free the name; the checkpoint lives on until its last user closes it.  saCkptCheckpointUnlink.
+        """Remove a checkpoint's name (saCkptCheckpointUnlink).  It is deleted when its last user closes it.
 
-        Raises NotExistError.
+        Raises NotExistError if there is no such checkpoint.
         """
         what = "saCkptCheckpointUnlink"
         request = CkptUnlinkRequest(
@@ -196,10 +197,10 @@ class Handle(OpeningHandle[Event, Checkpoint]):
 
     aunlink = awaitable(unlink)
 
-    def _made(self, number: int, name: bytes) -> Checkpoint:
+    def _wrap(self, number: int, name: bytes) -> Checkpoint:
         return Checkpoint(self, self.call_thread, number, name)
 
-    def _give_up(self, number: int) -> None:
+    def _cancel(self, number: int) -> None:
         head = CkptCheckpointRequest(CkptRequest.CHECKPOINT_CLOSE, CKPT_CHECKPOINT_REQUEST.size, number)
         self._request("saCkptCheckpointClose", CKPT_CHECKPOINT_REQUEST.pack(head))
 
@@ -217,7 +218,7 @@ class Handle(OpeningHandle[Event, Checkpoint]):
             if done.error != CsError.OK:
                 failure = from_code(done.error, "saCkptCheckpointSynchronizeAsync")
             return Synchronized(done.invocation, failure)
-        raise LibraryError(f"the executive sent an event of unknown kind {identifier}")
+        raise LibraryError(f"the daemon sent an event of unknown type {identifier}")
 
     def _call_back(self, event: Event) -> None:
         if isinstance(event, Opened):

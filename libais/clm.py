@@ -1,16 +1,16 @@
-"""Which nodes are in the cluster: the cluster membership service (SA Forum B.01.01).
+"""The cluster membership service, which lists and tracks the cluster's nodes (SA Forum B.01.01).
 
-The names are those of the C library without their prefix: saClmClusterTrack is `Handle.cluster_track`.
-Failures are exceptions of `libais.errors`, one class per SaAisErrorT.
+The names are those of the C library without the prefix: saClmClusterTrack is `Handle.cluster_track`.  Errors
+are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 
     with clm.Handle(retry_for=30) as handle:
         for node in handle.members():
             print(node.nodeid, node.name, node.address)
         handle.cluster_track(clm.Track.CHANGES)
         for view in handle.events():
-            print("came:", view.joined, "went:", view.left)
+            print("joined:", view.joined, "left:", view.left)
 
-Threads, greenlets, asyncio and fork: as with `libais.cpg`.
+For threads, greenlets, asyncio and fork, see `libais.cpg`.
 """
 
 from __future__ import annotations
@@ -64,14 +64,13 @@ NodeGetCallback = Callable[["Handle", NodeFound], object]
 
 
 class Handle(ServiceHandle[Event]):
-    """A connection to the cluster membership service.  saClmInitialize.
+    """A connection to the cluster membership service (saClmInitialize).
 
-    track, node_get: callbacks of `dispatch`, called with the handle and a `View` or `NodeFound`; an event
-    without callback is dropped.  `events` and `aevents` need none of them.
-    retry_for, connect_timeout, waiter: as in `libais.cpg.Handle`.
-
-    Raises LibraryError when no executive runs, NotSupportedError when it is corosync, TryAgainError when it
-    is not ready yet, AccessError.
+    track, node_get: called by `dispatch` with the handle and a `View` or `NodeFound`.  `dispatch` drops an
+    event that has no callback.  `events` and `aevents` need no callbacks.
+    retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    Raises LibraryError if the daemon is not running, NotSupportedError if it is corosync, TryAgainError if it
+    is not ready, and AccessError if the user may not connect.
     """
 
     _prefix = "clm"
@@ -91,16 +90,16 @@ class Handle(ServiceHandle[Event]):
         self._stopped_at = 0
 
     def members(self) -> tuple[Node, ...]:
-        """The nodes that are in the cluster now."""
+        """Return the current members of the cluster."""
         return self.cluster_track(Track.CURRENT).members
 
     def cluster_track(self, flags: Track = Track.CURRENT) -> View:
-        """The view now, events about later ones, or both.  saClmClusterTrack.
+        """Return the current view, subscribe to later views, or both (saClmClusterTrack).
 
-        flags: CURRENT lists all members in the returned view, which else lists none; CHANGES brings an event
-        with all members and those that left whenever something changes, CHANGES_ONLY one with what has
-        changed.  The latest of the two counts.
-        Raises BadFlagsError for CHANGES and CHANGES_ONLY together, or none of the three.
+        flags: CURRENT lists all members in the returned view, which is otherwise empty.  With CHANGES, each
+        change sends an event that lists all members and the nodes that left.  With CHANGES_ONLY, the event
+        lists only the changes.  A later call replaces the choice between these two.
+        Raises BadFlagsError for CHANGES together with CHANGES_ONLY, or if no flag is set.
         """
         what = "saClmClusterTrack"
         request = ClmTrackRequest(ClmRequest.TRACK, CLM_TRACK_REQUEST.size, flags, ANY_NUMBER)
@@ -113,18 +112,18 @@ class Handle(ServiceHandle[Event]):
             raise LibraryError(f"{what}: {error}") from None
 
     def cluster_track_stop(self) -> None:
-        """No more events about changes, not even those that wait.  saClmClusterTrackStop.
+        """Stop tracking membership changes and drop their pending events (saClmClusterTrackStop).
 
-        Raises NotExistError when changes are not tracked.
+        Raises NotExistError if changes are not being tracked.
         """
         what = "saClmClusterTrackStop"
         answer = self._request(what, _head(ClmRequest.TRACK_STOP))
         self._stopped_at = self._unpack(what, CLM_TRACK_STOP_RESPONSE, answer).last_number
 
     def cluster_node_get(self, nodeid: int = LOCAL_NODE_ID) -> Node:
-        """A member, or a node of the nodelist that is none now.  saClmClusterNodeGet.
+        """Return a member, or a node in the nodelist that is not currently a member (saClmClusterNodeGet).
 
-        Raises InvalidParamError when there is no such node.
+        Raises InvalidParamError if there is no such node.
         """
         what = "saClmClusterNodeGet"
         request = ClmNodeGetRequest(ClmRequest.NODE_GET, CLM_NODE_GET_REQUEST.size, nodeid)
@@ -135,7 +134,7 @@ class Handle(ServiceHandle[Event]):
             raise LibraryError(f"{what}: {error}") from None
 
     def cluster_node_get_async(self, invocation: int, nodeid: int = LOCAL_NODE_ID) -> None:
-        """The same, the answer comes as event `NodeFound` with this number.  saClmClusterNodeGetAsync."""
+        """Look up a node without waiting (saClmClusterNodeGetAsync).  The result is a `NodeFound` event."""
         request = ClmNodeGetAsyncRequest(
             ClmRequest.NODE_GET_ASYNC, CLM_NODE_GET_ASYNC_REQUEST.size, invocation, nodeid
         )
@@ -152,7 +151,7 @@ class Handle(ServiceHandle[Event]):
         if identifier == ClmEvent.NODE_GET:
             found = CLM_NODE_GET_EVENT.unpack(message)
             return NodeFound(found.invocation, to_node(found.node) if found.error == CsError.OK else None)
-        raise LibraryError(f"the executive sent an event of unknown kind {identifier}")
+        raise LibraryError(f"the daemon sent an event of unknown type {identifier}")
 
     def _call_back(self, event: Event) -> None:
         if isinstance(event, View):

@@ -1,8 +1,7 @@
-"""The executive's map of keys and values: configuration, run-time state, statistics (cmap_overview(3)).
+"""The daemon's key-value map of configuration, run-time state and statistics (cmap_overview(3)).
 
-The names are those of the C library without their prefix: cmap_set_uint32 is `Handle.set_uint32`.
-Failures are exceptions of `libais.errors`, one class per cs_error_t.  What the keys mean is in
-cmap_keys(7).
+The names are those of the C library without the prefix: cmap_set_uint32 is `Handle.set_uint32`.  Errors are
+raised as exceptions from `libais.errors`, one class per cs_error_t.  cmap_keys(7) describes the keys.
 
     with cmap.Handle() as handle:
         handle.set_string("my.key", "value")
@@ -12,16 +11,16 @@ cmap_keys(7).
         for change in handle.events():
             ...
 
-A handle may be used by several threads or greenlets; notifications are handed out in their order, to
-one of them at a time.  After a fork the child has to open its own.
+Threads and greenlets may share a handle; notifications are delivered in order, to one of them at a time.
+After a fork, the child must open a new handle.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from types import TracebackType
+from typing import Final
 
-from aisexec_ipc.annotations import Final
 from aisexec_ipc.layouts.calls import payload
 from aisexec_ipc.layouts.cmap import (
     ADJUST_INT_REQUEST,
@@ -92,16 +91,16 @@ Key = str | bytes
 NotifyCallback = Callable[["Handle", Notification], object]
 
 ALL_CHANGES: Final = TrackEvent.ADD | TrackEvent.MODIFY | TrackEvent.DELETE
-# Nearly every value fits; a longer one costs two more round trips.
+# The buffer size of a first get.  Nearly every value fits; a longer one costs two more round trips.
 USUAL_ROOM: Final = 1024
-# A value may grow between asking how long it is and asking for it.
+# A value can grow between the request for its length and the request for its content.
 GET_ATTEMPTS: Final = 8
 STEP_MIN: Final = -(2**31)
 STEP_MAX: Final = 2**31 - 1
 
 
 class Track:
-    """Changes of a key are reported until `delete`, the end of a `with` block, or that of the handle."""
+    """A subscription to changes of a key.  It ends with `delete`, a `with` block or its handle."""
 
     def __init__(
         self, handle: Handle, key: str, events: TrackEvent, callback: NotifyCallback | None, inst: int
@@ -111,13 +110,13 @@ class Track:
         self.callback = callback
         self._handle = handle
         self._inst = inst
-        # Given by the executive when it has taken the track.
+        # The daemon assigns this when it accepts the track.
         self._cookie = 0
 
     def delete(self) -> None:
-        """No further notifications, waiting ones included.  cmap_track_delete(3).
+        """Stop tracking and drop pending notifications (cmap_track_delete(3)).
 
-        Raises BadHandleError when done already.
+        Raises BadHandleError if the track is already deleted.
         """
         self._handle._track_delete(self)
 
@@ -135,17 +134,12 @@ class Track:
 
 
 class Handle(ContextHandle[Notification]):
-    """A connection to one map.  cmap_initialize(3), cmap_initialize_map(3).
+    """A connection to one map (cmap_initialize(3), cmap_initialize_map(3)).
 
-    map: ICMAP, configuration and state, or STATS, counters that are computed when they are read.
-    context: anything, kept as attribute `context`.
-    retry_for: seconds for which every call repeats what the executive answers with TRY_AGAIN, and for
-    which this one waits for an executive that is just starting.
-    connect_timeout: seconds to wait for the executive's answer, None for ever.
-    waiter: `libais.waiting.GeventWaiter()` makes it cooperative where gevent did not patch the standard
-    library; normally left out.
-
-    Raises LibraryError when no executive runs, TryAgainError when it is not ready yet, AccessError.
+    map: ICMAP for configuration and state, or STATS for counters, which are computed when read.
+    context, retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    Raises LibraryError if the daemon is not running, TryAgainError if it is not ready, and AccessError if the
+    user may not connect.
     """
 
     _prefix = "cmap"
@@ -178,9 +172,10 @@ class Handle(ContextHandle[Notification]):
     # --- values --------------------------------------------------------------------------------
 
     def get(self, key: Key) -> Value:
-        """The value of a key, with its type.  cmap_get(3).
+        """Return the value of a key with its type (cmap_get(3)).
 
-        Raises NotExistError, NameTooLongError above 255 bytes.
+        Raises NotExistError, or NameTooLongError if the key exceeds 255 bytes.  The typed getters, such as
+        `get_uint32`, also raise InvalidParamError if the key has a different type.
         """
         what = f"cmap_get {decode_text(checked_key('cmap_get', key))}"
         try:
@@ -193,7 +188,7 @@ class Handle(ContextHandle[Notification]):
                 return self._get(what, key, room)
             except InvalidParamError:
                 continue
-        raise LibraryError(f"{what}: the value is not as long as the executive says")
+        raise LibraryError(f"{what}: the value's length differs from the length that the daemon reports")
 
     def _get(self, what: str, key: Key, room: int) -> Value:
         response = self._get_request(what, key, room)
@@ -209,7 +204,7 @@ class Handle(ContextHandle[Notification]):
         return self._request(what, GET_REQUEST.pack(request))
 
     def get_entry(self, key: Key) -> Entry:
-        """Type and length of a key's value, without the value.  cmap_get(3) without a buffer."""
+        """Return the type and length of a key's value (cmap_get(3) without a buffer)."""
         name = decode_text(checked_key("cmap_get", key))
         what = f"cmap_get {name}"
         try:
@@ -238,63 +233,63 @@ class Handle(ContextHandle[Notification]):
         return number
 
     def get_int8(self, key: Key) -> int:
-        """cmap_get_int8(3).  This and the others: NotExistError, InvalidParamError for another type."""
+        """Return the value of an I8 key (cmap_get_int8(3))."""
         return self._get_int(key, ValueType.I8)
 
     def get_uint8(self, key: Key) -> int:
-        """cmap_get_uint8(3)."""
+        """Return the value of a U8 key (cmap_get_uint8(3))."""
         return self._get_int(key, ValueType.U8)
 
     def get_int16(self, key: Key) -> int:
-        """cmap_get_int16(3)."""
+        """Return the value of an I16 key (cmap_get_int16(3))."""
         return self._get_int(key, ValueType.I16)
 
     def get_uint16(self, key: Key) -> int:
-        """cmap_get_uint16(3)."""
+        """Return the value of a U16 key (cmap_get_uint16(3))."""
         return self._get_int(key, ValueType.U16)
 
     def get_int32(self, key: Key) -> int:
-        """cmap_get_int32(3)."""
+        """Return the value of an I32 key (cmap_get_int32(3))."""
         return self._get_int(key, ValueType.I32)
 
     def get_uint32(self, key: Key) -> int:
-        """cmap_get_uint32(3)."""
+        """Return the value of a U32 key (cmap_get_uint32(3))."""
         return self._get_int(key, ValueType.U32)
 
     def get_int64(self, key: Key) -> int:
-        """cmap_get_int64(3)."""
+        """Return the value of an I64 key (cmap_get_int64(3))."""
         return self._get_int(key, ValueType.I64)
 
     def get_uint64(self, key: Key) -> int:
-        """cmap_get_uint64(3)."""
+        """Return the value of a U64 key (cmap_get_uint64(3))."""
         return self._get_int(key, ValueType.U64)
 
     def get_float(self, key: Key) -> float:
-        """cmap_get_float(3)."""
+        """Return the value of a FLOAT key (cmap_get_float(3))."""
         return self._get_float(key, ValueType.FLOAT)
 
     def get_double(self, key: Key) -> float:
-        """cmap_get_double(3)."""
+        """Return the value of a DOUBLE key (cmap_get_double(3))."""
         return self._get_float(key, ValueType.DOUBLE)
 
     def get_string(self, key: Key) -> str:
-        """cmap_get_string(3).  What is not UTF-8 comes as surrogate escapes."""
+        """Return the value of a STRING key (cmap_get_string(3)).  Invalid UTF-8 becomes surrogate escapes."""
         text = self._get_typed(key, ValueType.STRING)
         assert isinstance(text, str)
         return text
 
     def get_binary(self, key: Key) -> bytes:
-        """The bytes of a value of type BINARY."""
+        """Return the value of a BINARY key."""
         data = self._get_typed(key, ValueType.BINARY)
         assert isinstance(data, bytes)
         return data
 
     def set(self, key: Key, value: Plain, type: ValueType) -> None:
-        """Set a key, which may have had another type before.  cmap_set(3).
+        """Set a key to a value of the given type, replacing any previous value and type (cmap_set(3)).
 
-        value: int, float, str or bytes, as the type wants it.
-        Raises InvalidParamError (value), NameTooLongError (name too short or too long, or with other
-        characters than letters, digits and `._-/:`), AccessError (read-only key), TooBigError.
+        Raises InvalidParamError if the value does not fit the type, AccessError for a read-only key, and
+        TooBigError.  Raises NameTooLongError if the name is too short, too long, or has characters other than
+        letters, digits and `._-/:`.  The typed setters, such as `set_uint32`, raise the same errors.
         """
         try:
             raw = encode_value(type, value)
@@ -304,79 +299,79 @@ class Handle(ContextHandle[Notification]):
         self.set_raw(key, type, raw)
 
     def set_raw(self, key: Key, type: ValueType | int, raw: bytes) -> None:
-        """cmap_set(3) with the value as bytes in host order; the executive checks their number."""
+        """Set a key from raw bytes in host byte order (cmap_set(3)).  The daemon checks their length."""
         name = checked_key("cmap_set", key)
         size = SET_REQUEST.size + len(raw)
         head = SetRequest(CmapRequest.SET, size, len(name), name, len(raw), type)
         self._request(f"cmap_set {decode_text(name)}", (SET_REQUEST.pack(head), raw))
 
     def set_int8(self, key: Key, value: int) -> None:
-        """cmap_set_int8(3).  This and the others: errors as `set`."""
+        """Set a key to a signed 8-bit integer (cmap_set_int8(3))."""
         self.set(key, value, ValueType.I8)
 
     def set_uint8(self, key: Key, value: int) -> None:
-        """cmap_set_uint8(3)."""
+        """Set a key to an unsigned 8-bit integer (cmap_set_uint8(3))."""
         self.set(key, value, ValueType.U8)
 
     def set_int16(self, key: Key, value: int) -> None:
-        """cmap_set_int16(3)."""
+        """Set a key to a signed 16-bit integer (cmap_set_int16(3))."""
         self.set(key, value, ValueType.I16)
 
     def set_uint16(self, key: Key, value: int) -> None:
-        """cmap_set_uint16(3)."""
+        """Set a key to an unsigned 16-bit integer (cmap_set_uint16(3))."""
         self.set(key, value, ValueType.U16)
 
     def set_int32(self, key: Key, value: int) -> None:
-        """cmap_set_int32(3)."""
+        """Set a key to a signed 32-bit integer (cmap_set_int32(3))."""
         self.set(key, value, ValueType.I32)
 
     def set_uint32(self, key: Key, value: int) -> None:
-        """cmap_set_uint32(3)."""
+        """Set a key to an unsigned 32-bit integer (cmap_set_uint32(3))."""
         self.set(key, value, ValueType.U32)
 
     def set_int64(self, key: Key, value: int) -> None:
-        """cmap_set_int64(3)."""
+        """Set a key to a signed 64-bit integer (cmap_set_int64(3))."""
         self.set(key, value, ValueType.I64)
 
     def set_uint64(self, key: Key, value: int) -> None:
-        """cmap_set_uint64(3)."""
+        """Set a key to an unsigned 64-bit integer (cmap_set_uint64(3))."""
         self.set(key, value, ValueType.U64)
 
     def set_float(self, key: Key, value: float) -> None:
-        """cmap_set_float(3)."""
+        """Set a key to a single-precision float (cmap_set_float(3))."""
         self.set(key, value, ValueType.FLOAT)
 
     def set_double(self, key: Key, value: float) -> None:
-        """cmap_set_double(3)."""
+        """Set a key to a double-precision float (cmap_set_double(3))."""
         self.set(key, value, ValueType.DOUBLE)
 
     def set_string(self, key: Key, value: str | bytes) -> None:
-        """cmap_set_string(3)."""
+        """Set a key to a string (cmap_set_string(3))."""
         self.set(key, value, ValueType.STRING)
 
     def set_binary(self, key: Key, value: bytes) -> None:
-        """A value of type BINARY; the executive refuses an empty one."""
+        """Set a key to a BINARY value.  The daemon rejects an empty value."""
         self.set(key, value, ValueType.BINARY)
 
     def delete(self, key: Key) -> None:
-        """Remove a key.  cmap_delete(3).  Raises NotExistError, AccessError (read-only key)."""
+        """Delete a key (cmap_delete(3)).  Raises NotExistError, or AccessError for a read-only key."""
         name = checked_key("cmap_delete", key)
         request = KeyRequest(CmapRequest.DELETE, KEY_REQUEST.size, len(name), name)
         self._request(f"cmap_delete {decode_text(name)}", KEY_REQUEST.pack(request))
 
     def adjust(self, key: Key, step: int) -> None:
-        """Add `step`, a signed 32-bit number, at one stroke; the sum wraps in the width of the type.
+        """Atomically add `step`, a signed 32-bit number, to an integer key.  The sum wraps on overflow.
 
-        Raises NotExistError, AccessError (read-only key), InvalidParamError (no integer).
+        Raises NotExistError, AccessError for a read-only key, and InvalidParamError for a non-integer key.
         """
         self._adjust("cmap_adjust", key, step)
 
     def inc(self, key: Key) -> None:
-        """One more, at one stroke.  cmap_inc(3).  Errors as `adjust`."""
+        """Atomically increment an integer key (cmap_inc(3)).  For the errors, see `adjust`."""
         self._adjust("cmap_inc", key, 1)
 
     def dec(self, key: Key) -> None:
-        """One less, at one stroke.  cmap_dec(3).  Errors as `adjust`."""
+        """Atomically decrement an integer key (cmap_dec(3)).  For the errors, see `adjust`."""
         self._adjust("cmap_dec", key, -1)
 
     def _adjust(self, call: str, key: Key, step: int) -> None:
@@ -389,13 +384,13 @@ class Handle(ContextHandle[Notification]):
     # --- all keys ------------------------------------------------------------------------------
 
     def iteration(self, prefix: Key = "") -> Iteration:
-        """Walk over the keys that begin with `prefix`, in the order of their bytes.  cmap_iter_init(3)."""
+        """Iterate in byte order over the keys that start with `prefix` (cmap_iter_init(3))."""
         return Iteration(self, prefix)
 
     def mapping(self, prefix: str = "") -> MapView:
-        """The keys that begin with `prefix` as a dictionary; its keys leave out the prefix.
+        """Return a live dictionary view of the keys under `prefix`, with the prefix removed from its keys.
 
-        `handle.mapping("totem.")["token"]`.  Nothing is copied: every use asks the executive.
+        For example: `handle.mapping("totem.")["token"]`.  Every access is a request to the daemon.
         """
         return MapView(self, prefix)
 
@@ -409,20 +404,20 @@ class Handle(ContextHandle[Notification]):
         *,
         prefix: bool = False,
     ) -> Track:
-        """Be told of changes of a key that need not exist yet.  cmap_track_add(3).
+        """Subscribe to changes of a key, which need not exist yet (cmap_track_add(3)).
 
-        events: which changes, ADD, MODIFY, DELETE.
-        prefix: all keys that begin with `key`, which may be empty; the same as PREFIX in events.
-        callback: what `dispatch` calls with the handle and a `Notification`; `events` and `aevents`
-        need none.  A change of several tracks comes once for each.
-        Raises NameTooLongError, InvalidParamError (unknown events), NotSupportedError (on the stats map:
-        a prefix without both ADD and DELETE).
+        events: any combination of ADD, MODIFY and DELETE.
+        prefix: track all keys that start with `key`, which may be empty.  This equals PREFIX in `events`.
+        callback: called by `dispatch` with the handle and a `Notification`.  `events` and `aevents` need no
+        callback.  A change that matches several tracks is reported once for each.
+        Raises NameTooLongError, InvalidParamError for unknown events, and NotSupportedError if a prefix in
+        the stats map is tracked without both ADD and DELETE.
         """
         name = checked_key("cmap_track_add", key)
         wanted = events | TrackEvent.PREFIX if prefix else events
         self._last_inst += 1
         track = Track(self, decode_text(name), wanted, callback, self._last_inst)
-        # Before the answer: the first notification may come with it.
+        # Register the track first, because a notification can arrive together with the response.
         self._tracks[track._inst] = track
         try:
             request = TrackAddRequest(
@@ -437,7 +432,7 @@ class Handle(ContextHandle[Notification]):
 
     def _track_delete(self, track: Track) -> None:
         if self._tracks.get(track._inst) is not track:
-            raise BadHandleError(f"cmap_track_delete {track.key}: it is deleted already")
+            raise BadHandleError(f"cmap_track_delete {track.key}: the track is already deleted")
         request = HandleRequest(CmapRequest.TRACK_DELETE, HANDLE_REQUEST.size, track._cookie)
         self._request(f"cmap_track_delete {track.key}", HANDLE_REQUEST.pack(request))
         del self._tracks[track._inst]
@@ -448,7 +443,7 @@ class Handle(ContextHandle[Notification]):
         raw = unpack_notification(message)
         track = self._tracks.get(raw.track_inst_handle)
         if track is None:
-            return None  # deleted while the notification was on its way
+            return None  # the track was deleted while the notification was in flight
         event = TrackEvent(raw.event)
         # The stats map fills in both values, with the same content.
         new = None if event == TrackEvent.DELETE else _value(raw.new)

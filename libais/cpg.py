@@ -1,7 +1,7 @@
-"""Closed process groups: ordered multicast between the processes of a cluster (cpg_overview(3)).
+"""Closed process groups: totally ordered multicast between processes in a cluster (cpg_overview(3)).
 
-The names are those of the C library without their prefix: cpg_mcast_joined is
-`Handle.mcast_joined`.  Failures are exceptions of `libais.errors`, one class per cs_error_t.
+The names are those of the C library without the prefix: cpg_mcast_joined is `Handle.mcast_joined`.  Errors
+are raised as exceptions from `libais.errors`, one class per cs_error_t.
 
     with cpg.Handle() as handle:
         handle.join("counters")
@@ -9,8 +9,8 @@ The names are those of the C library without their prefix: cpg_mcast_joined is
         for event in handle.events():
             ...
 
-A handle may be used by several threads or greenlets; events are handed out in their order, to one of
-them at a time.  After a fork the child has to open its own.
+Threads and greenlets may share a handle; events are delivered in order, to one of them at a time.  With
+asyncio, use `aevents` and `amcast_joined`.  After a fork, the child must open a new handle.
 """
 
 from __future__ import annotations
@@ -107,20 +107,19 @@ TotemChangeCallback = Callable[["Handle", TotemChange], object]
 
 
 class Handle(MulticastHandle[Event]):
-    """A connection to the CPG service; it can be in one group at a time.  cpg_model_initialize(3).
+    """A connection to the CPG service, which can join one group at a time (cpg_model_initialize(3)).
 
-    deliver, confchg, totem_confchg: callbacks of `dispatch`, called with the handle and a `Deliver`,
-    `ConfigChange` or `TotemChange`; an event without callback is dropped.  `events` and `aevents`
-    need none of them.
-    initial_totem_confchg: ask for a `TotemChange` with the present configuration after the join.
-    context: anything, kept as attribute `context`.
-    retry_for: seconds for which every call repeats what the executive answers with TRY_AGAIN, and for
-    which this one waits for an executive that is just starting.
-    connect_timeout: seconds to wait for the executive's answer, None for ever.
-    waiter: `libais.waiting.GeventWaiter()` makes it cooperative where gevent did not patch the standard
-    library; normally left out.
-
-    Raises LibraryError when no executive runs, TryAgainError when it is not ready yet, AccessError.
+    deliver, confchg, totem_confchg: called by `dispatch` with the handle and a `Deliver`, `ConfigChange` or
+    `TotemChange`.  `dispatch` drops an event that has no callback.  `events` and `aevents` need no callbacks.
+    initial_totem_confchg: request a `TotemChange` with the current ring after the join.
+    context: any object, stored as the attribute `context`.
+    retry_for: seconds for which each call is retried after TRY_AGAIN, and for which the constructor waits for
+    the daemon to start.
+    connect_timeout: seconds to wait for the daemon to accept the connection; None waits indefinitely.
+    waiter: normally omitted.  Pass `libais.waiting.GeventWaiter()` to cooperate with gevent when it has not
+    patched the standard library.
+    Raises LibraryError if the daemon is not running, TryAgainError if it is not ready, and AccessError if the
+    user may not connect.
     """
 
     _prefix = "cpg"
@@ -144,19 +143,18 @@ class Handle(MulticastHandle[Event]):
         self.context = context
         self._flags = JoinFlag.DELIVER_INITIAL_TOTEM_CONF if initial_totem_confchg else JoinFlag(0)
         self._decoder = Decoder()
-        # Fragments are put together by sender: those of two messages must not mix.
+        # Receivers reassemble fragments per sender, so the fragments of two messages must not interleave.
         self._fragment_lock = self._waiter.lock()
 
     # --- membership ----------------------------------------------------------------------------
 
     def join(self, group: Group) -> None:
-        """Become a member of `group` (at most 128 bytes).  cpg_join(3).
+        """Join `group`, whose name has at most 128 bytes (cpg_join(3)).
 
-        Done when a `ConfigChange` lists this process.  While an earlier leave is not finished the call
-        waits, up to a minute.
-        Raises ExistError when this process is a member already (a process is one member, whatever its
-        handles) or this handle is in another group, NameTooLongError, TryAgainError,
-        BusyError.
+        The join is complete when a `ConfigChange` lists this process.  If an earlier leave is still in
+        progress, the call waits for up to a minute.
+        Raises ExistError if this handle is in another group, or if this process is already a member through
+        any handle.  Also raises NameTooLongError, TryAgainError and BusyError.
         """
         name = checked_group("cpg_join", group)
         request = JoinRequest(CpgRequest.JOIN, JOIN_REQUEST.size, len(name), name, os.getpid(), self._flags)
@@ -165,20 +163,21 @@ class Handle(MulticastHandle[Event]):
         except ExistError:
             raise ExistError(
                 f"cpg_join: process {os.getpid()} is already a member of {decode_group(name)!r}, "
-                "or this handle of another group"
+                "or this handle has joined another group"
             ) from None
 
     def leave(self, group: Group) -> None:
-        """Leave `group`.  cpg_leave(3).  Done when a `ConfigChange` lists this process as left.
+        """Leave `group` (cpg_leave(3)).  The leave is complete when a `ConfigChange` lists this process as
+        left.
 
-        Raises NotExistError when it is no member, NameTooLongError, TryAgainError, BusyError.
+        Raises NotExistError if the process is not a member, NameTooLongError, TryAgainError and BusyError.
         """
         name = checked_group("cpg_leave", group)
         request = LeaveRequest(CpgRequest.LEAVE, LEAVE_REQUEST.size, len(name), name, os.getpid())
         self._request_while_busy("cpg_leave", LEAVE_REQUEST.pack(request))
 
     def membership_get(self, group: Group) -> tuple[Process, ...]:
-        """The members of `group` in the whole cluster, empty for an unknown one.  cpg_membership_get(3)."""
+        """Return the members of `group` on all nodes, or () for an unknown group (cpg_membership_get(3))."""
         name = checked_group("cpg_membership_get", group)
         request = MembershipGetRequest(
             CpgRequest.MEMBERSHIP_GET, MEMBERSHIP_GET_REQUEST.size, len(name), name
@@ -190,17 +189,17 @@ class Handle(MulticastHandle[Event]):
             raise LibraryError(f"cpg_membership_get: {error}") from None
 
     def local_get(self) -> int:
-        """The node id of this node.  cpg_local_get(3)."""
+        """Return the id of the local node (cpg_local_get(3))."""
         response = self._request("cpg_local_get", pack_request(CpgRequest.LOCAL_GET))
         return self._unpack("cpg_local_get", LOCAL_GET_RESPONSE, response).local_nodeid
 
     def iteration(
         self, kind: IterationType = IterationType.ALL, group: Group | None = None
     ) -> Iteration:
-        """Walk over all groups of the cluster as they are now.  cpg_iteration_initialize(3).
+        """Iterate over a snapshot of the cluster's groups (cpg_iteration_initialize(3)).
 
-        kind: NAME_ONLY the names, ALL every process of every group, ONE_GROUP those of `group`, which
-        has to be given then and only then (InvalidParamError).
+        kind: NAME_ONLY yields the group names, ALL the members of every group, and ONE_GROUP the members of
+        `group`.  Raises InvalidParamError unless `group` is given with ONE_GROUP and only then.
         """
         return Iteration(self, kind, group)
 
@@ -221,17 +220,17 @@ class Handle(MulticastHandle[Event]):
     def mcast_joined(
         self, message: Buffer | Sequence[Buffer], guarantee: Guarantee = Guarantee.AGREED
     ) -> None:
-        """Send to the group this handle has joined, itself included.  cpg_mcast_joined(3).
+        """Send a message to all members of the joined group, including this process (cpg_mcast_joined(3)).
 
-        message: bytes, or a list or tuple of pieces sent as one message.  What is longer than
-        `max_atomic_msgsize_get` goes in fragments and is put together by the receivers; then the call
-        lasts until the executive has taken the last one.
-        guarantee: the executive orders everything at least AGREED.
-        Without an error the message is on its way; it is lost only with this node, when the handle is
-        closed before it has come back, or when the handle has joined no group (then silently, as in C).
-        Raises TryAgainError (nothing was sent), TooBigError above 512 MiB, and for a long message
-        InterruptError (membership changed, nobody gets it: send it again) and NotExistError (not
-        joined).
+        message: bytes, or a list or tuple of buffers that are sent as one message.  A message longer than
+        `max_atomic_msgsize_get` is fragmented, and the call blocks until the daemon has accepted the last
+        fragment.
+        guarantee: the daemon always uses at least AGREED ordering.
+        An accepted message is lost only if this node fails, if the handle is closed before the message is
+        delivered back to it, or (silently, as in C) if the handle has not joined a group.
+        Raises TryAgainError if nothing was sent, and TooBigError above 512 MiB.  A fragmented message can
+        also raise NotExistError if no group is joined, and InterruptError if the membership changed; no
+        member has received it then, so send it again.
         """
         parts = flatten(message)
         size = total_size(parts)
@@ -245,7 +244,7 @@ class Handle(MulticastHandle[Event]):
     async def amcast_joined(
         self, message: Buffer | Sequence[Buffer], guarantee: Guarantee = Guarantee.AGREED
     ) -> None:
-        """`mcast_joined` that never blocks the asyncio loop; long messages are sent from a thread."""
+        """Send as `mcast_joined` does, without blocking the asyncio loop.  Long messages use a thread."""
         parts = flatten(message)
         size = total_size(parts)
         if size > self.max_atomic_msgsize_get():
@@ -254,12 +253,13 @@ class Handle(MulticastHandle[Event]):
         await self._amulticast("cpg_mcast_joined", (_mcast_head(size, guarantee), *parts))
 
     def max_atomic_msgsize_get(self) -> int:
-        """Bytes of the longest message that is sent in one piece.  cpg_max_atomic_msgsize_get(3)."""
+        """Return the size of the largest message that is sent unfragmented (cpg_max_atomic_msgsize_get(3)).
+        """
         self._check_open("cpg_max_atomic_msgsize_get")
         return ATOMIC_MESSAGE_MAX
 
     def flow_control_state_get(self) -> FlowControlState:
-        """Always DISABLED, as in the C library; TryAgainError tells when to slow down."""
+        """Return DISABLED, as the C library always does.  Back-pressure is signalled by TryAgainError."""
         self._check_open("cpg_flow_control_state_get")
         return FlowControlState.DISABLED
 
@@ -278,7 +278,7 @@ class Handle(MulticastHandle[Event]):
                     self._waiter.sleep(pause)
 
     def _send_fragments(self, parts: Sequence[Buffer], size: int, guarantee: Guarantee) -> None:
-        patience = max(self.retry_for, FRAGMENT_RETRY)
+        fragment_retry = max(self.retry_for, FRAGMENT_RETRY)
         sent = 0
         for fragment in fragments(parts, ATOMIC_MESSAGE_MAX):
             length = total_size(fragment)
@@ -296,16 +296,16 @@ class Handle(MulticastHandle[Event]):
                 "cpg_mcast_joined",
                 (PARTIAL_MCAST_REQUEST.pack(head), *fragment),
                 limit=LIMIT_BULK,
-                retry_for=patience,
+                retry_for=fragment_retry,
             )
             sent += length
 
     # --- zero copy -----------------------------------------------------------------------------
 
     def zcb_alloc(self, size: int) -> ZeroCopyBuffer:
-        """A buffer of `size` bytes shared with the executive, if it has zero copy.  cpg_zcb_alloc(3).
+        """Allocate a buffer of `size` bytes, shared with the daemon if it supports that (cpg_zcb_alloc(3)).
 
-        Raises InvalidParamError, NoSpaceError (/dev/shm), TryAgainError, LibraryError.
+        Raises InvalidParamError, TryAgainError, LibraryError, and NoSpaceError if /dev/shm is full.
         """
         if not 0 <= size <= SIZE_MAX:
             raise InvalidParamError(f"cpg_zcb_alloc: buffer of {size} bytes, 0 to {SIZE_MAX} are possible")
@@ -315,23 +315,23 @@ class Handle(MulticastHandle[Event]):
         buffer = ZeroCopyBuffer(mapping, size, self.zcb_free)
         request = ZcAllocRequest(CpgRequest.ZC_ALLOC, ZC_ALLOC_REQUEST.size, map_size, os.fsencode(path))
         try:
-            answer = self._request("cpg_zcb_alloc", ZC_ALLOC_REQUEST.pack(request), vague=True)
+            answer = self._request("cpg_zcb_alloc", ZC_ALLOC_REQUEST.pack(request), lenient=True)
             buffer.shared = RESPONSE_HEADER.unpack(answer).id != CpgResponse.NONE
             if buffer.shared and buffer.server_address == 0:
-                raise LibraryError("cpg_zcb_alloc: the executive did not take the buffer: see its log")
+                raise LibraryError("cpg_zcb_alloc: the daemon refused the buffer; see its log")
         except BaseException:
             buffer.release()
             raise
         finally:
-            # The executive has removed the name when it took the buffer.
+            # If the daemon accepted the buffer, it has already unlinked the file.
             _unlink(path)
         buffer.finish_allocation()
         return buffer
 
     def zcb_free(self, buffer: ZeroCopyBuffer) -> None:
-        """Give a buffer back.  cpg_zcb_free(3).  Raises InvalidParamError when done twice."""
+        """Free a zero-copy buffer (cpg_zcb_free(3)).  Raises InvalidParamError if it is already freed."""
         if buffer.freed:
-            raise InvalidParamError("cpg_zcb_free: the buffer is freed already")
+            raise InvalidParamError("cpg_zcb_free: the buffer is already freed")
         if not buffer.shared:
             self._check_open("cpg_zcb_free")
             buffer.release()
@@ -340,7 +340,7 @@ class Handle(MulticastHandle[Event]):
             CpgRequest.ZC_FREE, ZC_FREE_REQUEST.size, buffer.map_size, buffer.server_address
         )
         try:
-            self._request("cpg_zcb_free", ZC_FREE_REQUEST.pack(request), vague=True)
+            self._request("cpg_zcb_free", ZC_FREE_REQUEST.pack(request), lenient=True)
         except TryAgainError:
             raise
         except BaseException:
@@ -354,16 +354,15 @@ class Handle(MulticastHandle[Event]):
         length: int | None = None,
         guarantee: Guarantee = Guarantee.AGREED,
     ) -> None:
-        """Send the first `length` bytes (default: all) of a buffer.  cpg_zcb_mcast_joined(3).
+        """Send the first `length` bytes of a zero-copy buffer, by default all (cpg_zcb_mcast_joined(3)).
 
-        The buffer may be written again when the call returns.
-        Raises TooBigError above `max_atomic_msgsize_get`, NotExistError when not joined,
-        TryAgainError, InvalidParamError.
+        The buffer may be reused when the call returns.  Raises TooBigError above `max_atomic_msgsize_get`,
+        NotExistError if no group is joined, TryAgainError and InvalidParamError.
         """
         if buffer.freed:
-            raise InvalidParamError("cpg_zcb_mcast_joined: the buffer is freed already")
+            raise InvalidParamError("cpg_zcb_mcast_joined: the buffer is already freed")
         length = len(buffer) if length is None else length
-        # The C library allows 1 MiB, but then stalls its receivers: the event is longer than their buffer.
+        # The C library allows 1 MiB, but such an event overflows the receivers' buffers and stalls them.
         if length > ATOMIC_MESSAGE_MAX:
             raise TooBigError(
                 f"cpg_zcb_mcast_joined: message of {length} bytes, limit is {ATOMIC_MESSAGE_MAX}"
@@ -377,12 +376,12 @@ class Handle(MulticastHandle[Event]):
         )
         self._request("cpg_zcb_mcast_joined", ZC_EXECUTE_REQUEST.pack(request))
 
-    # --- the rest ------------------------------------------------------------------------------
+    # --- finalize and events -------------------------------------------------------------------
 
     def finalize(self) -> None:
-        """Tell the executive and disconnect; a group still joined is left.  cpg_finalize(3).
+        """Leave the joined group, if any, and disconnect (cpg_finalize(3)).
 
-        The handle is closed even when an exception is raised (LibraryError, TryAgainError).
+        The handle is closed even if this raises LibraryError or TryAgainError.
         """
         try:
             self._request("cpg_finalize", pack_request(CpgRequest.FINALIZE))

@@ -1,4 +1,4 @@
-"""What the calls of libais raise: one class per cs_error_t code, each saying what to do about it."""
+"""The exceptions of libais: one class per cs_error_t code, each with advice on what to do."""
 
 from __future__ import annotations
 
@@ -10,17 +10,18 @@ __all__ = ["CsError", "CsException", "error_class", "from_os_error", "strerror"]
 
 
 class CsException(Exception):
-    """A call failed.  `code` is the cs_error_t; the text names the call, the cause and the remedy."""
+    """The base class of libais errors.  `code` is the cs_error_t; the message gives call, cause and remedy.
+    """
 
     code: int = CsError.LIBRARY
     advice: str = ""
 
     def __init_subclass__(cls) -> None:
-        if "code" in vars(cls):  # else it is a special case of the class that has it
+        if "code" in vars(cls):  # a subclass that inherits its code must not replace its parent
             _CLASSES[cls.code] = cls
 
     def __init__(self, what: str, *, code: int | None = None, advice: str | None = None) -> None:
-        """advice: instead of that of the class."""
+        """Create the error for the call `what`.  `code` and `advice` override the class's defaults."""
         if code is not None:
             self.code = code
         if advice is not None:
@@ -34,34 +35,34 @@ _CLASSES: dict[int, type[CsException]] = {}
 
 
 class LibraryError(CsException):
-    """The executive is not there, went away, or spoke nonsense."""
+    """The daemon is not running, has exited, or sent a malformed response."""
 
     code = CsError.LIBRARY
-    advice = "check that the executive runs, then open a new handle"
+    advice = "check that the daemon is running, then open a new handle"
 
 
 class VersionError(CsException):
     code = CsError.VERSION
-    advice = "library and executive do not speak the same version"
+    advice = "the library and the daemon use different protocol versions"
 
 
 class InitError(CsException):
     code = CsError.INIT
-    advice = "the service could not be initialised: see the executive's log"
+    advice = "the service could not be initialised: see the daemon's log"
 
 
 class TimedOutError(CsException):
-    """No answer in the time allowed."""
+    """The call did not complete within its timeout."""
 
     code = CsError.TIMEOUT
-    advice = "the executive is busy or stopped: try again, or allow more time"
+    advice = "the daemon is busy or stopped: try again, or use a longer timeout"
 
 
 class TryAgainError(CsException):
-    """Nothing was done: the executive starts, synchronises, or its send queue is full."""
+    """The call had no effect, because the daemon is starting or synchronising, or its send queue is full."""
 
     code = CsError.TRY_AGAIN
-    advice = "nothing was done, repeat the call a little later (retry_for does that)"
+    advice = "the call had no effect: retry it shortly, or set retry_for"
 
 
 class InvalidParamError(CsException):
@@ -75,7 +76,7 @@ class NoMemoryError(CsException):
 
 
 class BadHandleError(CsException):
-    """The handle is finalized, or belongs to the process that forked this one."""
+    """The handle is closed, or was inherited from the parent process through a fork."""
 
     code = CsError.BAD_HANDLE
     advice = "open a new handle"
@@ -83,36 +84,36 @@ class BadHandleError(CsException):
 
 class BusyError(CsException):
     code = CsError.BUSY
-    advice = "an earlier operation is not finished: wait for its event and repeat the call"
+    advice = "an earlier operation is in progress: wait for its event, then retry"
 
 
 class AccessError(CsException):
     code = CsError.ACCESS
-    advice = "root, or a user or group named in uidgid{} of corosync.conf, is allowed"
+    advice = "run as root, or allow the user or group in the uidgid section of corosync.conf"
 
 
 class NotExistError(CsException):
     code = CsError.NOT_EXIST
-    advice = "what was named does not exist, or this handle has not joined it"
+    advice = "the named object does not exist, or this handle has not joined it"
 
 
 class NameTooLongError(CsException):
     code = CsError.NAME_TOO_LONG
-    advice = "take a shorter name"
+    advice = "use a shorter name"
 
 
 class ExistError(CsException):
     code = CsError.EXIST
-    advice = "leave it as it is, or remove it first"
+    advice = "it already exists: use it, or remove it first"
 
 
 class NoSpaceError(CsException):
     code = CsError.NO_SPACE
-    advice = "/dev/shm or a buffer is full: free space"
+    advice = "/dev/shm or a buffer is full: free some space"
 
 
 class InterruptError(CsException):
-    """The membership changed while a long message was sent in fragments; no member got any of it."""
+    """The membership changed while a fragmented message was being sent.  No member received the message."""
 
     code = CsError.INTERRUPT
     advice = "no member received the message, send it again"
@@ -125,39 +126,39 @@ class NameNotFoundError(CsException):
 
 class NoResourcesError(CsException):
     code = CsError.NO_RESOURCES
-    advice = "the executive lacks resources: see its log"
+    advice = "the daemon has reached a resource limit: its log names the limit"
 
 
 class NotSupportedError(CsException):
     code = CsError.NOT_SUPPORTED
-    advice = "the executive does not offer this: check that the service is loaded"
+    advice = "the daemon does not support this call: check that the service is loaded"
 
 
 class BadOperationError(CsException):
     code = CsError.BAD_OPERATION
-    advice = "not possible in this state"
+    advice = "the operation is not allowed in the current state"
 
 
 class FailedOperationError(CsException):
     code = CsError.FAILED_OPERATION
-    advice = "the operation failed: see the executive's log"
+    advice = "the operation failed: see the daemon's log"
 
 
 class MessageError(CsException):
-    """A message from the executive cannot be right."""
+    """A message from the daemon is malformed, or a quorum device polled with an outdated ring id."""
 
     code = CsError.MESSAGE_ERROR
-    advice = "poll with the ring id of the latest event; after any other call open a new handle"
+    advice = "for qdevice_poll, use the ring id of the latest event; otherwise open a new handle"
 
 
 class QueueFullError(CsException):
     code = CsError.QUEUE_FULL
-    advice = "repeat the call later"
+    advice = "retry the call later"
 
 
 class QueueNotAvailableError(CsException):
     code = CsError.QUEUE_NOT_AVAILABLE
-    advice = "repeat the call later"
+    advice = "retry the call later"
 
 
 class BadFlagsError(CsException):
@@ -167,7 +168,7 @@ class BadFlagsError(CsException):
 
 class TooBigError(CsException):
     code = CsError.TOO_BIG
-    advice = "send less at once"
+    advice = "send less data in one call"
 
 
 class NoSectionsError(CsException):
@@ -191,18 +192,18 @@ class SecurityError(CsException):
 
 
 def error_class(code: int) -> type[CsException]:
-    """The class for a cs_error_t; CsException itself for a number nobody defined."""
+    """Return the exception class for a cs_error_t, or CsException for an unknown code."""
     return _CLASSES.get(code, CsException)
 
 
 def from_code(code: int, what: str) -> CsException:
-    """The exception for result `code` of call `what`."""
+    """Return the exception for the error `code` of the call `what`."""
     return error_class(code)(what, code=code)
 
 
 def from_os_error(error: OSError, what: str) -> CsException:
-    """The exception for a failure of the transport below call `what`."""
+    """Return the exception for an IPC failure during the call `what`."""
     text = error.strerror or str(error)
-    if error.errno == errno.EMFILE:  # the executive runs, and the text says what to do
+    if error.errno == errno.EMFILE:  # the daemon is running, and the text already has the advice
         return LibraryError(f"{what}: {text}", advice="")
     return from_code(from_errno(error.errno or 0) if error.errno else CsError.LIBRARY, f"{what}: {text}")

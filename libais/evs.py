@@ -1,7 +1,7 @@
-"""Extended virtual synchrony: messages and configurations in one order on all nodes (evs_overview(8)).
+"""Extended virtual synchrony: messages and membership changes in one total order (evs_overview(8)).
 
-The names are those of the C library without their prefix: evs_mcast_joined is `Handle.mcast_joined`.
-Failures are exceptions of `libais.errors`, one class per error code.
+The names are those of the C library without the prefix: evs_mcast_joined is `Handle.mcast_joined`.  Errors
+are raised as exceptions from `libais.errors`, one class per error code.
 
     with evs.Handle() as handle:
         handle.join("counters")
@@ -9,7 +9,7 @@ Failures are exceptions of `libais.errors`, one class per error code.
         for event in handle.events():
             ...
 
-Threads, greenlets, asyncio and fork: as with `libais.cpg`.
+For threads, greenlets, asyncio and fork, see `libais.cpg`.
 """
 
 from __future__ import annotations
@@ -77,11 +77,11 @@ class Deliver:
 
 @dataclass(frozen=True, slots=True)
 class ConfigChange:
-    """Totem's configuration from here on in the order of messages, as node ids.
+    """An event that reports a new Totem configuration, in order with the messages.  Members are node ids.
 
-    A change comes in two steps with the same ring id.  The transitional configuration has those who come
-    along from the old ring: what is delivered after it reached them, but perhaps nobody else.  The regular
-    one has all members of the new ring.
+    Each change arrives as two events with the same ring id.  The transitional configuration lists the nodes
+    that continue together from the old ring; messages delivered after it may have reached only those nodes.
+    The regular configuration lists all members of the new ring.
     """
 
     ring_id: RingId
@@ -92,7 +92,7 @@ class ConfigChange:
 
 
 class Membership(NamedTuple):
-    """This node, and all of the present configuration."""
+    """The local node id and the members of the current configuration."""
 
     local_nodeid: int
     members: tuple[int, ...]
@@ -104,16 +104,15 @@ ConfigChangeCallback = Callable[["Handle", ConfigChange], object]
 
 
 class Handle(MulticastHandle[Event]):
-    """A connection to the EVS service; it can be in many groups.  evs_initialize(3).
+    """A connection to the EVS service, which can join many groups (evs_initialize(3)).
 
-    deliver, confchg: callbacks of `dispatch`, called with the handle and a `Deliver` or `ConfigChange`; an
-    event without callback is dropped.  `events` and `aevents` need none of them.  The first event is the
-    present configuration.
-    context, retry_for, connect_timeout, waiter: as in `libais.cpg.Handle`.
-
-    A group is a key of at most 32 bytes; text is encoded as UTF-8.
-    Raises LibraryError when no executive runs, NotSupportedError when it is corosync, TryAgainError when it
-    is not ready yet, AccessError.
+    A group name has at most 32 bytes; a str is encoded as UTF-8.  The first event is the current
+    configuration.
+    deliver, confchg: called by `dispatch` with the handle and a `Deliver` or `ConfigChange`.  `dispatch`
+    drops an event that has no callback.  `events` and `aevents` need no callbacks.
+    context, retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    Raises LibraryError if the daemon is not running, NotSupportedError if it is corosync, TryAgainError if it
+    is not ready, and AccessError if the user may not connect.
     """
 
     _prefix = "evs"
@@ -135,16 +134,16 @@ class Handle(MulticastHandle[Event]):
         self._joined = 0
 
     def join(self, *groups: Group) -> None:
-        """Get the messages to these groups from now on, all or none.  evs_join(3).
+        """Join the groups to receive their messages (evs_join(3)).  On an error, none is joined.
 
-        Raises TooManyGroupsError (4096 for a handle), NameTooLongError, NoResourcesError.
+        Raises TooManyGroupsError above 4096 groups per handle, NameTooLongError and NoResourcesError.
         """
         self._change_groups("evs_join", EvsRequest.JOIN, groups)
 
     def leave(self, *groups: Group) -> None:
-        """Get no more messages to these groups.  evs_leave(3).
+        """Leave the groups (evs_leave(3)).
 
-        Raises NotExistError when one of them is not joined; then none is left.
+        If one of them is not joined, this raises NotExistError and leaves no group.
         """
         self._change_groups("evs_leave", EvsRequest.LEAVE, groups)
 
@@ -157,13 +156,14 @@ class Handle(MulticastHandle[Event]):
     def mcast_joined(
         self, message: Buffer | Sequence[Buffer], guarantee: Guarantee = Guarantee.AGREED
     ) -> None:
-        """Send to all groups that this handle has joined.  evs_mcast_joined(3).
+        """Send a message to all groups that this handle has joined (evs_mcast_joined(3)).
 
-        A program in several of them gets the message once; with no group joined nobody does, as in C.
-        message: bytes, or a list or tuple of pieces sent as one message.
-        guarantee: SAFE is delivered when all members have the message, the others are one total order.
-        Raises TryAgainError (nothing was sent), TooBigError above MESSAGE_MAX bytes, TooManyGroupsError with
-        more than 60 groups joined.
+        A program in several of the groups receives it once.  If no group is joined it is dropped, as in C.
+        message: bytes, or a list or tuple of buffers that are sent as one message.
+        guarantee: SAFE delays delivery until all members have the message.  All other values give total
+        order.
+        Raises TryAgainError if nothing was sent, TooBigError above MESSAGE_MAX bytes, and TooManyGroupsError
+        if more than 60 groups are joined.
         """
         self._multicast("evs_mcast_joined", self._to_joined(message, guarantee))
 
@@ -173,13 +173,13 @@ class Handle(MulticastHandle[Event]):
         message: Buffer | Sequence[Buffer],
         guarantee: Guarantee = Guarantee.AGREED,
     ) -> None:
-        """Send to these groups, joined or not.  evs_mcast_groups(3).  Otherwise as `mcast_joined`."""
+        """Send a message to `groups`, which need not be joined (evs_mcast_groups(3)).  See `mcast_joined`."""
         self._multicast("evs_mcast_groups", _to_groups(groups, message, guarantee))
 
     async def amcast_joined(
         self, message: Buffer | Sequence[Buffer], guarantee: Guarantee = Guarantee.AGREED
     ) -> None:
-        """`mcast_joined` that never blocks the asyncio loop."""
+        """Send as `mcast_joined` does, without blocking the asyncio loop."""
         await self._amulticast("evs_mcast_joined", self._to_joined(message, guarantee))
 
     async def amcast_groups(
@@ -188,7 +188,7 @@ class Handle(MulticastHandle[Event]):
         message: Buffer | Sequence[Buffer],
         guarantee: Guarantee = Guarantee.AGREED,
     ) -> None:
-        """`mcast_groups` that never blocks the asyncio loop."""
+        """Send as `mcast_groups` does, without blocking the asyncio loop."""
         await self._amulticast("evs_mcast_groups", _to_groups(groups, message, guarantee))
 
     def _to_joined(self, message: Buffer | Sequence[Buffer], guarantee: Guarantee) -> list[Buffer]:
@@ -202,7 +202,7 @@ class Handle(MulticastHandle[Event]):
         return [EVS_MCAST_JOINED_REQUEST.pack(head), *parts]
 
     def membership_get(self) -> Membership:
-        """This node and the members of the present configuration.  evs_membership_get(3)."""
+        """Return the local node id and the members of the current configuration (evs_membership_get(3))."""
         what = "evs_membership_get"
         request = RequestHeader(EvsRequest.MEMBERSHIP_GET, REQUEST_HEADER.size)
         answer = self._request(what, REQUEST_HEADER.pack(request))
@@ -224,7 +224,7 @@ class Handle(MulticastHandle[Event]):
                 change.left,
                 change.joined,
             )
-        raise LibraryError(f"the executive sent an event of unknown kind {identifier}")
+        raise LibraryError(f"the daemon sent an event of unknown type {identifier}")
 
     def _call_back(self, event: Event) -> None:
         if isinstance(event, Deliver):
@@ -262,7 +262,7 @@ def _keys(what: str, groups: Sequence[Group]) -> bytes:
 
 def _check(what: str, count: int, guarantee: int) -> None:
     if not Guarantee.UNORDERED <= guarantee <= Guarantee.SAFE:
-        raise InvalidParamError(f"{what}: there is no guarantee {guarantee}")
+        raise InvalidParamError(f"{what}: unknown guarantee {guarantee}")
     if count > GROUPS_PER_MESSAGE_MAX:
         raise TooManyGroupsError(f"{what}: a message to {count} groups, limit {GROUPS_PER_MESSAGE_MAX}")
 

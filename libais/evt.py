@@ -1,17 +1,17 @@
-"""Events for whoever wants to know: the event service (SA Forum B.01.01).
+"""The event service: cluster-wide publish and subscribe (SA Forum B.01.01).
 
     evt.publish("weather", b"12 degrees", "europe/rome")
 
     for event in evt.subscribe("weather", "europe/*"):
         print(event.data)
 
-Events are published on channels, which all nodes share.  Subscribers choose them by their patterns; those
-that come later get what is retained.  `publish` and `subscribe` are for the simple cases; `Handle` offers all
-that the specification has, and one connection for any number of channels.
-Failures are exceptions of `libais.errors`, one class per SaAisErrorT.
+Events are published on channels, which all nodes share.  Subscribers select events by their patterns, and
+late subscribers receive retained events.  `publish` and `subscribe` cover the simple cases.  `Handle` gives
+the full SA Forum API, with one connection for any number of channels.
+Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 
-Threads, greenlets and fork: as with `libais.cpg`.  For asyncio the calls have twins with an `a` before their
-names.
+For threads, greenlets and fork, see `libais.cpg`.  Most calls of `Handle` and `Channel` have an asyncio
+variant with the prefix `a`.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.waiting import Waiter
 from libais._call_thread import awaitable, finished
 from libais._evt_channel import Channel
-from libais._evt_fetched import BYTES_AT_ONCE, Fetched
+from libais._evt_fetched import BYTES_AT_ONCE, EventBuffer
 from libais._evt_types import Event, Filter, FilterType, Opened, Pattern, event_of
 from libais._opening import OpeningHandle
 from libais._sa_types import Name, packed_name
@@ -81,9 +81,9 @@ def publish(
     retry_for: float = 10.0,
     **attributes: Any,
 ) -> int:
-    """Publish one event over a connection of its own; returns its id.
+    """Publish one event over a temporary connection, and return its id.
 
-    The channel is created if need be.  patterns, attributes: as in `Channel.publish`.
+    The channel is created if it does not exist.  For `patterns` and `attributes`, see `Channel.publish`.
     """
     with Handle(retry_for=retry_for) as handle:
         opened = handle.open(channel, OpenFlag.PUBLISHER | OpenFlag.CREATE)
@@ -93,10 +93,11 @@ def publish(
 def subscribe(
     channel: Name, *patterns: Pattern, timeout: float | None = None, retry_for: float = 10.0
 ) -> Iterator[Event]:
-    """The events on a channel that match, retained ones first, as they come.
+    """Subscribe to a channel and return an iterator over the matching events, retained events first.
 
-    Subscribed at once, not with the first event.  The channel is created if need be.  patterns: as in
-    `Channel.subscribe`.  timeout: seconds without an event after which it ends, None for never.
+    The subscription starts with this call, not with the iteration.  The channel is created if it does not
+    exist.  For `patterns`, see `Channel.subscribe`.  The iteration stops after `timeout` seconds without an
+    event; None means no timeout.
     """
     handle = Handle(retry_for=retry_for)
     try:
@@ -115,13 +116,13 @@ def _events_of(handle: Handle, timeout: float | None) -> Iterator[Event]:
 
 
 class Handle(OpeningHandle[Event | Opened, Channel]):
-    """A connection to the event service.  saEvtInitialize.
+    """A connection to the event service (saEvtInitialize).
 
-    deliver, opened: callbacks of `dispatch`, called with the handle and an `Event` or `Opened`; `events` and
-    `aevents` need none of them.
-    retry_for, connect_timeout, waiter: as in `libais.cpg.Handle`.
-    Raises LibraryError when no executive runs, NotSupportedError when it is corosync, TryAgainError when it
-    is not ready yet, AccessError.
+    deliver, opened: called by `dispatch` with the handle and an `Event` or `Opened`.  `events` and `aevents`
+    need no callbacks.
+    retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    Raises LibraryError if the daemon is not running, NotSupportedError if it is corosync, TryAgainError if it
+    is not ready, and AccessError if the user may not connect.
     """
 
     _prefix = "saEvt"
@@ -139,17 +140,17 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
         self.opened = opened
         self._channels: dict[int, Channel] = {}
         self._available = False
-        self._under_way: Future[None] | None = None
+        self._fetch_in_flight: Future[None] | None = None
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
-        self._fetched = Fetched(self._waiter.lock())
+        self._fetched = EventBuffer(self._waiter.lock())
 
     # --- channels ------------------------------------------------------------------------------
 
     def open(self, name: Name, flags: OpenFlag = BOTH) -> Channel:
-        """Open a channel.  saEvtChannelOpen.
+        """Open a channel (saEvtChannelOpen).
 
-        flags: what is to be done with it; with CREATE it is created unless it exists.
-        Raises NotExistError, InvalidParamError, NoResourcesError beyond the limits in section evt of
+        flags: PUBLISHER, SUBSCRIBER or both.  With CREATE, the channel is created unless it exists.
+        Raises NotExistError, InvalidParamError, and NoResourcesError at a limit in the evt section of
         corosync.conf.
         """
         what = "saEvtChannelOpen"
@@ -157,9 +158,9 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
         return self._open(what, name, lambda number: _open_request(what, identifier, 0, number, name, flags))
 
     def open_async(self, invocation: int, name: Name, flags: OpenFlag = BOTH) -> None:
-        """`open` without waiting: an `Opened` event with this number tells what came of it.
+        """Start opening a channel (saEvtChannelOpenAsync).
 
-        saEvtChannelOpenAsync.  Raises what is wrong with the arguments.
+        An `Opened` event with `invocation` reports the result.  Invalid arguments raise at once.
         """
         what = "saEvtChannelOpenAsync"
         identifier = EvtRequest.CHANNEL_OPEN_ASYNC
@@ -168,13 +169,13 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
         )
 
     async def aopen(self, name: Name, flags: OpenFlag = BOTH) -> Channel:
-        """`open` for asyncio; when it is cancelled nothing stays open."""
+        """Open a channel from asyncio.  If the task is cancelled, the channel does not stay open."""
         return await self._aopen(lambda: self.open(name, flags))
 
     def unlink(self, name: Name) -> None:
-        """Free the name; the channel lives on until its last user closes it.  saEvtChannelUnlink.
+        """Remove a channel's name (saEvtChannelUnlink).  It is deleted when its last user closes it.
 
-        Raises NotExistError.
+        Raises NotExistError if there is no such channel.
         """
         what = "saEvtChannelUnlink"
         packed = packed_name(what, name)
@@ -183,12 +184,12 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
 
     aunlink = awaitable(unlink)
 
-    def _made(self, number: int, name: bytes) -> Channel:
+    def _wrap(self, number: int, name: bytes) -> Channel:
         self._channels = {n: channel for n, channel in self._channels.items() if not channel.closed}
         self._channels[number] = channel = Channel(self, self._fetched, self.call_thread, number, name)
         return channel
 
-    def _give_up(self, number: int) -> None:
+    def _cancel(self, number: int) -> None:
         head = EvtChannelRequest(EvtRequest.CHANNEL_ABANDON, EVT_CHANNEL_REQUEST.size, number)
         self._connection.send(EVT_CHANNEL_REQUEST.pack(head))
 
@@ -203,22 +204,22 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
 
     async def _atake(self) -> Event | Opened | None:
         while True:
-            if self._under_way is None:
+            if self._fetch_in_flight is None:
                 with self._dispatch_lock:
                     event = self._fetched.take() or super()._take()
                 if event is not None or not self._available:
                     return event
-                self._under_way = self.call_thread.submit(lambda: self._fetched.fetch(self._fetch))
-            # When this task is cancelled meanwhile, the next one waits for the same.
-            under_way = self._under_way
+                self._fetch_in_flight = self.call_thread.submit(lambda: self._fetched.fetch(self._fetch))
+            # If this task is cancelled, the next task waits for the same fetch.
+            in_flight = self._fetch_in_flight
             try:
-                await finished(under_way)
+                await finished(in_flight)
             finally:
-                if under_way.done():
-                    self._under_way = None
+                if in_flight.done():
+                    self._fetch_in_flight = None
 
     def _fetch(self, at_most: int) -> list[Event]:
-        """The most urgent events; the executive says by another notice that there are more."""
+        """Fetch the events of highest priority.  The daemon sends another notification if more remain."""
         what = "saEvtDispatch"
         size = EVT_TAKE_REQUEST.size
         request = EvtTakeRequest(EvtRequest.EVENTS_TAKE, size, at_most, BYTES_AT_ONCE)
@@ -231,7 +232,7 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
         return self._unpack_events(answer)
 
     def _fetched_late(self, answer: bytes) -> None:
-        """Whoever had asked was interrupted."""
+        """Buffer the events in the response to an interrupted fetch."""
         if RESPONSE_HEADER.unpack(answer).error == CsError.OK:
             self._fetched.add(self._unpack_events(answer))
 
@@ -246,7 +247,11 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
             raise MessageError(f"saEvtDispatch: {error}") from None
 
     def dispatch(self, kind: Dispatch = Dispatch.ALL) -> int:
-        """See `ServiceHandle.dispatch`.  Of who wants only one, more urgent events overtake all others."""
+        """Call the callbacks for pending events.  See `ServiceHandle.dispatch`.
+
+        ONE and ONE_NONBLOCKING fetch a single event, so later events of higher priority can overtake the
+        rest.
+        """
         if kind in (Dispatch.ALL, Dispatch.BLOCKING):
             return super().dispatch(kind)
         with self._fetched.one_by_one():
@@ -261,8 +266,8 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
             return found or super()._wait(timeout)
 
     def _acknowledge(self) -> None:
-        if not self._available and (self._under_way is None or self._under_way.done()):
-            self._fetched.unless_any(super()._acknowledge)
+        if not self._available and (self._fetch_in_flight is None or self._fetch_in_flight.done()):
+            self._fetched.if_empty(super()._acknowledge)
 
     def _decode(self, message: bytes) -> Opened | None:
         identifier = RESPONSE_HEADER.unpack(message).id
@@ -270,7 +275,7 @@ class Handle(OpeningHandle[Event | Opened, Channel]):
             self._available = True
             return None
         if identifier != EvtNotice.CHANNEL_OPENED:
-            raise LibraryError(f"the executive sent an event of unknown kind {identifier}")
+            raise LibraryError(f"the daemon sent an event of unknown type {identifier}")
         event = EVT_OPENED_NOTICE.unpack(message)
         outcome = self._outcome("saEvtChannelOpenAsync", event.channel, event.error)
         return Opened(event.invocation, *outcome)

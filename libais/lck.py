@@ -1,4 +1,4 @@
-"""One at a time in the whole cluster: the lock service (SA Forum B.03.01).
+"""The lock service: cluster-wide locks and leader election (SA Forum B.03.01).
 
     with lck.Handle() as locks:
         with locks.exclusive("nightly-report", timeout=10) as lock:
@@ -8,14 +8,14 @@
         ...
     locks.who_leads("scheduler").value
 
-For asyncio: `async with locks.aexclusive("nightly-report") as lock`, `ashared`, `aleader`.
+With asyncio, use `async with locks.aexclusive("nightly-report") as lock`, `ashared` and `aleader`.
 
-A lock is held by this process until it is released, the process ends, or its node is lost to the cluster.
-Who writes to something outside of the cluster sends `lock.number` along: numbers only grow, so a late writer
-can be told.  `lock.lost` says whether others may have the lock by now.
-Failures are exceptions of `libais.errors`, one class per SaAisErrorT.
+A process holds a lock until it releases it, exits, or its node drops out of the cluster.  `lock.lost` is true
+once another program may hold the lock.  `lock.number` is a fencing token, which increases with every grant.
+Send it with each write to an external system, so that the system can reject a stale holder.
+Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 
-Threads, greenlets and fork: as with `libais.cpg`; a thread that waits for a lock holds up no other.
+For threads, greenlets and fork, see `libais.cpg`.  A thread that waits for a lock blocks no other thread.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ from aisexec_ipc.layouts.lck import (
 )
 from aisexec_ipc.layouts.sa import name_of
 from aisexec_ipc.waiting import Waiter
-from libais._sa_types import Name, encode, packed_name, to_time
+from libais._sa_types import Name, decode, encode, packed_name, to_time
 from libais._types import Dispatch
 from libais._waiting_calls import WaitingHandle
 from libais.errors import (
@@ -69,13 +69,14 @@ from libais.errors import (
     CsException,
     ExistError,
     LibraryError,
+    NoResourcesError,
     NotExistError,
     TimedOutError,
 )
 
 if TYPE_CHECKING:
-    from libais._lck_leaders import Leader, Values
-    from libais._lck_tasks import Wanted
+    from libais._lck_leaders import Leader, LeaderValues
+    from libais._lck_tasks import PendingLock
 
 __all__ = [
     "DeadlockError",
@@ -96,7 +97,7 @@ _threads = itertools.count(1)
 
 
 class _Thread(threading.local):
-    """The present one; no other has had its number, while the system gives its own away again."""
+    """Gives each thread a unique number.  The system's thread ids are unsuitable, because they are reused."""
 
     def __init__(self) -> None:
         self.number = next(_threads)
@@ -107,7 +108,7 @@ _tasks: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
 
 
 def _owner() -> int:
-    """The task that runs, or else the thread: who waits for itself is told so."""
+    """Return the owner id of the current asyncio task or thread, which deadlock detection uses."""
     asyncio = sys.modules.get("asyncio")
     with contextlib.suppress(RuntimeError):
         task = asyncio and asyncio.current_task()
@@ -117,26 +118,26 @@ def _owner() -> int:
 
 
 class LockedError(TimedOutError):
-    """Somebody else has the lock, and it was not to be waited for, or not for so long."""
+    """Another owner holds the lock, and it did not become free within the timeout."""
 
-    advice = "`aisexec-lck list` says who has it"
+    advice = "`aisexec-lck list` shows the holder"
 
 
 class DeadlockError(ExistError):
-    """Whoever has the lock waits, in the end, for one that this thread has."""
+    """The lock's holder is this thread, or waits directly or indirectly for a lock that this thread holds."""
 
-    advice = "release that first, or lock in the same order everywhere"
+    advice = "release this thread's lock first, or acquire locks in the same order everywhere"
 
 
 class Lost(NamedTuple):
-    """An event: others may have this lock from now on."""
+    """An event that reports a lost lock.  Another program may now hold it."""
 
     lock: Lock | None
-    """None: it was released meanwhile."""
+    """The lost lock, or None if it has since been released."""
 
 
 class Taken(NamedTuple):
-    """A lock that a program of the cluster has, or waits for."""
+    """A lock that a program in the cluster holds or waits for, as listed by `Handle.taken`."""
 
     name: bytes
     node: int
@@ -144,22 +145,22 @@ class Taken(NamedTuple):
     mode: Mode
     waits: bool
     left_behind: bool
-    """Its program has gone: `Handle.purge` releases it."""
+    """True for an orphan lock, whose program has exited.  `Handle.purge` releases it."""
     since: float
-    """Seconds since 1970 by its node's clock: when it was granted, or asked for."""
+    """When the lock was granted or requested, in seconds since the epoch by its node's clock."""
     number: int
 
 
 class Lock:
-    """Made by `Handle.exclusive` and `Handle.shared`; released as a context manager."""
+    """A granted lock, returned by `Handle.exclusive` and `Handle.shared`.  A `with` block releases it."""
 
     def __init__(self, handle: Handle, id: int, resource: int, name: bytes, mode: Mode, number: int) -> None:
         self.name = name
         self.mode = mode
         self.number = number
-        """Higher than those of all locks that were granted before this one, by any node."""
+        """The fencing token.  It is higher than that of every lock granted earlier, on any node."""
         self.id = id
-        """By which the executive knows it on this connection."""
+        """The number that identifies the lock on this connection."""
         self._resource = resource
         self._handle = handle
         self._lost = False
@@ -172,22 +173,26 @@ class Lock:
 
     @property
     def lost(self) -> bool:
-        """May others have it by now?  Also when the executive is gone."""
+        """True if another program may now hold the lock, or if the daemon has exited."""
         if not self._lost and not self._released:
-            self._handle._look()
+            self._handle._poll_lost()
         return self._lost
 
     def check(self) -> None:
-        """Raise NotExistError if others may have it by now."""
+        """Raise NotExistError if the lock is lost."""
         if self.lost:
-            raise NotExistError(f"lock {self.name!r} is lost: the node was cut off from the cluster")
+            raise NotExistError(
+                f"lock {self.name!r} is lost: the node was cut off from the cluster",
+                advice="stop using what the lock protects, then acquire it again",
+            )
 
     def fileno(self) -> int:
-        """Descriptor that is readable when it may be lost: for select and poll, never to be read."""
+        """Return a descriptor for select or poll that is readable if the lock may be lost.  Do not read it.
+        """
         return self._handle.fileno()
 
     def release(self) -> None:
-        """Give it back; twice is harmless, and so is giving back what is lost."""
+        """Release the lock.  This has no effect if the lock is already released or lost."""
         if not self._released:
             self._released = True
             self._handle._release(self)
@@ -209,27 +214,27 @@ L = TypeVar("L", bound=Lock)
 
 
 class Leadership(Lock):
-    """The lock of a leader; made by `Handle.leader`."""
+    """The lock that a leader holds, returned by `Handle.leader`."""
 
     def say(self, value: Name) -> None:
-        """Something else to all who ask `Handle.who_leads`."""
-        self._handle._leaders().say(self.name, self.number, encode(value))
+        """Publish a new value, which `Handle.who_leads` then returns."""
+        self._handle._leaders().store(self.name, self.number, encode(value))
 
     def release(self) -> None:
-        """Let somebody else lead; twice is harmless."""
+        """Step down, so that another program can lead.  A second call has no effect."""
         if not self.released and not self.lost:
             self._handle._leaders().forget(self.name)
         super().release()
 
 
 class Handle(WaitingHandle[Lost]):
-    """A connection to the lock service.  saLckInitialize.
+    """A connection to the lock service (saLckInitialize).  Closing it releases its locks.
 
-    Its locks go with it.  Who wants to hear at once that a lock is lost takes the events, or waits for the
-    descriptor to be readable and asks for `Lock.lost`.
-    retry_for, connect_timeout, waiter: as in `libais.cpg.Handle`.
-    Raises LibraryError when no executive runs, NotSupportedError when it has no lock service, TryAgainError
-    when it is not ready yet, AccessError.
+    To learn of a lost lock at once, iterate over `events`, or wait until `fileno()` is readable and then
+    check `Lock.lost`.
+    retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    Raises LibraryError if the daemon is not running, NotSupportedError if it has no lock service,
+    TryAgainError if it is not ready, and AccessError if the user may not connect.
     """
 
     _prefix = "saLck"
@@ -242,45 +247,47 @@ class Handle(WaitingHandle[Lost]):
         waiter: Waiter | None = None,
     ) -> None:
         self._unused: defaultdict[bytes, list[int]] = defaultdict(list)
-        """Numbers of open resources by name: each is for one lock at a time."""
+        """The numbers of open, idle resources by name.  Each open resource serves one lock at a time."""
         self._numbers = itertools.count(1)
         self._locks: dict[int, Lock] = {}
-        self._values: Values | None = None
+        self._values: LeaderValues | None = None
         self._seen: deque[Lost] = deque()
-        """Events that `Lock.lost` has come upon."""
+        """Events that `Lock.lost` has read and that the program has not yet received."""
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
 
     # --- locks ---------------------------------------------------------------------------------
 
     def exclusive(self, name: Name, timeout: float | None = None) -> Lock:
-        """Lock a name for this thread alone; it need not exist before.  saLckResourceLock.
+        """Acquire an exclusive lock on `name`, which is created if necessary (saLckResourceLock).
 
-        timeout: seconds to wait until it is free, None for ever, 0 not at all.
-        Raises LockedError when it is not free in time, DeadlockError when its holder waits for this thread,
-        TryAgainError when nothing is granted here for want of quorum, and it was not to be waited for,
-        NoResourcesError beyond the limits in section lck of corosync.conf.
+        timeout: seconds to wait for the lock; None waits indefinitely, and 0 does not wait.
+        Raises LockedError on timeout, DeadlockError if the holder waits for this thread, TryAgainError if the
+        node has no quorum and the call may not wait, and NoResourcesError at a limit in the lck section of
+        corosync.conf.
         """
         return self._lock(Lock, name, Mode.EXCLUSIVE, timeout)
 
     def shared(self, name: Name, timeout: float | None = None) -> Lock:
-        """Lock it together with others who share it.  Else as `exclusive`."""
+        """Acquire a shared lock on `name`.  For the arguments and errors, see `exclusive`."""
         return self._lock(Lock, name, Mode.SHARED, timeout)
 
-    def aexclusive(self, name: Name, timeout: float | None = None) -> Wanted[Lock]:
-        """`exclusive` for asyncio, with `async with` or `await`; a task counts as a thread."""
-        return self._later(
+    def aexclusive(self, name: Name, timeout: float | None = None) -> PendingLock[Lock]:
+        """Acquire an exclusive lock with `async with` or `await`.  Each task is a separate owner."""
+        return self._pending(
             lambda owner, number: self._lock(Lock, name, Mode.EXCLUSIVE, timeout, owner, number)
         )
 
-    def ashared(self, name: Name, timeout: float | None = None) -> Wanted[Lock]:
-        """`shared` for asyncio."""
-        return self._later(lambda owner, number: self._lock(Lock, name, Mode.SHARED, timeout, owner, number))
+    def ashared(self, name: Name, timeout: float | None = None) -> PendingLock[Lock]:
+        """Acquire a shared lock with `async with` or `await`."""
+        return self._pending(
+            lambda owner, number: self._lock(Lock, name, Mode.SHARED, timeout, owner, number)
+        )
 
-    def _later(self, lock: Callable[[int, int], L]) -> Wanted[L]:
-        from libais._lck_tasks import Wanted
+    def _pending(self, lock: Callable[[int, int], L]) -> PendingLock[L]:
+        from libais._lck_tasks import PendingLock
 
         owner, number = _owner(), next(self._numbers)
-        return Wanted(lambda: lock(owner, number), lambda: self._unlock(number))
+        return PendingLock(lambda: lock(owner, number), lambda: self._unlock(number))
 
     def _lock(
         self,
@@ -309,14 +316,14 @@ class Handle(WaitingHandle[Lost]):
         )
         status = None
         try:
-            outcome, _ = self._settle(what, LCK_LOCK_REQUEST.pack(request), LCK_LOCK_RESPONSE, _wait_for)
+            outcome, _ = self._resolve(what, LCK_LOCK_REQUEST.pack(request), LCK_LOCK_RESPONSE, _wait_for)
             status = outcome.status
         except TimedOutError:
-            raise LockedError(f"{what}: {key!r} was not free for {timeout} s") from None
+            raise LockedError(f"{what}: {key!r} did not become free within {timeout} s") from None
         except CsException:
             raise
         except BaseException:
-            self._unlock(number)  # interrupted: it may be granted all the same
+            self._unlock(number)  # the call was interrupted, but the lock may still be granted
             raise
         finally:
             if status != LckStatus.GRANTED:
@@ -325,11 +332,11 @@ class Handle(WaitingHandle[Lost]):
             lock = self._locks[number] = kind(self, number, resource, key, mode, outcome.number)
             return lock
         if status in (LckStatus.DEADLOCK, LckStatus.DUPLICATE_EX):
-            raise DeadlockError(f"{what}: whoever has {key!r} waits for this thread")
+            raise DeadlockError(f"{what}: the holder of {key!r} waits for this thread")
         raise LockedError(f"{what}: {key!r} is not free")
 
     def _open(self, name: bytes) -> int:
-        """One that is kept, or a new one."""
+        """Return the number of an idle open resource for `name`, opening one if necessary."""
         with contextlib.suppress(IndexError):
             return self._unused[name].pop()
         what = "saLckResourceOpen"
@@ -341,7 +348,15 @@ class Handle(WaitingHandle[Lost]):
             LckOpenFlag.CREATE,
             packed_name(what, name),
         )
-        self._request(what, LCK_OPEN_REQUEST.pack(request))
+        try:
+            self._request(what, LCK_OPEN_REQUEST.pack(request))
+        except NoResourcesError:
+            count = len(self._locks) + sum(map(len, list(self._unused.values())))
+            raise NoResourcesError(
+                what,
+                advice=f"cannot lock {decode(name)!r}: too many lock names are open, {count} of them on this "
+                "handle (limit: lck.opens); call forget(name) for names that are no longer needed",
+            ) from None
         return number
 
     def _release(self, lock: Lock) -> None:
@@ -353,23 +368,23 @@ class Handle(WaitingHandle[Lost]):
     def _unlock(self, number: int) -> None:
         what = "saLckResourceUnlock"
         request = LckUnlockRequest(LckRequest.UNLOCK, LCK_UNLOCK_REQUEST.size, number, 0)
-        with contextlib.suppress(NotExistError, LibraryError, BadHandleError):  # it is lost already
+        with contextlib.suppress(NotExistError, LibraryError, BadHandleError):  # the lock is already lost
             self._request(what, LCK_UNLOCK_REQUEST.pack(request))
 
     def lease_left(self) -> float:
-        """Seconds from the call on in which no other node takes over a lock that is not lost yet, even if the
-        executive stands still and cannot tell of it.
+        """Return the seconds, from this call, for which no other node can take over a lock that is not lost.
 
-        Infinite where others never take over by themselves, and with executives before version 1.3.4.
+        This holds even if the daemon hangs and cannot report a loss.  The result is infinite if other nodes
+        never take over automatically, or if the daemon is older than 1.3.4.
         """
         request = REQUEST_HEADER.pack(RequestHeader(LckRequest.LIMIT_GET, REQUEST_HEADER.size))
         left = LCK_LOCK_RESPONSE.unpack(self._request("lease_left", request)).ticket
         return (left - 1) / 1000 if left else float("inf")
 
     def forget(self, name: Name) -> None:
-        """Keep nothing for the next lock on a name.  saLckResourceClose.
+        """Close the resources that the handle keeps open for later locks on `name` (saLckResourceClose).
 
-        For programs that lock ever new names; all others need not care.
+        Only programs that lock an unbounded number of names need this, to stay below the limit lck.opens.
         """
         for number in self._unused.pop(encode(name), ()):
             request = LckResourceRequest(LckRequest.RESOURCE_CLOSE, LCK_RESOURCE_REQUEST.size, number)
@@ -378,16 +393,16 @@ class Handle(WaitingHandle[Lost]):
     # --- leaders -------------------------------------------------------------------------------
 
     def leader(self, name: Name, value: Name = b"", timeout: float | None = None) -> Leadership:
-        """Lead as soon as nobody else does: `exclusive`, and who leads can be asked.
+        """Wait to become the leader for `name`: acquire its exclusive lock and publish `value`.
 
-        value: up to 4096 bytes, for all who ask `who_leads`: an address, say.
-        Raises what `exclusive` raises, and the errors of checkpoints.
+        value: up to 4096 bytes that `who_leads` returns, such as the leader's address.
+        Raises the errors of `exclusive` and of checkpoints.
         """
         return self._lead(name, value, timeout, _owner(), next(self._numbers))
 
-    def aleader(self, name: Name, value: Name = b"", timeout: float | None = None) -> Wanted[Leadership]:
-        """`leader` for asyncio."""
-        return self._later(lambda owner, number: self._lead(name, value, timeout, owner, number))
+    def aleader(self, name: Name, value: Name = b"", timeout: float | None = None) -> PendingLock[Leadership]:
+        """Become the leader for `name` with `async with` or `await`.  See `leader`."""
+        return self._pending(lambda owner, number: self._lead(name, value, timeout, owner, number))
 
     def _lead(self, name: Name, value: Name, timeout: float | None, owner: int, number: int) -> Leadership:
         lock = self._lock(Leadership, name, Mode.EXCLUSIVE, timeout, owner, number)
@@ -399,34 +414,38 @@ class Handle(WaitingHandle[Lost]):
         return lock
 
     def who_leads(self, name: Name) -> Leader | None:
-        """Whoever has the lock of this name, with what it says of itself; None: nobody."""
+        """Return the holder of the exclusive lock on `name` with its published value, or None if there is
+        none.
+        """
         from libais._lck_leaders import Leader
 
         key = encode(name)
         for taken in self.taken():
             if taken.name == key and not taken.waits and taken.mode == Mode.EXCLUSIVE:
-                said = self._leaders().said(key, taken.number)
-                return Leader(taken.node, taken.pid, said, taken.since, taken.number)
+                value = self._leaders().load(key, taken.number)
+                return Leader(taken.node, taken.pid, value, taken.since, taken.number)
         return None
 
-    def _leaders(self) -> Values:
-        """Loaded when it is needed: most programs lock, and have nothing to say."""
-        from libais._lck_leaders import Values
+    def _leaders(self) -> LeaderValues:
+        """Return the store of leader values.  It is loaded on first use, because most programs only lock."""
+        from libais._lck_leaders import LeaderValues
 
         if self._values is None:
-            self._values = Values(self.retry_for, self._waiter)
+            self._values = LeaderValues(self.retry_for, self._waiter)
         return self._values
 
     def close(self) -> None:
-        """Give all locks back; calls that wait raise BadHandleError.  Twice is harmless."""
+        """Disconnect and release all locks.  Blocked calls raise BadHandleError.  A second call has no
+        effect.
+        """
         super().close()
         if getattr(self, "_values", None) is not None:
             self._leaders().close()
 
-    # --- what there is -------------------------------------------------------------------------
+    # --- administration ------------------------------------------------------------------------
 
     def taken(self) -> Iterator[Taken]:
-        """All locks of the cluster, by name those that are held before those that are waited for."""
+        """Iterate over all locks in the cluster by name, with holders before waiters."""
         what = "taken"
         skip = 0
         while True:
@@ -450,16 +469,17 @@ class Handle(WaitingHandle[Lost]):
                 return
 
     def free(self, name: Name, node: int, pid: int) -> None:
-        """Take the locks on a name from a process, which is told.  For one that hangs.
+        """Revoke the locks that a process, such as a hung one, has on `name`.  The process is notified.
 
-        Raises NotExistError when it has none.
+        Raises NotExistError if the process has no lock on `name`.
         """
         what = "free"
         request = LckFreeRequest(LckRequest.FREE, LCK_FREE_REQUEST.size, node, pid, packed_name(what, name))
         self._request(what, LCK_FREE_REQUEST.pack(request))
 
     def purge(self, name: Name) -> None:
-        """Release locks that C programs have left behind with SA_LCK_LOCK_ORPHAN.  saLckLockPurge."""
+        """Release the orphan locks on `name` that C programs took with SA_LCK_LOCK_ORPHAN (saLckLockPurge).
+        """
         key = encode(name)
         number = self._open(key)
         request = LckResourceRequest(LckRequest.PURGE, LCK_RESOURCE_REQUEST.size, number)
@@ -468,8 +488,8 @@ class Handle(WaitingHandle[Lost]):
 
     # --- events --------------------------------------------------------------------------------
 
-    def _look(self) -> None:
-        """Whether a lock has been lost, without waiting; others get the events all the same."""
+    def _poll_lost(self) -> None:
+        """Update the locks' `lost` flags without blocking.  The events stay queued for the program."""
         try:
             with self._dispatch_lock:
                 while (event := super()._take()) is not None:
@@ -494,7 +514,7 @@ class Handle(WaitingHandle[Lost]):
         return Lost(lock)
 
     def _call_back(self, event: Lost) -> None:
-        """Whoever dispatches looks at `Lock.lost`."""
+        """Do nothing: there is no callback, and a program that dispatches checks `Lock.lost`."""
 
 
 def _wait_for(ticket: int) -> bytes:

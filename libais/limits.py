@@ -1,24 +1,24 @@
-"""Every bound of the client library, by name.  Sizes are bytes, times are seconds."""
+"""The limits of the client library.  Sizes are in bytes and times in seconds."""
 
-from aisexec_ipc.annotations import Final
+from typing import Final
 
-# A message longer than this is refused when sent and not put together when received.
+# A longer message is rejected by the sender and is not reassembled by the receiver.
 MESSAGE_MAX: Final = 512 * 1024 * 1024
-# All unfinished messages of one handle together.
+# The total size of one handle's incomplete fragmented messages.
 REASSEMBLY_BYTES_MAX: Final = 1024 * 1024 * 1024
 
-# BUSY lasts until a running join or leave is ordered, which a change of the membership may delay.
+# BUSY lasts until a pending join or leave is delivered, which a membership change can delay.
 BUSY_RETRY: Final = 60.0
-# The C library retries a fragment 100 times, 10 ms apart; giving up means to send all again.
+# The C library retries a fragment 100 times at 10 ms intervals.  Giving up means resending the whole message.
 FRAGMENT_RETRY: Final = 1.0
 RETRY_PAUSE_MIN: Final = 0.0005
 RETRY_PAUSE_MAX: Final = 0.01
 
-# Events handled in one go before other greenlets or tasks get their turn and the socket is cleared.
+# After this many events, the handle drains the socket and yields to other greenlets or tasks.
 EVENTS_PER_TURN: Final = 64
 
-# Names of shared memory tried before giving up.
+# The number of random shared-memory names to try.
 SHARED_MEMORY_ATTEMPTS: Final = 16
 
-# What sam.Handle.data_store keeps; the supervisor holds it in memory.
+# The limit of sam.Handle.data_store.  The supervisor keeps the data in memory.
 SAM_DATA_MAX: Final = 64 * 1024 * 1024

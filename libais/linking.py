@@ -1,9 +1,9 @@
-"""Where the headers and the library for C programs are, and what a compiler has to be told.
+"""Locates the C headers and library, and prints the compiler flags for them.
 
     cc $(python -m libais --cflags) -o program program.c $(python -m libais --libs ckpt)
 
-They come with this package, so a program runs as long as it stays installed; for programs that are to be
-installed themselves there are pkg-config files (docs/programming/c.md).
+The headers and library are part of this package, so a program linked this way runs only while the package is
+installed.  For programs that you distribute, use the pkg-config files (docs/programming/c.md).
 """
 
 from __future__ import annotations
@@ -31,51 +31,51 @@ LIBRARIES: Final = MappingProxyType(
         "cpg": "ais",
     }
 )
-"""Services and the name to link; libais has all of them."""
+"""The library name to link for each service.  libais contains all services."""
 
 
 def get_include() -> str:
-    """The directory with saAis.h, saCkpt.h ..., and the folders openais and corosync."""
+    """Return the include directory, which holds saAis.h, saCkpt.h and others, `openais/` and `corosync/`."""
     return str(PACKAGE / "include")
 
 
 def get_library_dir() -> str:
-    """The directory with libais.so.  Raises FileNotFoundError in a checkout where it was not built."""
+    """Return the directory of libais.so.  Raises FileNotFoundError if the library has not been built."""
     directory = PACKAGE / "lib"
     if not any(directory.glob("libais.so.*")):
-        raise FileNotFoundError(f"no libais.so in {directory}: in a checkout, make libais builds it")
+        raise FileNotFoundError(f"no libais.so in {directory}; in a checkout, build it with `make libais`")
     return str(directory)
 
 
 def cflags() -> list[str]:
-    """Arguments for compiling."""
+    """Return the compiler flags."""
     return [f"-I{get_include()}"]
 
 
 def libs(services: Sequence[str] = ()) -> list[str]:
-    """Arguments for linking; the program will find the library where it is now.
+    """Return the linker flags, including an rpath to the library's current location.
 
-    Raises ValueError for an unknown service, FileNotFoundError as `get_library_dir`.
+    Raises ValueError for an unknown service, and FileNotFoundError if the library has not been built.
     """
     unknown = sorted(set(services) - set(LIBRARIES))
     if unknown:
-        raise ValueError(f"no service {', '.join(unknown)}: there are {', '.join(LIBRARIES)}")
+        raise ValueError(f"unknown service {', '.join(unknown)}; choose from {', '.join(LIBRARIES)}")
     directory = get_library_dir()
     names = dict.fromkeys(LIBRARIES[service] for service in services) or ["ais"]
     return [f"-L{directory}", f"-Wl,-rpath,{directory}", *(f"-l{name}" for name in names)]
 
 
 def main() -> int:
-    """The command line above."""
+    """Run `python -m libais` and return its exit status."""
     parser = argparse.ArgumentParser(
-        prog="python -m libais", description="What a C compiler has to be told to use libais."
+        prog="python -m libais", description="Print the C compiler and linker flags for libais."
     )
-    parser.add_argument("--cflags", action="store_true", help="for compiling")
-    parser.add_argument("--libs", action="store_true", help="for linking")
-    parser.add_argument("service", nargs="*", help=f"{', '.join(LIBRARIES)}; all without any")
+    parser.add_argument("--cflags", action="store_true", help="print the compiler flags")
+    parser.add_argument("--libs", action="store_true", help="print the linker flags")
+    parser.add_argument("service", nargs="*", help=f"{', '.join(LIBRARIES)} (default: all)")
     arguments = parser.parse_args()
     if not arguments.cflags and not arguments.libs:
-        parser.error("--cflags, --libs or both")
+        parser.error("give --cflags, --libs or both")
     try:
         words = [
             *(cflags() if arguments.cflags else ()),

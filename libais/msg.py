@@ -1,17 +1,17 @@
-"""Messages for whoever reads a queue, on any node: the message service (SA Forum B.03.01).
+"""The message service: cluster-wide message queues (SA Forum B.03.01).
 
     with msg.Handle() as messages:
-        messages.send("orders", b"17 apples", priority=1)                 # from anywhere
+        messages.send("orders", b"17 apples", priority=1)                 # on any node
 
-        with messages.open("orders", create=True) as queue:               # here, until this node dies
+        with messages.open("orders", create=True) as queue:               # the one reader
             for message in queue:
-                message.reply(handle(message.data))                       # for who has used messages.ask()
+                message.reply(handle(message.data))                       # if sent with messages.ask()
 
-A queue is read by one program at a time, and its messages are on all nodes: when the reader dies, the next
-one goes on with them.
-Failures are exceptions of `libais.errors`, one class per SaAisErrorT.
+A queue has one reader at a time.  Its messages are replicated on all nodes, so if the reader dies, the next
+reader receives the remaining ones.  A message is lost if its reader dies after receiving it.
+Errors are raised as exceptions from `libais.errors`, one class per SaAisErrorT.
 
-Threads, greenlets and fork: as with `libais.cpg`; a thread that waits for a message holds up no other.
+For threads, greenlets and fork, see `libais.cpg`.  A thread that waits for a message blocks no other thread.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ from libais._msg_types import (
     to_notifications,
     to_status,
 )
-from libais._sa_types import NANOSECONDS, Name, encode, packed_name, to_time
+from libais._sa_types import NANOSECONDS, Name, decode, encode, packed_name, to_time
 from libais._types import Dispatch
 from libais._waiting_calls import WaitingHandle
 from libais.errors import BusyError, CsException, ExistError, LibraryError, NotExistError, TimedOutError
@@ -127,14 +127,14 @@ Limit = MsgLimit
 Policy = MsgPolicy
 
 RETENTION: Final = 3600.0
-"""Seconds that a new queue stays after it was closed, unless it is told otherwise."""
+"""The default number of seconds for which a queue is kept after it is closed."""
 
 BROWSED_BYTES: Final = 1000
-"""Of each message that is looked at."""
+"""The default number of bytes that `browse` returns of each message."""
 
 
 class Received(NamedTuple):
-    """An event: a message has come for a queue that was opened with `notify`."""
+    """An event that reports a new message in a queue that was opened with `notify`."""
 
     queue: Queue
 
@@ -145,12 +145,13 @@ T = TypeVar("T")
 
 
 class Handle(WaitingHandle[Event]):
-    """A connection to the message service.  saMsgInitialize.
+    """A connection to the message service (saMsgInitialize).
 
-    callback: of `dispatch`, called with the handle and a `Received` or `GroupView`; `events` needs none.
-    retry_for, connect_timeout, waiter: as in `libais.cpg.Handle`.
-    Raises LibraryError when no executive runs, NotSupportedError when it has no message service,
-    TryAgainError when it is not ready yet, AccessError.
+    callback: called by `dispatch` with the handle and a `Received` or `GroupView`.  `events` needs no
+    callback.
+    retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    Raises LibraryError if the daemon is not running, NotSupportedError if it has no message service,
+    TryAgainError if it is not ready, and AccessError if the user may not connect.
     """
 
     _prefix = "saMsg"
@@ -168,7 +169,9 @@ class Handle(WaitingHandle[Event]):
         self._queues: dict[int, Queue] = {}
         self._abandoned: list[int] = []
         self._stopped_at: dict[bytes, int] = {}
-        """Of groups: the last change that is not to be seen any more."""
+        """For each group, the number of the last change before tracking stopped.  Events up to it are
+        dropped.
+        """
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
 
     # --- messages ------------------------------------------------------------------------------
@@ -183,16 +186,21 @@ class Handle(WaitingHandle[Event]):
         version: int = 0,
         sender: Name = b"",
     ) -> None:
-        """Put a message into a queue, or into queues of a group.  saMsgMessageSend.
+        """Send a message to a queue or a queue group (saMsgMessageSend).
 
-        When this returns it is there, on all nodes.  data: 1,000,000 bytes at most.  priority: 0 comes first,
-        3 last.  type, version, sender: for the reader.
-        Raises NotExistError, QueueFullError, TooBigError, QueueNotAvailableError for a group without queues.
+        When the call returns, the message is queued on all nodes.
+        data: at most 1,000,000 bytes.
+        priority: 0 (delivered first) to 3 (delivered last).
+        type, version, sender: values that are passed on to the reader.
+        Raises NotExistError, QueueFullError, TooBigError, and QueueNotAvailableError for an empty group.
         """
         what = f"saMsgMessageSend to {encode(destination)!r}"
         name = encode(sender)
         head = message_head(what, data, priority, type, version, name)
-        self._request(what, (_send_request(what, MsgRequest.SEND, destination, head), name, data))
+        try:
+            self._request(what, (_send_request(what, MsgRequest.SEND, destination, head), name, data))
+        except NotExistError:
+            raise _no_such_queue(what, destination) from None
 
     def ask(
         self,
@@ -205,18 +213,21 @@ class Handle(WaitingHandle[Event]):
         version: int = 0,
         sender: Name = b"",
     ) -> Message:
-        """Send a message and wait for the reply to it.  saMsgMessageSendReceive.
+        """Send a message and return the reply to it (saMsgMessageSendReceive).
 
-        timeout: seconds, None for ever.  Raises EmptyError, and what `send` raises.
+        timeout: seconds to wait for the reply; None waits indefinitely.
+        Raises EmptyError on timeout, and the errors of `send`.
         """
         what = f"saMsgMessageSendReceive to {encode(destination)!r}"
         name = encode(sender)
         head = message_head(what, data, priority, type, version, name)
         request = _send_request(what, MsgRequest.SEND_RECEIVE, destination, head, to_time(timeout))
         try:
-            _, answer = self._settle(what, (request, name, data), MSG_RECEIVED_RESPONSE, wait_for)
+            _, answer = self._resolve(what, (request, name, data), MSG_RECEIVED_RESPONSE, wait_for)
         except TimedOutError:
             raise EmptyError(f"{what}: no reply in {timeout} s") from None
+        except NotExistError:
+            raise _no_such_queue(what, destination) from None
         return received(what, answer, self._reply)
 
     def _reply(self, sender_id: int, data: Buffer, type: int, version: int, sender: Name) -> bool:
@@ -245,14 +256,18 @@ class Handle(WaitingHandle[Event]):
         empty: bool = False,
         notify: bool = False,
     ) -> Queue:
-        """Become the one reader of a queue.  saMsgQueueOpen.
+        """Open a queue as its only reader (saMsgQueueOpen).
 
-        create: if there is none, with the three that follow; one that exists stays as it is.  sizes: bytes of
-        data that may wait, by priority; 0 for one that is not taken.  persistent: it stays until somebody
-        unlinks it, else for retention_time seconds after its last reader, None for ever.
-        durable: from now on the queue and its messages outlive a power cut of all nodes; who sends waits for
-        disks.  empty: without the messages that wait.  notify: an event `Received` for each message.
-        Raises NotExistError, InUseError when somebody has it open.
+        create: create the queue if it does not exist.  The next three arguments apply only to a new queue.
+        sizes: the capacity in bytes for each priority; 0 rejects messages of that priority.
+        persistent: keep the queue until it is unlinked.
+        retention_time: seconds for which a non-persistent queue is kept after it is closed; None means
+        indefinitely.
+        durable: store the queue and its messages on disk from now on, so that they survive a power failure of
+        all nodes.  Senders then wait for the disks.
+        empty: discard the pending messages.
+        notify: send a `Received` event for each message.
+        Raises NotExistError, or InUseError if another reader has the queue open.
         """
         flags = MsgOpenFlag.EMPTY * empty | MsgOpenFlag.RECEIVE_CALLBACK * notify
         flags |= MsgOpenFlag.DURABLE * durable
@@ -261,13 +276,13 @@ class Handle(WaitingHandle[Event]):
         while True:
             try:
                 return self._open(name, flags, attributes)
-            except NotExistError:
+            except NotExistError as error:
                 if not create:
-                    raise
+                    raise _no_such_queue(error.what, name) from None
             try:
                 return self._open(name, flags | MsgOpenFlag.CREATE, attributes)
             except ExistError:
-                continue  # it has come meanwhile, and is another
+                continue  # another program has just created it with different attributes
 
     def _open(self, name: Name, flags: int, attributes: MsgAttributes) -> Queue:
         what = f"saMsgQueueOpen of {encode(name)!r}"
@@ -285,33 +300,33 @@ class Handle(WaitingHandle[Event]):
         except BaseException as error:
             del self._queues[number]
             if isinstance(error, BusyError):
-                raise InUseError(f"{what}: somebody has it open") from None
+                raise InUseError(f"{what}: another reader has the queue open") from None
             if not isinstance(error, CsException):
-                self._abandoned.append(number)  # interrupted: it may be opened all the same
+                self._abandoned.append(number)  # the call was interrupted, but the open may still succeed
             raise
         return queue
 
     def unlink(self, name: Name) -> None:
-        """Remove a queue; one that is open goes when it is closed.  saMsgQueueUnlink.
+        """Delete a queue (saMsgQueueUnlink).  An open queue is deleted when it is closed.
 
-        Raises NotExistError.
+        Raises NotExistError if there is no such queue.
         """
         self._named("saMsgQueueUnlink", MsgRequest.QUEUE_UNLINK, name)
 
     def purge(self, name: Name) -> int:
-        """Drop the messages of a queue; says how many.  Raises NotExistError."""
+        """Discard all messages in a queue, and return their number.  Raises NotExistError."""
         return self._unpack("purge", MSG_NUMBER_RESPONSE, self._named("purge", MsgRequest.PURGE, name)).number
 
     def status(self, name: Name) -> Status:
-        """How full a queue is, and how long it stays.  saMsgQueueStatusGet.  Raises NotExistError."""
+        """Return a queue's usage and retention settings (saMsgQueueStatusGet).  Raises NotExistError."""
         what = "saMsgQueueStatusGet"
         answer = self._named(what, MsgRequest.STATUS_GET, name)
         return to_status(self._unpack(what, MSG_STATUS_RESPONSE, answer))
 
     def browse(self, name: Name, data_bytes: int = BROWSED_BYTES) -> Iterator[Message]:
-        """The messages of a queue as they will be read; they stay there.  Raises NotExistError.
+        """Iterate over a queue's messages in delivery order, without removing them.
 
-        data_bytes: how much of each is wanted.  Nobody can reply to them.
+        Each message's data is cut to `data_bytes`, and it cannot be replied to.  Raises NotExistError.
         """
         what = "browse"
         key = packed_name(what, name)
@@ -320,19 +335,19 @@ class Handle(WaitingHandle[Event]):
             request = MsgBrowseRequest(MsgRequest.BROWSE, MSG_BROWSE_REQUEST.size, skip, data_bytes, key)
             found = list(unpack_browsed(self._request(what, MSG_BROWSE_REQUEST.pack(request))))
             for head, sender, data in found:
-                yield to_message(head._replace(sender_id=0), sender, data, _answers_nobody)
+                yield to_message(head._replace(sender_id=0), sender, data, _no_reply)
             skip += len(found)
             if not found:
                 return
 
     def queues(self) -> Iterator[Listed]:
-        """All queues of the cluster."""
+        """Iterate over all queues in the cluster."""
         for found in self._list(MsgRequest.LIST, MSG_LISTED):
             oldest = found.oldest / NANOSECONDS if found.oldest else None
             yield Listed(name_of(found.name), to_status(found), found.nodeid, found.pid, oldest)
 
     def limit(self, limit: MsgLimit) -> int:
-        """What section msg of corosync.conf allows.  saMsgLimitGet."""
+        """Return a limit from the msg section of corosync.conf (saMsgLimitGet)."""
         what = "saMsgLimitGet"
         request = MSG_LIMIT_REQUEST.pack(MsgLimitRequest(MsgRequest.LIMIT_GET, MSG_LIMIT_REQUEST.size, limit))
         return self._unpack(what, MSG_NUMBER_RESPONSE, self._request(what, request)).number
@@ -340,9 +355,9 @@ class Handle(WaitingHandle[Event]):
     # --- groups of queues ----------------------------------------------------------------------
 
     def group_create(self, name: Name, policy: MsgPolicy = Policy.ROUND_ROBIN) -> None:
-        """A name for several queues; policy: which of them gets a message.  saMsgQueueGroupCreate.
+        """Create a queue group (saMsgQueueGroupCreate).  `policy` selects the queues that receive a message.
 
-        Raises ExistError.
+        Raises ExistError if the name is in use.
         """
         what = "saMsgQueueGroupCreate"
         request = MsgGroupCreateRequest(
@@ -351,21 +366,21 @@ class Handle(WaitingHandle[Event]):
         self._request(what, MSG_GROUP_CREATE_REQUEST.pack(request))
 
     def group_insert(self, group: Name, queue: Name) -> None:
-        """Add a queue.  saMsgQueueGroupInsert.  Raises NotExistError, ExistError."""
+        """Add a queue to a group (saMsgQueueGroupInsert).  Raises NotExistError or ExistError."""
         self._change_group("saMsgQueueGroupInsert", MsgRequest.GROUP_INSERT, group, queue)
 
     def group_remove(self, group: Name, queue: Name) -> None:
-        """Take a queue out.  saMsgQueueGroupRemove.  Raises NotExistError."""
+        """Remove a queue from a group (saMsgQueueGroupRemove).  Raises NotExistError."""
         self._change_group("saMsgQueueGroupRemove", MsgRequest.GROUP_REMOVE, group, queue)
 
     def group_delete(self, name: Name) -> None:
-        """Its queues stay.  saMsgQueueGroupDelete.  Raises NotExistError."""
+        """Delete a group but not its queues (saMsgQueueGroupDelete).  Raises NotExistError."""
         self._named("saMsgQueueGroupDelete", MsgRequest.GROUP_DELETE, name)
 
     def group_track(self, name: Name, flags: Track = Track.CURRENT) -> GroupView:
-        """The queues of a group now, events about changes, or both.  saMsgQueueGroupTrack.
+        """Return a group's current queues, subscribe to its changes, or both (saMsgQueueGroupTrack).
 
-        flags: as with `libais.clm.Handle.cluster_track`.  Raises NotExistError, BadFlagsError.
+        For `flags`, see `libais.clm.Handle.cluster_track`.  Raises NotExistError or BadFlagsError.
         """
         what = "saMsgQueueGroupTrack"
         request = MsgTrackRequest(
@@ -380,16 +395,16 @@ class Handle(WaitingHandle[Event]):
             raise LibraryError(f"{what}: {error}") from None
 
     def group_track_stop(self, name: Name) -> None:
-        """No more events about a group, not even those that wait.  saMsgQueueGroupTrackStop.
+        """Stop tracking a group and drop its pending events (saMsgQueueGroupTrackStop).
 
-        Raises NotExistError when it is not tracked.
+        Raises NotExistError if the group is not being tracked.
         """
         what = "saMsgQueueGroupTrackStop"
         answer = self._named(what, MsgRequest.GROUP_TRACK_STOP, name)
         self._stopped_at[encode(name)] = self._unpack(what, MSG_NUMBER_RESPONSE, answer).number
 
     def groups(self) -> Iterator[Group]:
-        """All groups of the cluster."""
+        """Iterate over all queue groups in the cluster."""
         members = self._list(MsgRequest.LIST_GROUPS, MSG_MEMBER)
         for (name, policy), found in groupby(members, lambda member: (name_of(member.group), member.policy)):
             queues = tuple(filter(None, (name_of(member.queue) for member in found)))
@@ -441,6 +456,12 @@ class Handle(WaitingHandle[Event]):
             self.callback(self, event)
 
 
+def _no_such_queue(what: str, name: Name) -> NotExistError:
+    shown = repr(decode(encode(name)))
+    advice = f"queue {shown} does not exist; create it with open({shown}, create=True)"
+    return NotExistError(what, advice=advice)
+
+
 def _send_request(
     what: str, request: MsgRequest, destination: Name, message: MsgMessage, timeout: int = 0
 ) -> bytes:
@@ -449,5 +470,5 @@ def _send_request(
     return MSG_SEND_REQUEST.pack(MsgSendRequest(request, size, 0, timeout, ANY_SIZE, 0, message, place))
 
 
-def _answers_nobody(data: Buffer, type: int, version: int, sender: Name) -> bool:
+def _no_reply(data: Buffer, type: int, version: int, sender: Name) -> bool:
     return False

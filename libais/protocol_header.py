@@ -1,9 +1,8 @@
-"""C headers of the IPC protocol, generated from the layouts that the executive and Python use.
+"""Generates the C headers of the IPC protocol from the layouts that the daemon and Python clients use.
 
-Made whenever the library is built, as libais/src/*_protocol.h.
-
-A public `Layout` becomes a struct named after its class, with its padding spelt out; members of
-enumerations become CLASS_MEMBER, integers and strings of the module SERVICE_NAME.
+Every build of the library writes them to libais/src/*_protocol.h.  A public `Layout` becomes a struct with
+explicit padding, named after its class.  An enumeration member becomes CLASS_MEMBER, and an integer or string
+constant becomes SERVICE_NAME.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from libais.linking import LIBRARIES
 
 FOLDER: Final = Path(__file__).parent / "src"
 
-# By the leading letter of the wire type; what follows it is padding.
+# C types by the first letter of the wire type.  The rest of a wire type is padding.
 INTEGERS: Final = {
     "B": "uint8_t",
     "b": "int8_t",
@@ -34,15 +33,15 @@ INTEGERS: Final = {
     "q": "int64_t",
 }
 
-# Services that the library has by itself.
+# Services that are implemented in the library alone and have no protocol.
 LOCAL: Final = frozenset({"tmr"})
 
-# Structures that saAis.h has already.
+# Structures that saAis.h already defines.
 KNOWN: Final = {"SaName": "SaNameT"}
 
 
 def modules() -> dict[str, str]:
-    """Name of each generated header and the module it comes from."""
+    """Return the source module of each generated header, by file name."""
     found = {"ipc_protocol.h": "aisexec_ipc.layouts.headers"}
     for service in sorted(LIBRARIES.keys() - LOCAL):
         found[f"{service}_protocol.h"] = f"aisexec_ipc.layouts.{service}"
@@ -50,12 +49,12 @@ def modules() -> dict[str, str]:
 
 
 def header(file: str, module_name: str) -> str:
-    """The text of one header."""
+    """Return the text of one header."""
     module = importlib.import_module(module_name)
     service = file.split("_")[0]
     guard = f"AIS_{file.upper().replace('.', '_')}"
     lines = [
-        f"/* Made from {module_name} when the library is built: change that. */",
+        f"/* Generated from {module_name} during the build.  Do not edit. */",
         f"#ifndef {guard}",
         f"#define {guard}",
         "",
@@ -81,7 +80,7 @@ def _snake(name: str) -> str:
 
 
 def _own_names(module: ModuleType) -> Iterator[str]:
-    """Public names that the module itself defines, in their order."""
+    """Yield the public names that the module defines, in source order."""
     assert module.__file__ is not None
     for node in ast.parse(Path(module.__file__).read_text()).body:
         names: list[str] = []
@@ -113,7 +112,7 @@ def _enumeration(cls: type[IntEnum] | type[IntFlag]) -> list[str]:
 
 
 def _structure(layout: Layout[Any], written: set[str]) -> list[str]:
-    """The struct, behind those it is made of."""
+    """Return the C definition of a struct, preceded by those of its nested structs."""
     if layout.name in written or layout.name in KNOWN:
         return []
     written.add(layout.name)
@@ -140,7 +139,7 @@ def _structure(layout: Layout[Any], written: set[str]) -> list[str]:
 
 
 def _size(kind: object, size: int) -> int:
-    """Bytes without the padding that a wire type such as "i4x" carries."""
+    """Return a field's size without the padding in a wire type such as "i4x"."""
     if isinstance(kind, str) and len(kind) > 1:
         return size - int(kind[1:-1])
     return size
@@ -159,7 +158,7 @@ def _declaration(name: str, kind: object) -> str:
 
 
 def write() -> list[Path]:
-    """Write those that have changed; returns the names of all."""
+    """Write the headers that have changed, and return the paths of all headers."""
     made = []
     for file, module in modules().items():
         path = FOLDER / file

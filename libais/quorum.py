@@ -1,7 +1,7 @@
-"""Is this part of the cluster allowed to act, and who is in it (quorum_overview(3)).
+"""The quorum service, which reports this partition's members and whether it is quorate (quorum_overview(3)).
 
-The names are those of the C library without their prefix: quorum_trackstart is `Handle.trackstart`.
-Failures are exceptions of `libais.errors`, one class per cs_error_t.
+The names are those of the C library without the prefix: quorum_trackstart is `Handle.trackstart`.  Errors are
+raised as exceptions from `libais.errors`, one class per cs_error_t.
 
     with quorum.Handle() as handle:
         print("quorate" if handle.getquorate() else "not quorate")
@@ -9,7 +9,7 @@ Failures are exceptions of `libais.errors`, one class per cs_error_t.
         for event in handle.events():
             ...
 
-Threads, greenlets, asyncio and fork: as with `libais.cpg`.
+For threads, greenlets, asyncio and fork, see `libais.cpg`.
 """
 
 from __future__ import annotations
@@ -56,9 +56,9 @@ __all__ = [
 
 @record
 class QuorumChange(NamedTuple):
-    """Whether this node's part of the cluster is quorate, and the node ids in it.
+    """An event that reports whether this node's partition is quorate, and the node ids in it.
 
-    Model 0 does not tell the ring's representative: ring_id.nodeid is 0 there.
+    Model 0 does not report the ring's representative, so `ring_id.nodeid` is 0.
     """
 
     quorate: bool
@@ -68,9 +68,9 @@ class QuorumChange(NamedTuple):
 
 @record
 class NodeListChange(NamedTuple):
-    """The membership after a change, and who came and went (node ids); model 1 only.
+    """An event that reports the new members and the nodes that joined and left (model 1 only).
 
-    A node that restarted so quickly that nobody missed it is in `joined` and in `left`.
+    A node that restarted before its failure was detected is in both `joined` and `left`.
     """
 
     ring_id: RingId
@@ -85,18 +85,16 @@ NodeListCallback = Callable[["Handle", NodeListChange], object]
 
 
 class Handle(ContextHandle[Event]):
-    """A connection to the quorum service.  quorum_initialize(3), quorum_model_initialize(3).
+    """A connection to the quorum service (quorum_initialize(3), quorum_model_initialize(3)).
 
-    notify, nodelist: callbacks of `dispatch`, called with the handle and a `QuorumChange` or a
-    `NodeListChange`; an event without callback is dropped.  `events` and `aevents` need none of them.
-    model: V0 gets `QuorumChange` only, and without the representative of the ring.
-    context: anything, kept as attribute `context`.
-    retry_for, connect_timeout, waiter: as in `libais.cpg.Handle`.
-
-    `quorum_type` says whether a quorum provider is configured (SET) or the node always counts as
-    quorate (FREE).
-    Raises LibraryError when no executive runs, TryAgainError when it is not ready yet, AccessError,
-    InvalidParamError for an unknown model.
+    notify, nodelist: called by `dispatch` with the handle and a `QuorumChange` or `NodeListChange`.
+    `dispatch` drops an event that has no callback.  `events` and `aevents` need no callbacks.
+    model: with V0, only `QuorumChange` events are sent, and they lack the ring's representative.
+    context, retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    The attribute `quorum_type` is SET if a quorum provider is configured, and FREE if the node always counts
+    as quorate.
+    Raises LibraryError if the daemon is not running, TryAgainError if it is not ready, and AccessError if the
+    user may not connect.  An unknown model raises InvalidParamError.
     """
 
     _prefix = "quorum"
@@ -115,18 +113,18 @@ class Handle(ContextHandle[Event]):
         try:
             self.model = QuorumModel(model)
         except ValueError:
-            raise InvalidParamError(f"quorum_model_initialize: there is no model {model!r}") from None
+            raise InvalidParamError(f"quorum_model_initialize: unknown model {model!r}") from None
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
         self.notify = notify
         self.nodelist = nodelist
         self.context = context
         try:
-            self.quorum_type = self._introduce()
+            self.quorum_type = self._negotiate_model()
         except BaseException:
             self.close()
             raise
 
-    def _introduce(self) -> QuorumType:
+    def _negotiate_model(self) -> QuorumType:
         if self.model == QuorumModel.V0:
             request = _head(QuorumRequest.GETTYPE)
         else:
@@ -141,23 +139,23 @@ class Handle(ContextHandle[Event]):
             raise LibraryError(f"{what}: unknown type of quorum {answer.quorum_type}") from None
 
     def getquorate(self) -> bool:
-        """Is this part of the cluster quorate?  quorum_getquorate(3)."""
+        """Return whether this node's partition is quorate (quorum_getquorate(3))."""
         what = "quorum_getquorate"
         answer = self._request(what, _head(QuorumRequest.GETQUORATE))
         return bool(self._unpack(what, GETQUORATE_RESPONSE, answer).quorate)
 
     def trackstart(self, flags: Track = Track.CURRENT | Track.CHANGES) -> None:
-        """Ask for events.  quorum_trackstart(3).
+        """Subscribe to quorum events (quorum_trackstart(3)).
 
-        flags: CURRENT one set of events with the state now; CHANGES that, and all later changes;
-        CHANGES_ONLY the changes alone.
-        Raises ExistError when changes are tracked already (the events with the state come anyway).
+        flags: CURRENT sends the current state once.  CHANGES sends it and all later changes.  CHANGES_ONLY
+        sends only the changes.
+        Raises ExistError if changes are already being tracked; the current state is still sent.
         """
         request = TrackstartRequest(QuorumRequest.TRACKSTART, TRACKSTART_REQUEST.size, flags)
         self._request("quorum_trackstart", TRACKSTART_REQUEST.pack(request))
 
     def trackstop(self) -> None:
-        """No more events; never fails for want of tracking.  quorum_trackstop(3)."""
+        """Stop receiving events (quorum_trackstop(3)).  This succeeds even if nothing is being tracked."""
         self._request("quorum_trackstop", _head(QuorumRequest.TRACKSTOP))
 
     def _decode(self, message: bytes) -> Event:
@@ -172,7 +170,7 @@ class Handle(ContextHandle[Event]):
         if identifier == QuorumEvent.V1_NODELIST_NOTIFICATION:
             head, members, joined, left = unpack_v1_nodelist(message)
             return NodeListChange(RingId(head.ring_nodeid, head.ring_seq), members, joined, left)
-        raise LibraryError(f"the executive sent an event of unknown kind {identifier}")
+        raise LibraryError(f"the daemon sent an event of unknown type {identifier}")
 
     def _call_back(self, event: Event) -> None:
         if isinstance(event, QuorumChange):

@@ -1,18 +1,18 @@
-"""Simple availability manager: a process is restarted when it dies or falls silent (sam_overview(3)).
+"""Simple availability manager: restarts a process that dies or stops sending heartbeats (sam_overview(3)).
 
-The names are those of the C library without their prefix: sam_data_store is `Handle.data_store`.
-Failures are exceptions of `libais.errors`, one class per cs_error_t.
+The names are those of the C library without the prefix: sam_data_store is `Handle.data_store`.  Errors are
+raised as exceptions from `libais.errors`, one class per cs_error_t.
 
     handle = sam.Handle(2.0, sam.RecoveryPolicy.RESTART)
-    instance = handle.register()      # forks; the rest is run by the child, again after each failure
+    instance = handle.register()      # forks; the child runs the rest, again after each failure
     handle.start()
     while True:
         work()
         handle.hc_send()
 
-`register` leaves the calling process as supervisor: it waits, starts its child again by the policy, and
-ends with the child's exit status.  Register early, before there are threads, connections and greenlets:
-what a fork cannot copy is lost to the child.
+`register` turns the calling process into the supervisor, which restarts its child according to the policy and
+finally exits with the child's status.  Register before creating threads, connections or greenlets, because
+the child does not inherit them in a usable state.
 """
 
 from __future__ import annotations
@@ -37,16 +37,17 @@ __all__ = ["Handle", "HealthCallback", "RecoveryPolicy"]
 
 HealthCallback = Callable[[], object]
 
-# As the C library has it: so many signs of life in an interval, the callback with each fourth.
+# As in the C library: four heartbeats per interval, and the callback runs with every fourth.
 BEATS_PER_INTERVAL: Final = 4
 
 
 class RecoveryPolicy(IntFlag):
-    """What is done about a failure (sam_recovery_policy_t): QUIT or RESTART, and any of the others.
+    """The reaction to a failure (sam_recovery_policy_t): QUIT or RESTART, optionally with other flags.
 
-    QUIT: end.  RESTART: run it again, from where `register` returns.
-    QUORUM: `start` waits until this node is quorate, and losing quorum is a failure.
-    CMAP: keys resources.process.<pid>.* show the state, which the executive's watchdog can watch.
+    QUIT: exit.
+    RESTART: run the program again from the return of `register`.
+    QUORUM: `start` waits until this node is quorate, and losing quorum counts as a failure.
+    CMAP: publish the state in the keys resources.process.<pid>.*, which the daemon's watchdog can monitor.
     """
 
     QUIT = 1
@@ -66,27 +67,26 @@ class _Status(Enum):
 
 
 class Handle:
-    """The supervision of this process.  sam_initialize(3).  There is one in the life of a process.
+    """The supervision of this process (sam_initialize(3)).  A process can create only one handle.
 
-    interval: seconds without a sign of life that are a failure, once started; 0 for ever, then only the
-    end of the process is one.
-    policy: see RecoveryPolicy.
-    Raises InvalidParamError (policy), BadHandleError (the second one), and with QUORUM LibraryError and
-    others when the executive does not answer.
+    interval: the heartbeat timeout in seconds, effective after `start`.  With 0, only an exit is a failure.
+    policy: see `RecoveryPolicy`.
+    Raises InvalidParamError for an invalid policy, and BadHandleError for a second handle.  With QUORUM, it
+    raises LibraryError or another error if the daemon does not respond.
     """
 
-    _made: ClassVar[bool] = False
+    _created: ClassVar[bool] = False
 
     def __init__(self, interval: float, policy: RecoveryPolicy = RecoveryPolicy.RESTART) -> None:
-        if Handle._made:
-            raise BadHandleError("sam_initialize: this process has been initialized before")
+        if Handle._created:
+            raise BadHandleError("sam_initialize: this process is already initialized")
         kind = policy & ~(RecoveryPolicy.QUORUM | RecoveryPolicy.CMAP)
         if kind not in (RecoveryPolicy.QUIT, RecoveryPolicy.RESTART):
             raise InvalidParamError(f"sam_initialize: policy {policy!r} is neither QUIT nor RESTART")
         if not 0 <= interval * 1000 < 2**31:
             raise InvalidParamError(f"sam_initialize: interval of {interval} s, 0 to 2147483 are possible")
         self._quorum = Quorum() if policy & RecoveryPolicy.QUORUM else None
-        Handle._made = True
+        Handle._created = True
         self.interval = interval
         self.policy = policy
         self._restart = kind == RecoveryPolicy.RESTART
@@ -98,16 +98,16 @@ class Handle:
         self._lock = threading.Lock()
         self._health = _Health(self)
 
-    # --- becoming two --------------------------------------------------------------------------
+    # --- forking -------------------------------------------------------------------------------
 
     def register(self) -> int:
-        """Go on as a child of this process, which supervises it from now on.  sam_register(3).
+        """Fork, and continue in the child while the calling process supervises it (sam_register(3)).
 
-        Returns in the child only: 1 in the first one, one more in each that replaces another.  The calling
-        process ends, with `os._exit` and the status of the last child, when that one ends while not
-        watched, or has failed and the policy is QUIT.
-        Raises BadHandleError when done already, LibraryError (fork, executive), and what setting keys may
-        raise; then this process goes on as it was.
+        The call returns only in the child: 1 in the first child, 2 in its replacement, and so on.  The
+        supervisor calls `os._exit` with the child's status if the child exits while it is not monitored, or
+        fails under the policy QUIT.
+        Raises BadHandleError if already registered, LibraryError if the fork or the daemon fails, and the
+        errors of setting cmap keys.  The process then continues unsupervised.
         """
         self._check("sam_register", _Status.INITIALIZED)
         keys = self._open_keys()
@@ -120,7 +120,7 @@ class Handle:
                 except CsException:
                     if instance == 1:
                         raise
-            # Else both would write what is there.
+            # Flush before the fork, or both processes would write the buffered output.
             sys.stdout.flush()
             sys.stderr.flush()
             if self._supervise(keys):
@@ -136,7 +136,7 @@ class Handle:
         return round(self.interval * 1000)
 
     def _supervise(self, keys: Keys | None) -> bool:
-        """Fork; True in the child, False in the supervisor when there has to be another child."""
+        """Fork and supervise.  Return True in the child, and False in the supervisor if a restart is due."""
         try:
             mine, its = pair()
             pid = _fork()
@@ -160,24 +160,23 @@ class Handle:
             else:
                 with contextlib.suppress(CsException):
                     keys.set_state(State.FAILED)
-        # Not through the program's own clean-up, which is the child's affair.
+        # Skip the program's exit handlers, which are meant to run in the child.
         os._exit(status >> 8 & 0xFF)
 
     def _become_child(self, pipes: Pipes) -> None:
         self._pipes = pipes
         self._status = _Status.REGISTERED
         self._lock = threading.Lock()
-        # The connection stays the supervisor's.
+        # The quorum connection belongs to the supervisor.
         self._quorum = None
 
     # --- in the child --------------------------------------------------------------------------
 
     def start(self) -> None:
-        """From now on death and silence are failures.  sam_start(3).
+        """Start monitoring, so that an exit or a missed heartbeat is a failure (sam_start(3)).
 
-        With QUORUM it waits until this node is quorate.
-        Raises BadHandleError when not registered or started already, and what the supervisor meets at the
-        executive: LibraryError and others.
+        With QUORUM, the call waits until this node is quorate.  Raises BadHandleError if the process is not
+        registered or is already started, and any error that the supervisor gets from the daemon.
         """
         self._check("sam_start", _Status.REGISTERED)
         self._ask("sam_start", Command.START)
@@ -185,63 +184,68 @@ class Handle:
         self._health.start()
 
     def stop(self) -> None:
-        """Death and silence are no failures any more.  sam_stop(3).  Raises BadHandleError, LibraryError."""
+        """Stop monitoring (sam_stop(3)).  Raises BadHandleError if not started, or LibraryError."""
         self._check("sam_stop", _Status.STARTED)
         self._ask("sam_stop", Command.STOP)
         self._status = _Status.REGISTERED
         self._health.stop()
 
     def hc_send(self) -> None:
-        """A sign of life.  sam_hc_send(3).  Raises BadHandleError when not started, LibraryError."""
+        """Send a heartbeat (sam_hc_send(3)).  Raises BadHandleError if not started, or LibraryError."""
         self._check("sam_hc_send", _Status.STARTED)
         with self._lock:
-            self._connected("sam_hc_send").tell("sam_hc_send", Command.BEAT)
+            self._connected("sam_hc_send").notify("sam_hc_send", Command.BEAT)
 
     def hc_callback_register(self, callback: HealthCallback | None) -> None:
-        """Have a thread send the signs of life, and ask `callback` in each interval.
+        """Have a thread send the heartbeats and call `callback` once per interval
+        (sam_hc_callback_register(3)).
 
-        sam_hc_callback_register(3).  The callback returns None, 0 or False when all is well; anything else,
-        or an exception, ends the signs of life.  None instead of a callback: the program sends them again.
-        Only between `register` and `start`, or while stopped (BadHandleError); InvalidParamError with an
-        interval of 0, and for None when there was no callback.
+        The callback returns None, 0 or False if the program is healthy.  Any other result or an exception
+        stops the heartbeats.  Passing None removes the callback, and the program must send heartbeats itself
+        again.
+        Raises BadHandleError unless the process is registered and not started.  Raises InvalidParamError if
+        the interval is 0, or if None is passed and there is no callback.
         """
         self._check("sam_hc_callback_register", _Status.REGISTERED)
         if self._period == 0:
-            raise InvalidParamError("sam_hc_callback_register: there is no interval")
+            raise InvalidParamError("sam_hc_callback_register: the interval is 0")
         if callback is None and self._health.callback is None:
-            raise InvalidParamError("sam_hc_callback_register: there was no callback")
+            raise InvalidParamError("sam_hc_callback_register: no callback is registered")
         self._health.callback = callback
 
     def mark_failed(self) -> None:
-        """Have this process killed at once and not started again, whatever the policy.  sam_mark_failed(3).
+        """Ask the supervisor to kill this process and not restart it, whatever the policy
+        (sam_mark_failed(3)).
 
-        Key `state` becomes `failed`, for the executive's watchdog.  Does not wait for it.
-        Raises BadHandleError when not registered, InvalidParamError without policy CMAP, LibraryError.
+        The cmap key `state` becomes `failed`, which the daemon's watchdog sees.  The call does not wait.
+        Raises BadHandleError if not registered, InvalidParamError without the policy CMAP, and LibraryError.
         """
         self._check("sam_mark_failed", _Status.REGISTERED, _Status.STARTED)
         if not self.policy & RecoveryPolicy.CMAP:
-            raise InvalidParamError("sam_mark_failed: the policy is without CMAP")
+            raise InvalidParamError("sam_mark_failed: the policy does not include CMAP")
         with self._lock:
-            self._connected("sam_mark_failed").tell("sam_mark_failed", Command.MARK_FAILED)
+            self._connected("sam_mark_failed").notify("sam_mark_failed", Command.MARK_FAILED)
 
     def warn_signal_set(self, number: int) -> None:
-        """The signal that comes one interval before SIGKILL; SIGTERM unless set.  sam_warn_signal_set(3).
+        """Set the signal that is sent one interval before SIGKILL, by default SIGTERM
+        (sam_warn_signal_set(3)).
 
-        Kept for the processes after this one.  Raises BadHandleError when finalized, InvalidParamError.
+        Restarted processes inherit the setting.  Raises InvalidParamError, or BadHandleError after
+        `finalize`.
         """
         self._check("sam_warn_signal_set", *_NOT_FINALIZED)
         if not 0 <= number < signal.NSIG:
-            raise InvalidParamError(f"sam_warn_signal_set: {number} is no signal")
+            raise InvalidParamError(f"sam_warn_signal_set: {number} is not a signal number")
         if self._pipes is not None:
             self._ask("sam_warn_signal_set", Command.WARN_SIGNAL_SET, pack_number(number))
         self._warn_signal = number
 
-    # --- data for the next one -----------------------------------------------------------------
+    # --- data that survives a restart ----------------------------------------------------------
 
     def data_store(self, data: bytes | None) -> None:
-        """Keep bytes for the process that replaces this one; None removes them.  sam_data_store(3).
+        """Store bytes for the process that replaces this one, or delete them with None (sam_data_store(3)).
 
-        Raises BadHandleError when finalized, InvalidParamError above 64 MiB, LibraryError.
+        Raises BadHandleError after `finalize`, InvalidParamError above 64 MiB, and LibraryError.
         """
         self._check("sam_data_store", *_NOT_FINALIZED)
         kept = data or b""
@@ -252,17 +256,17 @@ class Handle:
         self._data = kept
 
     def data_restore(self) -> bytes:
-        """What was stored last, by this process or one before it; else empty.  sam_data_restore(3)."""
+        """Return the bytes last stored by this process or a predecessor, or b"" (sam_data_restore(3))."""
         self._check("sam_data_restore", *_NOT_FINALIZED)
         return self._data
 
     def data_getsize(self) -> int:
-        """The number of bytes stored.  sam_data_getsize(3)."""
+        """Return the number of bytes stored (sam_data_getsize(3))."""
         self._check("sam_data_getsize", *_NOT_FINALIZED)
         return len(self._data)
 
     def finalize(self) -> None:
-        """Stop, and no further calls; the end of the process is no failure.  sam_finalize(3)."""
+        """Stop monitoring and invalidate the handle (sam_finalize(3)).  A later exit is not a failure."""
         self._check("sam_finalize", *_NOT_FINALIZED)
         if self._status == _Status.STARTED:
             self.stop()
@@ -288,7 +292,7 @@ class Handle:
 
 
 def _fork() -> int:
-    # What gevent puts in the place of os.fork has its hub wait for the child, which is not run any more.
+    # gevent's patched os.fork lets the hub reap the child, but the supervisor no longer runs the hub.
     gevent_os = sys.modules.get("gevent.os")
     fork: Callable[[], int] = os.fork if gevent_os is None else gevent_os.fork_gevent
     return fork()
@@ -298,7 +302,7 @@ _NOT_FINALIZED: Final = (_Status.INITIALIZED, _Status.REGISTERED, _Status.STARTE
 
 
 class _Health:
-    """Signs of life from a thread while the process is watched and has a callback."""
+    """Sends heartbeats from a thread while the process is monitored and has a health callback."""
 
     def __init__(self, handle: Handle) -> None:
         self.callback: HealthCallback | None = None

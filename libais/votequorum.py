@@ -1,14 +1,14 @@
-"""Votes: how many are there, expected and needed, and those of a quorum device (votequorum_overview(3)).
+"""The votequorum service: current, expected and required votes, and quorum devices (votequorum_overview(3)).
 
-The names are those of the C library without their prefix: votequorum_getinfo is `Handle.getinfo`.
-Failures are exceptions of `libais.errors`, one class per cs_error_t.
+The names are those of the C library without the prefix: votequorum_getinfo is `Handle.getinfo`.  Errors are
+raised as exceptions from `libais.errors`, one class per cs_error_t.
 
     with votequorum.Handle() as handle:
         info = handle.getinfo()
         print(f"{info.total_votes} of {info.expected_votes} votes, {info.quorum} needed")
 
-Offered only while quorum.provider is corosync_votequorum; otherwise connecting raises LibraryError.
-Threads, greenlets, asyncio and fork: as with `libais.cpg`.
+The service exists only if quorum.provider is corosync_votequorum; otherwise connecting raises LibraryError.
+For threads, greenlets, asyncio and fork, see `libais.cpg`.
 """
 
 from __future__ import annotations
@@ -83,11 +83,13 @@ Name = str | bytes
 
 @record
 class Info(NamedTuple):
-    """What votequorum knows of a node (struct votequorum_info).
+    """The vote information of a node (struct votequorum_info).
 
-    votes, expected_votes: this node's own; highest_expected: the highest that any member expects.
-    total_votes: of all members, with the quorum device's if it gives its vote; quorum: how many are
-    needed.  Both, as flags and qdevice_*, are the answering node's view.
+    votes, expected_votes: the node's own values.
+    highest_expected: the highest expected votes of any member.
+    total_votes: the votes of all members, plus the quorum device's if it is voting.
+    quorum: the number of votes needed.
+    `total_votes`, `quorum`, `flags` and `qdevice_*` are the local node's view.
     """
 
     nodeid: int
@@ -103,7 +105,7 @@ class Info(NamedTuple):
 
 
 class Node(NamedTuple):
-    """A node of a `QuorumChange`; node id 0 is the quorum device, whose state is UNKNOWN."""
+    """A node in a `QuorumChange`.  Node id 0 is the quorum device, whose state is UNKNOWN."""
 
     nodeid: int
     state: NodeState
@@ -111,7 +113,7 @@ class Node(NamedTuple):
 
 @record
 class QuorumChange(NamedTuple):
-    """Whether this node's part is quorate, and all nodes ever seen with their state."""
+    """An event that reports whether this node's partition is quorate, and the state of every known node."""
 
     context: int
     quorate: bool
@@ -120,7 +122,7 @@ class QuorumChange(NamedTuple):
 
 @record
 class ExpectedVotesChange(NamedTuple):
-    """Expected votes were changed, by an administrator or by a node that joined."""
+    """An event that reports new expected votes, set by an administrator or by a joining node."""
 
     context: int
     expected_votes: int
@@ -128,7 +130,7 @@ class ExpectedVotesChange(NamedTuple):
 
 @record
 class NodeListChange(NamedTuple):
-    """A new ring begins: its id and its members.  What it means for quorum comes in a `QuorumChange`."""
+    """An event that reports a new ring and its members.  A `QuorumChange` reports the effect on quorum."""
 
     context: int
     ring_id: RingId
@@ -137,7 +139,7 @@ class NodeListChange(NamedTuple):
 
 @record
 class ExtraInfoChange(NamedTuple):
-    """What the quorum device of a node keeps for all to know; empty: nothing any more."""
+    """An event that reports the data published by a node's quorum device.  Empty `info` means removed."""
 
     context: int
     nodeid: int
@@ -152,16 +154,14 @@ ExtraInfoCallback = Callable[["Handle", ExtraInfoChange], object]
 
 
 class Handle(ContextHandle[Event]):
-    """A connection to the votequorum service.  votequorum_initialize(3).
+    """A connection to the votequorum service (votequorum_initialize(3)).
 
-    quorum, expected_votes, nodelist, extra_info: callbacks of `dispatch`, called with the handle and a
-    `QuorumChange`, `ExpectedVotesChange`, `NodeListChange` or `ExtraInfoChange`; an event without callback
-    is dropped.
-    context: anything, kept as attribute `context`.
-    retry_for, connect_timeout, waiter: as in `libais.cpg.Handle`.
-
-    Raises LibraryError when no executive runs or votequorum is not its provider, TryAgainError,
-    AccessError.
+    quorum, expected_votes, nodelist, extra_info: called by `dispatch` with the handle and a `QuorumChange`,
+    `ExpectedVotesChange`, `NodeListChange` or `ExtraInfoChange`.  `dispatch` drops an event that has no
+    callback.  `events` and `aevents` need no callbacks.
+    context, retry_for, connect_timeout, waiter: see `libais.cpg.Handle`.
+    Raises LibraryError if the daemon is not running, TryAgainError if it is not ready, and AccessError if the
+    user may not connect.  It also raises LibraryError if votequorum is not the quorum provider.
     """
 
     _prefix = "votequorum"
@@ -188,9 +188,9 @@ class Handle(ContextHandle[Event]):
     # --- votes ---------------------------------------------------------------------------------
 
     def getinfo(self, nodeid: int = 0) -> Info:
-        """What is known of a node, of this one for 0.  votequorum_getinfo(3).
+        """Return the vote information of a node; 0 means the local node (votequorum_getinfo(3)).
 
-        Raises NotExistError for a node never seen.
+        Raises NotExistError for a node that has never been a member.
         """
         what = "votequorum_getinfo"
         request = GetinfoRequest(VotequorumRequest.GETINFO, GETINFO_REQUEST.size, _u32(what, nodeid))
@@ -209,9 +209,9 @@ class Handle(ContextHandle[Event]):
         )
 
     def setexpected(self, expected_votes: int) -> None:
-        """Change the expected votes of the cluster, until it restarts.  votequorum_setexpected(3).
+        """Set the cluster's expected votes until it restarts (votequorum_setexpected(3)).
 
-        Raises InvalidParamError below the votes that are there, or when quorum would be lost.
+        Raises InvalidParamError if the number is below the current votes, or if quorum would be lost.
         """
         what = "votequorum_setexpected"
         request = SetexpectedRequest(
@@ -220,9 +220,9 @@ class Handle(ContextHandle[Event]):
         self._request(what, SETEXPECTED_REQUEST.pack(request))
 
     def setvotes(self, nodeid: int, votes: int) -> None:
-        """Change the votes of a node (0: the quorum device), until it restarts.  votequorum_setvotes(3).
+        """Set a node's votes until it restarts; node 0 is the quorum device (votequorum_setvotes(3)).
 
-        Raises InvalidParamError when quorum would be lost, NameNotFoundError for an unknown node.
+        Raises InvalidParamError if quorum would be lost, and NameNotFoundError for an unknown node.
         """
         what = "votequorum_setvotes"
         request = SetvotesRequest(
@@ -233,46 +233,49 @@ class Handle(ContextHandle[Event]):
     # --- tracking ------------------------------------------------------------------------------
 
     def trackstart(self, flags: Track = Track.CURRENT | Track.CHANGES, context: int = 0) -> None:
-        """Ask for events.  votequorum_trackstart(3).
+        """Subscribe to votequorum events (votequorum_trackstart(3)).
 
-        flags: CURRENT one set of events with the state now; CHANGES that, and all later changes;
-        CHANGES_ONLY the changes alone.  context: 64 bits that come back in every event.
-        Raises ExistError when changes are tracked already (the events with the state come anyway).
+        flags: CURRENT sends the current state once.  CHANGES sends it and all later changes.  CHANGES_ONLY
+        sends only the changes.
+        context: a 64-bit number that is returned in every event.
+        Raises ExistError if changes are already being tracked; the current state is still sent.
         """
         if not 0 <= context < 1 << 64:
-            raise InvalidParamError(f"votequorum_trackstart: context {context} is not of 64 bits")
+            raise InvalidParamError(f"votequorum_trackstart: context {context} does not fit in 64 bits")
         request = TrackstartRequest(
             VotequorumRequest.TRACKSTART, TRACKSTART_REQUEST.size, context, flags
         )
         self._request("votequorum_trackstart", TRACKSTART_REQUEST.pack(request))
 
     def trackstop(self) -> None:
-        """No more events.  votequorum_trackstop(3).  Raises NotExistError when nothing is tracked."""
+        """Stop receiving events (votequorum_trackstop(3)).  Raises NotExistError if nothing is being tracked.
+        """
         request = RequestHeader(VotequorumRequest.TRACKSTOP, REQUEST_HEADER.size)
         self._request("votequorum_trackstop", REQUEST_HEADER.pack(request))
 
     # --- quorum device -------------------------------------------------------------------------
 
     def qdevice_register(self, name: Name) -> None:
-        """Register a quorum device; it has no vote before it polls.  votequorum_qdevice_register(3).
+        """Register a quorum device, which has no vote until it polls (votequorum_qdevice_register(3)).
 
-        name: 1 to 254 bytes; the same again is no error.
-        Returns when all nodes know.  Raises AccessError when the configuration allows no device here,
-        ExistError when another is registered, TryAgainError while one registers.
+        `name` has 1 to 254 bytes; registering the same name again succeeds.  The call returns when all nodes
+        know of the device.
+        Raises AccessError if the configuration allows no device, ExistError if another device is registered,
+        and TryAgainError while a registration is in progress.
         """
         self._named("votequorum_qdevice_register", VotequorumRequest.QDEVICE_REGISTER, name)
 
     def qdevice_unregister(self, name: Name) -> None:
-        """Take the device away.  votequorum_qdevice_unregister(3).
+        """Unregister the quorum device (votequorum_qdevice_unregister(3)).
 
-        Raises NotExistError when none is registered, InvalidParamError for another name.
+        Raises NotExistError if no device is registered, and InvalidParamError if `name` does not match.
         """
         self._named("votequorum_qdevice_unregister", VotequorumRequest.QDEVICE_UNREGISTER, name)
 
     def qdevice_update(self, oldname: Name, newname: Name) -> None:
-        """Give the registered device another name.  votequorum_qdevice_update(3).
+        """Rename the registered quorum device (votequorum_qdevice_update(3)).
 
-        Raises NotExistError when none is registered, InvalidParamError for another old name.
+        Raises NotExistError if no device is registered, and InvalidParamError if `oldname` does not match.
         """
         what = "votequorum_qdevice_update"
         request = QdeviceUpdateRequest(
@@ -284,12 +287,12 @@ class Handle(ContextHandle[Event]):
         self._request(what, QDEVICE_UPDATE_REQUEST.pack(request))
 
     def qdevice_poll(self, name: Name, cast_vote: bool, ring_id: RingId) -> None:
-        """Say that the device lives, and whether it gives its vote.  votequorum_qdevice_poll(3).
+        """Report that the quorum device is alive, and whether it votes (votequorum_qdevice_poll(3)).
 
-        Due more often than every quorum.device.timeout milliseconds (during a change of the
-        membership: sync_timeout).  ring_id: of the latest `NodeListChange`.
-        Raises MessageError for another ring than the present one, InvalidParamError for another name,
-        NotExistError when no device is registered, AccessError when none is allowed.
+        Call this more often than every quorum.device.timeout milliseconds (sync_timeout during a membership
+        change).  Pass the `ring_id` of the latest `NodeListChange`.
+        Raises MessageError for an outdated ring id, InvalidParamError if `name` does not match, NotExistError
+        if no device is registered, and AccessError if none is allowed.
         """
         what = "votequorum_qdevice_poll"
         request = QdevicePollRequest(
@@ -303,9 +306,9 @@ class Handle(ContextHandle[Event]):
         self._request(what, QDEVICE_POLL_REQUEST.pack(request))
 
     def qdevice_master_wins(self, name: Name, allow: bool) -> None:
-        """Let a part of the cluster be quorate by the device's vote alone.
+        """Allow a partition to be quorate by the device's vote alone (votequorum_qdevice_master_wins(3)).
 
-        votequorum_qdevice_master_wins(3).  Raises as `qdevice_poll`, but for the ring.
+        Raises the errors of `qdevice_poll`, except MessageError.
         """
         what = "votequorum_qdevice_master_wins"
         request = QdeviceMasterWinsRequest(
@@ -317,12 +320,12 @@ class Handle(ContextHandle[Event]):
         self._request(what, QDEVICE_MASTER_WINS_REQUEST.pack(request))
 
     def qdevice_extra_info(self, nodeid: int) -> bytes:
-        """What the quorum device of a node keeps for all to know; empty: nothing.
+        """Return the data published by a node's quorum device, or b"" if there is none.
 
-        As votequorum_get_qdevice_extra_info of corosync's main branch, from which on executives have it.
-        aisexec sends `ExtraInfoChange` events to those who have called this, or the next one.
-        Raises NotExistError for a node never seen, AccessError when the configuration allows no device,
-        InvalidParamError from an executive that does not have it.
+        This is votequorum_get_qdevice_extra_info of corosync's main branch.  After this call or
+        `set_qdevice_extra_info`, aisexec sends the handle `ExtraInfoChange` events.
+        Raises NotExistError for an unknown node, AccessError if the configuration allows no device, and
+        InvalidParamError if the daemon does not support the call.
         """
         what = "votequorum_get_qdevice_extra_info"
         request = GetExtraInfoRequest(
@@ -332,13 +335,13 @@ class Handle(ContextHandle[Event]):
         try:
             return unpack_extra_info(answer)
         except ShortBufferError as error:
-            raise LibraryError(f"{what}: the executive's answer is too short: {error}") from None
+            raise LibraryError(f"{what}: the daemon's response is too short: {error}") from None
 
     def set_qdevice_extra_info(self, info: bytes) -> None:
-        """Keep up to 4096 bytes for all nodes to know, until the device unregisters; empty: none any more.
+        """Publish up to 4096 bytes to all nodes until the device unregisters.  Empty `info` removes the data.
 
-        As votequorum_set_qdevice_extra_info.  Raises NotExistError when no device is registered, and as
-        `qdevice_extra_info`.
+        This is votequorum_set_qdevice_extra_info.  Raises NotExistError if no device is registered, and the
+        errors of `qdevice_extra_info`.
         """
         if len(info) > EXTRA_INFO_MAX:
             raise InvalidParamError(
@@ -365,9 +368,9 @@ class Handle(ContextHandle[Event]):
             head, members = unpack_nodelist(message)
             return NodeListChange(head.context, RingId(head.ring_nodeid, head.ring_seq), members)
         if identifier == VotequorumEvent.EXTRA_INFO_NOTIFICATION:
-            told, info = unpack_extra_info_event(message)
-            return ExtraInfoChange(told.context, told.nodeid, info)
-        raise LibraryError(f"the executive sent an event of unknown kind {identifier}")
+            event_head, info = unpack_extra_info_event(message)
+            return ExtraInfoChange(event_head.context, event_head.nodeid, info)
+        raise LibraryError(f"the daemon sent an event of unknown type {identifier}")
 
     def _call_back(self, event: Event) -> None:
         if isinstance(event, QuorumChange):

@@ -1,4 +1,4 @@
-"""How a program waits for the executive: its thread blocked, or other greenlets running meanwhile."""
+"""The two ways to wait for the daemon: blocking the thread, or yielding to other gevent greenlets."""
 
 from aisexec_ipc.waiting import GeventWaiter, ThreadWaiter
 

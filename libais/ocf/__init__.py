@@ -1,4 +1,4 @@
-"""What OCF resource agents ask the cluster manager, by the names of Pacemaker's commands.
+"""Replacements for the Pacemaker commands that OCF resource agents call.
 
-The folder `bin` is first on their PATH.  Only what agents use is here, in the forms in which they use it.
+The directory `bin` comes first on an agent's PATH.  Only the commands and options that agents use exist.
 """

@@ -1,4 +1,4 @@
-"""The commands: see the package."""
+"""Implements crm_attribute, crm_master, attrd_updater, crm_node, crm_mon and crm_resource for OCF agents."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from libais.ocf.executive import Executive
 from libais.ocf.words import Options, Syntax, UsageError
 
 OK, USAGE, DISCONNECTED, NO_SUCH = 0, 64, 102, 105
-"""Exit statuses of Pacemaker."""
+"""Pacemaker's exit statuses."""
 
 VERSION = "2.1.5"
-"""Of the Pacemaker whose commands these stand for."""
+"""The Pacemaker version that these commands imitate."""
 
 ACTION, HERE = "OCF_RESKEY_CRM_meta_name", "OCF_RESKEY_CRM_meta_on_node"
-"""Variables: what the agent is doing, and on which node."""
+"""The environment variables that hold the agent's current action and the name of its node."""
 
 AGENTS = "ocf"
-"""What all replicas have."""
+"""The `resource_agent` value that crm_mon reports for every resource."""
 
 PROMOTION = "master-"
-"""Before the name of a resource: the attribute with its promotion score."""
+"""The prefix that turns a resource name into the name of its promotion score attribute."""
 
 ATTRIBUTE = Syntax(
     {
@@ -52,21 +52,21 @@ RESOURCE = Syntax(
 
 
 def main(name: str, words: Sequence[str]) -> int:
-    """name: that of the command."""
+    """Run the command `name` with the arguments `words`, and return its exit status."""
     try:
         return COMMANDS[name](words)
     except UsageError as error:
-        print(f"{name}: {error}; this is aisexec's, for resource agents", file=sys.stderr)
+        print(f"{name}: {error}; aisexec supports only what resource agents use", file=sys.stderr)
         return USAGE
     except CsException as error:
         if os.environ.get(ACTION) == "stop":
-            return OK  # the executive has ended before: who ends behind it has nobody to tell
+            return OK  # the daemon has already exited, and that must not fail the stop action
         print(f"{name}: {error}", file=sys.stderr)
         return DISCONNECTED
 
 
 def crm_attribute(words: Sequence[str]) -> int:
-    """What a node keeps, or the cluster."""
+    """Query, set or delete a node attribute or a cluster attribute."""
     options = ATTRIBUTE.read(words)
     promotion = "promotion" in options
     name = options.get("name", "")
@@ -82,12 +82,12 @@ def crm_attribute(words: Sequence[str]) -> int:
 
 
 def crm_master(words: Sequence[str]) -> int:
-    """A promotion score, by the command's former name."""
+    """Query, set or delete a promotion score.  This is the old name of `crm_attribute --promotion`."""
     return crm_attribute(["--promotion", *words])
 
 
 def attrd_updater(words: Sequence[str]) -> int:
-    """As crm_attribute, of what is forgotten with its node."""
+    """Query, set or delete a transient node attribute."""
     options = dict(UPDATER.read(words))
     for other in ("value", "update-both"):
         if other in options:
@@ -97,9 +97,9 @@ def attrd_updater(words: Sequence[str]) -> int:
 
 
 def keep(options: Options, name: str, node: str, scope: Scope, answer: str) -> int:
-    """Write, remove or tell it.  answer: the line with the value, unless that is wanted alone."""
+    """Set, delete or print an attribute.  `answer` is the output format, unless --quiet is given."""
     if not name:
-        raise UsageError("write the name of an attribute")
+        raise UsageError("an attribute name is required")
     with Executive() as executive:
         if "update" in options:
             executive.write(name, options["update"], node, scope)
@@ -117,7 +117,7 @@ def keep(options: Options, name: str, node: str, scope: Scope, answer: str) -> i
 
 
 def crm_node(words: Sequence[str]) -> int:
-    """Names and numbers of nodes."""
+    """Print node names, node ids, or the quorum state."""
     options = NODE.read(words)
     if "name" in options and here():
         print(here())
@@ -142,7 +142,7 @@ def crm_node(words: Sequence[str]) -> int:
 
 
 def crm_mon(words: Sequence[str]) -> int:
-    """Nodes and replicas as XML, whatever else is asked for."""
+    """Print the nodes and resources as XML, regardless of the requested format."""
     try:
         with Executive() as executive:
             rows = executive.rows()
@@ -165,7 +165,7 @@ def crm_mon(words: Sequence[str]) -> int:
 
 
 def node_element(row: Row) -> str:
-    """Attributes in the order in which agents look for them."""
+    """Return a node's XML element, with the attributes in the order that agents expect."""
     online = "true" if is_online(row) else "false"
     maintenance = "true" if row.note == "maintenance" else "false"
     return (
@@ -175,7 +175,7 @@ def node_element(row: Row) -> str:
 
 
 def resource_elements(rows: Sequence[Row]) -> list[str]:
-    """The caller's by the name that it has, others by that of their service."""
+    """Return the resources' XML elements.  The caller's has its instance name, others their service name."""
     caller = os.environ.get("SA_AMF_COMPONENT_NAME", "").rpartition("=")[2]
     labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}
     found = []
@@ -186,13 +186,13 @@ def resource_elements(rows: Sequence[Row]) -> list[str]:
         role = "Promoted" if row.role == HaState.ACTIVE else "Unpromoted"
         node = f'<node name={quoted(labels.get(row.nodeid, ""))} id="{row.nodeid}" cached="true"/>'
         states = 'active="true" orphaned="false" blocked="false" managed="true" failed="false"'
-        agent = f'resource_agent="{AGENTS}" role="{role}"'  # they look for something between id and role
+        agent = f'resource_agent="{AGENTS}" role="{role}"'  # agents expect text between id and role
         found.append(f'<resource id={quoted(name)} {agent} {states} nodes_running_on="1">{node}</resource>')
     return found
 
 
 def crm_resource(words: Sequence[str]) -> int:
-    """An agent that bans itself is started anew: its `prepare` puts right what is wrong with it."""
+    """Handle --ban and --cleanup.  An agent that bans itself is restarted, so its `prepare` can repair it."""
     options = RESOURCE.read(words)
     if "ban" in options and options.get("node", here()).lower() == here().lower():
         with Executive() as executive:
@@ -200,26 +200,26 @@ def crm_resource(words: Sequence[str]) -> int:
         return OK
     if "cleanup" in options:
         return OK
-    raise UsageError("only --ban of the agent's own node is known here")
+    raise UsageError("only --ban of the agent's own node is supported")
 
 
 def is_online(row: Row) -> bool:
-    """Of a node."""
+    """Return whether the node in `row` is a member of the cluster."""
     return row.note != "not there"
 
 
 def here() -> str:
-    """This node, as the agent was told."""
+    """Return the local node's name from the agent's environment."""
     return os.environ.get(HERE, "")
 
 
 def resource() -> str:
-    """The agent's."""
+    """Return the agent's resource name, without its clone number."""
     return os.environ.get("OCF_RESOURCE_INSTANCE", "").partition(":")[0]
 
 
 def quoted(text: str) -> str:
-    """For an attribute of XML."""
+    """Escape and quote text as an XML attribute value."""
     for letter, entity in (("&", "&amp;"), ("<", "&lt;"), ('"', "&quot;")):
         text = text.replace(letter, entity)
     return f'"{text}"'

@@ -1,8 +1,9 @@
-"""A connection to the executive for an agent's command."""
+"""The connection to the daemon that the OCF helper commands use."""
 
 from __future__ import annotations
 
-from aisexec_ipc.annotations import Any
+from typing import Any
+
 from aisexec_ipc.layouts.amf import (
     AMF_ATTRIBUTE_REQUEST,
     AMF_ERROR_REQUEST,
@@ -24,48 +25,48 @@ from libais._sa_types import packed_name
 from libais.errors import NotExistError
 
 PATIENCE = 5.0
-"""Seconds for nodes that are not in step, until the agent is told that it has not worked."""
+"""The timeout in seconds for connecting and for nodes to synchronise.  The command fails after it."""
 
 RESTART = 2
-"""SA_AMF_COMPONENT_RESTART."""
+"""The recommended recovery SA_AMF_COMPONENT_RESTART."""
 
 
 class Executive(ServiceHandle[Any]):
-    """Closed as a context manager."""
+    """A connection to the AMF service for attributes and status.  Use it as a context manager."""
 
     _prefix = "ocf"
 
     def __init__(self) -> None:
-        """Raises CsException at once when there is none."""
+        """Connect to the daemon.  Raises CsException at once if it is not running."""
         super().__init__(SERVICE_NAME, retry_for=0.0, connect_timeout=PATIENCE, waiter=None)
         self.retry_for = PATIENCE
 
     def read(self, name: str, node: str, scope: Scope) -> str | None:
-        """None: there is no such attribute."""
+        """Return an attribute's value, or None if it does not exist."""
         try:
             return self._attribute(Keep.READ, name, "", node, scope)
         except NotExistError:
             return None
 
     def write(self, name: str, value: str, node: str, scope: Scope) -> None:
-        """All nodes have it when this returns."""
+        """Set an attribute.  All nodes have the new value when this returns."""
         self._attribute(Keep.WRITE, name, value, node, scope)
 
     def remove(self, name: str, node: str, scope: Scope) -> None:
-        """Also right when it is not there."""
+        """Delete an attribute.  A missing attribute is not an error."""
         self._attribute(Keep.REMOVE, name, "", node, scope)
 
     def _attribute(self, what: Keep, name: str, value: str, node: str, scope: Scope) -> str:
-        said, text = name.encode(), value.encode("utf-8", "surrogateescape")
-        size = AMF_ATTRIBUTE_REQUEST.size + len(said) + len(text)
+        encoded, text = name.encode(), value.encode("utf-8", "surrogateescape")
+        size = AMF_ATTRIBUTE_REQUEST.size + len(encoded) + len(text)
         head = AmfAttributeRequest(
-            AmfRequest.ATTRIBUTE, size, what, scope, len(said), len(text), packed_name(name, node)
+            AmfRequest.ATTRIBUTE, size, what, scope, len(encoded), len(text), packed_name(name, node)
         )
-        answer = self._request(name, AMF_ATTRIBUTE_REQUEST.pack(head) + said + text)
+        answer = self._request(name, AMF_ATTRIBUTE_REQUEST.pack(head) + encoded + text)
         return answer[AMF_TEXT_RESPONSE.size :].decode("utf-8", "replace")
 
     def rows(self) -> list[Row]:
-        """Nodes, services and where they are."""
+        """Return the status rows of the nodes, services and assignments."""
         rows: list[Row] = []
         while True:
             request = AmfListRequest(
@@ -77,7 +78,7 @@ class Executive(ServiceHandle[Any]):
                 return rows
 
     def report(self, component: str) -> None:
-        """It is to be started anew."""
+        """Report an error of `component`, so that it is restarted."""
         request = AmfErrorRequest(
             AmfRequest.ERROR_REPORT, AMF_ERROR_REQUEST.size, 0, RESTART, packed_name("report", component)
         )

@@ -1,4 +1,4 @@
-"""Command lines as Pacemaker's commands read them."""
+"""Parses command lines as Pacemaker's commands do."""
 
 from __future__ import annotations
 
@@ -6,24 +6,27 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 
 Options = Mapping[str, str]
-"""By their long names; empty for those without a value."""
+"""Parsed options by long name.  An option without a value maps to ""."""
 
 
 class UsageError(Exception):
-    """A command line that means nothing here."""
+    """The command line is invalid or unsupported."""
 
 
 class Syntax:
-    """Of one command."""
+    """The options that one command accepts."""
 
     def __init__(self, valued: Mapping[str, str], flags: Mapping[str, str], optional: str = "") -> None:
-        """Both: long names by short letters.  optional: letters of flags that may have a value."""
+        """Define the options.  `valued` and `flags` map short letters to long names.
+
+        `optional` lists the letters of the flags that may take a value.
+        """
         self._names = {**flags, **valued}
         self._valued = set(valued.values())
         self._optional = {flags[letter] for letter in optional}
 
     def read(self, words: Sequence[str]) -> Options:
-        """Raises UsageError."""
+        """Parse a command line.  Raises UsageError for an unknown option or a missing value."""
         found: dict[str, str] = {}
         left = list(words)
         while left:
@@ -31,14 +34,14 @@ class Syntax:
             name, equals, value = word.removeprefix("--").partition("=")
             if not word.startswith("--"):
                 if not word.startswith("-") or word[1:2] not in self._names:
-                    raise UsageError(f"{word!r} is not known here")
+                    raise UsageError(f"unsupported argument {word!r}")
                 name, value = self._names[word[1]], word[2:]
                 if value and name not in self._valued | self._optional:
                     left.insert(0, f"-{value}")  # several letters in one word
                     value = ""
                 equals = value
             if name not in self._names.values():
-                raise UsageError(f"{word!r} is not known here")
+                raise UsageError(f"unsupported argument {word!r}")
             if not equals and name in self._valued:
                 if not left:
                     raise UsageError(f"{word} needs a value")

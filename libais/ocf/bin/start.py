@@ -1,6 +1,6 @@
-"""Run by the commands beside it, with the name of the command first.
+"""Entry point of the shell wrappers in this directory, which pass the command's name as the first argument.
 
-It finds the packages by its own place: neither their installation nor the current directory is looked at.
+It finds libais relative to its own path, regardless of site-packages and the current directory.
 """
 
 import gc
