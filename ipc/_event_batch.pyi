@@ -1,33 +1,32 @@
-"""Events of one turn, one behind the other in memory, until they are written to the clients' rings.
+"""A contiguous buffer for the events of one turn, until they are written to the clients' rings.
 
-Compiled services append to it without making an object for each event; `Ring.write_batch` takes them
-from it in the same way.
+Compiled services append to it, and `Ring.write_batch` reads from it, without a Python object per event.
 """
 
 class EventBatch:
-    """Events and who gets them.  It grows as long as its maker lets it."""
+    """A growing sequence of events, each with its receivers.  The producer must bound its size."""
 
     def add(self, receivers: tuple[int, ...], event: bytes) -> None:
-        """Append an event for these clients."""
+        """Append an event for the clients with these ids."""
 
     def __len__(self) -> int:
-        """Events."""
+        """Return the number of events."""
 
     @property
     def size(self) -> int:
-        """Bytes of all events."""
+        """The total size of the events in bytes."""
 
     def event(self, index: int) -> bytes:
-        """One of them; raises IndexError."""
+        """Return the event at `index`.  Raises IndexError."""
 
     def size_of(self, first: int, last: int) -> int:
-        """Bytes of those from `first` to last - 1; raises IndexError."""
+        """Return the total size of the events first..last-1.  Raises IndexError."""
 
     def runs(self) -> list[tuple[tuple[int, ...], int, int]]:
-        """(receivers, first, last + 1) of neighbours with the same receivers."""
+        """Return (receivers, first, last + 1) for each run of consecutive events with the same receivers."""
 
 class Batches:
-    """Where events go."""
+    """The interface through which compiled services obtain the current event batch."""
 
     def open_batch(self) -> EventBatch:
-        """Events appended to it are sent in their place; it ends when anything else is said to clients."""
+        """Return the open batch.  Any other output to clients closes it, which preserves the order."""

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Events of one turn, one behind the other in memory (see _event_batch.pyi)."""
+"""A contiguous buffer for the events of one turn.  See _event_batch.pyi."""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport uint32_t
@@ -11,7 +11,7 @@ cdef enum:
     FIRST_ROOM = 64
     SPARE_MAX = 4194304
 
-# The memory of the last batch, for the next one: fresh pages cost more than the events in them.
+# The previous batch's memory is reused, because faulting in new pages costs more than copying the events.
 cdef char *spare = NULL
 cdef size_t spare_capacity = 0
 
@@ -51,7 +51,7 @@ cdef class EventBatch:
         if self.data is NULL:
             self.take_spare()
         capacity = self.capacity
-        # Of an empty event, too, there has to be an address.
+        # Even an empty event needs a non-NULL address.
         if self.data is NULL or self.used + size > capacity:
             capacity = max(2 * capacity, self.used + size, <size_t>FIRST_CAPACITY)
             grown = realloc(self.data, capacity)

@@ -1,23 +1,23 @@
 from collections.abc import Iterator
 
 BITS_MAX: int
-"""What needs more bits counts with what needs as many."""
+"""The index of the last bucket, which also counts all larger numbers."""
 
 class Histogram:
-    """How often which magnitude; cheap enough for the busiest places.
+    """A histogram with power-of-two buckets, cheap enough for hot paths.
 
-    counts[n]: how many numbers had n significant bits, so lay in 2**(n-1) .. 2**n - 1.
+    counts[n] is how many numbers had n significant bits, that is, were in 2**(n-1) .. 2**n - 1.
     """
 
     @property
     def counts(self) -> list[int]: ...
     @property
     def total(self) -> int:
-        """All numbers together, of which the lower 64 bits are kept."""
+        """The sum of all numbers, modulo 2**64."""
 
     def add(self, number: int) -> None:
-        """Count a number that is not negative; OverflowError for one of more than 64 bits."""
+        """Count a non-negative number.  Raises OverflowError if it exceeds 64 bits."""
     def __len__(self) -> int:
-        """How many numbers were counted."""
+        """Return how many numbers were counted."""
     def items(self) -> Iterator[tuple[int, int]]:
-        """(limit, how many numbers lay below it and not below the limit before), where there were any."""
+        """Yield (exclusive upper bound, count) for each non-empty bucket."""

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Counts by powers of two (see _histogram.pyi)."""
+"""A histogram with power-of-two buckets.  See _histogram.pyi."""
 
 from libc.string cimport memset
 

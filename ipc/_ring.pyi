@@ -1,4 +1,4 @@
-"""Python face of the C ring (ring.h).  Sizes are bytes, times milliseconds."""
+"""Python bindings for the C ring buffer (ring.h).  Sizes are in bytes and times in milliseconds."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -7,20 +7,20 @@ from aisexec_ipc._event_batch import EventBatch
 from aisexec_ipc.layout import Buffer
 
 class RingError(OSError):
-    """A ring operation failed; `errno` tells why."""
+    """A ring operation failed.  `errno` gives the cause."""
 
 class RingCorrupt(RingError):
-    """The peer wrote an impossible pointer, magic, length or semaphore value."""
+    """The peer wrote an invalid pointer, magic number, length or semaphore value."""
 
 class RingGone(RingError):
-    """The peer truncated the files, or removed the semaphore, under us."""
+    """The peer truncated the ring's files or removed its semaphore."""
 
 class Ring:
-    """One ring of libqb's shared-memory transport: two files, one writer, one reader.
+    """One ring of libqb's shared-memory transport, with one writer and one reader.
 
-    A closed ring raises ValueError from every method but `close`.  Two threads may use one ring only
-    if one writes and the other reads.  All methods raise RingCorrupt or RingGone when the peer
-    spoiled the shared memory.
+    On a closed ring, every method except `close` raises ValueError.  Two threads may share a ring only if one
+    writes and the other reads.  Every method raises RingCorrupt or RingGone if the peer has damaged the
+    shared memory.
     """
 
     base: Final[str]
@@ -28,63 +28,57 @@ class Ring:
     max_msg_size: Final[int]
     sysv: Final[bool]
     ref_count: int
-    """1 after create, 2 while connected; libqb's client refuses to send at any other value."""
+    """The count is 1 after creation and 2 while connected.  A libqb client sends only while it is 2."""
     flow_level: int
-    """The i32 of user data; in a request ring the flow-control level."""
+    """The header's 32-bit user data.  In a request ring it holds the flow-control level."""
 
     @staticmethod
-    def create(
-        base: str,
-        max_msg_size: int,
-        *,
-        user_data: int = 0,
-        uid: int = -1,
-        gid: int = -1,
-        sysv: bool = False,
+    def initialise(
+        base: str, max_msg_size: int, user_data: int, header_fd: int, data_fd: int, semaphore_id: int
     ) -> Ring:
-        """Make <base>-header and <base>-data, mode 0600, owned by uid:gid (-1: left as they are).
-
-        user_data is the first flow level.  sysv: System V semaphore instead of a sem_t; stock clients
-        cannot use such a ring.  Raises RingError (EEXIST, ENOSPC, EPERM, ...).
-        """
+        """Initialise an empty ring in two new files.  See `ringset.create_ring`, which creates them."""
 
     @staticmethod
     def open(base: str, max_msg_size: int) -> Ring:
-        """Open an existing ring and add one to its ref_count; raises RingError."""
+        """Open an existing ring and increment its ref_count.  Raises RingError."""
 
     def write(self, parts: Sequence[Buffer] | Buffer) -> bool:
-        """Write one chunk (the parts, at most 64, joined) and post the semaphore; False: no room.
+        """Write up to 64 parts as one chunk and post the semaphore.  Return False if the ring is full.
 
-        Raises RingError (EMSGSIZE) when longer than max_msg_size.
+        Raises RingError (EMSGSIZE) if the chunk exceeds max_msg_size.
         """
 
     def write_batch(self, batch: EventBatch, first: int, last: int) -> int:
-        """Write the events first..last-1 of a batch as far as there is room; how many were written."""
+        """Write as many of the batch's events first..last-1 as fit, and return their number."""
 
     def read(self, timeout_ms: int = 0) -> bytes | None:
-        """Take the next chunk; None: nothing came.  0 does not wait, <0 waits for ever, without the GIL."""
+        """Remove and return the next chunk, or return None on timeout.
+
+        A timeout of 0 does not wait, and a negative one waits indefinitely.  Waiting releases the GIL.
+        """
 
     def read_many(self, limit: int, size_limit: int = -1) -> list[bytes]:
-        """Take up to `limit` chunks that are there already, of `size_limit` bytes in all (-1: any)."""
+        """Remove and return up to `limit` available chunks, totalling at most `size_limit` bytes (-1: any).
+        """
 
     def pending(self) -> int:
-        """Chunks written and not yet read."""
+        """Return the number of unread chunks."""
 
     def free_bytes(self) -> int:
-        """Room; a chunk needs its length + 12."""
+        """Return the free space in bytes.  A chunk needs its length plus 12."""
 
     def close(self, *, unlink: bool = False) -> None:
-        """Store ref_count 0 and unmap; `unlink` removes the files too.  Twice is harmless.
+        """Set ref_count to 0 and unmap the ring.  With `unlink`, also remove its files.
 
-        A forked child only unmaps: the ring is its parent's.
-
-        Raises RingError (EBUSY) while another thread waits in read().
+        A second call has no effect.  In a forked child this only unmaps, because the ring belongs to the
+        parent.  Raises RingError (EBUSY) while another thread is blocked in read().
         """
 
 class SharedMap:
     """A shared mapping of a file that its owner may truncate at any time.
 
-    Raises RingGone instead of dying of SIGBUS, ValueError outside the mapping or after close().
+    An access to a truncated part raises RingGone instead of SIGBUS.  An access outside the mapping or after
+    close() raises ValueError.
     """
 
     size: Final[int]
@@ -94,5 +88,8 @@ class SharedMap:
     def write(self, offset: int, data: bytes) -> None: ...
     def close(self) -> None: ...
 
-def remove_stale_semaphore(header_fd: int) -> bool:
-    """Remove the System V set of a ring whose creator died; False: it has none that is ours."""
+def file_sizes(base: str, max_msg_size: int) -> tuple[int, int]:
+    """Return the sizes of a ring's header and data files.  Raises RingError for an invalid name or size."""
+
+def recorded_semaphore_id(header_fd: int) -> int | None:
+    """Return the System V semaphore id recorded in a ring's header file, or None if there is none."""

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Python face of the C ring (ring.h) and of memory shared with a peer that may truncate it."""
+"""Python bindings for the C ring buffer (ring.h) and for guarded shared mappings.  See _ring.pyi."""
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer, Py_buffer
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_Check, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -7,7 +7,6 @@ from cpython.exc cimport PyErr_CheckSignals
 from libc.errno cimport EAGAIN, EBUSY, EINTR, EIO, ETIMEDOUT, errno
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, strerror
-from posix.types cimport gid_t, uid_t
 
 from aisexec_ipc._event_batch cimport EventBatch, Span
 
@@ -28,8 +27,9 @@ cdef extern from "<sys/mman.h>" nogil:
 cdef extern from "ring.h" nogil:
     int IPC_RING_CORRUPT
     int IPC_RING_GONE
-    int ipc_ring_create(ipc_ring **out, const char *base, uint32_t max_msg_size, uint32_t user_data,
-                        uid_t uid, gid_t gid, int sysv)
+    int ipc_ring_file_sizes(const char *base, uint32_t max_msg_size, size_t *header_bytes, size_t *data_bytes)
+    int ipc_ring_init(ipc_ring **out, const char *base, uint32_t max_msg_size, uint32_t user_data,
+                      int header_fd, int data_fd, int sysv_set)
     int ipc_ring_open(ipc_ring **out, const char *base, uint32_t max_msg_size)
     void ipc_ring_close(ipc_ring *ring, int unlink_files)
     int ipc_ring_writev(ipc_ring *ring, const iovec *parts, int count)
@@ -44,7 +44,7 @@ cdef extern from "ring.h" nogil:
     int ipc_ring_set_user_data(ipc_ring *ring, int32_t value)
     uint32_t ipc_ring_max_msg_size(const ipc_ring *ring)
     int ipc_ring_is_sysv(const ipc_ring *ring)
-    int ipc_ring_remove_stale_semaphore(int header_fd)
+    int ipc_ring_sysv_set_of(int header_fd)
 
 cdef extern from "guard.h" nogil:
     int ipc_guarded_copy(const void *map, size_t map_size, void *to, const void *frm, size_t size)
@@ -55,15 +55,15 @@ cdef enum:
 
 
 class RingError(OSError):
-    """A ring operation failed; `errno` tells why."""
+    """A ring operation failed.  `errno` gives the cause."""
 
 
 class RingCorrupt(RingError):
-    """The peer wrote an impossible pointer, magic, length or semaphore value."""
+    """The peer wrote an invalid pointer, magic number, length or semaphore value."""
 
 
 class RingGone(RingError):
-    """The peer truncated the files, or removed the semaphore, under us."""
+    """The peer truncated the ring's files or removed its semaphore."""
 
 
 cdef object _failed(int code, str what):
@@ -76,7 +76,7 @@ cdef object _failed(int code, str what):
 
 
 cdef class Ring:
-    """One ring of libqb's shared-memory transport.  Make it with `create` or `open`."""
+    """One ring of libqb's shared-memory transport, returned by `ringset.create_ring` or `open`."""
 
     def __cinit__(self):
         self.ring = NULL
@@ -85,7 +85,7 @@ cdef class Ring:
 
     def __init__(self):
         if self.ring is NULL:
-            raise TypeError("use Ring.create() or Ring.open()")
+            raise TypeError("use create_ring() or Ring.open()")
 
     def __dealloc__(self):
         if self.ring is not NULL:
@@ -93,12 +93,12 @@ cdef class Ring:
             self.ring = NULL
 
     @staticmethod
-    def create(str base, uint32_t max_msg_size, *, uint32_t user_data=0, long uid=-1, long gid=-1,
-               bint sysv=False):
+    def initialise(str base, uint32_t max_msg_size, uint32_t user_data, int header_fd, int data_fd,
+                   int semaphore_id):
         cdef Ring self = Ring.__new__(Ring)
         cdef bytes path = os.fsencode(base)
-        cdef int result = ipc_ring_create(
-            &self.ring, path, max_msg_size, user_data, <uid_t>uid, <gid_t>gid, sysv)
+        cdef int result = ipc_ring_init(
+            &self.ring, path, max_msg_size, user_data, header_fd, data_fd, semaphore_id)
         if result != 0:
             raise _failed(result, base)
         self.base = base
@@ -189,7 +189,7 @@ cdef class Ring:
         return result == 0
 
     cdef ssize_t wait(self, int timeout_ms) except -2:
-        # Blocks without the GIL; signals are handled in between.
+        # Block without the GIL, and run Python's signal handlers after each interruption.
         cdef const void *chunk
         cdef ssize_t size
         cdef int slice_ms = timeout_ms
@@ -332,7 +332,7 @@ cdef class Ring:
 
 
 cdef class SharedMap:
-    """A shared mapping of an open file whose owner may truncate it: every access is guarded."""
+    """A shared mapping of a file that its owner may truncate.  Every access is guarded against SIGBUS."""
 
     cdef void *map
     cdef readonly size_t size
@@ -378,8 +378,15 @@ cdef class SharedMap:
             self.map = NULL
 
 
-def remove_stale_semaphore(int header_fd):
-    cdef int result = ipc_ring_remove_stale_semaphore(header_fd)
-    if result < 0:
-        raise _failed(result, "stale semaphore")
-    return result != 0
+def file_sizes(str base, uint32_t max_msg_size):
+    cdef size_t header_bytes = 0, data_bytes = 0
+    cdef bytes path = os.fsencode(base)
+    cdef int result = ipc_ring_file_sizes(path, max_msg_size, &header_bytes, &data_bytes)
+    if result != 0:
+        raise _failed(result, base)
+    return header_bytes, data_bytes
+
+
+def recorded_semaphore_id(int header_fd):
+    cdef int semaphore_id = ipc_ring_sysv_set_of(header_fd)
+    return semaphore_id if semaphore_id >= 0 else None

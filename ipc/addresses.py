@@ -1,29 +1,28 @@
-"""Where a service listens, as libqb has it: an abstract name, and with a certain file in paths, too."""
+"""The socket addresses of a service, as in libqb: an abstract name, and optionally file-system paths."""
 
 from __future__ import annotations
 
 import os
-
-from aisexec_ipc.annotations import Final
+from typing import Final
 
 ADDRESS_SIZE: Final = 108
-"""Bytes of sun_path.  libqb passes all of them, so the NULs behind an abstract name are part of it."""
+"""The size of sun_path.  libqb passes all of it, so the NULs after an abstract name are part of the name."""
 
 FORCE_FILE: Final = "/etc/libqb/force-filesystem-sockets"
-"""While it exists libqb looks for paths, which a container with a network of its own can share."""
+"""If this file exists, libqb uses socket files, which a container with its own network can share."""
 
 DIRECTORIES: Final = ("/run", "/tmp")
-"""libqb's own default, and that of Debian's build."""
+"""The socket directories of upstream libqb and of Debian's build."""
 
 
 def abstract_address(service: str) -> bytes:
-    """Name in the abstract namespace, which belongs to the network namespace.  Raises ValueError."""
+    """Return a service's abstract socket address, which is per network namespace.  Raises ValueError."""
     name = service.encode()
     if not 0 < len(name) < ADDRESS_SIZE or b"\0" in name:
-        raise ValueError(f"{service!r} is no name of a service")
+        raise ValueError(f"{service!r} is not a valid service name")
     return (b"\0" + name).ljust(ADDRESS_SIZE, b"\0")
 
 
 def paths(service: str) -> list[str]:
-    """Names in the file system; none unless the machine's administrator wants them."""
+    """Return a service's socket files, or an empty list unless FORCE_FILE exists."""
     return [f"{directory}/{service}" for directory in DIRECTORIES] if os.path.exists(FORCE_FILE) else []

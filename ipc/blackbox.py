@@ -1,15 +1,14 @@
-"""The flight recorder's file, declared once: libqb's blackbox dump, so that qb-blackbox(8) reads ours and
-we read corosync's.
+"""The flight recorder's file format.  It is libqb's blackbox dump, so each side can read the other's files.
 
-    FileHeader   says that records have time stamps to the nanosecond
-    RingHeader   size of the ring, and where it begins and ends
-    ring         ring.word_size words: chunks one behind the other, going round its end
-    Trailer      ours, behind what libqb looks at: which process it was
-    text         ours: what the process wrote when it crashed
+    FileHeader   marks the format with nanosecond timestamps
+    RingHeader   the ring's size and its read and write positions
+    ring         word_size words of consecutive chunks, wrapping at the end
+    Trailer      aisexec only, ignored by libqb: identifies the process
+    text         aisexec only: what the process wrote when it crashed
 
-A chunk is a ChunkHead and `size` bytes, filled up to words: RecordHead, the function's name with a NUL,
-RecordTail, and the message as libqb keeps it, a printf format with its arguments (ipc.blackbox_text).
-Our records have the subsystem for a function, and the number of the part of a long message for a line.
+A chunk is a ChunkHead and `size` bytes, padded to whole words: RecordHead, the NUL-terminated function name,
+RecordTail, and the message as a printf format with its arguments (see blackbox_text).  aisexec stores the
+subsystem as the function name, and the part number of a long message as the line number.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from aisexec_ipc.layout import I64, U8, U32, Buffer, Chars, Layout, ShortBufferE
 
 
 class FileHeader(NamedTuple):
-    """Distinguishes the format from an older one, which had whole seconds."""
+    """The marker that distinguishes this format from the older one with whole-second timestamps."""
 
     word_size: U32
     read_pt: U32
@@ -36,7 +35,7 @@ class FileHeader(NamedTuple):
 
 
 class RingHeader(NamedTuple):
-    """Numbers are words of four bytes; `hash` is the sum of the others."""
+    """The ring's size and positions in four-byte words.  `hash` is the sum of the other fields."""
 
     word_size: U32
     write_pt: U32
@@ -46,14 +45,14 @@ class RingHeader(NamedTuple):
 
 
 class ChunkHead(NamedTuple):
-    """In front of every record."""
+    """The header in front of every record."""
 
     size: U32
     magic: U32
 
 
 class RecordHead(NamedTuple):
-    """Where a line was logged, and how important it was (syslog's priorities, 8 trace)."""
+    """The source location and priority of a record.  Priorities are syslog's, and 8 is trace."""
 
     line: U32
     tags: U32
@@ -62,7 +61,7 @@ class RecordHead(NamedTuple):
 
 
 class RecordTail(NamedTuple):
-    """When (since the epoch), and the bytes of the message."""
+    """The time of a record since the epoch, and the size of its message."""
 
     seconds: I64
     nanoseconds: I64
@@ -70,7 +69,7 @@ class RecordTail(NamedTuple):
 
 
 class Trailer(NamedTuple):
-    """The process that recorded; `ended`: it went in good order and said why in its log."""
+    """Identifies the recording process.  `ended` is set if it exited cleanly and logged the reason."""
 
     magic: Annotated[bytes, Chars(8)]
     version: U32
@@ -97,26 +96,26 @@ TRAILER_VERSION: Final = 1
 WORD: Final = 4
 RING_OFFSET: Final = FILE_HEADER.size + RING_HEADER.size
 PAGE: Final = 4096
-"""libqb rounds rings up to pages, so theirs and ours are multiples."""
+"""libqb rounds ring sizes up to whole pages, and so does aisexec."""
 
 MESSAGE_SIZE_MAX: Final = 512
-"""Bytes of a message in a record; qb-blackbox refuses more."""
+"""The maximum size of a record's message.  qb-blackbox rejects longer ones."""
 
 CHUNK_MAX: Final = 8192
-"""Bytes of a chunk with its head; libqb's have some 700."""
+"""The maximum size of a chunk, including its header.  libqb's chunks have about 700 bytes."""
 
 SECONDS_MAX: Final = 1 << 33
-"""A later time is damage."""
+"""A later timestamp is treated as corruption."""
 
 RING_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Larger rings are nobody's."""
+"""A larger ring size is treated as corruption."""
 
 CRASH_TEXT_MAX: Final = 64 * 1024
-"""Bytes read of what a crashed process wrote."""
+"""The maximum number of bytes read from the crash text."""
 
 
 class BlackboxError(ValueError):
-    """The file is no recording, or nothing of it can be read."""
+    """The file is not a flight recording, or is too damaged to read."""
 
 
 class Record(NamedTuple):
@@ -133,27 +132,27 @@ class Record(NamedTuple):
 
 @dataclass(slots=True)
 class Recording:
-    """What a file holds, the oldest record first."""
+    """The content of a recording file, with the oldest record first."""
 
     records: list[Record] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
-    """What is damaged, for people."""
+    """Human-readable descriptions of the damage found in the file."""
     trailer: Trailer | None = None
-    """None: corosync's."""
+    """The trailer, or None if corosync wrote the file."""
     crash: str = ""
 
 
 def ring_header(word_size: int, write: int, read: int) -> RingHeader:
-    """With its sum."""
+    """Build a ring header with its checksum."""
     total = (word_size + write + read + RING_VERSION) & 0xFFFFFFFF
     return RingHeader(word_size, write, read, RING_VERSION, total)
 
 
 def read_recording(data: Buffer) -> Recording:
-    """Take a dump, or a ring that nobody writes any more, apart.
+    """Parse a dump, or a ring file that is no longer being written.
 
-    Raises BlackboxError when it is none.  Damage behind the headers is told in `problems`; what can be
-    read is there.
+    Raises BlackboxError if the data is not a recording.  Damage after the headers is reported in `problems`,
+    and the readable records are still returned.
     """
     recording = Recording()
     data = bytes(data)
@@ -186,19 +185,19 @@ def read_recording(data: Buffer) -> Recording:
 def _check(header: RingHeader, recording: Recording) -> None:
     words = header.word_size
     if not 0 < words * WORD <= RING_BYTES_MAX or words * WORD % PAGE:
-        raise BlackboxError(f"its header speaks of a ring of {words} words")
+        raise BlackboxError(f"its header gives an invalid ring size of {words} words")
     if header.read_pt >= words or header.write_pt >= words:
         raise BlackboxError(
             f"its header is damaged: from word {header.read_pt} to {header.write_pt} of {words}"
         )
     if header.version != RING_VERSION:
-        raise BlackboxError(f"it has version {header.version}, {RING_VERSION} is known")
+        raise BlackboxError(f"it has version {header.version}, but only {RING_VERSION} is supported")
     if header != ring_header(words, header.write_pt, header.read_pt):
-        recording.problems.append("the sum in its header is wrong: it may end too early or too late")
+        recording.problems.append("its header checksum is wrong: records may be missing or stale")
 
 
 def _records(ring: bytes, header: RingHeader, new: bool, recording: Recording) -> Iterator[Record]:
-    """Chunk after chunk; the first that is damaged ends it, as nothing says where the next begins."""
+    """Yield the records in order.  Stop at a damaged chunk header, since the next chunk cannot be located."""
     at, words = header.read_pt, header.word_size
     whole = len(ring) == words * WORD
     turned = ring + ring[:CHUNK_MAX] if whole else ring
@@ -208,11 +207,11 @@ def _records(ring: bytes, header: RingHeader, new: bool, recording: Recording) -
         try:
             head = CHUNK_HEAD.unpack(turned, at * WORD)
         except ShortBufferError:
-            return  # cut off, which has been said
+            return  # the truncation has already been reported
         used = CHUNK_HEAD.size // WORD + -(-head.size // WORD)
         gone += used
         if head.magic != CHUNK_MAGIC or head.size > CHUNK_MAX - CHUNK_HEAD.size or gone > words:
-            recording.problems.append(f"damaged at word {at}: what comes behind it cannot be read")
+            recording.problems.append(f"damaged at word {at}: the rest cannot be read")
             return
         if begin + head.size > len(turned):
             return
@@ -224,7 +223,7 @@ def _records(ring: bytes, header: RingHeader, new: bool, recording: Recording) -
 
 
 _SECONDS_ONLY: Final = 8
-"""Bytes of the old format's time stamp."""
+"""The size of a timestamp in the old format."""
 
 
 def _record(chunk: bytes, new: bool) -> Record:
@@ -263,7 +262,7 @@ def _read_trailer(data: bytes, offset: int, recording: Recording) -> None:
 
 
 def _joined(records: list[Record]) -> Iterator[Record]:
-    """Parts of a long message become one again."""
+    """Join the parts of each long message into one record."""
     whole: Record | None = None
     for record in records:
         if whole is not None and record.line and record[:4] == whole[:4]:
@@ -277,20 +276,21 @@ def _joined(records: list[Record]) -> Iterator[Record]:
 
 
 class Ring:
-    """Writes records over the oldest ones, in memory that is shared with whoever reads it later.
+    """Writes records into shared memory, overwriting the oldest ones.
 
-    The pointers are moved behind the record, so at any moment what they enclose is whole.
+    The write pointer moves only after a record is complete, so a reader sees whole records even after a
+    crash.
     """
 
     def __init__(self, memory: memoryview, word_size: int) -> None:
-        """memory: a whole file, `file_size(word_size, 0)` bytes at least, zeros."""
+        """`memory` is the whole file: at least `file_size(word_size)` bytes, all zero."""
         self._memory = memory
         self._words = word_size
         self._data = memory[RING_OFFSET : RING_OFFSET + word_size * WORD]
         self._read = self._write = 0
         self._used = 0
         self._sizes: deque[int] = deque()
-        """Words of each record that is in the ring; what lies in the memory is never read."""
+        """The size in words of each record in the ring.  The writer never reads the shared memory."""
         FILE_HEADER.pack_into(memory, 0, NEW_FORMAT)
         self._point()
 
@@ -326,25 +326,25 @@ class Ring:
 
 _pack_header = RING_HEADER.struct.pack_into
 _END: Final = CHUNK_HEAD.pack(ChunkHead(0, CHUNK_MAGIC_UNFINISHED))
-"""Behind the newest record: readers that do not look at the pointers stop here."""
+"""The marker after the newest record, which stops readers that ignore the pointers."""
 _GAP: Final = 4
-"""Words between the newest record and the oldest: _END, and what libqb leaves."""
+"""The words kept free between the newest and the oldest record: _END and libqb's margin."""
 
 
 def file_size(word_size: int) -> int:
-    """Bytes of a file with a ring of so many words, up to the text of a crash."""
+    """Return the size of a file whose ring has `word_size` words, excluding the crash text."""
     return RING_OFFSET + word_size * WORD + TRAILER.size
 
 
 _FORMAT: Final = b"%s\0"
 PART_MAX: Final = MESSAGE_SIZE_MAX - len(_FORMAT) - 1
-"""Bytes of text in one record."""
+"""The maximum number of text bytes in one record."""
 _SUBSYSTEMS_MAX: Final = 64
 _names: dict[str, bytes] = {}
 
 
 def encode(subsystem: str, priority: int, text: str, nanoseconds: int) -> Iterator[bytes]:
-    """The chunks of a log record, several if it is long.  nanoseconds: since the epoch."""
+    """Encode a log record as one chunk, or as several if it is long.  `nanoseconds` is since the epoch."""
     name = _names.get(subsystem)
     if name is None:
         name = subsystem.encode("utf-8", "replace")[:64] + b"\0"
@@ -371,7 +371,7 @@ _pack_tail = RECORD_TAIL.struct.pack
 
 
 def ring_path(state_dir: str, run_dir: str = "/dev/shm") -> str:
-    """The ring of the executive with that state directory, which only one at a time has."""
+    """Return the path of the ring file of the daemon that has locked `state_dir`."""
     name = quote(os.path.realpath(state_dir).strip("/"), safe="")
     return f"{run_dir}/{RING_PREFIX}{name[-_NAME_MAX:]}"
 

@@ -1,7 +1,7 @@
-"""A message in libqb's flight recording: a printf format, a NUL, and the arguments in binary (x86-64, arm64).
+"""Formats the messages in libqb's flight recordings: a printf format, a NUL, and binary arguments.
 
-Only the format says what the arguments are.  Strings end with a NUL, everything else has C's size; the
-bytes come from a file that may be damaged, so every step is checked.
+Only the format gives the arguments' types.  Strings are NUL-terminated, and other arguments have their C size
+on x86-64 and arm64.  The file may be damaged, so every step is checked.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import struct
 from typing import Final
 
 WIDTH_MAX: Final = 256
-"""Characters that a conversion may be filled up to."""
+"""The maximum field width and precision of a conversion."""
 
 _CONVERSION = re.compile(
     rb"%(?P<flags>[#\- +'I0]*)(?P<width>\*|\d*)(?:\.(?P<precision>\*|\d*))?"
@@ -25,15 +25,15 @@ _KINDS: Final = {
     **dict.fromkeys(b"eEfFgG", ("d", "d")),
     **dict.fromkeys(b"aA", ("d", "d")),
 }
-"""struct codes by conversion: an ordinary argument's, and a long one's."""
+"""The struct codes of each conversion, for a normal and for a long argument."""
 
 
 class TextError(ValueError):
-    """The message cannot be put together."""
+    """The message cannot be formatted."""
 
 
 def expand(message: bytes) -> str:
-    """The text.  Raises TextError when arguments are missing."""
+    """Return the formatted message.  Raises TextError if arguments are missing."""
     template, separator, _ = message.partition(b"\0")
     arguments = _Arguments(message, len(template) + len(separator))
     if b"%" not in template:
@@ -83,14 +83,14 @@ def _number(text: bytes, arguments: _Arguments) -> int:
 
 
 class _Arguments:
-    """What lies behind the format."""
+    """Reads the binary arguments that follow the format."""
 
     def __init__(self, message: bytes, offset: int) -> None:
         self._message = message
         self._offset = offset
 
     def number(self, code: str) -> int | float:
-        """The next argument, of a struct code."""
+        """Read the next argument as a number with the given struct code."""
         try:
             value: int | float = struct.unpack_from("<" + code, self._message, self._offset)[0]
         except struct.error:
@@ -99,10 +99,10 @@ class _Arguments:
         return value
 
     def string(self) -> str:
-        """The next argument, up to its NUL."""
+        """Read the next argument as a NUL-terminated string."""
         end = self._message.find(b"\0", self._offset)
         if end < 0:
-            raise TextError("a string without an end")
+            raise TextError("a string is not terminated")
         text = self._message[self._offset : end]
         self._offset = end + 1
         return text.decode("utf-8", "replace")

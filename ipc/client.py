@@ -1,4 +1,4 @@
-"""The client half: connecting to a service of the executive."""
+"""Connects a client to a service of the daemon."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ import os
 import select
 import socket
 import time
+from typing import Final
 
 from aisexec_ipc._ring import Ring
 from aisexec_ipc.addresses import abstract_address, paths
-from aisexec_ipc.annotations import Final
 from aisexec_ipc.connection import LIMIT_BULK, LIMIT_NORMAL, Connection, IpcError, Rings
 from aisexec_ipc.layouts.headers import (
     CONNECT_ID,
@@ -28,13 +28,13 @@ __all__ = ["LIMIT_BULK", "LIMIT_NORMAL", "Connection", "IpcError", "connect"]
 
 ERRNO_MAX: Final = 2**31 - 1
 
-OF_COROSYNC: Final = ("cfg", "cmap", "cpg", "quorum", "votequorum")
-"""Services that each executive can have, of whatever version."""
+COROSYNC_SERVICES: Final = ("cfg", "cmap", "cpg", "quorum", "votequorum")
+"""The services that every version of corosync and aisexec can offer."""
 
-TOO_MANY_FILES: Final = "this program has as many files open as it may: close some, or raise `ulimit -n`"
+TOO_MANY_FILES: Final = "this program has too many open files: close some, or raise `ulimit -n`"
 
 LISTENING_PAUSE: Final = 0.1
-"""Seconds in which an executive that starts has begun to offer all its services."""
+"""The seconds that a starting daemon may need between opening its first and its last service."""
 
 
 def connect(
@@ -44,13 +44,13 @@ def connect(
     timeout: float | None = None,
     waiter: Waiter | None = None,
 ) -> Connection:
-    """Connect to `service` ("cpg", "cmap", ...) of the executive in this network namespace.
+    """Connect to a service, such as "cpg" or "cmap", of the daemon in this network namespace.
 
-    max_msg_size: bytes of the largest request and event wished for.  timeout: seconds to wait for the
-    executive's answer, None for ever, as the C libraries do.  waiter: see ipc.waiting; by default
-    gevent's when its monkey patching is active.
-    Raises IpcError: ECONNREFUSED nobody listens, EAGAIN not ready yet, EACCES not allowed, ENOSYS no
-    such service, EMFILE no descriptors left, ETIME no answer in time.
+    max_msg_size: the requested size limit for requests and events, in bytes.
+    timeout: seconds to wait for the handshake; None waits indefinitely, as the C libraries do.
+    waiter: see the `waiting` module.  The default is gevent's if monkey patching is active.
+    Raises IpcError with ECONNREFUSED (daemon not running), EAGAIN (not ready), EACCES (not permitted), ENOSYS
+    (no such service), EMFILE (out of descriptors) or ETIME (timeout).
     """
     waiter = waiter or default_waiter()
     sock = _find_service(service, waiter)
@@ -64,11 +64,11 @@ def connect(
 
 
 def _find_service(service: str, waiter: Waiter) -> socket.socket:
-    """Tells an executive without the service from none at all."""
+    """Open a socket to the service, distinguishing a missing service from a daemon that is not running."""
     try:
         return _open_socket(service)
     except IpcError as error:
-        if error.errno != errno.ECONNREFUSED or service in OF_COROSYNC or not _is_offered(OF_COROSYNC[0]):
+        if error.errno != errno.ECONNREFUSED or service in COROSYNC_SERVICES or not _is_offered("cfg"):
             raise
     waiter.sleep(LISTENING_PAUSE)
     try:
@@ -77,7 +77,7 @@ def _find_service(service: str, waiter: Waiter) -> socket.socket:
         if error.errno != errno.ECONNREFUSED:
             raise
         text = (
-            f"the executive that runs here has no service {service!r}: it is too old, or corosync. If a newer"
+            f"the running daemon has no service {service!r}: it is too old, or it is corosync. If a newer"
             " aisexec is installed, `systemctl restart corosync` starts it"
         )
         raise IpcError(errno.ENOSYS, text) from None
@@ -116,7 +116,7 @@ def _open_socket(service: str) -> socket.socket:
 def _connect_text(service: str, error: OSError) -> str:
     if error.errno == errno.ECONNREFUSED:
         return (
-            f"no executive offers service {service!r} in this network namespace: "
+            f"no daemon offers service {service!r} in this network namespace: "
             "start corosync or aisexec, or run in its namespace"
         )
     if error.errno == errno.EAGAIN:
@@ -138,7 +138,7 @@ def _handshake(
     except OSError as error:
         raise IpcError(
             error.errno or errno.ENOTCONN,
-            f"the executive broke off the connection to service {service!r}: {error.strerror}",
+            f"the daemon closed the connection to service {service!r}: {error.strerror}",
         ) from None
     if answer.error:
         code = min(abs(answer.error), ERRNO_MAX)
@@ -175,12 +175,12 @@ def _refusal_text(service: str, code: int) -> str:
             f"add uidgid {{ uid: {os.getuid()} }} to corosync.conf or a file in uidgid.d, or run as root"
         )
     if code == errno.EAGAIN:
-        return f"service {service!r} is not ready, the executive forms its first membership: try again"
+        return f"service {service!r} is not ready, the daemon is forming its first membership: try again"
     if code == errno.ENOSYS:
-        return f"the executive has no service {service!r}"
+        return f"the daemon has no service {service!r}"
     if code == errno.EMFILE:
-        return "the executive takes no more connections: its log says which limit is reached"
-    return f"service {service!r} refuses the connection: {os.strerror(code)}"
+        return "the daemon accepts no more connections: its log names the limit"
+    return f"service {service!r} refused the connection: {os.strerror(code)}"
 
 
 def _open_rings(answer: ConnectResponse, service: str) -> Rings:
@@ -194,7 +194,7 @@ def _open_rings(answer: ConnectResponse, service: str) -> Rings:
             ring.close()
         if error.errno == errno.EMFILE:
             raise IpcError(errno.EMFILE, TOO_MANY_FILES) from None
-        hint = ": is the executive's /dev/shm visible here?" if error.errno == errno.ENOENT else ""
+        hint = ": is the daemon's /dev/shm visible here?" if error.errno == errno.ENOENT else ""
         raise IpcError(
             error.errno or errno.EIO,
             f"cannot map the shared memory of service {service!r}: {error}{hint}",

@@ -1,9 +1,8 @@
-"""An established connection to a service of the executive: its requests, events, end.
+"""The client side of an established connection: requests, events and closing.
 
-Everything here raises `IpcError`, an OSError whose errno the libraries turn into a cs_error_t.
-
-Locks: calls and sends of several threads are put in order; `take_event` is safe too, but whoever
-wants events handled in order has to let one thread at a time take them.
+Failures raise `IpcError`, an OSError whose errno the libraries convert to a cs_error_t.  Calls and sends from
+several threads are serialised.  `take_event` is thread-safe too, but events are handled in order only if one
+thread at a time takes them.
 """
 
 from __future__ import annotations
@@ -18,33 +17,33 @@ import time
 import weakref
 from collections.abc import Callable, Iterator, Sequence
 from types import TracebackType
+from typing import Final
 
 from aisexec_ipc._ring import Ring, RingError
-from aisexec_ipc.annotations import Final
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.structure import NamedTuple
 from aisexec_ipc.waiting import Waiter, poll_now
 
-# While a response is awaited, the socket is looked at this often for the executive's death.
+# While waiting for a response, the client checks this often whether the daemon has exited.
 ALIVE_CHECK_INTERVAL: Final = 0.25
 
-# Flow level up to which a request is refused: 2 (stop bulk) concerns multicasts only.
+# The highest flow level that blocks a request.  Level 2 blocks only multicasts.
 LIMIT_NORMAL: Final = 1
 LIMIT_BULK: Final = 2
 
-# A dead executive may need a moment to be gone from the process table (libqb: 4 looks, 10 ms apart).
-EXIT_LOOKS: Final = 4
-EXIT_LOOK_INTERVAL: Final = 0.01
+# A dead daemon can linger in the process table.  libqb also checks four times, 10 ms apart.
+EXIT_CHECKS: Final = 4
+EXIT_CHECK_INTERVAL: Final = 0.01
 
 GONE_FLAGS: Final = select.POLLHUP | select.POLLERR | select.POLLNVAL
 
 
 class IpcError(OSError):
-    """A connection could not be made or used; `errno` tells how, the text what to do."""
+    """A connection could not be made or used.  `errno` gives the cause, and the message the remedy."""
 
 
 class Rings(NamedTuple):
-    """The three rings of a connection, opened."""
+    """The three open rings of a connection."""
 
     request: Ring
     response: Ring
@@ -57,7 +56,7 @@ def _peer_pid(sock: socket.socket) -> int:
 
 
 class Connection:
-    """One connection to one service.  Made by `connect`; usable by several threads or greenlets."""
+    """A connection to one service, returned by `connect`.  Threads and greenlets may share it."""
 
     def __init__(
         self, service: str, sock: socket.socket, rings: Rings, max_msg_size: int, waiter: Waiter
@@ -77,26 +76,26 @@ class Connection:
         self._owner = os.getpid()
         self._foreign = False
         self._hung_up = False
-        # Requests in the ring whose byte is not on the socket yet, responses a caller left behind when
-        # it was interrupted, and events taken whose byte is still on the socket.
+        # These count requests whose notification byte is not yet sent, responses not yet read (more than one
+        # after an interruption), and events taken whose notification byte is still on the socket.
         self._unannounced = 0
         self._unanswered = 0
         self._unreceived = 0
         self._late: Callable[[bytes], object] | None = None
-        """Gets the response that an interrupted caller leaves behind, see `call`."""
+        """The callback that receives the response to an interrupted call.  See `call`."""
         _connections.add(self)
 
     def fileno(self) -> int:
-        """Descriptor that is readable while events wait; only for select, poll and the like.
+        """Return a descriptor for select or poll that is readable while events are pending.
 
-        Raises IpcError EBADF when closed.
+        Raises IpcError (EBADF) if the connection is closed.
         """
         self.check_usable()
         return self._sock.fileno()
 
     @property
     def closed(self) -> bool:
-        """True after close(), and in a child process."""
+        """True after close(), and in a forked child."""
         return self._closed or self._foreign
 
     @property
@@ -113,12 +112,13 @@ class Connection:
         limit: int = LIMIT_NORMAL,
         late: Callable[[bytes], object] | None = None,
     ) -> bytes:
-        """Send one request and return its response, waiting as long as the executive takes.
+        """Send a request and wait indefinitely for its response.
 
-        parts: the whole request, header included.  limit: LIMIT_NORMAL or LIMIT_BULK.
-        late: gets the response at the next call, should this one be interrupted while it waits.
-        Raises IpcError: EAGAIN no room or told to stop (nothing was sent), EMSGSIZE, ENOTCONN the
-        executive is gone, EBADF closed here.
+        parts: the whole request, including its header.
+        limit: LIMIT_NORMAL or LIMIT_BULK.
+        late: if this call is interrupted, the next call passes the missed response to `late`.
+        Raises IpcError with EAGAIN (ring full or flow control; nothing was sent), EMSGSIZE, ENOTCONN (the
+        daemon has exited) or EBADF (closed by this process).
         """
         with _Use(self), self._call_lock:
             if self._unanswered:
@@ -129,15 +129,15 @@ class Connection:
             return self._await_response()
 
     def settle(self) -> None:
-        """Wait for the response that an interrupted caller has left behind, for its `late`.
+        """Wait for the response to an interrupted call and pass it to that call's `late`.
 
-        Errors as `call`.
+        Raises the errors of `call`.
         """
         with _Use(self), self._call_lock:
             self._take_late()
 
     def _take_late(self) -> None:
-        """Of a caller whom a signal has interrupted, or a killed greenlet."""
+        """Read the responses to calls that were interrupted by a signal or a greenlet kill."""
         while self._unanswered:
             with self._send_lock:
                 self._announce()
@@ -148,10 +148,9 @@ class Connection:
     def send(
         self, parts: Sequence[Buffer] | Buffer, *, limit: int = LIMIT_NORMAL, wait: bool = True
     ) -> None:
-        """Send one request that has no response.
+        """Send a request that has no response.  Raises the errors of `call`.
 
-        wait: False refuses with EAGAIN rather than waiting for the executive to read its socket.
-        Errors as `call`.
+        If `wait` is False and the socket is full, raise EAGAIN instead of blocking.
         """
         with _Use(self), self._send_lock:
             self._post(parts, limit, answered=False, wait=wait)
@@ -165,7 +164,7 @@ class Connection:
             if 0 < level <= limit:
                 raise IpcError(
                     errno.EAGAIN,
-                    f"service {self.service!r} asks to stop for now (flow level {level}): "
+                    f"service {self.service!r} is not accepting requests (flow level {level}): "
                     "its send queue is full or the membership is changing",
                 )
             if not wait and not poll_now(self._sock.fileno(), select.POLLOUT) & select.POLLOUT:
@@ -179,7 +178,7 @@ class Connection:
         self._announce()
 
     def _announce(self) -> None:
-        """One byte per request; they must get out, else the executive does not look into the ring."""
+        """Send one notification byte per request.  The daemon reads the ring only when they arrive."""
         while self._unannounced:
             try:
                 self._unannounced -= self._sock.send(b"\0" * self._unannounced, socket.MSG_NOSIGNAL)
@@ -197,7 +196,7 @@ class Connection:
             while response is None:
                 response = self.waiter.response(ring, ALIVE_CHECK_INTERVAL)
                 if response is None and self._is_gone():
-                    # What the executive answered before it died counts.
+                    # The daemon may have responded just before it exited.
                     response = ring.read()
                     if response is None:
                         raise self._gone()
@@ -209,23 +208,23 @@ class Connection:
     # --- events -----------------------------------------------------------------------------------
 
     def take_event(self) -> bytes | None:
-        """The next event if there is one.  Call `acknowledge` after the last one of a run.
+        """Return the next event, or None.  Call `acknowledge` after a run of events.
 
-        Raises IpcError EBADF when closed, EBADMSG or EIDRM when the shared memory is spoiled.
+        Raises IpcError with EBADF if closed, and with EBADMSG or EIDRM if the shared memory is corrupt.
         """
         with _Use(self), self._event_lock:
             return self._read_event()
 
     def acknowledge(self) -> None:
-        """Take the bytes of handled events off the socket, so that it is readable for new ones only."""
+        """Read the notification bytes of handled events, so that only new events make the socket readable."""
         with _Use(self), self._event_lock:
             self._receive_bytes()
 
     def wait_event(self, timeout: float | None) -> bool:
-        """Wait up to `timeout` seconds (None: for ever) until `take_event` may find something.
+        """Wait up to `timeout` seconds (None: indefinitely) for an event.  Return False on timeout.
 
-        False: nothing came.  Raises IpcError ENOTCONN when the executive is gone and all its events
-        are taken, EBADF when the connection is or gets closed here.
+        Raises IpcError with ENOTCONN if the daemon has exited and no events remain, and with EBADF if this
+        process closes the connection.
         """
         deadline = None if timeout is None else time.monotonic() + timeout
         with _Use(self):
@@ -266,16 +265,16 @@ class Connection:
                 self._unreceived -= len(self._sock.recv(self._unreceived))
 
     def _skip_stray_byte(self) -> None:
-        """A chunk always precedes its byte, so a byte without one would keep us spinning: drop it."""
+        """Drop a notification byte that has no event, which would otherwise cause a busy loop."""
         with self._event_lock:
             if not self._unreceived and not self._event_pending():
                 with contextlib.suppress(OSError):
                     self._sock.recv(1)
 
-    # --- life -------------------------------------------------------------------------------------
+    # --- life cycle -------------------------------------------------------------------------------
 
     def close(self) -> None:
-        """Disconnect.  Others blocked in this connection get IpcError; twice is harmless."""
+        """Disconnect.  Threads blocked on the connection get IpcError.  A second call has no effect."""
         if self.closed:
             return
         with self._state_lock:
@@ -284,7 +283,7 @@ class Connection:
             self._hung_up = self._is_gone()
             self._closed = True
             idle = self._users == 0
-            # Wakes whoever polls; the descriptor stays until the last user has left.
+            # This wakes polling threads.  The descriptor stays open until its last user has finished.
             with contextlib.suppress(OSError):
                 self._sock.shutdown(socket.SHUT_RDWR)
         if idle:
@@ -292,12 +291,12 @@ class Connection:
 
     @contextlib.contextmanager
     def pinned(self) -> Iterator[int]:
-        """The descriptor, kept from being closed and reused inside the `with` block."""
+        """Yield the descriptor, and keep it from being closed and reused inside the `with` block."""
         with _Use(self):
             yield self._sock.fileno()
 
     def _enter(self) -> None:
-        # Before the lock, which another thread may have held when a child was forked.
+        # Check before locking, because another thread may have held the lock at the time of a fork.
         if self._foreign:
             self.check_usable()
         with self._state_lock:
@@ -313,7 +312,7 @@ class Connection:
             self._tear_down()
 
     def check_usable(self) -> None:
-        """Raises IpcError EBADF when the connection is closed or belongs to a parent process."""
+        """Raise IpcError (EBADF) if the connection is closed or was inherited through a fork."""
         if self._foreign:
             raise IpcError(
                 errno.EBADF,
@@ -331,8 +330,8 @@ class Connection:
             return IpcError(errno.EBADF, f"this connection to service {self.service!r} was closed")
         return IpcError(
             errno.ENOTCONN,
-            f"the executive (process {self.server_pid}) closed the connection to service {self.service!r} "
-            "or is gone: connect again",
+            f"the daemon (process {self.server_pid}) closed the connection to service {self.service!r} "
+            "or has exited: connect again",
         )
 
     def _tear_down(self) -> None:
@@ -348,12 +347,12 @@ class Connection:
                 os.rmdir(directory)
 
     def _server_is_dead(self) -> bool:
-        """Nobody else would remove the files then."""
+        """Return whether the daemon has exited, in which case the client must remove the ring files."""
         if self.server_pid <= 0:
             return False
-        for look in range(EXIT_LOOKS):
-            if look:
-                self.waiter.sleep(EXIT_LOOK_INTERVAL)
+        for attempt in range(EXIT_CHECKS):
+            if attempt:
+                self.waiter.sleep(EXIT_CHECK_INTERVAL)
             try:
                 os.kill(self.server_pid, 0)
             except ProcessLookupError:
@@ -363,13 +362,13 @@ class Connection:
         return False
 
     def _abandon(self) -> None:
-        """In a child process: drop the descriptor, leave everything else to the parent."""
+        """Close a forked child's copy of the descriptor, and leave the rings to the parent."""
         self._foreign = True
         self._sock.close()
 
 
 class _Use:
-    """Keeps descriptor and rings alive while one operation runs."""
+    """A context manager that keeps the descriptor and the rings open during one operation."""
 
     __slots__ = ("_connection",)
 
@@ -394,5 +393,5 @@ def _abandon_all() -> None:
     _connections.clear()
 
 
-# A copy of the descriptor in a child would hide the parent's death from the executive.
+# A child's copy of the descriptor would hide the parent's exit from the daemon.
 os.register_at_fork(after_in_child=_abandon_all)

@@ -1,4 +1,4 @@
-"""The result codes of corosync's libraries (cs_error_t) and how a negative errno becomes one."""
+"""The result codes of corosync's libraries (cs_error_t), and their mapping from errno values."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from types import MappingProxyType
 
 
 class CsError(IntEnum):
-    """cs_error_t of corosync/corotypes.h."""
+    """The cs_error_t codes of corosync/corotypes.h."""
 
     OK = 1
     LIBRARY = 2
@@ -71,9 +71,9 @@ FROM_ERRNO = MappingProxyType(
 
 
 def from_errno(code: int) -> CsError:
-    """The cs_error_t for an errno given as a positive or negative number; 0 is OK.
+    """Return the cs_error_t for a positive or negative errno, or OK for 0.
 
-    What is not in the table (ECONNREFUSED, ENOTCONN, EMFILE ...) is LIBRARY, as in the C libraries.
+    As in the C libraries, an unmapped errno (ECONNREFUSED, ENOTCONN, EMFILE and others) becomes LIBRARY.
     """
     if code == 0:
         return CsError.OK
@@ -81,7 +81,7 @@ def from_errno(code: int) -> CsError:
 
 
 def strerror(code: int) -> str:
-    """The text of cs_strerror(3) for `code`."""
+    """Return the text that cs_strerror(3) gives for `code`."""
     if code == CsError.OK:
         return "success"
     try:

@@ -11,20 +11,21 @@
 
 __thread struct ipc_guard *volatile ipc_guard_top INITIAL_EXEC;
 
-/* Whoever had the signal before; the last one is asked first.  There may be several: another copy of this
- * file in the process (ipc._ring, libais.so) takes the signal from us, we take it back, and so on. */
+/*
+ * The previous SIGBUS handlers; the newest is tried first.  There can be several, because each copy of this
+ * file in the process (aisexec_ipc._ring, libais.so) may take the signal from the other.
+ */
 static struct sigaction guard_previous[PREVIOUS_MAX];
 static int guard_previous_count;
 static pthread_mutex_t guard_lock = PTHREAD_MUTEX_INITIALIZER;
 
-/* The fault that was handed on last by this thread.  A previous handler may hand it back to us, or jump out
- * of it and never return. */
-struct handed_on {
+/* The fault that this thread last forwarded.  A previous handler may forward it back, or never return. */
+struct forwarded {
     const void *context;
     const char *frame;
     int times;
 };
-static __thread struct handed_on guard_handed_on INITIAL_EXEC;
+static __thread struct forwarded guard_forwarded INITIAL_EXEC;
 
 static int guard_covers(const struct ipc_guard *g, const char *address)
 {
@@ -37,19 +38,21 @@ static int guard_covers(const struct ipc_guard *g, const char *address)
 static void guard_default(int signo, const siginfo_t *info)
 {
     signal(signo, SIG_DFL);
-    if (info->si_code <= 0) /* sent by someone: nothing will fault again by itself */
+    if (info->si_code <= 0) /* sent with kill(): no instruction will fault again */
         raise(signo);
 }
 
-/* How often this very fault came to us before: then this call lies below that one on the stack.  `raised`:
- * it is no fault itself, as when a handler has done its work and raises the signal anew (faulthandler). */
+/*
+ * Returns how often this same fault has already reached this handler, in frames higher up the stack. `raised`
+ * means that the signal is not a fault but was re-raised by a handler such as faulthandler.
+ */
 static int times_seen(const void *context, const char *frame, int raised)
 {
-    struct handed_on *last = &guard_handed_on;
+    struct forwarded *last = &guard_forwarded;
     int same = last->context == context || (raised && last->context != NULL);
     int again = same && frame < last->frame;
 
-    *last = (struct handed_on){context, frame, again ? last->times + 1 : 0};
+    *last = (struct forwarded){context, frame, again ? last->times + 1 : 0};
     return last->times;
 }
 
@@ -74,11 +77,11 @@ static void guard_handler(int signo, siginfo_t *info, void *context)
     } else {
         previous->sa_handler(signo);
     }
-    /* Also keeps the calls above from being jumps, which would leave the frame where it is. */
-    __atomic_store_n(&guard_handed_on.context, NULL, __ATOMIC_RELAXED);
+    /* This store also prevents tail calls above, which would defeat the stack-depth check. */
+    __atomic_store_n(&guard_forwarded.context, NULL, __ATOMIC_RELAXED);
 }
 
-/* Under guard_lock. */
+/* The caller must hold guard_lock. */
 static void remember(const struct sigaction *previous)
 {
     int count = guard_previous_count;

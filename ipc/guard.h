@@ -1,6 +1,6 @@
 /*
- * Accesses to memory shared with a peer that may truncate the file behind it: the fault (SIGBUS)
- * becomes a return value.  Faults elsewhere go to whoever had the signal before.
+ * Guards accesses to memory that a peer can truncate, by turning SIGBUS into an error return. Faults at other
+ * addresses go to the previous signal handler.
  */
 #ifndef IPC_GUARD_H
 #define IPC_GUARD_H
@@ -21,9 +21,11 @@ struct ipc_guard {
 /* initial-exec: the handler must not be the first to allocate thread-local storage. */
 extern __thread struct ipc_guard *volatile ipc_guard_top __attribute__((tls_model("initial-exec")));
 
-/* Between BEGIN and END an access inside one of the two ranges that faults makes the enclosing
- * function return IPC_GUARD_FAULT.  The function must not change its locals in between: put the work
- * into a function of its own. */
+/*
+ * Between GUARD_BEGIN and GUARD_END, a fault in either range makes the enclosing function return
+ * IPC_GUARD_FAULT.  That function must not change its locals in between, so put the work in a separate
+ * function.
+ */
 #define GUARD_BEGIN(map0, bytes0, map1, bytes1)                                                        \
     struct ipc_guard guard_frame;                                                                      \
     guard_frame.map[0] = (const char *)(map0);                                                         \
@@ -42,11 +44,13 @@ extern __thread struct ipc_guard *volatile ipc_guard_top __attribute__((tls_mode
     __atomic_signal_fence(__ATOMIC_SEQ_CST);                                                           \
     ipc_guard_top = guard_frame.outer
 
-/* memcpy where [map, map + map_size) is shared; IPC_GUARD_FAULT when the peer truncated it. */
+/* memcpy to or from the shared range [map, map + map_size).  Returns IPC_GUARD_FAULT if it was truncated. */
 int ipc_guarded_copy(const void *map, size_t map_size, void *to, const void *from, size_t size);
 
-/* Puts the SIGBUS handler in place if it is not: call it before mapping, so that it survives another
- * library taking the signal. */
+/*
+ * Installs the SIGBUS handler unless it is current.  Call this before each mapping, because another library
+ * may have replaced the handler.
+ */
 int ipc_guard_install(void);
 
 #endif

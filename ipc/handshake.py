@@ -1,4 +1,4 @@
-"""The set-up exchange on an accepted socket: one request with credentials, one answer (libqb 2.0.6)."""
+"""The server side of libqb 2.0.6's handshake: one request with credentials, and one response."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from aisexec_ipc.ringset import Credentials, RingSet
 
 CREDENTIALS: Final = struct.Struct("iII")
-# No room for anything but credentials: descriptors a client sends along are dropped by the kernel.
+# There is room for credentials only, so the kernel drops any descriptors that a client passes.
 ANCILLARY_BYTES: Final = socket.CMSG_SPACE(CREDENTIALS.size)
 
 
 class HandshakeError(Exception):
-    """The peer went away or does not speak the protocol: close without an answer."""
+    """The peer disconnected or violated the protocol.  The socket is closed without a response."""
 
 
 class Handshake:
-    """An accepted socket until its set-up request is there.  deadline: seconds, monotonic clock."""
+    """An accepted socket that waits for its set-up request.  `deadline` is a time.monotonic() value."""
 
     __slots__ = ("_creds", "_data", "deadline", "fd", "service", "sock")
 
@@ -42,7 +42,7 @@ class Handshake:
         self._creds: Credentials | None = None
 
     def receive(self) -> tuple[ConnectRequest, Credentials] | None:
-        """The request and its sender once complete, else None; raises HandshakeError."""
+        """Return the request and its credentials, or None while it is incomplete.  Raises HandshakeError."""
         missing = CONNECT_REQUEST.size - len(self._data)
         try:
             data, ancillary, _, _ = self.sock.recvmsg(missing, ANCILLARY_BYTES)
@@ -68,7 +68,7 @@ class Handshake:
         return request, self._creds
 
     def answer(self, response: ConnectResponse) -> None:
-        """Send the answer in one piece, as the client reads once; raises HandshakeError."""
+        """Send the response with one send, because the client reads only once.  Raises HandshakeError."""
         data = CONNECT_RESPONSE.pack(response)
         try:
             sent = self.sock.send(data, socket.MSG_NOSIGNAL | socket.MSG_DONTWAIT)
@@ -78,13 +78,13 @@ class Handshake:
             raise HandshakeError(f"only {sent} bytes of the answer fitted")
 
     def refuse(self, errno: int) -> None:
-        """Answer with an error (a positive errno value); the client would wait for ever without."""
+        """Respond with a positive `errno` as the error.  Without a response, the client would hang."""
         self.answer(
             ConnectResponse(CONNECT_ID, CONNECT_RESPONSE.size, -errno, 0, 0, 0, b"", b"", b"")
         )
 
     def accept(self, rings: RingSet, max_msg_size: int, connection: int) -> None:
-        """Answer with the rings; `connection` is opaque to the client."""
+        """Respond with the names of the rings.  `connection` is opaque to the client."""
         names = (rings.base(kind).encode() for kind in ("request", "response", "event"))
         self.answer(
             ConnectResponse(
@@ -100,5 +100,5 @@ class Handshake:
 
 
 def agreed_size(request: ConnectRequest) -> int:
-    """Largest message of the connection in bytes: the client's wish, at least libqb's minimum."""
+    """Return the connection's message size limit: the client's request, but at least libqb's minimum."""
     return max(request.max_msg_size, MESSAGE_SIZE_MIN)

@@ -1,11 +1,11 @@
-"""How nodes know that a line of their crontabs has just been done by another one: pure.
+"""Detects that another node has already run the same cron job.  This module does no I/O.
 
-Cron begins a job on each node when that node's clock shows the time.  If the clocks differ, or the job is
-short, the lock is free again when the next node comes.  So whoever runs it writes down what his clock showed,
-in a checkpoint that all nodes share: who comes at the same time by his own clock comes for the same job.
+Cron starts a job on each node by that node's clock.  If the clocks differ or the job is short, the lock is
+free again when the next node starts.  So the node that runs the job records its clock reading in a shared
+checkpoint, and a node that starts at the same time by its own clock is running the same occurrence.
 
-There is a section for each time that a job is begun: a node that is far behind comes for one of the times
-before.  And one for each job with the last time, which is all that versions before 1.3.3 know.
+Each occurrence has its own section, because a node with a slow clock may start an earlier one.  One more
+section per job holds the latest occurrence; releases before 1.3.3 use only that section.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ import hashlib
 from typing import Final
 
 SAME_TIME: Final = 30.0
-"""Seconds between two moments that cron means by the same minute; the next one is 60 away."""
+"""Start times less than this many seconds apart are the same occurrence.  Cron's interval is 60 s."""
 
 KEPT: Final = 600.0
-"""Seconds: so far may the nodes' clocks be apart."""
+"""The seconds for which a record is kept, which is also the clock skew that is tolerated."""
 
 
 class Job:
-    """As one node comes for it."""
+    """One start of a cron job on this node, with the ids of the sections to read and write for it."""
 
     def __init__(self, lock: str, program: str, at: float) -> None:
-        """program: others may use the same lock for something else.  at: seconds since 1970."""
+        """Identify the job by lock and program, since jobs may share a lock.  `at` is a time.time() value."""
         name = f"{lock}\0{program}".encode("utf-8", "surrogateescape")
         last = hashlib.blake2b(name, digest_size=16).digest()
         before, now, behind = (b"%b%x" % (last, int(at // SAME_TIME) + step) for step in (-1, 0, 1))
@@ -33,11 +33,11 @@ class Job:
         self.to_write = last, now
 
     def note(self, nodeid: int) -> bytes:
-        """What who begins it writes."""
+        """Return the record that the node writes when it starts the job."""
         return f"{nodeid} {self.at:.3f}".encode()
 
     def is_of_another(self, note: bytes, nodeid: int) -> bool:
-        """Does this say that another node has begun it at the same time?"""
+        """Return whether `note` shows that another node has started this occurrence."""
         try:
             node, at = note.split()
             return int(node) != nodeid and abs(float(at) - self.at) < SAME_TIME

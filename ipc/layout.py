@@ -1,6 +1,6 @@
-"""A language for binary layouts: a structure is declared once, everything else derives from it.
+"""Declarative binary layouts: declare a structure once, and derive its size, offsets and codec.
 
-A structure is a ``NamedTuple`` whose fields carry their wire type as an annotation:
+A structure is a ``NamedTuple`` whose fields are annotated with their wire types:
 
     class RingIdFields(NamedTuple):
         rep: U32
@@ -8,10 +8,9 @@ A structure is a ``NamedTuple`` whose fields carry their wire type as an annotat
 
     RING_ID = Layout(RingIdFields, align=1)
 
-``Layout`` gives its size, the offset of every field, a codec and a pretty-printer.  ``align`` says
-how fields are placed: 1 packs them (Totem's frames), 8 puts each field on a multiple of eight (the
-``mar_*`` types of corosync's IPC and executive messages), 0 follows the C rules of the platform.
-A field may be another structure (use ``Nested``); padding is written as zeros and never read.
+``align`` controls field placement: 1 packs the fields (Totem's frames), 8 aligns each to eight bytes (the
+``mar_*`` types of corosync's messages), and 0 follows the platform's C rules.  ``Nested`` embeds another
+structure.  Padding is written as zeros and ignored when read.
 """
 
 from __future__ import annotations
@@ -20,8 +19,8 @@ import struct
 from collections.abc import Callable, Iterator
 from functools import cached_property
 from importlib import import_module
+from typing import Annotated, Any, Generic, TypeVar, cast
 
-from aisexec_ipc.annotations import Annotated, Any, Generic, TypeVar, cast
 from aisexec_ipc.structure import NamedTuple
 
 U8 = Annotated[int, "B"]
@@ -37,15 +36,15 @@ Buffer = bytes | bytearray | memoryview
 
 
 class Chars(NamedTuple):
-    """Annotation of a ``bytes`` field of fixed length, padded with NUL when shorter."""
+    """Annotates a fixed-length ``bytes`` field.  A shorter value is padded with NULs."""
 
     length: int
 
 
 class Array(NamedTuple):
-    """Annotation of a fixed-length array of integers: ``Annotated[tuple[int, ...], Array("I", 4)]``.
+    """Annotates a fixed-length array of integers: ``Annotated[tuple[int, ...], Array("I", 4)]``.
 
-    A shorter value is filled up with zeros.
+    A shorter value is padded with zeros.
     """
 
     code: str
@@ -53,13 +52,13 @@ class Array(NamedTuple):
 
 
 class Nested(NamedTuple):
-    """Annotation of a field that is itself a structure."""
+    """Annotates a field that is itself a structure."""
 
     layout: Layout[Any]
 
 
 class Field(NamedTuple):
-    """Where a field lies: offset and size in bytes."""
+    """A field's name, wire type, and offset and size in bytes."""
 
     name: str
     offset: int
@@ -74,11 +73,11 @@ class ShortBufferError(ValueError):
 T = TypeVar("T")
 
 _make: Any = tuple.__new__
-"""A structure of exactly its fields, without the call of Python code that looks at names and defaults."""
+"""Builds a structure from exactly its fields, bypassing the slower handling of keywords and defaults."""
 
 
 def _wire_type(cls: Any, name: str) -> object:
-    """Of a field; its annotation is text, which `typing.NamedTuple` wraps."""
+    """Return a field's wire type.  The annotation is a string, which `typing.NamedTuple` wraps."""
     annotation = cls.__annotations__[name]
     kind = getattr(annotation, "__forward_arg__", annotation)
     if isinstance(kind, str):
@@ -127,11 +126,11 @@ def _round_up(value: int, step: int) -> int:
 
 
 class Layout(Generic[T]):
-    """The binary form of the ``NamedTuple`` class ``cls``, little-endian.
+    """The binary layout and codec of the ``NamedTuple`` class ``cls``.
 
-    align: 1 packed, 8 every field on a multiple of 8, 0 natural C alignment.
-    order: "<", or ">" for big-endian, of the structure with all that is nested in it.
-    size:  bytes of the whole structure, padding at the end included.
+    align: 1 packs the fields, 8 aligns each to eight bytes, and 0 uses natural C alignment.
+    order: "<" for little-endian or ">" for big-endian; it also applies to nested structures.
+    The attribute `size` is the structure's size in bytes, including trailing padding.
     """
 
     def __init__(
@@ -139,16 +138,16 @@ class Layout(Generic[T]):
     ) -> None:
         self.cls = cls
         self.name: str = cls.__name__
-        self._wanted = (align, pad_to, order)
+        self._parameters = (align, pad_to, order)
 
     def __getattr__(self, name: str) -> Any:
-        """The rest is worked out when it is first asked for: a short program needs few of its layouts."""
+        """Compute the layout on first use, because a short-lived program uses few of the layouts."""
         if name.startswith("__") or "format" in self.__dict__:
             raise AttributeError(f"{type(self).__name__} has no attribute {name!r}")
-        self._work_out(*self._wanted)
+        self._compute(*self._parameters)
         return getattr(self, name)
 
-    def _work_out(self, align: int, pad_to: int | None, order: str) -> None:
+    def _compute(self, align: int, pad_to: int | None, order: str) -> None:
         cls = self.cls
         fields: list[Field] = []
         parts: list[str] = []
@@ -178,7 +177,7 @@ class Layout(Generic[T]):
         self._widths = widths
         self._flat = all(count == 1 and not isinstance(kind, Nested | Array) for count, kind in widths)
 
-    # One Python expression each way: structures are taken apart and put together per message.
+    # Structures are packed and unpacked for every message, so each direction is compiled to one expression.
 
     @cached_property
     def _build(self) -> Callable[[tuple[Any, ...]], T]:
@@ -189,14 +188,14 @@ class Layout(Generic[T]):
         return _compile("value", f"({_flattener(self, 'value')})", {"fill": _fill})
 
     def offset_of(self, name: str) -> int:
-        """Offset in bytes of field `name`."""
+        """Return the byte offset of the field `name`."""
         return next(f.offset for f in self.fields if f.name == name)
 
     def unpack(self, buffer: Buffer, offset: int = 0) -> T:
-        """Read the structure at `offset`; raises ShortBufferError when the buffer ends before it."""
+        """Decode the structure at `offset`.  Raises ShortBufferError if the buffer is too short."""
         try:
             leaves = self.struct.unpack_from(buffer, offset)
-        except (struct.error, OverflowError):  # an offset summed up from forged lengths overflows
+        except (struct.error, OverflowError):  # forged lengths can add up to an offset that overflows
             raise ShortBufferError(
                 f"{self.name} needs {self.size} bytes at {offset}, buffer has {len(buffer)}"
             ) from None
@@ -205,7 +204,7 @@ class Layout(Generic[T]):
         return self._build(leaves)
 
     def pack(self, value: T) -> bytes:
-        """The structure's bytes, padding zero; raises struct.error when a value does not fit."""
+        """Encode the structure.  Raises struct.error if a value does not fit its field."""
         if self._flat:
             return self.struct.pack(*value)  # type: ignore[misc]
         return self.struct.pack(*self._leaves(value))
@@ -215,7 +214,7 @@ class Layout(Generic[T]):
         self.struct.pack_into(buffer, offset, *self._leaves(cast("tuple[Any, ...]", value)))
 
     def describe(self, buffer: Buffer, offset: int = 0) -> Iterator[tuple[int, str, object]]:
-        """(offset, dotted field name, value) of every leaf, for dumps."""
+        """Yield (offset, dotted field name, value) for every leaf field, for dumps."""
         value = self.unpack(buffer, offset)
         yield from self._describe(cast("tuple[Any, ...]", value), offset, "")
 
@@ -236,7 +235,7 @@ def _compile(parameter: str, expression: str, names: dict[str, Any]) -> Callable
 
 
 def _builder(layout: Layout[Any], first: int, names: dict[str, Any]) -> tuple[str, dict[str, Any]]:
-    """An expression that makes the structure from the tuple `leaves`, and the names it uses."""
+    """Return an expression that builds the structure from the tuple `leaves`, and the names that it uses."""
     parts = []
     for count, kind in layout._widths:
         if isinstance(kind, Nested):
@@ -252,7 +251,7 @@ def _builder(layout: Layout[Any], first: int, names: dict[str, Any]) -> tuple[st
 
 
 def _flattener(layout: Layout[Any], value: str) -> str:
-    """The items of a tuple expression with all leaves of the structure `value`."""
+    """Return the items of a tuple expression that lists all leaf fields of the structure `value`."""
     parts = []
     for index, (count, kind) in enumerate(layout._widths):
         item = f"{value}[{index}]"

@@ -44,7 +44,7 @@ static int64_t ring_free(ipc_ring *r)
 static int ring_writev(ipc_ring *r, const struct iovec *parts, int count, uint32_t bytes)
 {
     uint32_t at = r->write_pt;
-    char *to = (char *)&r->words[at + 2]; /* may run into the mirror */
+    char *to = (char *)&r->words[at + 2]; /* may extend into the second mapping */
     int64_t room = ring_free(r);
     int result;
 
@@ -55,7 +55,7 @@ static int ring_writev(ipc_ring *r, const struct iovec *parts, int count, uint32
     r->words[at] = 0;
     __atomic_store_n(magic_of(r, at), MAGIC_ALLOC, __ATOMIC_RELEASE);
     for (int i = 0; i < count; i++) {
-        if (parts[i].iov_len > 0) /* an empty part may have no address */
+        if (parts[i].iov_len > 0) /* an empty part may have a NULL address */
             memcpy(to, parts[i].iov_base, parts[i].iov_len);
         to += parts[i].iov_len;
     }
@@ -66,11 +66,11 @@ static int ring_writev(ipc_ring *r, const struct iovec *parts, int count, uint32
     result = ipc_semaphore_post(r);
     if (result == 0)
         return 0;
-    /* Not announced, so no reader can have come here yet: take it back. */
+    /* The post failed, so no reader has seen the chunk: undo the write. */
     __atomic_store_n(magic_of(r, at), MAGIC_ALLOC, __ATOMIC_RELEASE);
     r->write_pt = at;
     __atomic_store_n(&r->header->write_pt, at, __ATOMIC_RELAXED);
-    return result == -ERANGE ? -EAGAIN : result; /* ERANGE: a System V counter ends at 32767 */
+    return result == -ERANGE ? -EAGAIN : result; /* ERANGE: a System V semaphore's maximum is 32767 */
 }
 
 static int guarded_writev(ipc_ring *ring, const struct iovec *parts, int count, uint32_t bytes)

@@ -5,9 +5,7 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/ipc.h>
 #include <sys/mman.h>
-#include <sys/sem.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -15,40 +13,16 @@
 #define USER_DATA_BYTES 4
 
 
-/* libqb's formula; its client resizes the file to this, so another size would be cut under us.  The
- * one byte more keeps the pointers of a full ring apart. */
+/*
+ * This must be libqb's formula, because a libqb client resizes the file to it.  The extra byte keeps the
+ * pointers of a full ring apart.
+ */
 static size_t data_bytes_for(uint32_t max_msg_size)
 {
     size_t page = (size_t)sysconf(_SC_PAGESIZE);
     size_t need = (size_t)max_msg_size + IPC_RING_CHUNK_MARGIN + 1;
 
     return (need + page - 1) / page * page;
-}
-
-static int make_file(const char *path, size_t bytes, uid_t uid, gid_t gid)
-{
-    int fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
-    int result = 0;
-
-    if (fd < 0)
-        return -errno;
-    if (ftruncate(fd, (off_t)bytes) != 0)
-        result = -errno;
-    if (result == 0) {
-        do
-            result = -posix_fallocate(fd, 0, (off_t)bytes);
-        while (result == -EINTR);
-    }
-    if (result == 0 && (uid != (uid_t)-1 || gid != (gid_t)-1) && fchown(fd, uid, gid) != 0)
-        result = -errno;
-    if (result == 0 && fchmod(fd, 0600) != 0)
-        result = -errno;
-    if (result != 0) {
-        close(fd);
-        unlink(path);
-        return result;
-    }
-    return fd;
 }
 
 static int map_header(ipc_ring *r, int fd)
@@ -81,20 +55,27 @@ static void release(ipc_ring *r)
         munmap(r->words, 2 * r->data_bytes);
     if (r->header != NULL)
         munmap(r->header, r->header_bytes);
-    if (r->creator && r->process == getpid() && r->sysv_set >= 0)
-        (void)semctl(r->sysv_set, 0, IPC_RMID);
     free(r);
+}
+
+int ipc_ring_file_sizes(const char *base, uint32_t max_msg_size, size_t *header_bytes, size_t *data_bytes)
+{
+    if (base[0] != '/' || max_msg_size == 0 || max_msg_size > INT32_MAX / 2)
+        return -EINVAL;
+    if (strlen(base) >= IPC_RING_BASE_BYTES_MAX)
+        return -ENAMETOOLONG;
+    *header_bytes = IPC_RING_HEADER_BYTES + USER_DATA_BYTES;
+    *data_bytes = data_bytes_for(max_msg_size);
+    return 0;
 }
 
 static ipc_ring *allocate(const char *base, uint32_t max_msg_size, int *error)
 {
+    size_t header_bytes, data_bytes;
     ipc_ring *r;
 
-    *error = -EINVAL;
-    if (base[0] != '/' || max_msg_size == 0 || max_msg_size > INT32_MAX / 2)
-        return NULL;
-    *error = -ENAMETOOLONG;
-    if (strlen(base) >= IPC_RING_BASE_BYTES_MAX)
+    *error = ipc_ring_file_sizes(base, max_msg_size, &header_bytes, &data_bytes);
+    if (*error != 0)
         return NULL;
     *error = -ENOMEM;
     r = calloc(1, sizeof *r);
@@ -102,7 +83,8 @@ static ipc_ring *allocate(const char *base, uint32_t max_msg_size, int *error)
         return NULL;
     stpcpy(stpcpy(r->hdr_path, base), "-header");
     r->max_msg_size = max_msg_size;
-    r->data_bytes = data_bytes_for(max_msg_size);
+    r->header_bytes = header_bytes;
+    r->data_bytes = data_bytes;
     r->word_count = (uint32_t)(r->data_bytes / 4);
     r->sysv_set = -1;
     r->process = getpid();
@@ -115,7 +97,7 @@ static ipc_ring *allocate(const char *base, uint32_t max_msg_size, int *error)
     return r;
 }
 
-static int fill_header(ipc_ring *r, uint32_t user_data, uid_t uid, gid_t gid, int sysv)
+static int fill_header(ipc_ring *r, uint32_t user_data)
 {
     struct ipc_ring_header *h = r->header;
 
@@ -125,65 +107,31 @@ static int fill_header(ipc_ring *r, uint32_t user_data, uid_t uid, gid_t gid, in
     strcpy(h->hdr_path, r->hdr_path);
     strcpy(h->data_path, r->data_path);
     h->user_data = (int32_t)user_data;
-    return ipc_semaphore_create(r, uid, gid, sysv);
-}
-
-static int start_data(ipc_ring *r)
-{
     r->words[r->word_count] = MIRROR_MARK;
-    __atomic_store_n(&r->header->ref_count, 1, __ATOMIC_SEQ_CST);
-    return 0;
+    __atomic_store_n(&h->ref_count, 1, __ATOMIC_SEQ_CST);
+    return ipc_semaphore_init(r);
 }
 
-static int fill_header_guarded(ipc_ring *r, uint32_t user_data, uid_t uid, gid_t gid, int sysv)
+static int fill_header_guarded(ipc_ring *r, uint32_t user_data)
 {
-    GUARDED(int, r, fill_header(r, user_data, uid, gid, sysv));
+    GUARDED(int, r, fill_header(r, user_data));
 }
 
-static int start_data_guarded(ipc_ring *r)
-{
-    GUARDED(int, r, start_data(r));
-}
-
-static int create_files(ipc_ring *r, uint32_t user_data, uid_t uid, gid_t gid, int sysv)
-{
-    int result, fd = make_file(r->hdr_path, r->header_bytes, uid, gid);
-
-    if (fd < 0)
-        return fd;
-    result = map_header(r, fd);
-    close(fd);
-    if (result == 0)
-        result = fill_header_guarded(r, user_data, uid, gid, sysv);
-    if (result == 0) {
-        fd = make_file(r->data_path, r->data_bytes, uid, gid);
-        result = fd;
-    }
-    if (result >= 0) {
-        result = map_data_twice(r, fd);
-        close(fd);
-        if (result == 0)
-            result = start_data_guarded(r);
-        if (result != 0)
-            unlink(r->data_path);
-    }
-    if (result != 0)
-        unlink(r->hdr_path);
-    return result;
-}
-
-int ipc_ring_create(ipc_ring **out, const char *base, uint32_t max_msg_size, uint32_t user_data,
-                    uid_t uid, gid_t gid, int sysv)
+int ipc_ring_init(ipc_ring **out, const char *base, uint32_t max_msg_size, uint32_t user_data,
+                  int header_fd, int data_fd, int sysv_set)
 {
     int result;
     ipc_ring *r = allocate(base, max_msg_size, &result);
 
     if (r == NULL)
         return result;
-    r->creator = 1;
-    r->header_bytes = IPC_RING_HEADER_BYTES + USER_DATA_BYTES;
+    r->sysv_set = sysv_set;
     stpcpy(stpcpy(r->data_path, base), "-data");
-    result = create_files(r, user_data, uid, gid, sysv);
+    result = map_header(r, header_fd);
+    if (result == 0)
+        result = map_data_twice(r, data_fd);
+    if (result == 0)
+        result = fill_header_guarded(r, user_data);
     if (result != 0) {
         release(r);
         return result;

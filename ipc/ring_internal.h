@@ -1,4 +1,4 @@
-/* What the ring's translation units share: libqb's header file, the handle, the semaphore. */
+/* Definitions shared by the ring's source files: libqb's header layout, the handle and the semaphore. */
 #ifndef IPC_RING_INTERNAL_H
 #define IPC_RING_INTERNAL_H
 
@@ -13,8 +13,10 @@
 #define IPC_RING_PATH_BYTES 4096
 #define IPC_RING_BASE_BYTES_MAX 248
 #define IPC_RING_CHUNK_MARGIN 12u
-/* Stands where a sem_t holds 128 or 0; what precedes it stays 0, so that a stock client that strays
- * here sees an empty semaphore. */
+/*
+ * Marks a System V semaphore, at the offset where a sem_t holds 128 or 0.  The preceding word stays 0, so a
+ * libqb client sees an empty semaphore.
+ */
 #define IPC_SYSV_MARK 0x56737953u
 
 union ipc_semaphore {
@@ -53,23 +55,23 @@ struct ipc_ring {
     size_t data_bytes;
     uint32_t word_count;
     uint32_t max_msg_size;
-    uint32_t write_pt; /* our own ends; the shared copies are for the peer */
+    uint32_t write_pt; /* private copies of the positions; the shared ones are for the peer */
     uint32_t read_pt;
     uint32_t peeked;
     int is_peeked;
-    int creator;
-    pid_t process; /* whose handle it is: a forked child must not end its parent's connection */
-    int sysv_set; /* -1: sem_t */
-    unsigned misses; /* times in a row that nothing came while we waited awake, ... */
-    unsigned passed_over; /* ... and how many waits are to go without it */
+    pid_t process; /* the owner: a forked child must not close its parent's connection */
+    int sysv_set; /* the System V semaphore id, or -1 for a sem_t */
+    unsigned misses; /* consecutive spin-waits that found nothing */
+    unsigned spins_to_skip; /* waits that skip spinning after the last miss */
     char hdr_path[IPC_RING_BASE_BYTES_MAX + 8];
     char data_path[IPC_RING_PATH_BYTES];
 };
 
 #define RING_GUARD_BEGIN(r) GUARD_BEGIN((r)->header, (r)->header_bytes, (r)->words, 2 * (r)->data_bytes)
 
-/* Runs the unguarded function `call` under the guard.  It has a frame of its own, so no local of it
- * can be clobbered by the jump. */
+/*
+ * Runs `call` under the SIGBUS guard.  The callee has its own frame, so the jump clobbers none of its locals.
+ */
 #define GUARDED(type, r, call)                                                                         \
     type guarded_result;                                                                               \
     RING_GUARD_BEGIN(r);                                                                               \
@@ -77,12 +79,14 @@ struct ipc_ring {
     GUARD_END();                                                                                       \
     return guarded_result
 
-/* The semaphore of a ring: the slot in its header or, if sysv_set is not -1, a System V set.  Nothing
- * here is guarded. */
+/*
+ * Operations on a ring's semaphore, which is the sem_t in its header or, unless sysv_set is -1, a System V
+ * semaphore.  The caller must provide the SIGBUS guard.
+ */
 void ipc_semaphore_probe(void);
-int ipc_semaphore_create(ipc_ring *ring, uid_t uid, gid_t gid, int sysv);
+int ipc_semaphore_init(ipc_ring *ring);
 void ipc_semaphore_open(ipc_ring *ring);
-int ipc_semaphore_post(ipc_ring *ring); /* -ERANGE: a System V counter ends at 32767 */
+int ipc_semaphore_post(ipc_ring *ring); /* -ERANGE: a System V semaphore's maximum is 32767 */
 int ipc_semaphore_wait(ipc_ring *ring, int timeout_ms);
 int64_t ipc_semaphore_value(ipc_ring *ring);
 

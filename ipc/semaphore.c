@@ -11,10 +11,12 @@
 #include <time.h>
 #include <unistd.h>
 
-/* A thread that sleeps on another processor takes about so long to be woken up where that is slow, as in a
- * virtual machine: an answer that comes sooner is waited for awake, and so is the next one. */
-#define IPC_AWAKE_NS 60000
-#define IPC_LOOKS 16
+/*
+ * Waking a thread on another CPU can take this long, for example in a virtual machine.  A waiter spins for
+ * this time before it sleeps.
+ */
+#define IPC_SPIN_NS 60000
+#define IPC_SPINS_PER_CHECK 16
 #define IPC_MISSES_MAX 6
 
 #if defined(__x86_64__)
@@ -39,7 +41,9 @@ static struct timespec deadline_in(clockid_t clock, int timeout_ms)
     return limit;
 }
 
-/* glibc's 64-bit sem_t: value in the low half of one u64, number of sleepers in the high half. */
+/*
+ * glibc's 64-bit sem_t is one u64, with the value in the low half and the number of waiters in the high half.
+ */
 #if defined(__GLIBC__) && defined(__LP64__) && __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__
 #define GLIBC_SEM64 1
 
@@ -60,8 +64,10 @@ static void sem64_probe(void)
     sem_destroy(&probe);
 }
 
-/* sem_post() hands the futex flags found in the semaphore to the kernel and aborts the process when
- * the kernel refuses them: a peer that scribbles over its semaphore would kill us. */
+/*
+ * sem_post() passes the futex flags in the semaphore to the kernel, and aborts if the kernel rejects them.
+ * With it, a peer that corrupts its semaphore could kill this process.
+ */
 static int sem64_post(sem_t *sem)
 {
     uint64_t *word = (uint64_t *)sem;
@@ -87,7 +93,7 @@ static int sem64_trywait(sem_t *sem)
     return -ETIMEDOUT;
 }
 
-/* sem_clockwait() aborts like sem_post(). */
+/* This replaces sem_clockwait(), which can abort in the same way as sem_post(). */
 static int sem64_wait(sem_t *sem, int timeout_ms)
 {
     const uint64_t one_sleeper = (uint64_t)1 << 32;
@@ -178,19 +184,19 @@ static int64_t monotonic_ns(void)
     return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
 }
 
-/* Each time in vain in a row doubles how many waits go without it. */
-static int wait_awake(ipc_ring *r)
+/* Spins briefly on the semaphore.  Each consecutive miss doubles the number of waits that skip spinning. */
+static int spin_wait(ipc_ring *r)
 {
     int64_t until;
     int result;
 
-    if (r->passed_over > 0) {
-        r->passed_over--;
+    if (r->spins_to_skip > 0) {
+        r->spins_to_skip--;
         return -ETIMEDOUT;
     }
-    until = monotonic_ns() + IPC_AWAKE_NS;
+    until = monotonic_ns() + IPC_SPIN_NS;
     do {
-        for (int look = 0; look < IPC_LOOKS; look++) {
+        for (int spin = 0; spin < IPC_SPINS_PER_CHECK; spin++) {
             result = semaphore_trywait(r);
             if (result != -ETIMEDOUT) {
                 r->misses = 0;
@@ -201,7 +207,7 @@ static int wait_awake(ipc_ring *r)
     } while (monotonic_ns() < until);
     if (r->misses < IPC_MISSES_MAX)
         r->misses++;
-    r->passed_over = (1u << r->misses) - 1;
+    r->spins_to_skip = (1u << r->misses) - 1;
     return -ETIMEDOUT;
 }
 
@@ -213,7 +219,7 @@ int ipc_semaphore_wait(ipc_ring *r, int timeout_ms)
         return result;
     if (r->sysv_set >= 0)
         return sysv_op(r->sysv_set, -1, timeout_ms);
-    result = wait_awake(r);
+    result = spin_wait(r);
     if (result != -ETIMEDOUT)
         return result;
 #ifdef GLIBC_SEM64
@@ -258,32 +264,10 @@ void ipc_semaphore_probe(void)
 #endif
 }
 
-int ipc_semaphore_create(ipc_ring *r, uid_t uid, gid_t gid, int sysv)
+int ipc_semaphore_init(ipc_ring *r)
 {
-    struct semid_ds owner;
-    union {
-        int val;
-        struct semid_ds *buf;
-    } arg;
-
-    if (!sysv)
-        return sem_init(&r->header->sem.posix, 1, 0) == 0 ? 0 : -errno;
-    r->sysv_set = semget(IPC_PRIVATE, 1, IPC_CREAT | IPC_EXCL | 0600);
     if (r->sysv_set < 0)
-        return -errno;
-    arg.val = 0;
-    if (semctl(r->sysv_set, 0, SETVAL, arg) != 0)
-        return -errno;
-    arg.buf = &owner;
-    if (semctl(r->sysv_set, 0, IPC_STAT, arg) != 0)
-        return -errno;
-    if (uid != (uid_t)-1)
-        owner.sem_perm.uid = uid;
-    if (gid != (gid_t)-1)
-        owner.sem_perm.gid = gid;
-    owner.sem_perm.mode = 0600;
-    if (semctl(r->sysv_set, 0, IPC_SET, arg) != 0)
-        return -errno;
+        return sem_init(&r->header->sem.posix, 1, 0) == 0 ? 0 : -errno;
     r->header->sem.sysv.mark = IPC_SYSV_MARK;
     r->header->sem.sysv.set = r->sysv_set;
     return 0;
@@ -295,24 +279,12 @@ void ipc_semaphore_open(ipc_ring *r)
         r->sysv_set = r->header->sem.sysv.set;
 }
 
-int ipc_ring_remove_stale_semaphore(int header_fd)
+int ipc_ring_sysv_set_of(int header_fd)
 {
     union ipc_semaphore slot;
-    struct semid_ds owner;
-    union {
-        struct semid_ds *buf;
-    } arg = {.buf = &owner};
     off_t at = offsetof(struct ipc_ring_header, sem);
 
     if (pread(header_fd, &slot, sizeof slot, at) != (ssize_t)sizeof slot || slot.sysv.mark != IPC_SYSV_MARK)
-        return 0;
-    /* The number comes from a file that a client could write. */
-    if (semctl(slot.sysv.set, 0, IPC_STAT, arg) != 0 || owner.sem_perm.cuid != geteuid() ||
-        owner.sem_nsems != 1)
-        return 0;
-#ifdef __GLIBC__
-    if (owner.sem_perm.__key != IPC_PRIVATE)
-        return 0;
-#endif
-    return semctl(slot.sysv.set, 0, IPC_RMID) == 0 ? 1 : -errno;
+        return -1;
+    return slot.sysv.set;
 }

@@ -1,23 +1,23 @@
-"""Keys of the map by which the executive tells of durable state, and operators steer it."""
+"""The cmap keys through which the daemon reports on durable state and operators control it."""
 
 from __future__ import annotations
 
 from typing import Final
 
 AWAITED_KEY: Final = "runtime.aisexec.durable_waits_for"
-"""Nodes that may have a newer state; OTHERS if nobody knows who they are."""
+"""The nodes that may have newer state, or OTHERS if their ids are unknown."""
 
 DISK_KEY: Final = "runtime.aisexec.durable_disk_error"
-"""Why the disk of this node takes nothing."""
+"""The error that prevents this node from writing to its disk."""
 
 GO_ON_KEY: Final = "durable.go_on_without"
-"""An operator sets it to what AWAITED_KEY says when these nodes will never come back."""
+"""An operator sets this key to the value of AWAITED_KEY to resume without those nodes."""
 
 OTHERS: Final = "others"
 
 
 def in_words(nodes: str) -> str:
-    """What AWAITED_KEY says."""
+    """Format the value of AWAITED_KEY for a message."""
     if nodes == OTHERS:
         return "other nodes"
     return f"nodes {nodes}" if " " in nodes else f"node {nodes}"

@@ -1,16 +1,19 @@
-"""`NamedTuple` for the structures on the border: what `typing` has, made in a tenth of the time.
+"""A replacement for `typing.NamedTuple` whose classes are faster to define, for the IPC structures.
 
-A command that scripts call in loops declares a hundred of them, and that was a sixth of its time.
+Commands that scripts call in loops define up to a hundred structures each time they start.  Compared with
+`typing.NamedTuple`, this saves 19 % of the instructions of `corosync-cmapctl -h` (126 instead of 156 million)
+and 31 % of `corosync-quorumtool -h` (150 instead of 219 million), counted by cachegrind under `python3.11 -S`
+with cached bytecode.
 """
 
 from __future__ import annotations
 
-from aisexec_ipc.annotations import TYPE_CHECKING
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from typing import NamedTuple as NamedTuple
 else:
-    from _collections import _tuplegetter  # as collections.namedtuple has it
+    from _collections import _tuplegetter  # the field accessor of collections.namedtuple
 
     def _new(cls, *values, **named):
         fields = cls._fields
@@ -19,7 +22,7 @@ else:
         return tuple.__new__(cls, values)
 
     class _Signature:
-        """Worked out when somebody wants to see it."""
+        """Computes `__signature__` on demand."""
 
         def __get__(self, instance, owner):
             from inspect import Parameter, Signature
@@ -31,7 +34,7 @@ else:
             )
 
     class _Structure:
-        """What all have; their classes are tuples and nothing else."""
+        """The methods that are copied into every structure class, whose only base is `tuple`."""
 
         __slots__ = ()
         __new__ = _new
@@ -69,7 +72,7 @@ else:
     _COMMON = dict(vars(_Structure))
 
     class _Declaration(type):
-        """Takes the body of a class and gives a class of tuples."""
+        """The metaclass that turns a class body into a tuple subclass."""
 
         def __new__(mcs, name, bases, body):
             if not bases:

@@ -1,4 +1,4 @@
-"""votequorum(5) in numbers: for the executive, which counts, and for tools that reckon ahead."""
+"""The arithmetic of votequorum(5), shared by the daemon and by the tools that predict quorum."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from enum import IntEnum
 
 
 class TieBreaker(IntEnum):
-    """Which half of a cluster goes on; the numbers of runtime.votequorum.atb_type."""
+    """Selects the partition that keeps quorum after an even split (runtime.votequorum.atb_type)."""
 
     NONE = 0
     LOWEST = 1
@@ -16,28 +16,28 @@ class TieBreaker(IntEnum):
 
 
 def is_two_node(configured: bool, voters: int) -> bool:
-    """Is one vote enough?  `two_node` counts for so long as no third voter is there."""
+    """Return whether one vote suffices: `two_node` applies only while there is no third voter."""
     return configured and voters <= 2
 
 
 def votes_needed(expected: int, present: int, *, two_node: bool = False, at_least: int = 0) -> int:
-    """More than half of the votes expected in the cluster, and of those that are there.
+    """Return the quorum: more than half of the expected votes and of the votes present.
 
-    at_least: what was needed before, where quorum may not get lower.
+    `at_least` is the previous quorum, in cases where it must not decrease.
     """
     return 1 if two_node else max(at_least, (expected + 2) // 2, (present + 2) // 2)
 
 
 def is_tie(votes: int, expected: int, gone: int, needed: int) -> bool:
-    """Exactly half of the votes (or half a vote less), and the nodes that have gone cannot have quorum."""
+    """Return whether this partition has half the votes (rounded down) and the lost nodes lack quorum."""
     return votes == expected // 2 and gone < needed
 
 
 def first_of_list(nodes: Sequence[int], known: Container[int]) -> int | None:
-    """The node that breaks a tie by auto_tie_breaker_node's list; known: in the ring now or before."""
+    """Return the first node of auto_tie_breaker_node's list that is or was a member (`known`), or None."""
     return next((nodeid for nodeid in nodes if nodeid in known), None)
 
 
 def expects_fewer(nodes: int, quorum: int, *, someone_left: bool, has_tie_breaker: bool) -> bool:
-    """Does last_man_standing count anew after its window?  It looks at nodes, as each has one vote."""
+    """Return whether last_man_standing recalculates after its window.  It assumes one vote per node."""
     return (nodes >= quorum and someone_left) or (nodes <= quorum and has_tie_breaker)

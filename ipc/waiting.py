@@ -1,6 +1,6 @@
-"""How a client waits: blocking its thread, or letting gevent's hub run meanwhile.
+"""The ways in which a client waits: by blocking its thread, or by yielding to gevent's hub.
 
-There is no descriptor for responses, only a semaphore, so a greenlet has to look again and again.
+Responses are signalled by a semaphore and have no descriptor, so a greenlet must poll for them.
 """
 
 from __future__ import annotations
@@ -11,20 +11,19 @@ import threading
 import time
 from contextlib import AbstractContextManager
 from types import ModuleType
-
-from aisexec_ipc.annotations import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 if TYPE_CHECKING:
     from aisexec_ipc._ring import Ring
 
-# A round trip takes 40 us; so many turns of the hub are tried before sleeping.
+# A round trip takes about 40 us, so yield this many times before sleeping.
 EAGER_TURNS: Final = 16
 PAUSE_MIN: Final = 0.0002
 PAUSE_MAX: Final = 0.005
 
 
 def original(module: ModuleType, name: str) -> Any:
-    """`module.name` as it was before gevent's monkey patching."""
+    """Return `module.name` as it was before gevent's monkey patching."""
     monkey = sys.modules.get("gevent.monkey")
     if monkey is not None:
         return monkey.get_original(module.__name__, name)
@@ -32,7 +31,7 @@ def original(module: ModuleType, name: str) -> Any:
 
 
 def poll_now(fd: int, events: int) -> int:
-    """The poll(2) flags of `fd` at this moment; never waits, never switches greenlets."""
+    """Return the current poll(2) flags of `fd`, without blocking or switching greenlets."""
     poller = original(select, "poll")()
     poller.register(fd, events)
     ready = poller.poll(0)
@@ -40,28 +39,28 @@ def poll_now(fd: int, events: int) -> int:
 
 
 class Waiter(Protocol):
-    """What differs between a thread and a greenlet.  Times are seconds."""
+    """The blocking primitives that differ between threads and greenlets.  Times are in seconds."""
 
     def lock(self) -> AbstractContextManager[Any]:
-        """A new lock."""
+        """Return a new lock."""
 
     def recursive_lock(self) -> AbstractContextManager[Any]:
-        """A new lock that its holder may take again."""
+        """Return a new re-entrant lock."""
 
     def sleep(self, seconds: float) -> None: ...
 
     def give_way(self) -> None:
-        """Called now and then in a long run of work: let others have a turn."""
+        """Yield to other greenlets.  This is called periodically during long work."""
 
     def poll(self, fd: int, events: int, timeout: float | None) -> int:
-        """poll(2) flags of `fd`; 0 when nothing happened within `timeout` (None: wait for ever)."""
+        """Wait for `fd` and return its poll(2) flags, or 0 after `timeout` (None: no timeout)."""
 
     def response(self, ring: Ring, seconds: float) -> bytes | None:
-        """The next chunk of a ring, waiting for it at most about `seconds`."""
+        """Return the next chunk of a ring, or None after about `seconds`."""
 
 
 class ThreadWaiter:
-    """Blocks the calling thread."""
+    """A waiter that blocks the calling thread."""
 
     def lock(self) -> AbstractContextManager[Any]:
         return threading.Lock()
@@ -86,7 +85,7 @@ class ThreadWaiter:
 
 
 class GeventWaiter:
-    """Lets other greenlets run; needs no monkey patching."""
+    """A waiter that lets other greenlets run.  It does not need monkey patching."""
 
     def lock(self) -> AbstractContextManager[Any]:
         from gevent.lock import BoundedSemaphore
@@ -140,7 +139,7 @@ class _TimedOut(Exception):
 
 
 def default_waiter() -> Waiter:
-    """A GeventWaiter when gevent has patched the socket module, else a ThreadWaiter."""
+    """Return a GeventWaiter if gevent has patched the socket module, and otherwise a ThreadWaiter."""
     monkey = sys.modules.get("gevent.monkey")
     if monkey is not None and monkey.is_module_patched("socket"):
         return GeventWaiter()

@@ -1,8 +1,8 @@
-"""Server half of zero-copy buffers: files that a client made in shared memory and hands over.
+"""The server side of zero-copy buffers, which a client creates in shared memory and passes to the daemon.
 
-The client keeps its mapping and owned the file, so nothing about either is believed: only a regular
-file with libcpg's name pattern directly in one of the two directories libcpg uses, owned by the
-client; and it is only ever read through the SIGBUS guard.
+The client controls the file and keeps it mapped, so neither is trusted.  The daemon accepts only a regular
+file that the client owns, with libcpg's prefix, directly in one of libcpg's directories.  Every access goes
+through the SIGBUS guard.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ import errno
 import os
 import stat
 import struct
-from contextlib import suppress
 
+from aisexec_ipc import shared_memory
 from aisexec_ipc._ring import SharedMap
 from aisexec_ipc.limits import (
     BUFFER_BYTES_PER_CLIENT_MAX,
@@ -22,47 +22,36 @@ from aisexec_ipc.limits import (
 
 DIRECTORIES = ("/dev/shm", "/var/run", "/run")
 PREFIX = "corosync_zerocopy-"
-# Where the server leaves the cookie for the client: second field of the buffer's header.
+# The server writes the buffer's cookie into the second field of its header, for the client to read.
 COOKIE = struct.Struct("<Q")
 COOKIE_OFFSET = 8
 
 
 class BufferError(OSError):
-    """A client asked for a buffer it must not have; the text says why."""
-
-
-def _checked_name(path: str) -> tuple[str, str]:
-    directory, name = os.path.split(path)
-    if directory not in DIRECTORIES or not name.startswith(PREFIX) or "\0" in path:
-        raise BufferError(errno.EACCES, f"not a {PREFIX} file in {DIRECTORIES[0]}", path)
-    return directory, name
+    """A client's buffer was refused.  The message gives the reason."""
 
 
 def _take_file(path: str, uid: int) -> int:
-    """Open and unlink the client's file; its descriptor.  Raises OSError for what is none."""
-    directory, name = _checked_name(path)
-    directory_fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    """Open and unlink the client's buffer file, and return its descriptor.  Raises OSError if refused."""
+    directory, name = os.path.split(path)
+    if directory not in DIRECTORIES or not name.startswith(PREFIX) or "\0" in path:
+        raise BufferError(errno.EACCES, f"not a {PREFIX} file in {DIRECTORIES[0]}", path)
+    fd = shared_memory.open_existing(path)
     try:
-        flags = os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
-        fd = os.open(name, flags, dir_fd=directory_fd)
-        try:
-            status = os.fstat(fd)
-            if not stat.S_ISREG(status.st_mode):
-                raise BufferError(errno.EACCES, "not a regular file", path)
-            if uid not in (0, status.st_uid):
-                raise BufferError(errno.EACCES, f"file of uid {status.st_uid}, client is {uid}", path)
-            with suppress(FileNotFoundError):
-                os.unlink(name, dir_fd=directory_fd)
-        except BaseException:
-            os.close(fd)
-            raise
-    finally:
-        os.close(directory_fd)
+        status = os.fstat(fd)
+        if not stat.S_ISREG(status.st_mode):
+            raise BufferError(errno.EACCES, "not a regular file", path)
+        if uid not in (0, status.st_uid):
+            raise BufferError(errno.EACCES, f"file of uid {status.st_uid}, client is {uid}", path)
+        shared_memory.remove(path)
+    except BaseException:
+        os.close(fd)
+        raise
     return fd
 
 
 class BufferCount:
-    """How many buffers all clients have open."""
+    """The number of buffers that all clients have open."""
 
     __slots__ = ("open",)
 
@@ -71,7 +60,7 @@ class BufferCount:
 
 
 class BufferTable:
-    """The zero-copy buffers of one client, by cookie; `count` is what all clients share."""
+    """The zero-copy buffers of one client, by cookie.  `count` is shared by all clients."""
 
     __slots__ = ("_bytes", "_count", "_maps", "_next", "_uid")
 
@@ -83,10 +72,10 @@ class BufferTable:
         self._next = 1
 
     def open(self, path: str, size: int) -> int:
-        """Map the client's file and unlink it; the cookie, which also is in the buffer's header.
+        """Map and unlink the client's file, write the cookie into its header, and return the cookie.
 
-        Raises OSError: EACCES not a file to accept, EINVAL or EMFILE beyond the limits.  A file of the
-        client's is gone then, too: stock's library leaves that to us.
+        Raises OSError: EACCES for an unacceptable file, and EINVAL or EMFILE at a limit.  At a limit the file
+        is still unlinked, because corosync's library leaves that to the daemon.
         """
         fd = _take_file(path, self._uid)
         try:
@@ -113,22 +102,22 @@ class BufferTable:
             raise BufferError(errno.EMFILE, f"{BUFFERS_MAX} buffers of all clients are open", path)
 
     def read(self, cookie: int, offset: int, size: int) -> bytes:
-        """Copy out of a buffer; raises KeyError (no such cookie), ValueError (outside), RingGone."""
+        """Copy bytes out of a buffer.  Raises KeyError (bad cookie), ValueError (bad range) or RingGone."""
         return self._maps[cookie].read(offset, size)
 
     def size(self, cookie: int) -> int:
-        """Bytes of the buffer; raises KeyError."""
+        """Return the size of a buffer.  Raises KeyError for an unknown cookie."""
         return self._maps[cookie].size
 
     def release(self, cookie: int) -> None:
-        """Unmap; raises KeyError."""
+        """Unmap a buffer.  Raises KeyError for an unknown cookie."""
         mapping = self._maps.pop(cookie)
         self._bytes -= mapping.size
         self._count.open -= 1
         mapping.close()
 
     def close(self) -> None:
-        """Unmap all."""
+        """Unmap all buffers."""
         for mapping in self._maps.values():
             mapping.close()
         self._count.open -= len(self._maps)

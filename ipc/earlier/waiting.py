@@ -1,7 +1,6 @@
-"""Installed as `ipc.waiting`: `libais.waiting`, by the name it had at first.
+"""A compatibility alias of `libais.waiting`, installed as `ipc.waiting`.
 
-This folder has no __init__.py: whoever has an ipc.py or a package ipc of his own gets that, wherever it
-stands on the path.
+This directory has no __init__.py, so a program's own ipc.py or ipc package always takes precedence.
 """
 
 from aisexec_ipc.waiting import GeventWaiter, ThreadWaiter, Waiter, default_waiter

@@ -1,11 +1,10 @@
-"""Application failover on the border between programs and executive (SA Forum AMF B.01.01).
+"""The IPC messages of the AMF (application failover) service (SA Forum AMF B.01.01).
 
-A connection is what programs call a handle.  What the executive wants of a program is a notice; those with an
-invocation are answered with RESPONSE.  What the client library checks, because only it can: pointers that are
-NULL, handles, versions, callbacks that are missing where one will be made (INIT), names that are longer than
-their field (INVALID_PARAM), processes that do not exist (NOT_EXIST).
+One connection corresponds to one AMF handle.  The daemon sends callback requests as notices, and the client
+answers a notice that has an invocation with RESPONSE.  Requests from LIST onwards serve operator commands.
 
-Requests from LIST on are for operators' commands.
+The client library checks what only it can: NULL pointers, handles, versions, missing callbacks (INIT), names
+longer than their field (INVALID_PARAM), and processes that do not exist (NOT_EXIST).
 """
 
 from __future__ import annotations
@@ -13,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
+from typing import Annotated, Final
 
-from aisexec_ipc.annotations import Annotated, Final
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import I32, I64, U16, U32, U64, Buffer, Chars, Layout, Nested
 from aisexec_ipc.layouts.calls import BadMessageError, Call, payload
@@ -25,20 +24,20 @@ from aisexec_ipc.structure import NamedTuple
 SERVICE_NAME: Final = "amf"
 
 HEALTHCHECK_KEY_MAX: Final = 32
-"""SA_AMF_HEALTHCHECK_KEY_MAX."""
+"""The maximum length of a health check key (SA_AMF_HEALTHCHECK_KEY_MAX)."""
 
 NO_OP: Final = CsError.CONTEXT_NOT_FOUND
-"""SA_AIS_ERR_NO_OP, which has the same number: an entity is in the wanted state already."""
+"""SA_AIS_ERR_NO_OP, which shares this number: the entity is already in the requested state."""
 
 ANY_NUMBER: Final = 0xFFFFFFFF
-"""Room for members of a caller who takes what comes."""
+"""The `room` value of a caller that accepts any number of members."""
 
 LISTED_BYTES: Final = 32 * 1024
-"""From which on an answer to LIST, HISTORY and WHAT_IF gets no further rows."""
+"""A response to LIST, HISTORY or WHAT_IF takes no more rows once it has reached this size."""
 
 
 class AmfRequest(IntEnum):
-    """Ids of requests, and of their responses."""
+    """The request ids.  A response has the id of its request."""
 
     REGISTER = 0
     UNREGISTER = 1
@@ -64,7 +63,7 @@ class AmfRequest(IntEnum):
 
 
 class AmfNotice(IntEnum):
-    """Ids of what the executive says unasked."""
+    """The ids of the notices that the daemon sends without a request."""
 
     HEALTHCHECK = 0
     TERMINATE = 1
@@ -74,14 +73,14 @@ class AmfNotice(IntEnum):
     PROXIED_INSTANTIATE = 5
     PROXIED_CLEANUP = 6
     READINESS_SET = 7
-    """To programs of A.01.01 only."""
+    """Sent only to programs that use API version A.01.01."""
 
 
 class HaState(IntEnum):
-    """SaAmfHAStateT."""
+    """The HA state of an assignment (SaAmfHAStateT)."""
 
     NONE = 0
-    """Not of the specification: nothing is assigned."""
+    """Nothing is assigned.  This value is an aisexec extension."""
     ACTIVE = 1
     STANDBY = 2
     QUIESCED = 3
@@ -89,7 +88,7 @@ class HaState(IntEnum):
 
 
 class Readiness(IntEnum):
-    """SaAmfReadinessStateT."""
+    """The readiness state of a component (SaAmfReadinessStateT)."""
 
     OUT_OF_SERVICE = 1
     IN_SERVICE = 2
@@ -97,7 +96,7 @@ class Readiness(IntEnum):
 
 
 class Presence(IntEnum):
-    """SaAmfPresenceStateT."""
+    """The presence state of a component or unit (SaAmfPresenceStateT)."""
 
     UNINSTANTIATED = 1
     INSTANTIATING = 2
@@ -109,14 +108,14 @@ class Presence(IntEnum):
 
 
 class Operational(IntEnum):
-    """SaAmfOperationalStateT."""
+    """The operational state of an entity (SaAmfOperationalStateT)."""
 
     ENABLED = 1
     DISABLED = 2
 
 
 class Admin(IntEnum):
-    """SaAmfAdminStateT."""
+    """The administrative state of an entity (SaAmfAdminStateT)."""
 
     UNLOCKED = 1
     LOCKED = 2
@@ -125,7 +124,7 @@ class Admin(IntEnum):
 
 
 class Operation(IntEnum):
-    """SA_AMF_ADMIN_..., and what else operators can do to an entity."""
+    """The administrative commands: SA_AMF_ADMIN_* and aisexec's extensions."""
 
     UNLOCK = 1
     LOCK = 2
@@ -134,27 +133,27 @@ class Operation(IntEnum):
     SHUTDOWN = 5
     RESTART = 6
     SI_SWAP = 7
-    """To the node that is named beside, or to who is standby."""
+    """Move a service to the given node, or to its standby."""
     SG_ADJUST = 8
     REPAIRED = 9
     MAINTENANCE_ON = 100
-    """AMF watches, and starts, stops and moves nothing."""
+    """AMF keeps monitoring, but starts, stops and moves nothing."""
     MAINTENANCE_OFF = 101
     GONE = 102
-    """Of a node that does not answer: it is off, somebody has seen to that."""
+    """The operator confirms that an unresponsive node is powered off (manual fencing)."""
 
 
 class Scope(IntEnum):
-    """Of what resource agents keep."""
+    """The scope and lifetime of a resource agent's attribute."""
 
     NODE = 0
-    """Forgotten with it."""
+    """A transient node attribute, which is deleted when its node leaves."""
     NODE_FOR_GOOD = 1
     CLUSTER = 2
 
 
 class Keep(IntEnum):
-    """What is done with it."""
+    """The operation of an ATTRIBUTE request."""
 
     READ = 0
     WRITE = 1
@@ -162,7 +161,7 @@ class Keep(IntEnum):
 
 
 class Transition(IntEnum):
-    """SaAmfCSITransitionDescriptorT."""
+    """How the previously active component gave up its work (SaAmfCSITransitionDescriptorT)."""
 
     NEW_ASSIGN = 1
     QUIESCED = 2
@@ -171,7 +170,7 @@ class Transition(IntEnum):
 
 
 class CsiFlag(IntFlag):
-    """SaAmfCSIFlagsT."""
+    """Which component service instances a callback applies to (SaAmfCSIFlagsT)."""
 
     ADD_ONE = 1
     TARGET_ONE = 2
@@ -179,14 +178,14 @@ class CsiFlag(IntFlag):
 
 
 class Invoked(IntEnum):
-    """SaAmfHealthcheckInvocationT."""
+    """Whether AMF or the component initiates a health check (SaAmfHealthcheckInvocationT)."""
 
     BY_AMF = 1
     BY_COMPONENT = 2
 
 
 class PmError(IntFlag):
-    """SaAmfPmErrorsT."""
+    """The kinds of process exit that passive monitoring treats as errors (SaAmfPmErrorsT)."""
 
     ZERO_EXIT = 1
     NON_ZERO_EXIT = 2
@@ -194,7 +193,7 @@ class PmError(IntFlag):
 
 
 class PmStop(IntEnum):
-    """SaAmfPmStopQualifierT."""
+    """The processes for which passive monitoring stops (SaAmfPmStopQualifierT)."""
 
     PROC = 1
     PROC_AND_DESCENDENTS = 2
@@ -202,7 +201,7 @@ class PmStop(IntEnum):
 
 
 class GroupChange(IntEnum):
-    """SaAmfProtectionGroupChangesT."""
+    """The change of a member in a protection group (SaAmfProtectionGroupChangesT)."""
 
     NO_CHANGE = 1
     ADDED = 2
@@ -211,7 +210,7 @@ class GroupChange(IntEnum):
 
 
 class TrackFlag(IntFlag):
-    """SA_TRACK_..."""
+    """The SA_TRACK_* flags of protection group tracking."""
 
     CURRENT = 1
     CHANGES = 2
@@ -219,7 +218,7 @@ class TrackFlag(IntFlag):
 
 
 class Callbacks(IntFlag):
-    """Those that a program has given to saAmfInitialize."""
+    """The callbacks that a program has passed to saAmfInitialize."""
 
     HEALTHCHECK = 1
     TERMINATE = 2
@@ -228,11 +227,11 @@ class Callbacks(IntFlag):
     PROXIED_INSTANTIATE = 16
     PROXIED_CLEANUP = 32
     READINESS_SET = 64
-    """It is a program of A.01.01."""
+    """This callback identifies a program that uses API version A.01.01."""
 
 
 class Entity(IntEnum):
-    """What a row of a list is about."""
+    """The kind of entity that a status row describes."""
 
     CLUSTER = 1
     NODE = 2
@@ -241,14 +240,14 @@ class Entity(IntEnum):
     COMPONENT = 5
     INSTANCE = 6
     ASSIGNMENT = 7
-    """Of an instance to a unit."""
+    """The assignment of a service instance to a unit."""
 
 
 Name = Annotated[SaName, Nested(SA_NAME)]
 
 
 class AmfKey(NamedTuple):
-    """SaAmfHealthcheckKeyT."""
+    """The key of a health check (SaAmfHealthcheckKeyT)."""
 
     key: Annotated[bytes, Chars(HEALTHCHECK_KEY_MAX)]
     length: U16
@@ -259,9 +258,10 @@ Key = Annotated[AmfKey, Nested(AMF_KEY)]
 
 
 class AmfComponentRequest(NamedTuple):
-    """REGISTER, UNREGISTER: proxy is empty without one.  ERROR_CLEAR and READINESS_GET: the component alone.
+    """The REGISTER, UNREGISTER, ERROR_CLEAR and READINESS_GET requests.
 
-    Answered with a header; READINESS_GET as HA_STATE_GET.
+    Only the first two use `proxy`, which is empty if there is none.  The response is a header, or an
+    AmfStateResponse for READINESS_GET.
     """
 
     id: WideI32
@@ -272,7 +272,7 @@ class AmfComponentRequest(NamedTuple):
 
 
 class AmfPmRequest(NamedTuple):
-    """PM_START, and PM_STOP, which has a qualifier; answered with a header."""
+    """The PM_START and PM_STOP requests.  Only PM_STOP uses `qualifier`.  The response is a header."""
 
     id: WideI32
     size: WideI32
@@ -285,7 +285,9 @@ class AmfPmRequest(NamedTuple):
 
 
 class AmfHealthcheckRequest(NamedTuple):
-    """HEALTHCHECK_START, _CONFIRM (with a result), _STOP; answered with a header."""
+    """The HEALTHCHECK_START, _CONFIRM and _STOP requests.  Only _CONFIRM uses `result`.  The response is a
+    header.
+    """
 
     id: WideI32
     size: WideI32
@@ -297,7 +299,7 @@ class AmfHealthcheckRequest(NamedTuple):
 
 
 class AmfStateRequest(NamedTuple):
-    """HA_STATE_GET."""
+    """The HA_STATE_GET request."""
 
     id: WideI32
     size: WideI32
@@ -306,7 +308,7 @@ class AmfStateRequest(NamedTuple):
 
 
 class AmfStateResponse(NamedTuple):
-    """HaState, or Readiness."""
+    """The response to HA_STATE_GET or READINESS_GET.  `state` is a HaState or a Readiness."""
 
     id: WideI32
     size: WideI32
@@ -315,7 +317,7 @@ class AmfStateResponse(NamedTuple):
 
 
 class AmfResponseRequest(NamedTuple):
-    """RESPONSE and QUIESCING_COMPLETE; answered with a header."""
+    """The RESPONSE and QUIESCING_COMPLETE requests.  The response is a header."""
 
     id: WideI32
     size: WideI32
@@ -324,9 +326,9 @@ class AmfResponseRequest(NamedTuple):
 
 
 class AmfTrackRequest(NamedTuple):
-    """TRACK, answered with an AmfTrackResponse; TRACK_STOP, with an AmfTrackStopResponse.
+    """The TRACK and TRACK_STOP requests, answered by AmfTrackResponse and AmfTrackStopResponse.
 
-    room: for how many members; 0: CURRENT is answered by a notice.
+    room: the number of members that the caller can take.  With 0, CURRENT is answered by a notice.
     """
 
     id: WideI32
@@ -337,7 +339,7 @@ class AmfTrackRequest(NamedTuple):
 
 
 class AmfMember(NamedTuple):
-    """SaAmfProtectionGroupNotificationT; rank 0: not standby."""
+    """A member of a protection group (SaAmfProtectionGroupNotificationT).  `rank` is 0 unless standby."""
 
     role: U32
     rank: U32
@@ -346,7 +348,10 @@ class AmfMember(NamedTuple):
 
 
 class AmfTrackResponse(NamedTuple):
-    """`listed` structures AmfMember follow, of a group with so many members; NO_SPACE: that is too many."""
+    """The response to TRACK, followed by `listed` AmfMember structures.
+
+    `members` is the size of the group.  The error is NO_SPACE if the caller has too little room.
+    """
 
     id: WideI32
     size: WideI32
@@ -356,7 +361,7 @@ class AmfTrackResponse(NamedTuple):
 
 
 class AmfTrackStopResponse(NamedTuple):
-    """last: number of the last notice that may have been sent."""
+    """The response to TRACK_STOP.  `last` is the number of the last notice that may have been sent."""
 
     id: WideI32
     size: WideI32
@@ -365,7 +370,7 @@ class AmfTrackStopResponse(NamedTuple):
 
 
 class AmfErrorRequest(NamedTuple):
-    """ERROR_REPORT; answered with a header.  detected: nanoseconds since 1970."""
+    """The ERROR_REPORT request.  `detected` is in nanoseconds since the epoch.  The response is a header."""
 
     id: WideI32
     size: WideI32
@@ -375,9 +380,9 @@ class AmfErrorRequest(NamedTuple):
 
 
 class AmfTrackNotice(NamedTuple):
-    """TRACK: `listed` structures AmfMember follow, of a group with so many members.
+    """The TRACK notice, followed by `listed` AmfMember structures.
 
-    number: counts such notices of a node.
+    `members` is the size of the group, and `number` counts this node's TRACK notices.
     """
 
     id: WideI32
@@ -390,7 +395,7 @@ class AmfTrackNotice(NamedTuple):
 
 
 class AmfComponentNotice(NamedTuple):
-    """HEALTHCHECK (with a key), TERMINATE, PROXIED_..., READINESS_SET (with a state)."""
+    """The HEALTHCHECK (uses `key`), TERMINATE, PROXIED_* and READINESS_SET (uses `state`) notices."""
 
     id: WideI32
     size: WideI32
@@ -402,9 +407,9 @@ class AmfComponentNotice(NamedTuple):
 
 
 class AmfCsiNotice(NamedTuple):
-    """CSI_SET and CSI_REMOVE; `attributes` pairs follow, name and value each with a NUL behind.
+    """The CSI_SET and CSI_REMOVE notices, followed by `attributes` pairs of NUL-terminated name and value.
 
-    active: name of the component that is, or was, active.  rank: of a standby.
+    `active` names the component that is or was active, and `rank` is the standby rank.
     """
 
     id: WideI32
@@ -422,9 +427,10 @@ class AmfCsiNotice(NamedTuple):
 
 
 class AmfListRequest(NamedTuple):
-    """LIST: everything; with `components` as the entity also those of units that are in order.
+    """The LIST and HISTORY requests.  `skip` is the number of rows that the client already has.
 
-    HISTORY: what has changed, the newest first, of an entity if one is named.  skip: rows that are known.
+    LIST returns all entities; with `components` as the entity, it includes the components of healthy units.
+    HISTORY returns the changes, newest first, of the named entity or of all.
     """
 
     id: WideI32
@@ -434,7 +440,7 @@ class AmfListRequest(NamedTuple):
 
 
 class AmfListResponse(NamedTuple):
-    """`rows` structures AmfRow follow, each with its texts.  left: rows that had no room."""
+    """A page of status rows: `rows` AmfRow structures follow, each with its texts.  `left` more remain."""
 
     id: WideI32
     size: WideI32
@@ -444,11 +450,13 @@ class AmfListResponse(NamedTuple):
 
 
 class AmfRow(NamedTuple):
-    """One entity, or one change of it; four texts of these sizes follow.
+    """One entity or one change of an entity, followed by four texts of the given sizes.
 
-    LIST: its name, its short name, what it belongs to (an assignment: the unit), a note for people.
-    HISTORY: entity, short name, unit, what has happened.  WHAT_IF: instance, short name, who takes over.
-    since: nanoseconds since 1970.  role: what it is ordered to be where confirmed is 0.  after: milliseconds.
+    The texts in LIST: name, short name, parent (for an assignment, its unit), and a human-readable note.
+    In HISTORY: entity, short name, unit, and what happened.
+    In WHAT_IF: instance, short name, and the node that takes over.
+    `since` is in nanoseconds since the epoch, and `after` in milliseconds.  While `confirmed` is 0, `role` is
+    the requested role.
     """
 
     entity: U32
@@ -467,9 +475,10 @@ class AmfRow(NamedTuple):
 
 
 class AmfEntityRequest(NamedTuple):
-    """WHY: answered with lines of text.
+    """The WHY and ADMIN requests.
 
-    ADMIN: an operation; answered when it is ordered, or else with a line that says why not.
+    WHY is answered with lines of text.  ADMIN is answered when the operation has been accepted, or with one
+    line that gives the reason for refusing it.
     """
 
     id: WideI32
@@ -480,7 +489,8 @@ class AmfEntityRequest(NamedTuple):
 
 
 class AmfWhatIfRequest(NamedTuple):
-    """WHAT_IF: `nodes` numbers of nodes follow, 32 bits each, that would be lost together."""
+    """The WHAT_IF request, followed by the 32-bit ids of the `nodes` nodes that are assumed to fail together.
+    """
 
     id: WideI32
     size: WideI32
@@ -489,9 +499,10 @@ class AmfWhatIfRequest(NamedTuple):
 
 
 class AmfAttributeRequest(NamedTuple):
-    """ATTRIBUTE: name and value follow.  node: by its name; empty: this one.
+    """The ATTRIBUTE request, followed by name and value.  `node` is a node name, or empty for the local node.
 
-    Answered with the value, or when all nodes have it; TRY_AGAIN: they cannot get it now.
+    A read is answered with the value, and a write when all nodes have it.  TRY_AGAIN means that it cannot be
+    replicated now.
     """
 
     id: WideI32
@@ -504,7 +515,7 @@ class AmfAttributeRequest(NamedTuple):
 
 
 class AmfTextResponse(NamedTuple):
-    """Lines of text follow."""
+    """A response header that is followed by lines of text."""
 
     id: WideI32
     size: WideI32
@@ -561,7 +572,7 @@ CALLS = MappingProxyType(
 
 
 class Row(NamedTuple):
-    """An AmfRow with its texts."""
+    """A decoded AmfRow with its texts."""
 
     entity: Entity
     name: str
@@ -579,7 +590,7 @@ class Row(NamedTuple):
 
 
 def pack_rows(request: int, error: int, rows: Sequence[Row], skip: int = 0) -> bytes:
-    """An AmfListResponse: as many behind the first `skip` as have room."""
+    """Encode an AmfListResponse with as many rows after the first `skip` as fit."""
     parts: list[bytes] = []
     size = 0
     for row in rows[skip:]:
@@ -602,7 +613,7 @@ def _pack_row(row: Row) -> bytes:
 
 
 def unpack_rows(message: Buffer) -> Iterator[Row]:
-    """Of an AmfListResponse; raises BadMessageError or ShortBufferError."""
+    """Decode the rows of an AmfListResponse.  Raises BadMessageError or ShortBufferError."""
     at = AMF_LIST_RESPONSE.size
     for _ in range(AMF_LIST_RESPONSE.unpack(message).rows):
         head = AMF_ROW.unpack(message, at)
@@ -617,26 +628,26 @@ def unpack_rows(message: Buffer) -> Iterator[Row]:
 
 
 def pack_text(request: int, error: int, lines: Iterable[str] = ()) -> bytes:
-    """An AmfTextResponse."""
+    """Encode an AmfTextResponse."""
     text = "\n".join(lines).encode("utf-8", "backslashreplace")[:LISTED_BYTES]
     return AMF_TEXT_RESPONSE.pack(AmfTextResponse(request, AMF_TEXT_RESPONSE.size + len(text), error)) + text
 
 
 def unpack_attribute(message: Buffer) -> tuple[AmfAttributeRequest, str, str]:
-    """An AmfAttributeRequest with name and value; raises BadMessageError or ShortBufferError."""
+    """Decode an AmfAttributeRequest with its name and value.  Raises BadMessageError or ShortBufferError."""
     head, at = AMF_ATTRIBUTE_REQUEST.unpack(message), AMF_ATTRIBUTE_REQUEST.size
     name = payload(message, at, head.name_size).decode("utf-8", "replace")
     return head, name, payload(message, at + head.name_size, head.value_size).decode("utf-8", "replace")
 
 
 def pack_attributes(attributes: Iterable[tuple[str, str]]) -> bytes:
-    """What follows an AmfCsiNotice."""
+    """Encode the attributes that follow an AmfCsiNotice."""
     texts = (text for pair in attributes for text in pair)
     return b"".join(text.encode("utf-8", "surrogateescape") + b"\0" for text in texts)
 
 
 def unpack_attributes(message: Buffer) -> Iterator[tuple[str, str]]:
-    """Of an AmfCsiNotice; raises BadMessageError or ShortBufferError."""
+    """Decode the attributes of an AmfCsiNotice.  Raises BadMessageError or ShortBufferError."""
     head = AMF_CSI_NOTICE.unpack(message)
     at = AMF_CSI_NOTICE.size
     texts = payload(message, at, head.size - at).decode("utf-8", "surrogateescape").split("\0")

@@ -1,8 +1,9 @@
-"""What the calls of all services have in common."""
+"""Definitions that the IPC calls of all services share."""
 
 from __future__ import annotations
 
-from aisexec_ipc.annotations import Any
+from typing import Any
+
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer, Layout
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader, ResponseHeader
@@ -10,15 +11,15 @@ from aisexec_ipc.structure import NamedTuple
 
 
 class Call(NamedTuple):
-    """How a request is served."""
+    """Describes how the daemon serves one kind of request."""
 
     request: Layout[Any]
-    """Its fixed part."""
+    """The layout of the request's fixed part."""
     flow_control: bool = False
-    """It waits, or is told TRY_AGAIN, while the ring is being synchronised or the send queue is full."""
+    """The request is deferred, or gets TRY_AGAIN, while the ring synchronises or the send queue is full."""
     answered: bool = True
     settled: bool = False
-    """The answer tells of the membership: it waits while the ring is being synchronised."""
+    """The response depends on the membership, so the request is deferred while the ring synchronises."""
 
 
 class BadMessageError(ValueError):
@@ -26,17 +27,17 @@ class BadMessageError(ValueError):
 
 
 def payload(message: Buffer, offset: int, length: int) -> bytes:
-    """`length` bytes at `offset`; BadMessageError when the message ends before."""
+    """Return `length` bytes at `offset`.  Raises BadMessageError if the message is too short."""
     if offset + length > len(message):
         raise BadMessageError(f"{length} bytes announced, {max(0, len(message) - offset)} present")
     return bytes(message[offset : offset + length])
 
 
 def pack_response(identifier: int, error: CsError | int) -> bytes:
-    """A response that consists of its header only."""
+    """Encode a response that consists of a header only."""
     return RESPONSE_HEADER.pack(ResponseHeader(identifier, RESPONSE_HEADER.size, error))
 
 
 def pack_request(identifier: int) -> bytes:
-    """A request that consists of its header only."""
+    """Encode a request that consists of a header only."""
     return REQUEST_HEADER.pack(RequestHeader(identifier, REQUEST_HEADER.size))

@@ -1,12 +1,12 @@
-"""The configuration service on the border: ids, structures, and the lists behind them."""
+"""The IPC messages of the configuration (cfg) service."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import IntEnum
 from types import MappingProxyType
+from typing import Annotated
 
-from aisexec_ipc.annotations import Annotated
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import I32, U8, U16, U32, Buffer, Chars, Layout, Nested
 from aisexec_ipc.layouts.calls import BadMessageError, Call
@@ -34,7 +34,7 @@ AF_INET6 = 10
 
 
 class CfgRequest(IntEnum):
-    """Ids of requests, library to executive."""
+    """The ids of the requests that the library sends to the daemon."""
 
     RING_STATUS_GET = 0
     RING_REENABLE = 1
@@ -51,7 +51,7 @@ class CfgRequest(IntEnum):
 
 
 class CfgResponse(IntEnum):
-    """Ids of responses; the library never looks at them."""
+    """The response ids.  The library ignores them."""
 
     RING_STATUS_GET = 0
     RING_REENABLE = 1
@@ -68,13 +68,13 @@ class CfgResponse(IntEnum):
 
 
 class CfgEvent(IntEnum):
-    """Ids of events, executive to library."""
+    """The ids of the events that the daemon sends to the library."""
 
     TEST_SHUTDOWN = 10
 
 
 class ShutdownFlag(IntEnum):
-    """How a shutdown is asked for (corosync_cfg_shutdown_flags_t)."""
+    """How much say applications have in a shutdown (corosync_cfg_shutdown_flags_t)."""
 
     REQUEST = 0
     REGARDLESS = 1
@@ -82,7 +82,7 @@ class ShutdownFlag(IntEnum):
 
 
 class ShutdownReply(IntEnum):
-    """What an application says to it (corosync_cfg_shutdown_reply_flags_t)."""
+    """An application's reply to a shutdown request (corosync_cfg_shutdown_reply_flags_t)."""
 
     NO = 0
     YES = 1
@@ -92,7 +92,7 @@ class ShutdownReply(IntEnum):
 
 
 class Name(NamedTuple):
-    """cs_name_t; the length counts the NUL where the library sends one."""
+    """A cs_name_t.  `length` includes the NUL if the library sends one."""
 
     length: U16
     value: Annotated[bytes, Chars(NAME_SIZE)]
@@ -121,7 +121,7 @@ class ReplyToShutdownRequest(NamedTuple):
 
 
 class NodeRequest(NamedTuple):
-    """GET_NODE_ADDRS; node id 0 is the node itself."""
+    """The GET_NODE_ADDRS request.  Node id 0 means the local node."""
 
     id: I32
     size: I32
@@ -153,7 +153,10 @@ TRACK_START_REQUEST = Layout(TrackStartRequest, align=8)
 
 
 class RingStatusResponse(NamedTuple):
-    """Followed by 16 names of 128 bytes, then 16 statuses of 512 bytes, NUL terminated; always full size."""
+    """The response to RING_STATUS_GET, always followed by 16 names of 128 bytes and 16 statuses of 512.
+
+    Each name and status is NUL-terminated.
+    """
 
     id: I32
     size: I32
@@ -162,7 +165,7 @@ class RingStatusResponse(NamedTuple):
 
 
 class NodeAddrsResponse(NamedTuple):
-    """Followed by num_addrs addresses of 16 bytes each, of an IPv4 one the first four count."""
+    """The response to GET_NODE_ADDRS, followed by 16 bytes per address.  IPv4 uses the first four."""
 
     id: WideI32
     size: WideI32
@@ -179,7 +182,7 @@ class LocalGetResponse(NamedTuple):
 
 
 class NodeStatusVersionResponse(NamedTuple):
-    """Head of every answer to NODE_STATUS_GET, and all of it on an error."""
+    """The header of every response to NODE_STATUS_GET.  An error response ends here."""
 
     id: I32
     size: I32
@@ -188,7 +191,7 @@ class NodeStatusVersionResponse(NamedTuple):
 
 
 class LinkStatus(NamedTuple):
-    """Of one link to a node; addresses are text, NUL terminated."""
+    """The status of one link to a node.  Addresses are NUL-terminated text."""
 
     enabled: U8 = 0
     connected: U8 = 0
@@ -199,7 +202,7 @@ class LinkStatus(NamedTuple):
 
 
 class NodeStatusHead(NamedTuple):
-    """corosync_cfg_node_status_v1 without its links, of which eight follow."""
+    """The fixed part of corosync_cfg_node_status_v1.  Eight LinkStatus structures follow."""
 
     version: I32
     nodeid: U32
@@ -212,7 +215,7 @@ class NodeStatusHead(NamedTuple):
 
 
 class ShutdownEvent(NamedTuple):
-    """error: OK asks, TIMEOUT tells that the vote ended without enough answers."""
+    """The TEST_SHUTDOWN event.  `error` is OK for a request, and TIMEOUT if too few clients replied."""
 
     id: I32
     size: I32
@@ -228,7 +231,8 @@ LINK_STATUS = Layout(LinkStatus, align=0)
 NODE_STATUS_HEAD = Layout(NodeStatusHead, align=0)
 TEST_SHUTDOWN_EVENT = Layout(ShutdownEvent, align=8)
 
-# As numbers: adding up what the layouts say takes a short command longer than the rest of this module.
+# These are literals, because computing them from the layouts would more than double this module's import
+# time.
 RING_STATUS_RESPONSE_SIZE = 10272
 NODE_STATUS_OFFSET = 24
 NODE_STATUS_RESPONSE_SIZE = 4200
@@ -263,14 +267,14 @@ def _text(message: Buffer, offset: int, size: int) -> bytes:
 
 
 class Interface(NamedTuple):
-    """One link in a ring status: "<link id> <ip>" and its state."""
+    """One link in a ring status.  `name` is "<link id> <ip>"."""
 
     name: bytes
     status: bytes
 
 
 def pack_ring_status(interfaces: Sequence[Interface], error: CsError | int = CsError.OK) -> bytes:
-    """Response to RING_STATUS_GET, always 10272 bytes; ValueError when something does not fit."""
+    """Encode the 10272-byte response to RING_STATUS_GET.  Raises ValueError if the data does not fit."""
     if len(interfaces) > RING_INTERFACES:
         raise ValueError(f"{len(interfaces)} interfaces, at most {RING_INTERFACES} fit")
     head = RingStatusResponse(CfgResponse.RING_STATUS_GET, RING_STATUS_RESPONSE_SIZE, error, len(interfaces))
@@ -281,7 +285,7 @@ def pack_ring_status(interfaces: Sequence[Interface], error: CsError | int = CsE
 
 
 def unpack_ring_status(message: Buffer) -> tuple[Interface, ...]:
-    """Inverse of pack_ring_status; BadMessageError, ShortBufferError."""
+    """Decode the response to RING_STATUS_GET.  Raises BadMessageError or ShortBufferError."""
     head = RING_STATUS_RESPONSE.unpack(message)
     if head.interface_count > RING_INTERFACES:
         raise BadMessageError(f"{head.interface_count} interfaces, at most {RING_INTERFACES} fit")
@@ -299,14 +303,14 @@ def unpack_ring_status(message: Buffer) -> tuple[Interface, ...]:
 
 
 class NodeStatus(NamedTuple):
-    """State of a node as the executive's transport sees it; eight links."""
+    """The transport's status of a node and its eight links."""
 
     head: NodeStatusHead
     links: tuple[LinkStatus, ...]
 
 
 def pack_node_status(status: NodeStatus) -> bytes:
-    """Response to NODE_STATUS_GET, 4200 bytes; absent links are zeros."""
+    """Encode the 4200-byte response to NODE_STATUS_GET.  Missing links are zeros."""
     if len(status.links) > LINKS_MAX:
         raise ValueError(f"{len(status.links)} links, at most {LINKS_MAX} fit")
     head = RESPONSE_HEADER.pack(
@@ -317,7 +321,7 @@ def pack_node_status(status: NodeStatus) -> bytes:
 
 
 def pack_node_status_error(error: CsError | int, version: int = NODE_STATUS_VERSION) -> bytes:
-    """Response to NODE_STATUS_GET that tells an error."""
+    """Encode an error response to NODE_STATUS_GET."""
     size = NODE_STATUS_VERSION_RESPONSE.size
     return NODE_STATUS_VERSION_RESPONSE.pack(
         NodeStatusVersionResponse(CfgResponse.NODE_STATUS_GET, size, error, version)
@@ -325,7 +329,7 @@ def pack_node_status_error(error: CsError | int, version: int = NODE_STATUS_VERS
 
 
 def unpack_node_status(message: Buffer) -> NodeStatus:
-    """Inverse of pack_node_status, address texts without NULs; ShortBufferError."""
+    """Decode the response to NODE_STATUS_GET, stripping the addresses' NULs.  Raises ShortBufferError."""
     head = NODE_STATUS_HEAD.unpack(message, NODE_STATUS_OFFSET)
     first = NODE_STATUS_OFFSET + NODE_STATUS_HEAD.size
     links = []
@@ -337,7 +341,7 @@ def unpack_node_status(message: Buffer) -> NodeStatus:
 
 
 def pack_node_addrs(family: int, addresses: Sequence[bytes], error: CsError | int = CsError.OK) -> bytes:
-    """Response to GET_NODE_ADDRS; an address has 4 or 16 bytes."""
+    """Encode the response to GET_NODE_ADDRS from addresses of 4 or 16 bytes."""
     size = NODE_ADDRS_RESPONSE.size + len(addresses) * ADDRESS_SIZE
     head = NodeAddrsResponse(CfgResponse.GET_NODE_ADDRS, size, error, family, len(addresses))
     body = b"".join(address.ljust(ADDRESS_SIZE, b"\0") for address in addresses)
@@ -345,7 +349,7 @@ def pack_node_addrs(family: int, addresses: Sequence[bytes], error: CsError | in
 
 
 def unpack_node_addrs(message: Buffer) -> tuple[int, tuple[bytes, ...]]:
-    """Family and addresses of 16 bytes each; BadMessageError, ShortBufferError."""
+    """Decode the address family and the 16-byte addresses.  Raises BadMessageError or ShortBufferError."""
     head = NODE_ADDRS_RESPONSE.unpack(message)
     end = NODE_ADDRS_RESPONSE.size + head.num_addrs * ADDRESS_SIZE
     if end > len(message):

@@ -1,20 +1,18 @@
-"""The checkpoint service on the border: ids, structures, and what follows them (SA Forum B.01.01, saCkpt).
+"""The IPC messages of the checkpoint service (SA Forum B.01.01, saCkpt).
 
-A connection is what programs call a checkpoint service handle.  Its requests are carried out, and answered,
-in the order in which they were sent, each when the one before is done.  A checkpoint that is opened is known
-by a number that the client chooses, any that is not in use on this connection; a library that gives up
-waiting for CHECKPOINT_OPEN sends CHECKPOINT_CLOSE for the same number, and nothing is left behind.
+One connection corresponds to one checkpoint service handle.  Its requests are executed and answered one at a
+time, in order.  The client chooses an unused number for each checkpoint that it opens.  If it stops waiting
+for CHECKPOINT_OPEN, it sends CHECKPOINT_CLOSE for that number, so nothing leaks.
 
-What the client library checks, because only it can: pointers that are NULL, handles, versions, callbacks
-that are missing (INIT), time-outs, and that creation attributes are given if and only if the open flags
-contain CREATE (INVALID_PARAM).  Everything else is decided here, in the executive: unknown flags, sizes,
-access modes, names and ids.  A name or id that is longer than its field is the library's: INVALID_PARAM for
-a name; a section id beyond SECTION_ID_MAX names nothing (NOT_EXIST) and cannot be created (NO_RESOURCES).
+The client library checks what only it can: NULL pointers, handles, versions, missing callbacks (INIT),
+timeouts, and that creation attributes are given if and only if CREATE is set (INVALID_PARAM).  It also
+rejects a name longer than its field (INVALID_PARAM), and a section id longer than SECTION_ID_MAX (NOT_EXIST,
+or NO_RESOURCES on creation).  The daemon checks everything else: flags, sizes, access modes, names and ids.
 
-Variable parts follow the structure without any gap, unless said otherwise.  A request carries at most
-DATA_MAX bytes of data, and at most HEADS_MAX bytes of vectors and section ids: libraries cut longer ones
-into several, vector by vector, and long vectors into pieces.  One request is atomic, several are not.
-Responses that carry an error may end behind their header, except where a structure says otherwise.
+Variable parts follow their structure without padding, unless stated otherwise.  A request carries at most
+DATA_MAX bytes of data and HEADS_MAX bytes of vectors and section ids.  Libraries split longer calls between
+vectors, and long vectors into pieces.  Only a single request is atomic.  An error response may end after its
+header, unless its structure says otherwise.
 """
 
 from __future__ import annotations
@@ -36,17 +34,17 @@ from aisexec_ipc.structure import NamedTuple
 SERVICE_NAME: Final = "ckpt"
 
 DATA_MAX: Final = 1_000_000
-"""Bytes of sections' data in one request or response."""
+"""The maximum number of bytes of section data in one request or response."""
 
 HEADS_MAX: Final = 40_000
-"""Bytes of vectors and section ids together in one request."""
+"""The maximum number of bytes of vectors and section ids in one request."""
 
 SECTION_ID_MAX: Final = 4096
-"""Bytes of the longest section id."""
+"""The maximum length of a section id in bytes."""
 
 
 class CkptRequest(IntEnum):
-    """Ids of requests, and of their responses."""
+    """The request ids.  A response has the id of its request."""
 
     CHECKPOINT_OPEN = 0
     CHECKPOINT_OPEN_ASYNC = 1
@@ -69,14 +67,14 @@ class CkptRequest(IntEnum):
 
 
 class CkptEvent(IntEnum):
-    """Ids of events: what came of the asynchronous calls."""
+    """The ids of the events that report the results of asynchronous calls."""
 
     CHECKPOINT_OPEN = 0
     SYNCHRONIZE = 1
 
 
 class CkptCreationFlag(IntFlag):
-    """SaCkptCheckpointCreationFlagsT: exactly one of the first three, with or without COLLOCATED."""
+    """The creation flags (SaCkptCheckpointCreationFlagsT): one of the first three, optionally COLLOCATED."""
 
     WR_ALL_REPLICAS = 1
     WR_ACTIVE_REPLICA = 2
@@ -85,24 +83,24 @@ class CkptCreationFlag(IntFlag):
 
 
 class CkptOpenFlag(IntFlag):
-    """SaCkptCheckpointOpenFlagsT."""
+    """The flags for opening a checkpoint (SaCkptCheckpointOpenFlagsT)."""
 
     READ = 1
     WRITE = 2
     CREATE = 4
     DURABLE = 0x10000
-    """Not in the specification: it outlives a power cut."""
+    """The checkpoint survives a power failure.  This flag is an aisexec extension."""
 
 
 class CkptSectionState(IntEnum):
-    """SaCkptSectionStateT."""
+    """The state of a section (SaCkptSectionStateT)."""
 
     VALID = 1
     CORRUPTED = 2
 
 
 class CkptSectionsChosen(IntEnum):
-    """SaCkptSectionsChosenT: which sections an iteration visits."""
+    """Selects the sections that an iteration returns (SaCkptSectionsChosenT)."""
 
     FOREVER = 1
     LEQ_EXPIRATION_TIME = 2
@@ -112,7 +110,7 @@ class CkptSectionsChosen(IntEnum):
 
 
 class CkptAttributes(NamedTuple):
-    """SaCkptCheckpointCreationAttributesT; sizes in bytes, the duration in nanoseconds."""
+    """The creation attributes (SaCkptCheckpointCreationAttributesT), in bytes and nanoseconds."""
 
     checkpoint_size: U64
     retention_duration: I64
@@ -126,11 +124,11 @@ CKPT_ATTRIBUTES = Layout(CkptAttributes, align=0)
 
 
 class CkptOpenRequest(NamedTuple):
-    """CHECKPOINT_OPEN is answered when the checkpoint is open, with a header only.
+    """The CHECKPOINT_OPEN and CHECKPOINT_OPEN_ASYNC requests.  The attributes apply only with CREATE.
 
-    CHECKPOINT_OPEN_ASYNC is answered at once, with an error when an argument is wrong; if it is OK the
-    rest comes as an event with the same `invocation`, which the other one ignores.  The attributes are
-    ignored without CREATE.
+    CHECKPOINT_OPEN is answered with a header when the checkpoint is open, and ignores `invocation`.
+    CHECKPOINT_OPEN_ASYNC is answered at once; unless an argument is invalid, an event with `invocation`
+    follows.
     """
 
     id: WideI32
@@ -143,7 +141,7 @@ class CkptOpenRequest(NamedTuple):
 
 
 class CkptCheckpointRequest(NamedTuple):
-    """CHECKPOINT_CLOSE, ACTIVE_REPLICA_SET, STATUS_GET and SYNCHRONIZE."""
+    """The CHECKPOINT_CLOSE, ACTIVE_REPLICA_SET, STATUS_GET and SYNCHRONIZE requests."""
 
     id: WideI32
     size: WideI32
@@ -157,7 +155,7 @@ class CkptUnlinkRequest(NamedTuple):
 
 
 class CkptRetentionRequest(NamedTuple):
-    """RETENTION_DURATION_SET, in nanoseconds."""
+    """The RETENTION_DURATION_SET request.  The duration is in nanoseconds."""
 
     id: WideI32
     size: WideI32
@@ -166,7 +164,8 @@ class CkptRetentionRequest(NamedTuple):
 
 
 class CkptSynchronizeRequest(NamedTuple):
-    """SYNCHRONIZE_ASYNC: answered at once; an event with the same `invocation` follows when it is OK."""
+    """The SYNCHRONIZE_ASYNC request.  It is answered at once; after OK, an event with `invocation` follows.
+    """
 
     id: WideI32
     size: WideI32
@@ -175,7 +174,7 @@ class CkptSynchronizeRequest(NamedTuple):
 
 
 class CkptStatusResponse(NamedTuple):
-    """memory_used: bytes of all sections' data; what SaUint32T cannot hold is for the library to cut."""
+    """The response to STATUS_GET.  `memory_used` is the size of all data; the library caps it at 32 bits."""
 
     id: WideI32
     size: WideI32
@@ -186,10 +185,10 @@ class CkptStatusResponse(NamedTuple):
 
 
 class CkptSectionCreateRequest(NamedTuple):
-    """Followed by the section's id and its initial data.  Without an id one is generated.
+    """The SECTION_CREATE request, followed by the section id (empty: generate one) and the initial data.
 
-    total_size: bytes of the initial data when a library has to send the rest by WRITE, else data_size;
-    this is what is checked against the limits.
+    `total_size` is checked against the limits.  It equals `data_size`, unless the library sends the rest of
+    the data with WRITE.
     """
 
     id: WideI32
@@ -202,7 +201,7 @@ class CkptSectionCreateRequest(NamedTuple):
 
 
 class CkptSectionCreateResponse(NamedTuple):
-    """Followed by the section's id, given or generated."""
+    """The response to SECTION_CREATE, followed by the given or generated section id."""
 
     id: WideI32
     size: WideI32
@@ -211,8 +210,10 @@ class CkptSectionCreateResponse(NamedTuple):
 
 
 class CkptSectionRequest(NamedTuple):
-    """SECTION_DELETE, and EXPIRATION_TIME_SET, which alone looks at the time.  Followed by the section's
-    id."""
+    """The SECTION_DELETE and EXPIRATION_TIME_SET requests, followed by the section id.
+
+    SECTION_DELETE ignores `expiration_time`.
+    """
 
     id: WideI32
     size: WideI32
@@ -222,7 +223,7 @@ class CkptSectionRequest(NamedTuple):
 
 
 class CkptIterationInitializeRequest(NamedTuple):
-    """sections_chosen is a CkptSectionsChosen."""
+    """The ITERATION_INITIALIZE request.  `sections_chosen` is a CkptSectionsChosen."""
 
     id: WideI32
     size: WideI32
@@ -232,7 +233,7 @@ class CkptIterationInitializeRequest(NamedTuple):
 
 
 class CkptIterationInitializeResponse(NamedTuple):
-    """The number that the iteration is known by on this connection."""
+    """The response to ITERATION_INITIALIZE, with the iteration's number on this connection."""
 
     id: WideI32
     size: WideI32
@@ -241,9 +242,9 @@ class CkptIterationInitializeResponse(NamedTuple):
 
 
 class CkptIterationRequest(NamedTuple):
-    """ITERATION_NEXT, and ITERATION_FINALIZE, which ignores the count.
+    """The ITERATION_NEXT and ITERATION_FINALIZE requests.
 
-    section_count: how many sections the client would like to have at once, 1 or more.
+    `section_count` is the maximum number of sections to return, at least 1.  ITERATION_FINALIZE ignores it.
     """
 
     id: WideI32
@@ -253,10 +254,10 @@ class CkptIterationRequest(NamedTuple):
 
 
 class CkptIterationNextResponse(NamedTuple):
-    """Followed by so many sections, each a CkptSection with its id behind it, filled up to a multiple of 8.
+    """The response to ITERATION_NEXT, followed by CkptSection structures, each with its id padded to 8 bytes.
 
-    There is one at least when the error is OK; there may be fewer than asked for although others follow.
-    The end is NO_SECTIONS.
+    An OK response has at least one section, and may have fewer than requested even if more remain.
+    NO_SECTIONS ends the iteration.
     """
 
     id: WideI32
@@ -266,7 +267,7 @@ class CkptIterationNextResponse(NamedTuple):
 
 
 class CkptSection(NamedTuple):
-    """SaCkptSectionDescriptorT; times in nanoseconds since 1970, the state is a CkptSectionState."""
+    """A section descriptor (SaCkptSectionDescriptorT).  Times are nanoseconds since the epoch."""
 
     expiration_time: I64
     last_update: I64
@@ -276,12 +277,13 @@ class CkptSection(NamedTuple):
 
 
 class CkptVector(NamedTuple):
-    """An element of WRITE and READ: `data_size` bytes from `data_offset` of a section on.
+    """An I/O vector of WRITE or READ: `data_size` bytes at `data_offset` of a section.
 
-    total_size: for a piece of a longer vector that is written the bytes from the piece's beginning to the
-    vector's end: this is what is checked against the limits, so that the first piece of a write that does
-    not fit is refused.  Otherwise data_size.  READ ignores it, and takes any data_size: what is there is
-    read.  An offset beyond a section's end is INVALID_PARAM in READ; WRITE fills the gap with zeros.
+    `total_size` is checked against the limits.  It equals `data_size`, except in a piece of a split write,
+    where it counts the bytes up to the end of the whole write, so an oversized write fails with its first
+    piece.
+    READ ignores `total_size` and returns as much of `data_size` as exists.  An offset past the section's end
+    is INVALID_PARAM for READ, while WRITE fills the gap with zeros.
     """
 
     data_offset: U64
@@ -291,8 +293,8 @@ class CkptVector(NamedTuple):
 
 
 class CkptVectorsRequest(NamedTuple):
-    """WRITE and READ.  Followed by `vector_count` CkptVectors, then by the section ids of all of them behind
-    each other; WRITE then by the data of all of them behind each other."""
+    """The WRITE and READ requests, followed by the CkptVectors, then all section ids, then all written data.
+    """
 
     id: WideI32
     size: WideI32
@@ -301,9 +303,10 @@ class CkptVectorsRequest(NamedTuple):
 
 
 class CkptWriteResponse(NamedTuple):
-    """Complete even if it carries an error: nothing was written then, because of that vector.
+    """The response to WRITE.  It is complete even on an error, in which case nothing was written.
 
-    erroneous_vector: its index in the request; libraries add those they sent before.
+    `erroneous_vector` is the index of the failing vector in this request; libraries add the number of vectors
+    that they sent earlier.
     """
 
     id: WideI32
@@ -313,11 +316,10 @@ class CkptWriteResponse(NamedTuple):
 
 
 class CkptReadResponse(NamedTuple):
-    """Complete even if it carries an error, see CkptWriteResponse; vector_count is 0 then.
+    """The response to READ, followed by one CkptReadResult per vector and then all the data.
 
-    Followed by `vector_count` CkptReadResults, one for each vector, and by the bytes that were read, behind
-    each other.  When the vectors want more than DATA_MAX bytes, the last of them are cut short: the client
-    sees from the section's size what is missing, and asks again.
+    On an error it is complete, as CkptWriteResponse is, and `vector_count` is 0.  Data beyond DATA_MAX bytes
+    is cut off; the client detects that from the section's size and requests the rest.
     """
 
     id: WideI32
@@ -328,14 +330,15 @@ class CkptReadResponse(NamedTuple):
 
 
 class CkptReadResult(NamedTuple):
-    """read_size: bytes of this vector in the response; section_size: what the whole section has."""
+    """The result for one vector: the bytes returned for it, and the size of the whole section."""
 
     read_size: U64
     section_size: U64
 
 
 class CkptOverwriteRequest(NamedTuple):
-    """Followed by the section's id and the data that it shall have.  For total_size see SECTION_CREATE."""
+    """The OVERWRITE request, followed by section id and data.  For `total_size` see CkptSectionCreateRequest.
+    """
 
     id: WideI32
     size: WideI32
@@ -346,7 +349,7 @@ class CkptOverwriteRequest(NamedTuple):
 
 
 class CkptOpenEvent(NamedTuple):
-    """What came of CHECKPOINT_OPEN_ASYNC; `checkpoint` is the number from the request."""
+    """The result of CHECKPOINT_OPEN_ASYNC.  `checkpoint` is the number from the request."""
 
     id: WideI32
     size: WideI32
@@ -356,7 +359,7 @@ class CkptOpenEvent(NamedTuple):
 
 
 class CkptSynchronizeEvent(NamedTuple):
-    """What came of SYNCHRONIZE_ASYNC."""
+    """The result of SYNCHRONIZE_ASYNC."""
 
     id: WideI32
     size: WideI32
@@ -388,7 +391,7 @@ CKPT_OPEN_EVENT = Layout(CkptOpenEvent, align=0)
 CKPT_SYNCHRONIZE_EVENT = Layout(CkptSynchronizeEvent, align=0)
 
 ONE_VECTOR: Final = struct.Struct(f"<{CKPT_VECTORS_REQUEST.format}{CKPT_VECTOR.format}")
-"""Both in one go, for requests with a single vector: most are."""
+"""A combined codec for the common case of a request with one vector."""
 
 assert CKPT_VECTORS_REQUEST.size + HEADS_MAX + DATA_MAX + 4096 <= MESSAGE_SIZE
 assert SECTION_ID_MAX + CKPT_VECTOR.size <= HEADS_MAX
@@ -419,7 +422,7 @@ CALLS = MappingProxyType(
 
 
 class Vector(NamedTuple):
-    """A CkptVector with its section's id and, to be written, its data."""
+    """A decoded CkptVector with its section id and, for a write, its data."""
 
     section_id: bytes
     data_offset: int
@@ -429,7 +432,7 @@ class Vector(NamedTuple):
 
 
 def pack_vectors(request: CkptRequest, checkpoint: int, vectors: Sequence[Vector]) -> list[Buffer]:
-    """A WRITE or READ in parts, the data uncopied."""
+    """Encode a WRITE or READ request as a list of buffers, without copying the data."""
     heads = b"".join(
         CKPT_VECTOR.pack(CkptVector(v.data_offset, v.data_size, v.total_size, len(v.section_id)))
         for v in vectors
@@ -442,9 +445,9 @@ def pack_vectors(request: CkptRequest, checkpoint: int, vectors: Sequence[Vector
 
 
 def unpack_vectors(message: Buffer, start: int, count: int) -> tuple[list[tuple[CkptVector, bytes]], int]:
-    """`count` vectors at `start` with their section ids, and where the data begins.
+    """Decode `count` vectors at `start` with their section ids, and return them with the offset of the data.
 
-    BadMessageError or ShortBufferError when the message ends before.
+    Raises BadMessageError or ShortBufferError.
     """
     at = start + count * CKPT_VECTOR.size
     if at > len(message):
@@ -458,8 +461,8 @@ def unpack_vectors(message: Buffer, start: int, count: int) -> tuple[list[tuple[
 
 
 def pack_sections(sections: Sequence[tuple[CkptSection, bytes]]) -> bytes:
-    """Response to ITERATION_NEXT."""
-    body = b"".join(CKPT_SECTION.pack(section) + _filled_up(key) for section, key in sections)
+    """Encode the response to ITERATION_NEXT."""
+    body = b"".join(CKPT_SECTION.pack(section) + _padded(key) for section, key in sections)
     head = CkptIterationNextResponse(
         CkptRequest.ITERATION_NEXT,
         CKPT_ITERATION_NEXT_RESPONSE.size + len(body),
@@ -470,14 +473,14 @@ def pack_sections(sections: Sequence[tuple[CkptSection, bytes]]) -> bytes:
 
 
 def unpack_sections(message: Buffer) -> Iterator[tuple[CkptSection, bytes]]:
-    """Inverse of pack_sections; BadMessageError or ShortBufferError when counts do not fit."""
+    """Decode the response to ITERATION_NEXT.  Raises BadMessageError or ShortBufferError."""
     at = CKPT_ITERATION_NEXT_RESPONSE.size
     for _ in range(CKPT_ITERATION_NEXT_RESPONSE.unpack(message).section_count):
         section = CKPT_SECTION.unpack(message, at)
         key = payload(message, at + CKPT_SECTION.size, section.section_id_size)
         yield section, key
-        at += CKPT_SECTION.size + len(_filled_up(key))
+        at += CKPT_SECTION.size + len(_padded(key))
 
 
-def _filled_up(section_id: bytes) -> bytes:
+def _padded(section_id: bytes) -> bytes:
     return section_id + bytes(-len(section_id) % 8)

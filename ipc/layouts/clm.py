@@ -1,4 +1,4 @@
-"""The cluster membership service on the border (SA Forum B.01.01): ids, structures, notifications."""
+"""The IPC messages of the cluster membership service (SA Forum B.01.01, saClm)."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ from aisexec_ipc.structure import NamedTuple
 SERVICE_NAME: Final = "clm"
 
 LOCAL_NODE_ID: Final = 0xFFFFFFFF
-"""SA_CLM_LOCAL_NODE_ID: the node that is asked."""
+"""The node id that stands for the local node (SA_CLM_LOCAL_NODE_ID)."""
 
 ADDRESS_MAX: Final = 64
-"""SA_CLM_MAX_ADDRESS_LENGTH, in bytes."""
+"""The maximum length of an address in bytes (SA_CLM_MAX_ADDRESS_LENGTH)."""
 
 NOTIFICATIONS_MAX: Final = 768
-"""In a list: all members, and as many that have left."""
+"""The maximum length of a notification list: all members, and as many nodes that left."""
 
 ANY_NUMBER: Final = 0xFFFFFFFF
-"""Room of a caller who takes what comes."""
+"""The `room` value of a caller that accepts any number of notifications."""
 
 
 class ClmRequest(IntEnum):
-    """Ids of requests, and of their responses."""
+    """The request ids.  A response has the id of its request."""
 
     TRACK = 0
     TRACK_STOP = 1
@@ -39,21 +39,21 @@ class ClmRequest(IntEnum):
 
 
 class ClmEvent(IntEnum):
-    """Ids of events."""
+    """The ids of the events that the daemon sends to the library."""
 
     TRACK = 0
     NODE_GET = 1
 
 
 class ClmAddressFamily(IntEnum):
-    """SaClmNodeAddressFamilyT."""
+    """The address family of a node (SaClmNodeAddressFamilyT)."""
 
     INET = 1
     INET6 = 2
 
 
 class ClmChange(IntEnum):
-    """SaClmClusterChangesT."""
+    """The change in a node's membership (SaClmClusterChangesT)."""
 
     NO_CHANGE = 1
     JOINED = 2
@@ -62,7 +62,7 @@ class ClmChange(IntEnum):
 
 
 class ClmNode(NamedTuple):
-    """SaClmClusterNodeT; the address is text.  0 stands for what is not known of a node."""
+    """A cluster node (SaClmClusterNodeT).  The address is text, and unknown values are 0."""
 
     boot_timestamp: Time
     initial_view_number: U64
@@ -78,14 +78,17 @@ CLM_NODE = Layout(ClmNode, align=0)
 
 
 class ClmNotification(NamedTuple):
-    """SaClmClusterNotificationT."""
+    """A node and the change in its membership (SaClmClusterNotificationT)."""
 
     node: Annotated[ClmNode, Nested(CLM_NODE)]
     change: U32
 
 
 class ClmTrackRequest(NamedTuple):
-    """flags: SA_TRACK_*.  room: notifications that the caller can take, 0 when it wants them as an event."""
+    """The TRACK request, with SA_TRACK_* flags.
+
+    `room` is the number of notifications that the caller can take.  With 0, they are sent as an event.
+    """
 
     id: WideI32
     size: WideI32
@@ -94,7 +97,7 @@ class ClmTrackRequest(NamedTuple):
 
 
 class ClmTrackResponse(NamedTuple):
-    """Followed by the notifications.  With NO_SPACE there are none, but the members are counted."""
+    """The response to TRACK, followed by the notifications.  With NO_SPACE, only the member count is set."""
 
     id: WideI32
     size: WideI32
@@ -105,7 +108,7 @@ class ClmTrackResponse(NamedTuple):
 
 
 class ClmTrackStopResponse(NamedTuple):
-    """last_number: of the latest event TRACK, none of which the program is to see any more."""
+    """The response to TRACK_STOP.  The library drops TRACK events up to `last_number`."""
 
     id: WideI32
     size: WideI32
@@ -134,7 +137,7 @@ class ClmNodeGetAsyncRequest(NamedTuple):
 
 
 class ClmTrackEvent(NamedTuple):
-    """Followed by the notifications.  Those of a client are numbered from 1 on."""
+    """The TRACK event, followed by the notifications.  Each client's events are numbered from 1."""
 
     id: WideI32
     size: WideI32
@@ -146,7 +149,7 @@ class ClmTrackEvent(NamedTuple):
 
 
 class ClmNodeGetEvent(NamedTuple):
-    """What came of NODE_GET_ASYNC."""
+    """The result of NODE_GET_ASYNC."""
 
     id: WideI32
     size: WideI32
@@ -175,13 +178,13 @@ CALLS = MappingProxyType(
 )
 
 NO_NODE = ClmNode(0, 0, 0, 0, 0, 0, b"", SaName(0, b""))
-"""Where a node would be, had there been no error."""
+"""The placeholder node in an error response."""
 
 
 def pack_track_response(
     error: CsError, view_number: int, member_count: int, notifications: Sequence[ClmNotification] = ()
 ) -> bytes:
-    """Response to TRACK."""
+    """Encode the response to TRACK."""
     items = _pack(notifications)
     size = CLM_TRACK_RESPONSE.size + len(items)
     head = ClmTrackResponse(
@@ -193,7 +196,7 @@ def pack_track_response(
 def pack_track_event(
     number: int, view_number: int, member_count: int, notifications: Sequence[ClmNotification]
 ) -> bytes:
-    """Event TRACK."""
+    """Encode the TRACK event."""
     items = _pack(notifications)
     head = ClmTrackEvent(
         id=ClmEvent.TRACK,
@@ -212,7 +215,7 @@ def _pack(notifications: Sequence[ClmNotification]) -> bytes:
 
 
 def unpack_notifications(message: Buffer, offset: int, count: int) -> tuple[ClmNotification, ...]:
-    """`count` notifications at `offset`; BadMessageError or ShortBufferError when they cannot be there."""
+    """Decode `count` notifications at `offset`.  Raises BadMessageError or ShortBufferError."""
     if count > NOTIFICATIONS_MAX:
         raise BadMessageError(f"list of {count} notifications, at most {NOTIFICATIONS_MAX} allowed")
     end = offset + count * CLM_NOTIFICATION.size

@@ -1,7 +1,7 @@
-"""The cmap service on the border: ids, structures, and the bytes behind them.
+"""The IPC messages of the cmap service.
 
-A key is a length and 256 bytes, zero padded; the length does not count a NUL.  A value is its type and its
-bytes in host order; a string's bytes end with a NUL once the executive has stored it.
+A key is a length, which excludes the NUL, and 256 zero-padded bytes.  A value is a type and its bytes in host
+order.  The daemon adds a terminating NUL to a string when it stores it.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ import struct
 from collections.abc import Mapping
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
+from typing import Annotated, Protocol
 
-from aisexec_ipc.annotations import Annotated, Protocol
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import I32, U8, U16, U64, Buffer, Chars, Layout
 from aisexec_ipc.layouts.calls import BadMessageError, Call, payload
@@ -20,7 +20,7 @@ from aisexec_ipc.structure import NamedTuple
 SERVICE_NAME = "cmap"
 
 KEY_SIZE = 256
-# Longest key that fits the NUL the client libraries put behind it; the executive's own limits.
+# The daemon's limits.  KEY_MAX leaves room for the NUL that client libraries append.
 KEY_MAX = 255
 KEY_MIN = 3
 VALUE_MAX = 16384
@@ -29,7 +29,7 @@ KeyName = Annotated[bytes, Chars(KEY_SIZE)]
 
 
 class CmapRequest(IntEnum):
-    """Ids of requests, library to executive."""
+    """The ids of the requests that the library sends to the daemon."""
 
     SET = 0
     DELETE = 1
@@ -44,7 +44,7 @@ class CmapRequest(IntEnum):
 
 
 class CmapResponse(IntEnum):
-    """Ids of responses; the library never looks at them."""
+    """The response ids.  The library ignores them."""
 
     SET = 0
     DELETE = 1
@@ -59,13 +59,13 @@ class CmapResponse(IntEnum):
 
 
 class CmapEvent(IntEnum):
-    """Ids of events, executive to library."""
+    """The ids of the events that the daemon sends to the library."""
 
     NOTIFY = 9
 
 
 class ValueType(IntEnum):
-    """What a value is (cmap_value_types_t)."""
+    """The type of a cmap value (cmap_value_types_t)."""
 
     I8 = 1
     U8 = 2
@@ -95,11 +95,11 @@ NUMBER_FORMATS: Mapping[ValueType, str] = MappingProxyType(
         ValueType.DOUBLE: "<d",
     }
 )
-"""Of the types that are numbers, for `struct`; the size is the only one the executive takes."""
+"""The `struct` format of each numeric type.  The daemon accepts only values of exactly that size."""
 
 
 class TrackEvent(IntFlag):
-    """Which changes a track is told of; in a notification just one of the first three (CMAP_TRACK_*)."""
+    """The changes that a track reports (CMAP_TRACK_*).  A notification has exactly one of the first three."""
 
     DELETE = 1
     MODIFY = 2
@@ -108,7 +108,7 @@ class TrackEvent(IntFlag):
 
 
 class Map(IntEnum):
-    """What the keys of a connection belong to (cmap_map_t)."""
+    """The map that a connection accesses (cmap_map_t)."""
 
     ICMAP = 0
     STATS = 1
@@ -118,7 +118,7 @@ class Map(IntEnum):
 
 
 class SetRequest(NamedTuple):
-    """Followed by value_len bytes."""
+    """The SET request, followed by `value_len` bytes."""
 
     id: I32
     size: I32
@@ -129,7 +129,7 @@ class SetRequest(NamedTuple):
 
 
 class KeyRequest(NamedTuple):
-    """DELETE and ITER_INIT; for the latter a prefix, which may be empty."""
+    """The DELETE and ITER_INIT requests.  For ITER_INIT, the key is a prefix and may be empty."""
 
     id: I32
     size: I32
@@ -138,7 +138,7 @@ class KeyRequest(NamedTuple):
 
 
 class GetRequest(NamedTuple):
-    """value_len: bytes the caller has room for; 0 asks for type and length only."""
+    """The GET request.  `value_len` is the caller's buffer size; 0 requests only the type and length."""
 
     id: I32
     size: I32
@@ -156,7 +156,7 @@ class AdjustIntRequest(NamedTuple):
 
 
 class HandleRequest(NamedTuple):
-    """ITER_NEXT, ITER_FINALIZE and TRACK_DELETE: what they are about, as the executive named it."""
+    """The ITER_NEXT, ITER_FINALIZE and TRACK_DELETE requests, with the handle that the daemon assigned."""
 
     id: I32
     size: I32
@@ -164,7 +164,7 @@ class HandleRequest(NamedTuple):
 
 
 class TrackAddRequest(NamedTuple):
-    """track_inst_handle: the library's own name of the track, sent back with every notification."""
+    """The TRACK_ADD request.  `track_inst_handle` is the library's id, returned in every notification."""
 
     id: I32
     size: I32
@@ -193,7 +193,7 @@ SET_CURRENT_MAP_REQUEST = Layout(SetCurrentMapRequest, align=8)
 
 
 class GetResponse(NamedTuple):
-    """Followed by as many bytes as the request had room for: the value, then zeros."""
+    """The response to GET, followed by the value, padded with zeros to the requested size."""
 
     id: I32
     size: I32
@@ -203,7 +203,8 @@ class GetResponse(NamedTuple):
 
 
 class HandleResponse(NamedTuple):
-    """ITER_INIT, TRACK_ADD: the executive's name for it; TRACK_DELETE: the library's."""
+    """The response with a handle: the daemon's for ITER_INIT and TRACK_ADD, the library's for TRACK_DELETE.
+    """
 
     id: I32
     size: I32
@@ -222,7 +223,8 @@ class IterNextResponse(NamedTuple):
 
 
 class NotifyEvent(NamedTuple):
-    """Followed by the new value and, directly behind, the old one; length and type 0 when there is none."""
+    """The NOTIFY event, followed by the new and then the old value.  A missing value has type and length 0.
+    """
 
     id: I32
     size: I32
@@ -267,21 +269,21 @@ class _Named(Protocol):
 
 
 def key_name(message: _Named) -> bytes:
-    """The key a message names; BadMessageError when its length is above 256."""
+    """Return the key in a message.  Raises BadMessageError if its length exceeds 256."""
     if message.key_length > KEY_SIZE:
         raise BadMessageError(f"key of {message.key_length} bytes, at most {KEY_SIZE} fit")
     return message.key[: message.key_length]
 
 
 class StoredValue(NamedTuple):
-    """A value in a notification: type (a `ValueType`) and bytes, both empty when there is none."""
+    """A value in a notification: its `ValueType` and bytes, or 0 and b"" if there is no value."""
 
     type: int
     data: bytes
 
 
 class Notification(NamedTuple):
-    """A change of a key, decoded."""
+    """A decoded notification of a key change."""
 
     track_inst_handle: int
     key: bytes
@@ -291,7 +293,7 @@ class Notification(NamedTuple):
 
 
 def pack_notification(notification: Notification) -> bytes:
-    """Event NOTIFY."""
+    """Encode the NOTIFY event."""
     handle, key, event, new, old = notification
     head = NotifyEvent(
         id=CmapEvent.NOTIFY,
@@ -313,14 +315,14 @@ HANDLE = struct.Struct("<Q")
 
 
 def split_notification(notification: Notification) -> tuple[bytes, bytes]:
-    """What stands in front of and behind the track's handle: the same for all tracks of a change."""
+    """Encode a notification as the bytes before and after the track's handle, which all tracks share."""
     packed = pack_notification(notification)
     start = NOTIFY_EVENT.offset_of("track_inst_handle")
     return packed[:start], packed[start + HANDLE.size :]
 
 
 def unpack_notification(message: Buffer) -> Notification:
-    """Inverse of pack_notification; BadMessageError or ShortBufferError when lengths do not fit."""
+    """Decode the NOTIFY event.  Raises BadMessageError or ShortBufferError."""
     head = NOTIFY_EVENT.unpack(message)
     new = payload(message, NOTIFY_EVENT.size, head.new_value_len)
     old = payload(message, NOTIFY_EVENT.size + head.new_value_len, head.old_value_len)

@@ -1,8 +1,7 @@
-"""The closed process group service on the border: ids, structures, and the lists behind them.
+"""The IPC messages of the closed process group (CPG) service.
 
-Requests and responses are `Layout` objects for the fixed part; what has a variable tail (payload,
-member lists) has a pair of functions beside it.  A group name is a length and 128 bytes that need
-no terminating NUL.
+A `Layout` describes the fixed part of each message, and pack and unpack functions handle variable parts such
+as payloads and member lists.  A group name is a length and 128 bytes, and needs no terminating NUL.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ EVENT_LIST_MAX = 128
 MEMBERSHIP_LIST_MAX = 384
 # 1 MiB - 1024: a constant of the client library, cpg_max_atomic_msgsize_get(3).
 ATOMIC_MESSAGE_MAX = 1024 * 1024 - 1024
-# What the C library lets through; more than DELIVER_MAX stalls the receivers.
+# The C library's limit.  A message above DELIVER_MAX would stall the receivers.
 ZERO_COPY_MESSAGE_MAX = 1024 * 1024
 ZERO_COPY_PATH_SIZE = 128
 ZERO_COPY_PREFIX = "corosync_zerocopy-"
@@ -40,7 +39,7 @@ GroupName = Annotated[bytes, Chars(GROUP_NAME_MAX)]
 
 
 class CpgRequest(IntEnum):
-    """Ids of requests, library to executive."""
+    """The ids of the requests that the library sends to the daemon."""
 
     JOIN = 0
     LEAVE = 1
@@ -58,7 +57,7 @@ class CpgRequest(IntEnum):
 
 
 class CpgResponse(IntEnum):
-    """Ids of responses; the library never looks at them."""
+    """The response ids.  The library ignores them."""
 
     JOIN = 0
     LEAVE = 1
@@ -68,7 +67,7 @@ class CpgResponse(IntEnum):
     ITERATION_NEXT = 10
     ITERATION_FINALIZE = 11
     FINALIZE = 12
-    # corosync's main branch answers so to the zero-copy calls, which it does not have any more.
+    # corosync's main branch has dropped the zero-copy calls, and answers them with this id.
     NONE = 14
     PARTIAL_MCAST = 18
     # The zero-copy calls have no ids of their own.
@@ -78,7 +77,7 @@ class CpgResponse(IntEnum):
 
 
 class CpgEvent(IntEnum):
-    """Ids of events, executive to library."""
+    """The ids of the events that the daemon sends to the library."""
 
     CONFCHG = 4
     DELIVER = 5
@@ -87,7 +86,7 @@ class CpgEvent(IntEnum):
 
 
 class Guarantee(IntEnum):
-    """Ordering asked for by a sender (cpg_guarantee_t)."""
+    """The ordering guarantee that a sender requests (cpg_guarantee_t)."""
 
     UNORDERED = 0
     FIFO = 1
@@ -96,7 +95,7 @@ class Guarantee(IntEnum):
 
 
 class Reason(IntEnum):
-    """Why a process is in a joined or left list (cpg_reason_t)."""
+    """The reason why a process joined or left a group (cpg_reason_t)."""
 
     UNDEFINED = 0
     JOIN = 1
@@ -107,7 +106,7 @@ class Reason(IntEnum):
 
 
 class IterationType(IntEnum):
-    """What an iteration walks over (cpg_iteration_type_t)."""
+    """Selects the entries that an iteration returns (cpg_iteration_type_t)."""
 
     NAME_ONLY = 1
     ONE_GROUP = 2
@@ -115,7 +114,7 @@ class IterationType(IntEnum):
 
 
 class PartialType(IntEnum):
-    """Place of a fragment in its message."""
+    """The position of a fragment in its message."""
 
     FIRST = 1
     CONTINUED = 2
@@ -123,7 +122,7 @@ class PartialType(IntEnum):
 
 
 class JoinFlag(IntFlag):
-    """Flags of a join (cpg_model_v1_data_t.flags)."""
+    """The flags of a JOIN request (cpg_model_v1_data_t.flags)."""
 
     DELIVER_INITIAL_TOTEM_CONF = 1
 
@@ -149,7 +148,7 @@ class LeaveRequest(NamedTuple):
 
 
 class McastRequest(NamedTuple):
-    """Followed by msglen bytes.  The third word is the unused error of a response header."""
+    """The MCAST request, followed by `msglen` bytes.  `unused` is the error field of a response header."""
 
     id: I32
     size: I32
@@ -174,7 +173,7 @@ class IterationInitializeRequest(NamedTuple):
 
 
 class IterationRequest(NamedTuple):
-    """ITERATION_NEXT and ITERATION_FINALIZE."""
+    """The ITERATION_NEXT and ITERATION_FINALIZE requests."""
 
     id: I32
     size: I32
@@ -182,7 +181,7 @@ class IterationRequest(NamedTuple):
 
 
 class ZcAllocRequest(NamedTuple):
-    """map_size counts the whole mapping, the 56 bytes of head included; the path ends with a NUL."""
+    """The ZC_ALLOC request.  `map_size` includes the 56-byte header, and the path is NUL-terminated."""
 
     id: I32
     size: I32
@@ -204,7 +203,7 @@ class ZcExecuteRequest(NamedTuple):
 
 
 class PartialMcastRequest(NamedTuple):
-    """Followed by fraglen bytes of a message of msglen bytes."""
+    """The PARTIAL_MCAST request, followed by `fraglen` bytes of a message of `msglen` bytes."""
 
     id: I32
     size: I32
@@ -231,7 +230,7 @@ PARTIAL_MCAST_REQUEST = Layout(PartialMcastRequest, align=8)
 
 
 class MembershipGetResponse(NamedTuple):
-    """Followed by 384 addresses of which member_count count; always full size."""
+    """The response to MEMBERSHIP_GET, always followed by 384 addresses, of which `member_count` are valid."""
 
     id: I32
     size: I32
@@ -273,7 +272,8 @@ ITERATION_NEXT_RESPONSE = Layout(IterationNextResponse, align=0)
 
 
 class ConfchgEvent(NamedTuple):
-    """Followed by addresses: members, then left, then joined (not in the order of the counters)."""
+    """The CONFCHG event, followed by the member, left and joined lists.  The counts have a different order.
+    """
 
     id: I32
     size: I32
@@ -286,7 +286,7 @@ class ConfchgEvent(NamedTuple):
 
 
 class DeliverEvent(NamedTuple):
-    """Followed by msglen bytes."""
+    """The DELIVER event, followed by `msglen` bytes."""
 
     id: I32
     size: I32
@@ -299,7 +299,7 @@ class DeliverEvent(NamedTuple):
 
 
 class PartialDeliverEvent(NamedTuple):
-    """Followed by fraglen bytes of a message of msglen bytes."""
+    """The PARTIAL_DELIVER event, followed by `fraglen` bytes of a message of `msglen` bytes."""
 
     id: I32
     size: I32
@@ -314,7 +314,7 @@ class PartialDeliverEvent(NamedTuple):
 
 
 class TotemConfchgEvent(NamedTuple):
-    """The node ids follow at offset 44, inside the padding of this structure."""
+    """The TOTEM_CONFCHG event.  The node ids start at offset 44, inside this structure's padding."""
 
     id: WideI32
     size: WideI32
@@ -335,7 +335,7 @@ TOTEM_CONFCHG_LIST_OFFSET = 44
 
 
 class Address(NamedTuple):
-    """One process: node id, process id, and why it is listed (a `Reason`, 0 in member lists)."""
+    """A process in a member, left or joined list.  `reason` is a `Reason`, and 0 in member lists."""
 
     nodeid: U32
     pid: U32
@@ -343,7 +343,7 @@ class Address(NamedTuple):
 
 
 class ZcHeader(NamedTuple):
-    """Start of a zero-copy mapping; a McastRequest follows at 16 and the payload at 56."""
+    """The header of a zero-copy mapping.  A McastRequest follows at offset 16, and the payload at 56."""
 
     map_size: I32
     server_address: U64
@@ -353,8 +353,8 @@ ADDRESS = Layout(Address, align=8)
 ZC_HEADER = Layout(ZcHeader, align=0)
 ZC_MCAST_OFFSET = ZC_HEADER.size
 ZC_PAYLOAD_OFFSET = ZC_HEADER.size + MCAST_REQUEST.size
-# What an event can carry: the C library reads events into a buffer of 1 MiB and never gets past a longer
-# one, so a sender must be refused more than this (with TOO_BIG), however it sends.
+# The C library reads events into a 1 MiB buffer and gets stuck on a longer one, so every way of sending must
+# reject a longer message with TOO_BIG.
 DELIVER_MAX = MESSAGE_SIZE - DELIVER_EVENT.size
 PARTIAL_DELIVER_MAX = MESSAGE_SIZE - PARTIAL_DELIVER_EVENT.size
 MEMBERSHIP_GET_RESPONSE_SIZE = MEMBERSHIP_GET_RESPONSE.size + MEMBERSHIP_LIST_MAX * ADDRESS.size
@@ -387,14 +387,14 @@ class _Named(Protocol):
 
 
 def group_name(message: _Named) -> bytes:
-    """The group a message names; BadMessageError when its length is above 128."""
+    """Return the group name in a message.  Raises BadMessageError if its length exceeds 128."""
     if message.group_length > GROUP_NAME_MAX:
         raise BadMessageError(f"group name of {message.group_length} bytes, at most {GROUP_NAME_MAX} allowed")
     return message.group[: message.group_length]
 
 
 def pack_addresses(addresses: Sequence[Address]) -> bytes:
-    """The addresses one after another, 24 bytes each."""
+    """Encode a list of addresses, 24 bytes each."""
     return b"".join(map(ADDRESS.pack, addresses))
 
 
@@ -413,7 +413,7 @@ def _bounded(what: str, entries: Sequence[object], limit: int) -> None:
 
 
 def pack_membership(members: Sequence[Address]) -> bytes:
-    """Response to MEMBERSHIP_GET, always 9248 bytes; ValueError above 384 members."""
+    """Encode the 9248-byte response to MEMBERSHIP_GET.  Raises ValueError above 384 members."""
     _bounded("member", members, MEMBERSHIP_LIST_MAX)
     head = MembershipGetResponse(
         CpgResponse.MEMBERSHIP_GET, MEMBERSHIP_GET_RESPONSE_SIZE, CsError.OK, len(members)
@@ -423,14 +423,14 @@ def pack_membership(members: Sequence[Address]) -> bytes:
 
 
 def unpack_membership(message: Buffer) -> tuple[Address, ...]:
-    """Members in a response to MEMBERSHIP_GET; BadMessageError, ShortBufferError."""
+    """Decode the members in a response to MEMBERSHIP_GET.  Raises BadMessageError or ShortBufferError."""
     head = MEMBERSHIP_GET_RESPONSE.unpack(message)
     _check_count("member", head.member_count, MEMBERSHIP_LIST_MAX)
     return _addresses(message, MEMBERSHIP_GET_RESPONSE.size, head.member_count)
 
 
 class Confchg(NamedTuple):
-    """A group's configuration change, decoded."""
+    """A decoded change of a group's membership."""
 
     group: bytes
     members: tuple[Address, ...]
@@ -441,7 +441,7 @@ class Confchg(NamedTuple):
 def pack_confchg(
     group: bytes, members: Sequence[Address], left: Sequence[Address], joined: Sequence[Address]
 ) -> bytes:
-    """Event CONFCHG; ValueError when a list is longer than the 128 entries a client takes."""
+    """Encode the CONFCHG event.  Raises ValueError if a list exceeds the clients' limit of 128 entries."""
     for what, entries in (("member", members), ("left", left), ("joined", joined)):
         _bounded(what, entries, EVENT_LIST_MAX)
     body = pack_addresses([*members, *left, *joined])
@@ -459,7 +459,7 @@ def pack_confchg(
 
 
 def unpack_confchg(message: Buffer) -> Confchg:
-    """Inverse of pack_confchg; BadMessageError or ShortBufferError when counts do not fit."""
+    """Decode the CONFCHG event.  Raises BadMessageError or ShortBufferError."""
     head = CONFCHG_EVENT.unpack(message)
     members, left, joined = head.member_list_entries, head.left_list_entries, head.joined_list_entries
     for what, count in (("member", members), ("left", left), ("joined", joined)):
@@ -471,7 +471,7 @@ def unpack_confchg(message: Buffer) -> Confchg:
 
 
 class TotemConfchg(NamedTuple):
-    """A change of totem's configuration, decoded."""
+    """A decoded change of the Totem ring."""
 
     ring_nodeid: int
     ring_seq: int
@@ -479,10 +479,10 @@ class TotemConfchg(NamedTuple):
 
 
 def pack_totem_confchg(ring_nodeid: int, ring_seq: int, members: Sequence[int]) -> bytes:
-    """Event TOTEM_CONFCHG; ValueError when there are more members than the 128 a client takes.
+    """Encode the TOTEM_CONFCHG event.  Raises ValueError above the clients' limit of 128 members.
 
-    The size counts the structure's four bytes of padding as well as the list that starts in them, so
-    four bytes remain behind the list: clients compute it that way.
+    As clients expect, the size counts both the structure's four padding bytes and the list that starts in
+    them, so four unused bytes follow the list.
     """
     _bounded("totem member", members, EVENT_LIST_MAX)
     size = TOTEM_CONFCHG_EVENT.size + 4 * len(members)
@@ -492,7 +492,7 @@ def pack_totem_confchg(ring_nodeid: int, ring_seq: int, members: Sequence[int]) 
 
 
 def unpack_totem_confchg(message: Buffer) -> TotemConfchg:
-    """Inverse of pack_totem_confchg; BadMessageError or ShortBufferError when counts do not fit."""
+    """Decode the TOTEM_CONFCHG event.  Raises BadMessageError or ShortBufferError."""
     head = TOTEM_CONFCHG_EVENT.unpack(message)
     _check_count("totem member", head.member_list_entries, EVENT_LIST_MAX)
     end = TOTEM_CONFCHG_LIST_OFFSET + 4 * head.member_list_entries
@@ -509,7 +509,7 @@ def _words(message: Buffer, start: int, end: int) -> Iterator[int]:
 
 
 def pack_deliver(group: bytes, nodeid: int, pid: int, msglen: int) -> bytes:
-    """Head of event DELIVER; the msglen bytes of the message follow it."""
+    """Encode the header of a DELIVER event.  The caller appends the `msglen` bytes of the message."""
     size = DELIVER_EVENT.size + msglen
     head = DeliverEvent(CpgEvent.DELIVER, size, CsError.OK, len(group), group, msglen, nodeid, pid)
     return DELIVER_EVENT.pack(head)
@@ -518,7 +518,8 @@ def pack_deliver(group: bytes, nodeid: int, pid: int, msglen: int) -> bytes:
 def pack_partial_deliver(
     group: bytes, nodeid: int, pid: int, msglen: int, fraglen: int, place: PartialType | int
 ) -> bytes:
-    """Head of event PARTIAL_DELIVER; the fraglen bytes of the fragment follow it."""
+    """Encode the header of a PARTIAL_DELIVER event.  The caller appends the `fraglen` bytes of the fragment.
+    """
     head = PartialDeliverEvent(
         id=CpgEvent.PARTIAL_DELIVER,
         size=PARTIAL_DELIVER_EVENT.size + fraglen,

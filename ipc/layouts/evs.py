@@ -1,7 +1,7 @@
-"""The extended virtual synchrony service on the border: ids, structures, and the lists behind them.
+"""The IPC messages of the extended virtual synchrony (EVS) service.
 
-Groups are keys of 32 bytes that need not be text.  Multicasts are never answered: whatever may be wrong
-with one is found out by the client library, from the limits below.
+A group is a binary key of 32 bytes.  Multicasts have no response, so the client library must validate them
+against the limits below.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ from aisexec_ipc.structure import NamedTuple
 SERVICE_NAME: Final = "evs"
 
 GROUP_SIZE: Final = 32
-"""Bytes of a group's key; all of them count."""
+"""The size of a group key.  All of its bytes are significant."""
 
 GROUPS_PER_MESSAGE_MAX: Final = 60
-"""Groups that one message may be sent to, by name or because they are joined."""
+"""The maximum number of groups, named or joined, that one message can be sent to."""
 
 MESSAGE_MAX: Final = MESSAGE_SIZE - 2048
-"""Bytes of the longest message: with its headers and groups it has to fit into the rings."""
+"""The maximum message size.  The message must fit into a ring together with its headers and groups."""
 
 MEMBERS_MAX: Final = 384
-"""Nodes in a list."""
+"""The maximum number of nodes in a list."""
 
 
 class EvsRequest(IntEnum):
-    """Ids of requests, and of their responses."""
+    """The request ids.  A response has the id of its request."""
 
     JOIN = 0
     LEAVE = 1
@@ -45,15 +45,17 @@ class EvsRequest(IntEnum):
 
 
 class EvsEvent(IntEnum):
-    """Ids of events."""
+    """The ids of the events that the daemon sends to the library."""
 
     DELIVER = 0
     CONFCHG = 1
 
 
 class EvsGuarantee(IntEnum):
-    """What a sender asks for (evs_guarantee_t): the first three are one total order, SAFE waits until all
-    members have the message."""
+    """The delivery guarantee that a sender requests (evs_guarantee_t).
+
+    The first three all give total order.  SAFE also delays delivery until all members have the message.
+    """
 
     UNORDERED = 0
     FIFO = 1
@@ -62,7 +64,7 @@ class EvsGuarantee(IntEnum):
 
 
 class EvsGroupsRequest(NamedTuple):
-    """JOIN and LEAVE.  Followed by the groups."""
+    """The JOIN and LEAVE requests, followed by the groups."""
 
     id: WideI32
     size: WideI32
@@ -70,7 +72,7 @@ class EvsGroupsRequest(NamedTuple):
 
 
 class EvsGroupsResponse(NamedTuple):
-    """How many groups the client is in now."""
+    """The response to JOIN and LEAVE, with the number of groups that the client is now in."""
 
     id: WideI32
     size: WideI32
@@ -79,7 +81,8 @@ class EvsGroupsResponse(NamedTuple):
 
 
 class EvsMcastJoinedRequest(NamedTuple):
-    """Followed by the message.  The same as cpg's multicast, so that both are taken in the same way."""
+    """The MCAST_JOINED request, followed by the message.  It has CPG's layout, so both share one code path.
+    """
 
     id: WideI32
     size: WideI32
@@ -89,7 +92,7 @@ class EvsMcastJoinedRequest(NamedTuple):
 
 
 class EvsMcastGroupsRequest(NamedTuple):
-    """Followed by the groups, and by the message behind them."""
+    """The MCAST_GROUPS request, followed by the groups and then the message."""
 
     id: WideI32
     size: WideI32
@@ -99,7 +102,7 @@ class EvsMcastGroupsRequest(NamedTuple):
 
 
 class EvsMembershipResponse(NamedTuple):
-    """Followed by the node ids."""
+    """The response to MEMBERSHIP_GET, followed by the node ids."""
 
     id: WideI32
     size: WideI32
@@ -109,7 +112,7 @@ class EvsMembershipResponse(NamedTuple):
 
 
 class EvsDeliverEvent(NamedTuple):
-    """Followed by the message."""
+    """The DELIVER event, followed by the message."""
 
     id: WideI32
     size: WideI32
@@ -119,7 +122,7 @@ class EvsDeliverEvent(NamedTuple):
 
 
 class EvsConfchgEvent(NamedTuple):
-    """Followed by the node ids of members, left and joined, in this order."""
+    """The CONFCHG event, followed by the node ids of the member, left and joined lists."""
 
     id: WideI32
     size: WideI32
@@ -155,7 +158,7 @@ assert EVS_DELIVER_EVENT.size + MESSAGE_MAX <= MESSAGE_SIZE
 
 
 def unpack_groups(message: Buffer, offset: int, count: int) -> tuple[bytes, ...]:
-    """`count` groups at `offset`; BadMessageError when the message ends before."""
+    """Decode `count` groups at `offset`.  Raises BadMessageError if the message is too short."""
     keys = payload(message, offset, count * GROUP_SIZE)
     return tuple(keys[at : at + GROUP_SIZE] for at in range(0, len(keys), GROUP_SIZE))
 
@@ -178,7 +181,7 @@ def _unpack_nodeids(message: Buffer, offset: int, *counts: int) -> list[tuple[in
 
 
 class Confchg(NamedTuple):
-    """A configuration, decoded."""
+    """A decoded configuration change."""
 
     ring_nodeid: int
     ring_seq: int
@@ -189,7 +192,7 @@ class Confchg(NamedTuple):
 
 
 def pack_confchg(change: Confchg) -> bytes:
-    """Event CONFCHG."""
+    """Encode the CONFCHG event."""
     lists = _pack_nodeids(change.members, change.left, change.joined)
     head = EvsConfchgEvent(
         id=EvsEvent.CONFCHG,
@@ -206,7 +209,7 @@ def pack_confchg(change: Confchg) -> bytes:
 
 
 def unpack_confchg(message: Buffer) -> Confchg:
-    """Inverse of pack_confchg; BadMessageError or ShortBufferError when counts do not fit."""
+    """Decode the CONFCHG event.  Raises BadMessageError or ShortBufferError."""
     head = EVS_CONFCHG_EVENT.unpack(message)
     members, left, joined = _unpack_nodeids(
         message, EVS_CONFCHG_EVENT.size, head.member_count, head.left_count, head.joined_count
@@ -215,21 +218,21 @@ def unpack_confchg(message: Buffer) -> Confchg:
 
 
 def pack_membership(local_nodeid: int, members: Sequence[int]) -> bytes:
-    """Response to MEMBERSHIP_GET."""
+    """Encode the response to MEMBERSHIP_GET."""
     size = EVS_MEMBERSHIP_RESPONSE.size + 4 * len(members)
     head = EvsMembershipResponse(EvsRequest.MEMBERSHIP_GET, size, CsError.OK, local_nodeid, len(members))
     return EVS_MEMBERSHIP_RESPONSE.pack(head) + _pack_nodeids(members)
 
 
 def unpack_membership(message: Buffer) -> tuple[int, tuple[int, ...]]:
-    """The local node and the members; BadMessageError or ShortBufferError when counts do not fit."""
+    """Decode the local node id and the members.  Raises BadMessageError or ShortBufferError."""
     head = EVS_MEMBERSHIP_RESPONSE.unpack(message)
     (members,) = _unpack_nodeids(message, EVS_MEMBERSHIP_RESPONSE.size, head.member_count)
     return head.local_nodeid, members
 
 
 def pack_deliver(nodeid: int, message_size: int) -> bytes:
-    """Head of event DELIVER; the message follows it."""
+    """Encode the header of a DELIVER event.  The caller appends the message."""
     size = EVS_DELIVER_EVENT.size + message_size
     return EVS_DELIVER_EVENT.pack(
         EvsDeliverEvent(EvsEvent.DELIVER, size, CsError.OK, nodeid, message_size)

@@ -1,15 +1,14 @@
-"""The event service on the border: ids, structures, and what follows them (SA Forum B.01.01, saEvt).
+"""The IPC messages of the event service (SA Forum B.01.01, saEvt).
 
-A connection is what programs call an event service handle.  An open channel is known by a number that the
-client chooses, any that is not in use on this connection; a library that gives up waiting for CHANNEL_OPEN
-sends CHANNEL_ABANDON for the same number, and nothing is left behind.
+One connection corresponds to one event service handle.  The client chooses an unused number for each channel
+that it opens.  If it stops waiting for CHANNEL_OPEN, it sends CHANNEL_ABANDON for that number, so nothing
+leaks.
 
-Events wait in the executive, the most urgent first, until the program asks for them: AVAILABLE says that
-there are some, and is said again after every EVENTS_TAKE that leaves some behind.
+The daemon queues events by priority until the client fetches them.  It sends AVAILABLE when there are events,
+and again after every EVENTS_TAKE that leaves some in the queue.
 
-What the client library checks, because only it can: pointers that are NULL, handles, versions, callbacks
-that are missing (INIT), time-outs, names that are longer than their field (INVALID_PARAM).  Everything else
-is decided in the executive.
+The client library checks what only it can: NULL pointers, handles, versions, missing callbacks (INIT),
+timeouts, and names longer than their field (INVALID_PARAM).  The daemon checks everything else.
 """
 
 from __future__ import annotations
@@ -29,26 +28,26 @@ from aisexec_ipc.structure import NamedTuple
 SERVICE_NAME: Final = "evt"
 
 EVENT_DATA_MAX: Final = 65536
-"""Bytes of an event's data (SA_EVT_DATA_MAX_LEN)."""
+"""The maximum size of an event's data in bytes (SA_EVT_DATA_MAX_LEN)."""
 
 PATTERNS_MAX: Final = 1024
-"""Patterns of an event, and filters of a subscription ..."""
+"""The maximum number of patterns in an event, and of filters in a subscription."""
 
 PATTERN_BYTES_MAX: Final = 65536
-"""... and the bytes of all of them together."""
+"""The maximum total size of an event's patterns or a subscription's filters."""
 
 EVENT_ID_LOST: Final = 1
-"""Events were lost because the program did not take them in time (SA_EVT_EVENTID_LOST)."""
+"""The id of the notice that events were dropped because the client read too slowly (SA_EVT_EVENTID_LOST)."""
 
 EVENT_ID_RESERVED_MAX: Final = 1000
-"""No event that was published has an id up to this one."""
+"""Ids up to this one are reserved, and are never given to a published event."""
 
 LOST_PATTERN: Final = b"SA_EVT_LOST_EVENT_PATTERN\0"
-"""The only pattern of such a notice: SA_EVT_LOST_EVENT with its NUL, as OpenAIS has it."""
+"""The only pattern of a lost-event notice: SA_EVT_LOST_EVENT with its NUL, as in OpenAIS."""
 
 
 class EvtRequest(IntEnum):
-    """Ids of requests, and of their responses."""
+    """The request ids.  A response has the id of its request."""
 
     CHANNEL_OPEN = 0
     CHANNEL_OPEN_ASYNC = 1
@@ -65,14 +64,14 @@ class EvtRequest(IntEnum):
 
 
 class EvtNotice(IntEnum):
-    """Ids of what the executive says unasked."""
+    """The ids of the notices that the daemon sends without a request."""
 
     CHANNEL_OPENED = 0
     AVAILABLE = 1
 
 
 class EvtOpenFlag(IntFlag):
-    """SaEvtChannelOpenFlagsT."""
+    """The flags for opening a channel (SaEvtChannelOpenFlagsT)."""
 
     PUBLISHER = 1
     SUBSCRIBER = 2
@@ -80,14 +79,14 @@ class EvtOpenFlag(IntFlag):
 
 
 class EvtPriority(IntEnum):
-    """SaEvtEventPriorityT: any number from one to the other."""
+    """The bounds of an event's priority (SaEvtEventPriorityT).  The values in between are valid too."""
 
     HIGHEST = 0
     LOWEST = 3
 
 
 class EvtFilterType(IntEnum):
-    """SaEvtEventFilterTypeT."""
+    """How a filter is compared with a pattern (SaEvtEventFilterTypeT)."""
 
     PREFIX = 1
     SUFFIX = 2
@@ -96,10 +95,11 @@ class EvtFilterType(IntEnum):
 
 
 class EvtOpenRequest(NamedTuple):
-    """CHANNEL_OPEN is answered when the channel is open, with a header only.
+    """The CHANNEL_OPEN and CHANNEL_OPEN_ASYNC requests.
 
-    CHANNEL_OPEN_ASYNC is answered at once, with an error when an argument is wrong; if it is OK the rest
-    comes as CHANNEL_OPENED with the same `invocation`, which the other one ignores.
+    CHANNEL_OPEN is answered with a header when the channel is open, and ignores `invocation`.
+    CHANNEL_OPEN_ASYNC is answered at once; unless an argument is invalid, CHANNEL_OPENED with `invocation`
+    follows.
     """
 
     id: WideI32
@@ -111,7 +111,7 @@ class EvtOpenRequest(NamedTuple):
 
 
 class EvtChannelRequest(NamedTuple):
-    """CHANNEL_CLOSE, answered with a header, and CHANNEL_ABANDON, which is not answered."""
+    """The CHANNEL_CLOSE request, answered with a header, and CHANNEL_ABANDON, which has no response."""
 
     id: WideI32
     size: WideI32
@@ -119,7 +119,7 @@ class EvtChannelRequest(NamedTuple):
 
 
 class EvtUnlinkRequest(NamedTuple):
-    """CHANNEL_UNLINK; answered with a header."""
+    """The CHANNEL_UNLINK request.  The response is a header."""
 
     id: WideI32
     size: WideI32
@@ -127,9 +127,9 @@ class EvtUnlinkRequest(NamedTuple):
 
 
 class EvtEvent(NamedTuple):
-    """An event; behind it the sizes of its patterns (32 bits each), publisher's name, patterns, data.
+    """An event header, followed by the 32-bit pattern sizes, the publisher's name, the patterns and the data.
 
-    Times are in nanoseconds.  In PUBLISH time and node are ignored: the executive sets them.
+    Times are in nanoseconds.  In PUBLISH, the daemon overwrites `publish_time` and `publisher_node`.
     """
 
     event_id: U64
@@ -147,10 +147,10 @@ EVT_EVENT = Layout(EvtEvent, align=0)
 
 
 class EvtPublishRequest(NamedTuple):
-    """PUBLISH; the rest of the event follows.
+    """The PUBLISH and PUBLISH_SILENTLY requests, followed by the rest of the event.
 
-    PUBLISH_SILENTLY is not answered, so its event must have the next of the ids that are reserved for this
-    connection, and no retention time, for which there may be no room.  PUBLISH may use one, or leave it 0.
+    PUBLISH_SILENTLY has no response, so its event must use the connection's next reserved id, and must not be
+    retained, which could fail.  PUBLISH may use a reserved id or 0.
     """
 
     id: WideI32
@@ -160,7 +160,7 @@ class EvtPublishRequest(NamedTuple):
 
 
 class EvtPublishResponse(NamedTuple):
-    """The event is on its way to all nodes; so many ids behind its own are reserved for this connection."""
+    """The response to PUBLISH.  The `reserved` ids after `event_id` are reserved for this connection."""
 
     id: WideI32
     size: WideI32
@@ -170,7 +170,7 @@ class EvtPublishResponse(NamedTuple):
 
 
 class EvtFilter(NamedTuple):
-    """Bytes that the pattern in the same place is compared with, and how."""
+    """The comparison type and the size of one filter in a SUBSCRIBE request."""
 
     type: U32
     size: U32
@@ -180,7 +180,7 @@ EVT_FILTER = Layout(EvtFilter, align=0)
 
 
 class EvtSubscribeRequest(NamedTuple):
-    """SUBSCRIBE; `filters` structures EvtFilter follow, then the bytes of all of them."""
+    """The SUBSCRIBE request, followed by `filters` EvtFilter structures and then the bytes of all filters."""
 
     id: WideI32
     size: WideI32
@@ -190,7 +190,7 @@ class EvtSubscribeRequest(NamedTuple):
 
 
 class EvtUnsubscribeRequest(NamedTuple):
-    """UNSUBSCRIBE; answered with a header."""
+    """The UNSUBSCRIBE request.  The response is a header."""
 
     id: WideI32
     size: WideI32
@@ -199,7 +199,7 @@ class EvtUnsubscribeRequest(NamedTuple):
 
 
 class EvtClearRequest(NamedTuple):
-    """RETENTION_TIME_CLEAR; answered with a header."""
+    """The RETENTION_TIME_CLEAR request.  The response is a header."""
 
     id: WideI32
     size: WideI32
@@ -208,10 +208,11 @@ class EvtClearRequest(NamedTuple):
 
 
 class EvtTakeRequest(NamedTuple):
-    """EVENTS_TAKE: at most so many events, and no more bytes unless the first one alone has more.
+    """The EVENTS_TAKE request for at most `events` events and `bytes` bytes.  The first event may be larger.
 
-    Who unsubscribes while it has events of that subscription drops them.  Events that others could want then
-    come alone: of a channel with several subscriptions, and retained ones, for later subscriptions.
+    A client that unsubscribes drops the events that it has fetched for that subscription.  So events that
+    another subscription could want are returned one at a time: retained events, and those of a channel with
+    several subscriptions.
     """
 
     id: WideI32
@@ -221,7 +222,7 @@ class EvtTakeRequest(NamedTuple):
 
 
 class EvtTakeResponse(NamedTuple):
-    """`events` times a structure EvtDelivery, the event behind it, and zeros up to a multiple of 8."""
+    """The response to EVENTS_TAKE, followed by `events` pairs of EvtDelivery and event, padded to 8 bytes."""
 
     id: WideI32
     size: WideI32
@@ -230,7 +231,7 @@ class EvtTakeResponse(NamedTuple):
 
 
 class EvtLimitResponse(NamedTuple):
-    """LIMIT_GET: how many channels programs of this node may create.  The other limits are constants."""
+    """The response to LIMIT_GET, with this node's limit on channels.  The other limits are constants."""
 
     id: WideI32
     size: WideI32
@@ -239,7 +240,7 @@ class EvtLimitResponse(NamedTuple):
 
 
 class EvtDelivery(NamedTuple):
-    """For which subscription on which open channel; `size` counts the event that follows."""
+    """The channel and subscription that an event is delivered for.  The event of `size` bytes follows."""
 
     channel: U64
     subscription: U32
@@ -247,7 +248,7 @@ class EvtDelivery(NamedTuple):
 
 
 class EvtOpenedNotice(NamedTuple):
-    """CHANNEL_OPENED: what came of CHANNEL_OPEN_ASYNC."""
+    """The CHANNEL_OPENED notice, with the result of CHANNEL_OPEN_ASYNC."""
 
     id: WideI32
     size: WideI32
@@ -290,7 +291,7 @@ CALLS = MappingProxyType(
 
 
 def is_within_limits(head: EvtEvent) -> bool:
-    """Are its sizes and numbers such that it may be published?"""
+    """Return whether an event's sizes and counts are within the limits for publishing."""
     return (
         head.patterns <= PATTERNS_MAX
         and head.pattern_bytes <= PATTERN_BYTES_MAX
@@ -300,19 +301,18 @@ def is_within_limits(head: EvtEvent) -> bool:
 
 
 def event_size(head: EvtEvent) -> int:
-    """Bytes of an event with all that follows its head."""
+    """Return the total size of an event, including its header."""
     return EVT_EVENT.size + 4 * head.patterns + head.publisher_size + head.pattern_bytes + head.data_size
 
 
 def pack_event_tail(patterns: Sequence[bytes], publisher: bytes, data: Buffer) -> bytes:
-    """What follows the head."""
+    """Encode the part of an event that follows its header."""
     sizes = struct.pack(f"<{len(patterns)}I", *map(len, patterns))
     return b"".join((sizes, publisher, *patterns, data))
 
 
 def check_patterns(tail: Buffer, head: EvtEvent) -> tuple[int, ...]:
-    """The sizes of the patterns at the beginning of what follows a head; BadMessageError when these
-    contradict one another."""
+    """Return the pattern sizes at the start of `tail`.  Raises BadMessageError if they contradict `head`."""
     try:
         sizes = struct.unpack_from(f"<{head.patterns}I", tail)
     except struct.error:
@@ -323,32 +323,32 @@ def check_patterns(tail: Buffer, head: EvtEvent) -> tuple[int, ...]:
 
 
 def unpack_patterns(event: Buffer, head: EvtEvent) -> list[bytes]:
-    """The patterns of an event that begins the buffer; errors as `check_patterns`."""
+    """Decode the patterns of the event at the start of the buffer.  Raises the errors of `check_patterns`."""
     start = EVT_EVENT.size
     sizes = check_patterns(memoryview(event)[start:], head)
     return list(_cut(event, start + 4 * head.patterns + head.publisher_size, sizes))
 
 
 def unpack_publisher(event: Buffer, head: EvtEvent) -> bytes:
-    """The publisher's name of an event that begins the buffer."""
+    """Return the publisher's name of the event at the start of the buffer."""
     start = EVT_EVENT.size + 4 * head.patterns
     return bytes(event[start : start + head.publisher_size])
 
 
 def unpack_data(event: Buffer, head: EvtEvent) -> bytes:
-    """The data of an event that begins the buffer."""
+    """Return the data of the event at the start of the buffer."""
     end = event_size(head)
     return bytes(event[end - head.data_size : end])
 
 
 def pack_filters(filters: Sequence[tuple[int, bytes]]) -> bytes:
-    """What follows SUBSCRIBE: types and bytes to compare with."""
+    """Encode the filters of a SUBSCRIBE request from (type, bytes) pairs."""
     heads = (EVT_FILTER.pack(EvtFilter(kind, len(pattern))) for kind, pattern in filters)
     return b"".join((*heads, *(pattern for _, pattern in filters)))
 
 
 def unpack_filters(request: Buffer, count: int) -> list[tuple[int, bytes]]:
-    """The filters of a SUBSCRIBE; BadMessageError when they contradict its size."""
+    """Decode the filters of a SUBSCRIBE request.  Raises BadMessageError if they contradict its size."""
     start = EVT_SUBSCRIBE_REQUEST.size
     if count > PATTERNS_MAX:
         raise BadMessageError(f"{count} filters, limit {PATTERNS_MAX}")
@@ -361,7 +361,7 @@ def unpack_filters(request: Buffer, count: int) -> list[tuple[int, bytes]]:
 
 
 def unpack_taken(response: Buffer) -> Iterator[tuple[EvtDelivery, memoryview]]:
-    """The deliveries in the answer to EVENTS_TAKE, each with its event."""
+    """Decode the response to EVENTS_TAKE into pairs of delivery and event."""
     view = memoryview(response)
     offset = EVT_TAKE_RESPONSE.size
     for _ in range(EVT_TAKE_RESPONSE.unpack(response).events):

@@ -1,12 +1,13 @@
-"""What every service shares on the border: the handshake and the message headers (libqb 2.0.6).
+"""The handshake and the message headers that all services share (libqb 2.0.6).
 
-Every field of a header sits on a multiple of eight; the gap behind it is padding which libqb leaves
-uninitialised, so it is never read and written as zeros.
+Every header field is aligned to eight bytes.  libqb leaves the padding uninitialised, so it is ignored when
+read and written as zeros.
 """
 
 from __future__ import annotations
 
-from aisexec_ipc.annotations import Annotated
+from typing import Annotated
+
 from aisexec_ipc.layout import I32, U32, U64, Chars, Layout
 from aisexec_ipc.structure import NamedTuple
 
@@ -22,14 +23,14 @@ CONNECTION_TYPE_SHM = 1
 
 
 class RequestHeader(NamedTuple):
-    """Head of a request: service-specific id, length of the whole message in bytes."""
+    """The header of a request: a service-specific id, and the size of the whole message in bytes."""
 
     id: WideI32
     size: WideI32
 
 
 class ResponseHeader(NamedTuple):
-    """Head of a response or an event; error is a cs_error_t, 1 is success."""
+    """The header of a response or an event.  `error` is a cs_error_t, where 1 means success."""
 
     id: WideI32
     size: WideI32
@@ -37,7 +38,7 @@ class ResponseHeader(NamedTuple):
 
 
 class ConnectRequest(NamedTuple):
-    """First bytes on the setup socket, client to server."""
+    """The handshake request, which the client sends first on the socket."""
 
     id: WideI32
     size: WideI32
@@ -45,7 +46,7 @@ class ConnectRequest(NamedTuple):
 
 
 class ConnectResponse(NamedTuple):
-    """The answer to it: error is 0 or a negative errno; the ring base names are NUL terminated."""
+    """The handshake response.  `error` is 0 or a negative errno, and the ring names are NUL-terminated."""
 
     id: WideI32
     size: WideI32

@@ -1,11 +1,11 @@
-"""The lock service on the border between programs and executive (SA Forum B.03.01).
+"""The IPC messages of the lock service (SA Forum B.03.01, saLck).
 
-Programs choose the numbers of the resources that they open and of their locks: so a lock can be released
-while another thread still waits for it, and what a lost answer was about is known.
+The client chooses the numbers of its resources and locks.  So it can release a lock while another thread is
+still waiting for it, and can clean up after a lost response.
 
-Calls that wait.  A lock that is not free at once is answered with a ticket.  Who has it asks for the outcome
-with WAIT on another connection, so that this one stays free for other threads.  The outcome is kept for the
-process that asked, and for one WAIT.  A request whose WAIT loses its connection is taken back.
+If a lock is not free, the response carries a ticket.  The client then sends WAIT with the ticket on another
+connection, so that this one stays free for other threads.  The result is kept for one WAIT from the same
+process.  If the WAIT's connection closes, the lock request is cancelled.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ SERVICE_NAME: Final = "lck"
 
 
 class LckRequest(IntEnum):
-    """Ids of requests, and of their responses."""
+    """The request ids.  A response has the id of its request."""
 
     RESOURCE_OPEN = 0
     RESOURCE_CLOSE = 1
@@ -41,7 +41,7 @@ class LckRequest(IntEnum):
 
 
 class LckNotice(IntEnum):
-    """Ids of what the executive says unasked."""
+    """The ids of the notices that the daemon sends without a request."""
 
     LOST = 0
     OPENED = 1
@@ -51,33 +51,33 @@ class LckNotice(IntEnum):
 
 
 class LckOpenFlag(IntFlag):
-    """SaLckResourceOpenFlagsT."""
+    """The flags for opening a lock resource (SaLckResourceOpenFlagsT)."""
 
     CREATE = 1
 
 
 class LckFlag(IntFlag):
-    """SaLckLockFlagsT."""
+    """The flags of a lock request (SaLckLockFlagsT)."""
 
     NO_QUEUE = 1
     ORPHAN = 2
-    """It stays when its program has gone."""
+    """The lock stays held after its program has exited."""
     TELL = 128
-    """Not of the specification: its program wants to hear who waits for it."""
+    """The holder wants a WAITED_FOR notice for each waiter.  This flag is an aisexec extension."""
 
 
 class LckMode(IntEnum):
-    """SaLckLockModeT: several may read, or one write."""
+    """The mode of a lock (SaLckLockModeT): shared by readers, or exclusive to one writer."""
 
     SHARED = 1
     EXCLUSIVE = 2
 
 
 class LckStatus(IntEnum):
-    """SaLckLockStatusT; only valid where the error is OK."""
+    """The result of a lock request (SaLckLockStatusT).  It is valid only if the error is OK."""
 
     WAITS = 0
-    """Not of the specification: the ticket says for what."""
+    """The request is queued, and the response has a ticket for WAIT.  This value is an aisexec extension."""
     GRANTED = 1
     DEADLOCK = 2
     NOT_QUEUED = 3
@@ -87,7 +87,7 @@ class LckStatus(IntEnum):
 
 
 class LckHolding(IntEnum):
-    """How a program has a lock, in a list."""
+    """The state of a listed lock: held, waited for, or orphaned."""
 
     HELD = 0
     WAITED_FOR = 1
@@ -95,9 +95,9 @@ class LckHolding(IntEnum):
 
 
 class LckOpenRequest(NamedTuple):
-    """RESOURCE_OPEN; answered with a header.
+    """The RESOURCE_OPEN and RESOURCE_OPEN_ASYNC requests.  The response is a header.
 
-    RESOURCE_OPEN_ASYNC is answered at once, with an error when an argument is wrong; OPENED tells the rest.
+    RESOURCE_OPEN_ASYNC is answered at once; unless an argument is invalid, OPENED follows with the result.
     """
 
     id: WideI32
@@ -108,9 +108,10 @@ class LckOpenRequest(NamedTuple):
 
 
 class LckResourceRequest(NamedTuple):
-    """RESOURCE_CLOSE: its locks are released, and requests that wait end with BAD_HANDLE.
+    """The RESOURCE_CLOSE and PURGE requests.  The response is a header.
 
-    PURGE: locks that programs have left behind on it are released.  Both are answered with a header.
+    RESOURCE_CLOSE releases the resource's locks, and fails its waiting requests with BAD_HANDLE.  PURGE
+    releases its orphan locks.
     """
 
     id: WideI32
@@ -119,11 +120,12 @@ class LckResourceRequest(NamedTuple):
 
 
 class LckLockRequest(NamedTuple):
-    """LOCK, answered as WAIT is.
+    """The LOCK and LOCK_ASYNC requests.
 
-    LOCK_ASYNC is answered at once, with an error when an argument is wrong; GRANTED tells the rest.
-    thread: of who asks, as a number that no other thread of the program has.  signal: for WAITED_FOR.
-    timeout: nanoseconds.
+    LOCK is answered with LckLockResponse.  LOCK_ASYNC is answered at once; unless an argument is invalid,
+    GRANTED follows with the result.
+    `thread` identifies the requesting thread within its program.  `signal` is passed to the holder in
+    WAITED_FOR.  `timeout` is in nanoseconds.
     """
 
     id: WideI32
@@ -138,7 +140,7 @@ class LckLockRequest(NamedTuple):
 
 
 class LckWaitRequest(NamedTuple):
-    """WAIT: answered when it is known what came of a request."""
+    """The WAIT request, which is answered when the lock request for `ticket` has a result."""
 
     id: WideI32
     size: WideI32
@@ -146,10 +148,10 @@ class LckWaitRequest(NamedTuple):
 
 
 class LckLockResponse(NamedTuple):
-    """What came of a lock.  number: higher than those of all that were granted before it.
+    """The result of a lock request.  `number` is the fencing token, higher than that of every earlier grant.
 
-    LIMIT_GET is answered with it, too: number is how many locks there may be; ticket the milliseconds that
-    are left of the node's lease and one more, or 0 where it needs none.
+    This is also the response to LIMIT_GET.  There, `number` is the limit on locks, and `ticket` is the node's
+    remaining lease in milliseconds plus one, or 0 if it needs no lease.
     """
 
     id: WideI32
@@ -161,9 +163,9 @@ class LckLockResponse(NamedTuple):
 
 
 class LckUnlockRequest(NamedTuple):
-    """UNLOCK, also of a request that waits; answered with a header.
+    """The UNLOCK and UNLOCK_ASYNC requests, which also cancel a waiting lock.  The response is a header.
 
-    UNLOCK_ASYNC is answered with OK, and what came of it comes as UNLOCKED.
+    UNLOCK_ASYNC is always answered with OK, and UNLOCKED follows with the result.
     """
 
     id: WideI32
@@ -173,7 +175,7 @@ class LckUnlockRequest(NamedTuple):
 
 
 class LckFreeRequest(NamedTuple):
-    """FREE: take the locks of a resource from a program that hangs; answered with a header."""
+    """The FREE request, which revokes a hung process's locks on a resource.  The response is a header."""
 
     id: WideI32
     size: WideI32
@@ -183,7 +185,7 @@ class LckFreeRequest(NamedTuple):
 
 
 class LckListRequest(NamedTuple):
-    """LIST: all locks behind so many."""
+    """The LIST request for the locks after the first `skip`."""
 
     id: WideI32
     size: WideI32
@@ -191,7 +193,7 @@ class LckListRequest(NamedTuple):
 
 
 class LckListResponse(NamedTuple):
-    """`locks` structures LckListed follow, none when there are no more."""
+    """The response to LIST, followed by `locks` LckListed structures.  A count of 0 ends the list."""
 
     id: WideI32
     size: WideI32
@@ -200,9 +202,9 @@ class LckListResponse(NamedTuple):
 
 
 class LckListed(NamedTuple):
-    """A lock that is held or waited for.
+    """A held or awaited lock in the response to LIST.
 
-    holding: LckHolding.  since: when it was granted or asked for, by its node's clock.
+    `holding` is an LckHolding.  `since` is when the lock was granted or requested, by its node's clock.
     """
 
     nodeid: U32
@@ -215,7 +217,7 @@ class LckListed(NamedTuple):
 
 
 class LckOpenedNotice(NamedTuple):
-    """OPENED: what came of RESOURCE_OPEN_ASYNC."""
+    """The OPENED notice, with the result of RESOURCE_OPEN_ASYNC."""
 
     id: WideI32
     size: WideI32
@@ -224,7 +226,7 @@ class LckOpenedNotice(NamedTuple):
 
 
 class LckGrantedNotice(NamedTuple):
-    """GRANTED: what came of LOCK_ASYNC."""
+    """The GRANTED notice, with the result of LOCK_ASYNC."""
 
     id: WideI32
     size: WideI32
@@ -235,7 +237,7 @@ class LckGrantedNotice(NamedTuple):
 
 
 class LckUnlockedNotice(NamedTuple):
-    """UNLOCKED: what came of UNLOCK_ASYNC."""
+    """The UNLOCKED notice, with the result of UNLOCK_ASYNC."""
 
     id: WideI32
     size: WideI32
@@ -244,9 +246,9 @@ class LckUnlockedNotice(NamedTuple):
 
 
 class LckWaitedForNotice(NamedTuple):
-    """WAITED_FOR: somebody wants a resource on which the program has this lock.
+    """The WAITED_FOR notice: another request is waiting for the resource of this lock.
 
-    signal: what he gave with his request.
+    `signal` is the value from that request.
     """
 
     id: WideI32
@@ -259,7 +261,7 @@ class LckWaitedForNotice(NamedTuple):
 
 
 class LckLostNotice(NamedTuple):
-    """LOST: others may have this lock from now on."""
+    """The LOST notice: another program may now hold this lock."""
 
     id: WideI32
     size: WideI32

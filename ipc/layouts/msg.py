@@ -1,19 +1,19 @@
-"""The message service on the border between programs and executive (SA Forum B.03.01, saMsg).
+"""The IPC messages of the message queue service (SA Forum B.03.01, saMsg).
 
-Programs choose the numbers of the queues that they open: so who gives up waiting for QUEUE_OPEN closes it by
-its number, and nothing is left behind.
+The client chooses the number of each queue that it opens.  If it stops waiting for QUEUE_OPEN, it closes that
+number, so nothing leaks.
 
-Calls that wait.  GET and SEND_RECEIVE are answered with a ticket when there is nothing yet.  Who has it asks
-for the outcome with WAIT on another connection, so that this one stays free for other threads.  It is for
-the process that asked, and for one WAIT.  No message is taken from a queue before the WAIT is there.
+If no message is available, the response to GET or SEND_RECEIVE carries a ticket.  The client then sends WAIT
+with the ticket on another connection, so that this one stays free for other threads.  A ticket is valid for
+one WAIT from the same process.  No message leaves the queue before the WAIT arrives.
 
-What the client library checks, because only it can: pointers that are NULL, handles, versions, callbacks that
-are missing (INIT), time-outs of 0 or less where a program may not give them, creation attributes without the
-flag CREATE and the reverse (INVALID_PARAM), names that are empty or longer than their field (INVALID_PARAM).
-Everything else is decided in the executive.  saMsgMetadataSizeGet says 0: only data counts.
+The client library checks what only it can: NULL pointers, handles, versions, missing callbacks (INIT),
+timeouts that must be positive, that creation attributes are given if and only if CREATE is set, and names
+that are empty or too long (INVALID_PARAM).  The daemon checks everything else.  saMsgMetadataSizeGet returns
+0, because only data counts towards a queue's capacity.
 
-Variable parts follow the structure without any gap.  Responses that carry an error may end behind their
-header, except where a structure says otherwise.
+Variable parts follow their structure without padding.  An error response may end after its header, unless its
+structure says otherwise.
 """
 
 from __future__ import annotations
@@ -32,20 +32,20 @@ from aisexec_ipc.structure import NamedTuple
 SERVICE_NAME: Final = "msg"
 
 DATA_MAX: Final = 1_000_000
-"""Bytes of the longest message; section msg of corosync.conf can say less."""
+"""The maximum size of a message in bytes.  The msg section of corosync.conf can lower it."""
 
 ANY_SIZE: Final = 2**64 - 1
-"""Room of a caller who takes what comes."""
+"""The `room` value of a caller that accepts a message of any size."""
 
 ANY_NUMBER: Final = 0xFFFFFFFF
-"""The same, of notifications."""
+"""The `room` value of a caller that accepts any number of notifications."""
 
 PRIORITIES: Final = 4
-"""From 0, the highest, to 3."""
+"""The number of priorities.  Priority 0 is the highest and 3 the lowest."""
 
 
 class MsgRequest(IntEnum):
-    """Ids of requests, and of their responses."""
+    """The request ids.  A response has the id of its request."""
 
     QUEUE_OPEN = 0
     QUEUE_OPEN_ASYNC = 1
@@ -79,7 +79,7 @@ class MsgRequest(IntEnum):
 
 
 class MsgNotice(IntEnum):
-    """Ids of what the executive says unasked."""
+    """The ids of the notices that the daemon sends without a request."""
 
     OPENED = 0
     GROUP_CHANGED = 1
@@ -88,29 +88,29 @@ class MsgNotice(IntEnum):
 
 
 class MsgCreationFlag(IntFlag):
-    """SaMsgQueueCreationFlagsT."""
+    """The flags for creating a queue (SaMsgQueueCreationFlagsT)."""
 
     PERSISTENT = 1
 
 
 class MsgOpenFlag(IntFlag):
-    """SaMsgQueueOpenFlagsT."""
+    """The flags for opening a queue (SaMsgQueueOpenFlagsT)."""
 
     CREATE = 1
     RECEIVE_CALLBACK = 2
     EMPTY = 4
     DURABLE = 8
-    """Ours: it is to outlive a power cut."""
+    """The queue survives a power failure.  This flag is an aisexec extension."""
 
 
 class MsgAckFlag(IntFlag):
-    """SaMsgAckFlagsT."""
+    """Whether the sender of an asynchronous message wants a DELIVERED notice (SaMsgAckFlagsT)."""
 
     DELIVERED = 1
 
 
 class MsgPolicy(IntEnum):
-    """SaMsgQueueGroupPolicyT: which queue of a group gets a message."""
+    """Selects the queues of a group that receive a message (SaMsgQueueGroupPolicyT)."""
 
     ROUND_ROBIN = 1
     LOCAL_ROUND_ROBIN = 2
@@ -119,7 +119,7 @@ class MsgPolicy(IntEnum):
 
 
 class MsgChange(IntEnum):
-    """SaMsgQueueGroupChangesT."""
+    """The change of a queue in a tracked group (SaMsgQueueGroupChangesT)."""
 
     NO_CHANGE = 1
     ADDED = 2
@@ -128,7 +128,7 @@ class MsgChange(IntEnum):
 
 
 class MsgCapacity(IntEnum):
-    """SaMsgMessageCapacityStatusT: what is published on the event channel `msg`."""
+    """The capacity changes that are published on the event channel `msg` (SaMsgMessageCapacityStatusT)."""
 
     QUEUE_REACHED = 1
     QUEUE_AVAILABLE = 2
@@ -137,7 +137,7 @@ class MsgCapacity(IntEnum):
 
 
 class MsgLimit(IntEnum):
-    """SaMsgLimitIdT."""
+    """The limits that LIMIT_GET can return (SaMsgLimitIdT)."""
 
     PRIORITY_AREA_SIZE = 1
     QUEUE_SIZE = 2
@@ -149,7 +149,8 @@ class MsgLimit(IntEnum):
 
 
 class MsgAttributes(NamedTuple):
-    """SaMsgQueueCreationAttributesT: bytes for each priority, and nanoseconds."""
+    """A queue's creation attributes (SaMsgQueueCreationAttributesT), in bytes per priority and nanoseconds.
+    """
 
     area_sizes: Annotated[tuple[int, ...], Array("Q", PRIORITIES)]
     retention_time: I64
@@ -157,7 +158,7 @@ class MsgAttributes(NamedTuple):
 
 
 class MsgUsage(NamedTuple):
-    """SaMsgQueueUsageT of all priorities; sizes in bytes."""
+    """A queue's capacity and usage for each priority (SaMsgQueueUsageT).  Sizes are in bytes."""
 
     area_sizes: Annotated[tuple[int, ...], Array("Q", PRIORITIES)]
     used: Annotated[tuple[int, ...], Array("Q", PRIORITIES)]
@@ -165,16 +166,16 @@ class MsgUsage(NamedTuple):
 
 
 class MsgThresholds(NamedTuple):
-    """SaMsgQueueThresholdsT, in bytes."""
+    """A queue's capacity thresholds in bytes (SaMsgQueueThresholdsT)."""
 
     reached: Annotated[tuple[int, ...], Array("Q", PRIORITIES)]
     available: Annotated[tuple[int, ...], Array("Q", PRIORITIES)]
 
 
 class MsgMessage(NamedTuple):
-    """SaMsgMessageT; the sender's name follows what it is in, then the data.
+    """A message header (SaMsgMessageT).  The sender's name and then the data follow the enclosing structure.
 
-    sender_size: 0 when the sender gave no name.
+    `sender_size` is 0 if the sender gave no name.
     """
 
     type: U32
@@ -191,9 +192,10 @@ MSG_MESSAGE = Layout(MsgMessage, align=0)
 
 
 class MsgOpenRequest(NamedTuple):
-    """QUEUE_OPEN; answered with a header when it is open.  The attributes are ignored without CREATE.
+    """The QUEUE_OPEN and QUEUE_OPEN_ASYNC requests.  The attributes apply only with CREATE.
 
-    QUEUE_OPEN_ASYNC is answered at once, with an error when an argument is wrong; OPENED tells the rest.
+    QUEUE_OPEN is answered with a header when the queue is open.  QUEUE_OPEN_ASYNC is answered at once; unless
+    an argument is invalid, OPENED follows with the result.
     """
 
     id: WideI32
@@ -205,10 +207,11 @@ class MsgOpenRequest(NamedTuple):
 
 
 class MsgQueueRequest(NamedTuple):
-    """QUEUE_CLOSE, also while it is being opened: calls that wait for a message end with INTERRUPT.
+    """The QUEUE_CLOSE, CANCEL and THRESHOLDS_GET requests.
 
-    CANCEL: the same without closing it; NOT_EXIST when none waits.  Both are answered with a header.
-    THRESHOLDS_GET: answered with MsgThresholdsResponse.
+    QUEUE_CLOSE, which may be sent while the open is pending, fails waiting calls with INTERRUPT.  CANCEL does
+    the same without closing, or returns NOT_EXIST if no call waits.  Both are answered with a header, and
+    THRESHOLDS_GET with MsgThresholdsResponse.
     """
 
     id: WideI32
@@ -217,11 +220,11 @@ class MsgQueueRequest(NamedTuple):
 
 
 class MsgNameRequest(NamedTuple):
-    """STATUS_GET, QUEUE_UNLINK; PURGE: drop all messages, answered with their number.
+    """The requests that take only a name: STATUS_GET, QUEUE_UNLINK, PURGE, GROUP_DELETE and GROUP_TRACK_STOP.
 
-    GROUP_DELETE; GROUP_TRACK_STOP, answered with MsgNumberResponse: the number of the latest GROUP_CHANGED
-    for the group, none of which the program is to see any more.
-    Where nothing else is said the answer is a header.
+    PURGE is answered with the number of discarded messages.  GROUP_TRACK_STOP is answered with the number of
+    the group's last GROUP_CHANGED notice, up to which the library drops them.  STATUS_GET is answered with
+    MsgStatusResponse, and the others with a header.
     """
 
     id: WideI32
@@ -230,7 +233,8 @@ class MsgNameRequest(NamedTuple):
 
 
 class MsgStatusResponse(NamedTuple):
-    """close_time: nanoseconds since 1970, 0 while somebody has it open, or if nobody ever had."""
+    """The response to STATUS_GET.  `close_time` is nanoseconds since the epoch, or 0 if open or never opened.
+    """
 
     id: WideI32
     size: WideI32
@@ -242,7 +246,7 @@ class MsgStatusResponse(NamedTuple):
 
 
 class MsgRetentionRequest(NamedTuple):
-    """RETENTION_TIME_SET, in nanoseconds; answered with a header."""
+    """The RETENTION_TIME_SET request, in nanoseconds.  The response is a header."""
 
     id: WideI32
     size: WideI32
@@ -251,7 +255,7 @@ class MsgRetentionRequest(NamedTuple):
 
 
 class MsgGroupCreateRequest(NamedTuple):
-    """GROUP_CREATE; answered with a header."""
+    """The GROUP_CREATE request.  The response is a header."""
 
     id: WideI32
     size: WideI32
@@ -260,7 +264,7 @@ class MsgGroupCreateRequest(NamedTuple):
 
 
 class MsgMemberRequest(NamedTuple):
-    """GROUP_INSERT and GROUP_REMOVE; answered with a header."""
+    """The GROUP_INSERT and GROUP_REMOVE requests.  The response is a header."""
 
     id: WideI32
     size: WideI32
@@ -269,9 +273,9 @@ class MsgMemberRequest(NamedTuple):
 
 
 class MsgTrackRequest(NamedTuple):
-    """GROUP_TRACK.
+    """The GROUP_TRACK request, with SA_TRACK_* flags.
 
-    flags: SA_TRACK_*.  room: notifications that the caller can take, 0 when it wants them as an event.
+    `room` is the number of notifications that the caller can take.  With 0, they are sent as an event.
     """
 
     id: WideI32
@@ -282,7 +286,9 @@ class MsgTrackRequest(NamedTuple):
 
 
 class MsgTrackResponse(NamedTuple):
-    """Followed by the notifications.  With NO_SPACE there are none, but the members are counted."""
+    """The response to GROUP_TRACK, followed by the notifications.  With NO_SPACE, only the members are
+    counted.
+    """
 
     id: WideI32
     size: WideI32
@@ -293,19 +299,18 @@ class MsgTrackResponse(NamedTuple):
 
 
 class MsgNotification(NamedTuple):
-    """SaMsgQueueGroupNotificationT."""
+    """A queue and its change in a tracked group (SaMsgQueueGroupNotificationT)."""
 
     change: U32
     queue: Annotated[SaName, Nested(SA_NAME)]
 
 
 class MsgSendRequest(NamedTuple):
-    """SEND: answered with a header when the message is in the queue.
+    """The SEND, SEND_ASYNC and SEND_RECEIVE requests.  `flags` is a MsgAckFlag.
 
-    SEND_ASYNC is answered when nothing is wrong so far; with the flag, DELIVERED tells the rest.
-    SEND_RECEIVE is answered as WAIT is, always with a ticket unless there is an error.  It alone looks at
-    timeout, in nanoseconds, and room: bytes of the longest reply that it can take.
-    flags: MsgAckFlag.
+    SEND is answered with a header when the message is in the queue.  SEND_ASYNC is answered after the first
+    checks, and DELIVERED follows if the flag is set.  SEND_RECEIVE is answered with a ticket or an error.
+    Only SEND_RECEIVE uses `timeout`, in nanoseconds, and `room`, the maximum size of the reply.
     """
 
     id: WideI32
@@ -319,7 +324,7 @@ class MsgSendRequest(NamedTuple):
 
 
 class MsgReplyRequest(NamedTuple):
-    """REPLY and REPLY_ASYNC: as SEND and SEND_ASYNC, to who is behind a sender id."""
+    """The REPLY and REPLY_ASYNC requests.  They work as SEND and SEND_ASYNC, but address a sender id."""
 
     id: WideI32
     size: WideI32
@@ -330,10 +335,10 @@ class MsgReplyRequest(NamedTuple):
 
 
 class MsgGetRequest(NamedTuple):
-    """GET, answered as WAIT is.
+    """The GET request, answered with MsgReceivedResponse.
 
-    timeout: nanoseconds; 0 or less: TIMEOUT at once when there is nothing.  room: bytes of data that the
-    caller can take.
+    `timeout` is in nanoseconds; with 0 or less, an empty queue gives TIMEOUT at once.  `room` is the maximum
+    data size that the caller can take.
     """
 
     id: WideI32
@@ -344,9 +349,9 @@ class MsgGetRequest(NamedTuple):
 
 
 class MsgGetManyRequest(NamedTuple):
-    """GET_MANY: so many messages at most, of those that can be had at once; perhaps none.
+    """The GET_MANY request for up to `most` messages that are available at once, possibly none.
 
-    The answer is a header, and behind it for each message what GET would have answered.
+    The response is a header, followed by one GET response per message.
     """
 
     id: WideI32
@@ -356,10 +361,11 @@ class MsgGetManyRequest(NamedTuple):
 
 
 class MsgWaitRequest(NamedTuple):
-    """WAIT: answered when there is something, or the time is over.
+    """The WAIT and GIVE_UP requests for a ticket.
 
-    GIVE_UP: nobody waits for that message any more; a WAIT that is there ends with INTERRUPT.  Answered with
-    a header: NOT_EXIST when WAIT has been answered, which may be with a message.
+    WAIT is answered when a message arrives or the timeout expires.  GIVE_UP cancels the ticket, and fails a
+    pending WAIT with INTERRUPT.  It is answered with a header, with NOT_EXIST if WAIT has already been
+    answered, possibly with a message.
     """
 
     id: WideI32
@@ -368,12 +374,13 @@ class MsgWaitRequest(NamedTuple):
 
 
 class MsgReceivedResponse(NamedTuple):
-    """A message, with sender's name and data behind it, or with `ticket` nothing yet.
+    """A received message, followed by the sender's name and the data; or a `ticket` if there is none yet.
 
-    Always whole.  With NO_SPACE neither name nor data follow, message.data_size says what is needed, and the
-    message is still the first of its queue.
-    sender_id: for REPLY, or 0.  sent: nanoseconds since 1970 by the sender's node.
-    nodeid, serial: of the message; who gets it a second time sees the same.
+    The structure is complete even on an error.  With NO_SPACE, nothing follows, `message.data_size` is the
+    room needed, and the message stays first in its queue.
+    sender_id: the address for REPLY, or 0.
+    sent: nanoseconds since the epoch by the sender's node.
+    nodeid, serial: the message's id, which is the same if it is delivered again.
     """
 
     id: WideI32
@@ -388,7 +395,7 @@ class MsgReceivedResponse(NamedTuple):
 
 
 class MsgThresholdsRequest(NamedTuple):
-    """THRESHOLDS_SET; answered with a header."""
+    """The THRESHOLDS_SET request.  The response is a header."""
 
     id: WideI32
     size: WideI32
@@ -397,7 +404,8 @@ class MsgThresholdsRequest(NamedTuple):
 
 
 class MsgThresholdsResponse(NamedTuple):
-    """Those of a queue for which none were set: its areas, and zeros."""
+    """The response to THRESHOLDS_GET.  The defaults are the area sizes for `reached` and 0 for `available`.
+    """
 
     id: WideI32
     size: WideI32
@@ -406,7 +414,7 @@ class MsgThresholdsResponse(NamedTuple):
 
 
 class MsgLimitRequest(NamedTuple):
-    """LIMIT_GET; limit: MsgLimit."""
+    """The LIMIT_GET request.  `limit` is a MsgLimit."""
 
     id: WideI32
     size: WideI32
@@ -414,7 +422,7 @@ class MsgLimitRequest(NamedTuple):
 
 
 class MsgNumberResponse(NamedTuple):
-    """To LIMIT_GET, PURGE and GROUP_TRACK_STOP."""
+    """The response to LIMIT_GET, PURGE and GROUP_TRACK_STOP."""
 
     id: WideI32
     size: WideI32
@@ -423,7 +431,7 @@ class MsgNumberResponse(NamedTuple):
 
 
 class MsgListRequest(NamedTuple):
-    """LIST and LIST_GROUPS: all behind so many."""
+    """The LIST and LIST_GROUPS requests for the entries after the first `skip`."""
 
     id: WideI32
     size: WideI32
@@ -431,9 +439,9 @@ class MsgListRequest(NamedTuple):
 
 
 class MsgListResponse(NamedTuple):
-    """`listed` structures follow, none when there are no more.
+    """A page of a list, followed by `listed` structures.  A count of 0 ends the list.
 
-    LIST: MsgListed.  LIST_GROUPS: MsgMember.  BROWSE: MsgBrowsed.
+    The structures are MsgListed for LIST, MsgMember for LIST_GROUPS, and MsgBrowsed for BROWSE.
     """
 
     id: WideI32
@@ -443,10 +451,11 @@ class MsgListResponse(NamedTuple):
 
 
 class MsgListed(NamedTuple):
-    """A queue.
+    """A queue in the response to LIST.  See also MsgStatusResponse.
 
-    oldest: when the message was sent that has waited longest, 0 without any; else as MsgStatusResponse.
-    nodeid, pid: who has it open, or zeros.  waiting: calls of GET that wait for a message, on this node.
+    oldest: when the oldest pending message was sent, or 0 if the queue is empty.
+    nodeid, pid: the reader, or 0.
+    waiting: the number of GET calls on this node that wait for a message.
     """
 
     retention_time: I64
@@ -461,7 +470,8 @@ class MsgListed(NamedTuple):
 
 
 class MsgMember(NamedTuple):
-    """A queue of a group; one without a queue's name is a group that has none."""
+    """A group and one of its queues in the response to LIST_GROUPS.  An empty group has an empty queue name.
+    """
 
     policy: U32
     group: Annotated[SaName, Nested(SA_NAME)]
@@ -469,9 +479,9 @@ class MsgMember(NamedTuple):
 
 
 class MsgBrowseRequest(NamedTuple):
-    """BROWSE: messages of a queue behind so many, in the order in which they will be read; they stay.
+    """The BROWSE request for a queue's messages after the first `skip`, in delivery order.
 
-    data_bytes: how much of each is wanted.
+    The messages stay in the queue.  `data_bytes` limits the data returned for each.
     """
 
     id: WideI32
@@ -482,7 +492,7 @@ class MsgBrowseRequest(NamedTuple):
 
 
 class MsgBrowsed(NamedTuple):
-    """As MsgReceivedResponse; the sender's name and `shown` bytes of the data follow."""
+    """A message in the response to BROWSE, followed by the sender's name and `shown` bytes of its data."""
 
     sender_id: U64
     sent: I64
@@ -493,7 +503,7 @@ class MsgBrowsed(NamedTuple):
 
 
 class MsgOpenedNotice(NamedTuple):
-    """OPENED: what came of QUEUE_OPEN_ASYNC."""
+    """The OPENED notice, with the result of QUEUE_OPEN_ASYNC."""
 
     id: WideI32
     size: WideI32
@@ -502,7 +512,8 @@ class MsgOpenedNotice(NamedTuple):
 
 
 class MsgGroupChangedNotice(NamedTuple):
-    """GROUP_CHANGED: followed by MsgNotification.  Those of a connection are numbered from 1 on."""
+    """The GROUP_CHANGED notice, followed by MsgNotification structures.  `number` counts from 1 per client.
+    """
 
     id: WideI32
     size: WideI32
@@ -515,7 +526,7 @@ class MsgGroupChangedNotice(NamedTuple):
 
 
 class MsgDeliveredNotice(NamedTuple):
-    """DELIVERED: what came of SEND_ASYNC or REPLY_ASYNC."""
+    """The DELIVERED notice, with the result of SEND_ASYNC or REPLY_ASYNC."""
 
     id: WideI32
     size: WideI32
@@ -524,7 +535,7 @@ class MsgDeliveredNotice(NamedTuple):
 
 
 class MsgReceivedNotice(NamedTuple):
-    """RECEIVED: a message is in a queue that was opened with RECEIVE_CALLBACK; one notice for each."""
+    """The RECEIVED notice, sent for each message in a queue that was opened with RECEIVE_CALLBACK."""
 
     id: WideI32
     size: WideI32
@@ -599,13 +610,13 @@ CALLS = MappingProxyType(
 
 
 def parts_of(message: Buffer, offset: int, head: MsgMessage) -> tuple[bytes, bytes]:
-    """Sender's name and data at `offset`; BadMessageError when they end before they should."""
+    """Return the sender's name and the data at `offset`.  Raises BadMessageError if they are truncated."""
     data_at = offset + head.sender_size
     return payload(message, offset, head.sender_size), payload(message, data_at, head.data_size)
 
 
 def answers_in(response: Buffer) -> Iterator[bytes]:
-    """Those in the answer to GET_MANY; BadMessageError when one ends before it should."""
+    """Split a GET_MANY response into its GET responses.  Raises BadMessageError if one is truncated."""
     offset = RESPONSE_HEADER.size
     while offset < len(response):
         size = max(RESPONSE_HEADER.unpack(response, offset).size, RESPONSE_HEADER.size)
@@ -614,7 +625,7 @@ def answers_in(response: Buffer) -> Iterator[bytes]:
 
 
 def unpack_browsed(response: Buffer) -> Iterator[tuple[MsgBrowsed, bytes, bytes]]:
-    """The messages in the answer to BROWSE, with sender's names and as much of the data as there is."""
+    """Decode the response to BROWSE into (header, sender's name, shown data) for each message."""
     offset = MSG_LIST_RESPONSE.size
     for _ in range(MSG_LIST_RESPONSE.unpack(response).listed):
         head = MSG_BROWSED.unpack(response, offset)

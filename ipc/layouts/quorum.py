@@ -1,8 +1,8 @@
-"""The quorum service on the border: ids, structures, and the lists behind them.
+"""The IPC messages of the quorum service.
 
-A connection speaks model 0 until MODEL_GETTYPE says otherwise.  The lists of all three events begin
-inside the last four bytes of the fixed structure, yet the size counts the whole of it: four bytes
-remain behind the list.
+A connection uses model 0 until MODEL_GETTYPE selects another.  In all three events, the list starts in the
+last four bytes of the fixed structure, but the size counts the whole structure, so four unused bytes follow
+the list.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ import struct
 from collections.abc import Sequence
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
+from typing import Any
 
-from aisexec_ipc.annotations import Any
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import I32, U32, U64, Buffer, Layout, ShortBufferError
 from aisexec_ipc.layouts.calls import Call
@@ -23,7 +23,7 @@ SERVICE_NAME = "quorum"
 
 
 class QuorumRequest(IntEnum):
-    """Ids of requests, library to executive."""
+    """The ids of the requests that the library sends to the daemon."""
 
     GETQUORATE = 0
     TRACKSTART = 1
@@ -33,7 +33,7 @@ class QuorumRequest(IntEnum):
 
 
 class QuorumResponse(IntEnum):
-    """Ids of responses; the library never looks at them."""
+    """The response ids.  The library ignores them."""
 
     GETQUORATE = 0
     TRACKSTART = 1
@@ -43,7 +43,7 @@ class QuorumResponse(IntEnum):
 
 
 class QuorumEvent(IntEnum):
-    """Ids of events, executive to library: model 0's only one, and the two of model 1."""
+    """The event ids.  Model 0 has the first event, and model 1 the other two."""
 
     NOTIFICATION = 3
     V1_QUORUM_NOTIFICATION = 6
@@ -51,21 +51,21 @@ class QuorumEvent(IntEnum):
 
 
 class QuorumModel(IntEnum):
-    """What a connection understands (quorum_model_t)."""
+    """The version of the quorum API that a connection uses (quorum_model_t)."""
 
     V0 = 0
     V1 = 1
 
 
 class QuorumType(IntEnum):
-    """FREE: no provider is configured, the node is always quorate."""
+    """Whether a quorum provider is configured (SET), or the node is always quorate (FREE)."""
 
     FREE = 0
     SET = 1
 
 
 class Track(IntFlag):
-    """Flags of TRACKSTART, here and in votequorum and cfg (CS_TRACK_*)."""
+    """The tracking flags of the quorum, votequorum and cfg services (CS_TRACK_*)."""
 
     CURRENT = 1
     CHANGES = 2
@@ -92,7 +92,7 @@ class GetquorateResponse(NamedTuple):
 
 
 class GettypeResponse(NamedTuple):
-    """GETTYPE and MODEL_GETTYPE."""
+    """The response to GETTYPE and MODEL_GETTYPE."""
 
     id: I32
     size: I32
@@ -101,7 +101,7 @@ class GettypeResponse(NamedTuple):
 
 
 class NotificationEvent(NamedTuple):
-    """The node ids follow at offset 44, inside the padding of this structure."""
+    """The NOTIFICATION event.  The node ids start at offset 44, inside this structure's padding."""
 
     id: I32
     size: I32
@@ -112,7 +112,7 @@ class NotificationEvent(NamedTuple):
 
 
 class V1QuorumEvent(NamedTuple):
-    """The node ids follow at offset 52, inside the padding of this structure."""
+    """The V1_QUORUM_NOTIFICATION event.  The node ids start at offset 52, inside this structure's padding."""
 
     id: I32
     size: I32
@@ -124,7 +124,7 @@ class V1QuorumEvent(NamedTuple):
 
 
 class V1NodelistEvent(NamedTuple):
-    """Members, joined and left follow in this order at offset 60, inside the padding."""
+    """The V1_NODELIST_NOTIFICATION event.  The member, joined and left lists start at offset 60."""
 
     id: I32
     size: I32
@@ -144,7 +144,7 @@ NOTIFICATION_EVENT = Layout(NotificationEvent, align=8)
 V1_QUORUM_EVENT = Layout(V1QuorumEvent, align=8)
 V1_NODELIST_EVENT = Layout(V1NodelistEvent, align=8)
 LIST_SLACK = 4
-"""Bytes of each event's structure that the list begins in."""
+"""The number of padding bytes at the end of each event's structure that its list overlaps."""
 
 
 CALLS = MappingProxyType(
@@ -172,20 +172,20 @@ def _nodes(message: Buffer, layout: Layout[Any], count: int) -> tuple[int, ...]:
 
 
 def pack_notification(quorate: bool, ring_seq: int, members: Sequence[int]) -> bytes:
-    """Event NOTIFICATION, of model 0."""
+    """Encode the NOTIFICATION event of model 0."""
     size = NOTIFICATION_EVENT.size + 4 * len(members)
     head = NotificationEvent(QuorumEvent.NOTIFICATION, size, CsError.OK, quorate, ring_seq, len(members))
     return _with_list(NOTIFICATION_EVENT.pack(head), size, members)
 
 
 def unpack_notification(message: Buffer) -> tuple[NotificationEvent, tuple[int, ...]]:
-    """The fixed part and the members; ShortBufferError when counts do not fit."""
+    """Decode the NOTIFICATION event and its members.  Raises ShortBufferError if it is truncated."""
     head = NOTIFICATION_EVENT.unpack(message)
     return head, _nodes(message, NOTIFICATION_EVENT, head.view_list_entries)
 
 
 def pack_v1_quorum(quorate: bool, ring_nodeid: int, ring_seq: int, members: Sequence[int]) -> bytes:
-    """Event V1_QUORUM_NOTIFICATION."""
+    """Encode the V1_QUORUM_NOTIFICATION event."""
     size = V1_QUORUM_EVENT.size + 4 * len(members)
     head = V1QuorumEvent(
         QuorumEvent.V1_QUORUM_NOTIFICATION, size, CsError.OK, quorate, ring_nodeid, ring_seq, len(members)
@@ -194,7 +194,8 @@ def pack_v1_quorum(quorate: bool, ring_nodeid: int, ring_seq: int, members: Sequ
 
 
 def unpack_v1_quorum(message: Buffer) -> tuple[V1QuorumEvent, tuple[int, ...]]:
-    """The fixed part and the members; ShortBufferError when counts do not fit."""
+    """Decode the V1_QUORUM_NOTIFICATION event and its members.  Raises ShortBufferError if it is truncated.
+    """
     head = V1_QUORUM_EVENT.unpack(message)
     return head, _nodes(message, V1_QUORUM_EVENT, head.view_list_entries)
 
@@ -206,7 +207,7 @@ def pack_v1_nodelist(
     joined: Sequence[int],
     left: Sequence[int],
 ) -> bytes:
-    """Event V1_NODELIST_NOTIFICATION."""
+    """Encode the V1_NODELIST_NOTIFICATION event."""
     nodes = [*members, *joined, *left]
     size = V1_NODELIST_EVENT.size + 4 * len(nodes)
     head = V1NodelistEvent(
@@ -225,7 +226,10 @@ def pack_v1_nodelist(
 def unpack_v1_nodelist(
     message: Buffer,
 ) -> tuple[V1NodelistEvent, tuple[int, ...], tuple[int, ...], tuple[int, ...]]:
-    """The fixed part, members, joined, left; ShortBufferError when counts do not fit."""
+    """Decode the V1_NODELIST_NOTIFICATION event and its member, joined and left lists.
+
+    Raises ShortBufferError if it is truncated.
+    """
     head = V1_NODELIST_EVENT.unpack(message)
     members, joined = head.member_list_entries, head.joined_list_entries
     nodes = _nodes(message, V1_NODELIST_EVENT, members + joined + head.left_list_entries)

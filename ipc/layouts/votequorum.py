@@ -1,4 +1,4 @@
-"""The votequorum service on the border: ids, structures, and the lists behind them."""
+"""The IPC messages of the votequorum service."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import struct
 from collections.abc import Sequence
 from enum import IntEnum, IntFlag
 from types import MappingProxyType
+from typing import Annotated, Any
 
-from aisexec_ipc.annotations import Annotated, Any
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import I32, U32, U64, Buffer, Chars, Layout, ShortBufferError
 from aisexec_ipc.layouts.calls import Call
@@ -17,21 +17,21 @@ from aisexec_ipc.structure import NamedTuple
 SERVICE_NAME = "votequorum"
 
 QDEVICE_NODEID = 0
-# The terminating NUL included, so a name has at most 254 bytes.
+# This includes the terminating NUL, so a name has at most 254 bytes.
 QDEVICE_NAME_SIZE = 255
 
 EXTRA_INFO_MAX = 4096
-"""Bytes that a quorum device may keep for all nodes to know."""
+"""The maximum number of bytes that a quorum device can publish to all nodes."""
 EXTRA_INFO_OFFSET = 20
-"""Where they begin in a request that sets them, and ..."""
+"""The offset of the data in a QDEVICE_SET_EXTRA_INFO request, inside the structure's trailing padding."""
 EXTRA_INFO_ANSWER_OFFSET = 28
-"""... in an answer: in the padding at the structure's end."""
+"""The offset of the data in a GET_EXTRA_INFO response, inside the structure's trailing padding."""
 
 QdeviceName = Annotated[bytes, Chars(QDEVICE_NAME_SIZE)]
 
 
 class VotequorumRequest(IntEnum):
-    """Ids of requests, library to executive."""
+    """The ids of the requests that the library sends to the daemon."""
 
     GETINFO = 0
     SETEXPECTED = 1
@@ -43,13 +43,13 @@ class VotequorumRequest(IntEnum):
     QDEVICE_UPDATE = 7
     QDEVICE_POLL = 8
     QDEVICE_MASTER_WINS = 9
-    # Of corosync's main branch.
+    # These two come from corosync's main branch.
     QDEVICE_SET_EXTRA_INFO = 10
     QDEVICE_GET_EXTRA_INFO = 11
 
 
 class VotequorumResponse(IntEnum):
-    """Ids of responses: STATUS answers everything else."""
+    """The response ids.  STATUS answers every request that has no id of its own here."""
 
     STATUS = 0
     GETINFO = 1
@@ -57,7 +57,7 @@ class VotequorumResponse(IntEnum):
 
 
 class VotequorumEvent(IntEnum):
-    """Ids of events, executive to library."""
+    """The ids of the events that the daemon sends to the library."""
 
     QUORUM_NOTIFICATION = 3
     EXPECTEDVOTES_NOTIFICATION = 4
@@ -66,7 +66,7 @@ class VotequorumEvent(IntEnum):
 
 
 class InfoFlag(IntFlag):
-    """Flags of GETINFO (VOTEQUORUM_INFO_*)."""
+    """The flags in the response to GETINFO (VOTEQUORUM_INFO_*)."""
 
     TWONODE = 1
     QUORATE = 2
@@ -82,7 +82,7 @@ class InfoFlag(IntFlag):
 
 
 class NodeState(IntEnum):
-    """What votequorum holds of a node (VOTEQUORUM_NODESTATE_*); UNKNOWN is the quorum device's."""
+    """A node's state in votequorum (VOTEQUORUM_NODESTATE_*).  The quorum device's state is UNKNOWN."""
 
     UNKNOWN = 0
     MEMBER = 1
@@ -120,7 +120,7 @@ class TrackstartRequest(NamedTuple):
 
 
 class QdeviceNameRequest(NamedTuple):
-    """QDEVICE_REGISTER and QDEVICE_UNREGISTER."""
+    """The QDEVICE_REGISTER and QDEVICE_UNREGISTER requests."""
 
     id: I32
     size: I32
@@ -151,7 +151,7 @@ class QdeviceMasterWinsRequest(NamedTuple):
 
 
 class SetExtraInfoRequest(NamedTuple):
-    """The bytes follow at EXTRA_INFO_OFFSET."""
+    """The QDEVICE_SET_EXTRA_INFO request.  The data starts at EXTRA_INFO_OFFSET."""
 
     id: I32
     size: I32
@@ -196,7 +196,7 @@ class GetinfoResponse(NamedTuple):
 
 
 class QuorumEvent(NamedTuple):
-    """Followed by NodeEntry structures."""
+    """The QUORUM_NOTIFICATION event, followed by NodeEntry structures."""
 
     id: I32
     size: I32
@@ -222,7 +222,7 @@ class ExpectedvotesEvent(NamedTuple):
 
 
 class NodelistEvent(NamedTuple):
-    """Followed by node ids."""
+    """The NODELIST_NOTIFICATION event, followed by node ids."""
 
     id: I32
     size: I32
@@ -234,7 +234,7 @@ class NodelistEvent(NamedTuple):
 
 
 class GetExtraInfoResponse(NamedTuple):
-    """The bytes follow at EXTRA_INFO_ANSWER_OFFSET."""
+    """The GET_EXTRA_INFO response.  The data starts at EXTRA_INFO_ANSWER_OFFSET."""
 
     id: I32
     size: I32
@@ -243,7 +243,7 @@ class GetExtraInfoResponse(NamedTuple):
 
 
 class ExtraInfoEvent(NamedTuple):
-    """Followed by the bytes."""
+    """The EXTRA_INFO_NOTIFICATION event, followed by the data."""
 
     id: I32
     size: I32
@@ -281,12 +281,12 @@ CALLS = MappingProxyType(
 
 
 def qdevice_name(field: bytes) -> bytes:
-    """The name in a field: what comes before the first NUL."""
+    """Return the device name in a field, up to the first NUL."""
     return field.split(b"\0", 1)[0]
 
 
 def pack_quorum(quorate: bool, context: int, nodes: Sequence[NodeEntry]) -> bytes:
-    """Event QUORUM_NOTIFICATION."""
+    """Encode the QUORUM_NOTIFICATION event."""
     size = QUORUM_EVENT.size + NODE_ENTRY.size * len(nodes)
     head = QuorumEvent(
         VotequorumEvent.QUORUM_NOTIFICATION, size, CsError.OK, quorate, context, len(nodes)
@@ -295,7 +295,7 @@ def pack_quorum(quorate: bool, context: int, nodes: Sequence[NodeEntry]) -> byte
 
 
 def unpack_quorum(message: Buffer) -> tuple[QuorumEvent, tuple[NodeEntry, ...]]:
-    """The fixed part and the nodes; ShortBufferError when counts do not fit."""
+    """Decode the QUORUM_NOTIFICATION event and its nodes.  Raises ShortBufferError if it is truncated."""
     head = QUORUM_EVENT.unpack(message)
     _check_end(message, QUORUM_EVENT, head.node_list_entries, NODE_ENTRY.size)
     offsets = range(QUORUM_EVENT.size, QUORUM_EVENT.size + head.node_list_entries * NODE_ENTRY.size, 8)
@@ -303,7 +303,7 @@ def unpack_quorum(message: Buffer) -> tuple[QuorumEvent, tuple[NodeEntry, ...]]:
 
 
 def pack_expectedvotes(context: int, expected_votes: int) -> bytes:
-    """Event EXPECTEDVOTES_NOTIFICATION."""
+    """Encode the EXPECTEDVOTES_NOTIFICATION event."""
     return EXPECTEDVOTES_EVENT.pack(
         ExpectedvotesEvent(
             VotequorumEvent.EXPECTEDVOTES_NOTIFICATION,
@@ -316,7 +316,7 @@ def pack_expectedvotes(context: int, expected_votes: int) -> bytes:
 
 
 def pack_nodelist(context: int, ring_nodeid: int, ring_seq: int, nodes: Sequence[int]) -> bytes:
-    """Event NODELIST_NOTIFICATION."""
+    """Encode the NODELIST_NOTIFICATION event."""
     size = NODELIST_EVENT.size + 4 * len(nodes)
     head = NodelistEvent(
         VotequorumEvent.NODELIST_NOTIFICATION, size, CsError.OK, context, ring_nodeid, ring_seq, len(nodes)
@@ -325,47 +325,48 @@ def pack_nodelist(context: int, ring_nodeid: int, ring_seq: int, nodes: Sequence
 
 
 def unpack_nodelist(message: Buffer) -> tuple[NodelistEvent, tuple[int, ...]]:
-    """The fixed part and the node ids; ShortBufferError when counts do not fit."""
+    """Decode the NODELIST_NOTIFICATION event and its node ids.  Raises ShortBufferError if it is truncated.
+    """
     head = NODELIST_EVENT.unpack(message)
     _check_end(message, NODELIST_EVENT, head.node_list_entries, 4)
     return head, struct.unpack_from(f"<{head.node_list_entries}I", message, NODELIST_EVENT.size)
 
 
 def _with_info(head: bytes, offset: int, info: bytes) -> bytes:
-    """corosync counts the padding that the bytes begin in as if it came behind them."""
+    """Place `info` at `offset`, and move the padding that it overlaps to the end, as corosync does."""
     return (head[:offset] + info).ljust(len(head) + len(info), b"\0")
 
 
 def pack_set_extra_info(info: bytes) -> bytes:
-    """Request QDEVICE_SET_EXTRA_INFO."""
+    """Encode the QDEVICE_SET_EXTRA_INFO request."""
     size = SET_EXTRA_INFO_REQUEST.size + len(info)
     request = SetExtraInfoRequest(VotequorumRequest.QDEVICE_SET_EXTRA_INFO, size, len(info))
     return _with_info(SET_EXTRA_INFO_REQUEST.pack(request), EXTRA_INFO_OFFSET, info)
 
 
 def pack_extra_info(error: CsError, info: bytes) -> bytes:
-    """Response GET_EXTRA_INFO."""
+    """Encode the GET_EXTRA_INFO response."""
     size = GET_EXTRA_INFO_RESPONSE.size + len(info)
     response = GetExtraInfoResponse(VotequorumResponse.GET_EXTRA_INFO, size, error, len(info))
     return _with_info(GET_EXTRA_INFO_RESPONSE.pack(response), EXTRA_INFO_ANSWER_OFFSET, info)
 
 
 def unpack_extra_info(message: Buffer) -> bytes:
-    """The bytes of a response GET_EXTRA_INFO; ShortBufferError when they are not all there."""
+    """Return the data in a GET_EXTRA_INFO response.  Raises ShortBufferError if it is truncated."""
     size = GET_EXTRA_INFO_RESPONSE.unpack(message).info_size
     _check_end(message, GET_EXTRA_INFO_RESPONSE, size, 1)
     return bytes(message[EXTRA_INFO_ANSWER_OFFSET:][:size])
 
 
 def pack_extra_info_event(context: int, nodeid: int, info: bytes) -> bytes:
-    """Event EXTRA_INFO_NOTIFICATION."""
+    """Encode the EXTRA_INFO_NOTIFICATION event."""
     size = EXTRA_INFO_EVENT.size + len(info)
     kind = VotequorumEvent.EXTRA_INFO_NOTIFICATION
     return EXTRA_INFO_EVENT.pack(ExtraInfoEvent(kind, size, CsError.OK, context, nodeid, len(info))) + info
 
 
 def unpack_extra_info_event(message: Buffer) -> tuple[ExtraInfoEvent, bytes]:
-    """The fixed part and the bytes; ShortBufferError when they are not all there."""
+    """Decode the EXTRA_INFO_NOTIFICATION event and its data.  Raises ShortBufferError if it is truncated."""
     head = EXTRA_INFO_EVENT.unpack(message)
     _check_end(message, EXTRA_INFO_EVENT, head.info_size, 1)
     return head, bytes(message[EXTRA_INFO_EVENT.size :][: head.info_size])

@@ -1,26 +1,25 @@
-"""Events that wait for room in a client's ring, copied one behind the other into blocks of memory.
+"""A queue for events that do not fit into a client's ring, stored contiguously in blocks of memory.
 
-A client that lags behind gets most of its events from here: an object for each would cost more than the rest
-of their way.
+A lagging client gets most of its events from here, and a Python object per event would dominate their cost.
 """
 
 from aisexec_ipc._event_batch import EventBatch
 from aisexec_ipc._ring import Ring
 
 class EventQueue:
-    """First in, first out."""
+    """A first-in, first-out queue of events."""
 
     def __len__(self) -> int:
-        """Events."""
+        """Return the number of queued events."""
 
     def append(self, event: bytes) -> None: ...
     def extend(self, batch: EventBatch, first: int, last: int) -> None:
-        """The events first..last-1 of a batch."""
+        """Append the batch's events first..last-1."""
 
     def write(self, ring: Ring) -> tuple[int, int]:
-        """Write from the front as long as there is room in the ring; how many, and their bytes.
+        """Move events from the queue to the ring until it is full, and return their number and total size.
 
-        Raises RingError, after which the queue is not to be used.
+        Raises RingError, after which the queue must not be used.
         """
 
     def clear(self) -> None: ...

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Events that wait for room in a ring (see _event_queue.pyi)."""
+"""A queue for events that do not fit into a client's ring.  See _event_queue.pyi."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
 from libc.stdint cimport uint32_t
@@ -10,11 +10,11 @@ from aisexec_ipc._event_batch cimport EventBatch, Span
 from aisexec_ipc._ring cimport Ring
 
 cdef enum:
-    FIRST = 4096 - 64  # of a queue: thousands of clients may each have a short event that waits
+    FIRST = 4096 - 64  # a small first block, since thousands of clients may each queue one event
     BLOCK = 65536 - 64
     SPARES_MAX = 16
 
-# Long blocks for the next ones: fresh pages cost more than the events in them.
+# Full-size blocks are reused, because faulting in new pages costs more than copying the events.
 cdef Block *spares = NULL
 cdef int spare_count = 0
 

@@ -8,79 +8,80 @@ from aisexec_ipc.server.requests import Requests
 from aisexec_ipc.server.stats import ConnectionStats
 
 class ClientCounts:
-    """The part of `stats.ConnectionStats` that each request and event changes."""
+    """The counters of `stats.ConnectionStats` that change with every request and event."""
 
     requests: int
     responses: int
     dispatched: int
 
 class ConnectionState:
-    """The part of `connection.Connection` that each request and event goes through."""
+    """The compiled part of `connection.Connection`, which every request and event passes through."""
 
     id: int
     stats: ConnectionStats
     doomed: str | None
-    """Why it is to be closed."""
+    """The reason why the connection is being closed, or None while it is in use."""
     event_queue: EventQueue
     response_queue: deque[bytes]
     request_ring: Ring
     event_ring: Ring
     held: list[bytes]
-    """Requests that the handler has not taken yet."""
+    """Requests that were read from the ring but not yet accepted by the handler."""
     unread: int
-    """Bytes taken off the socket whose requests are still in the ring."""
+    """The number of requests in the ring whose notification bytes have been read."""
     owed: int
-    """Events that have not been announced."""
+    """The number of events in the ring whose notification bytes have not been sent."""
     fd: int
     stopped: bool
-    """It waits for room."""
+    """True while the client's requests are deferred by back-pressure."""
     owner: Owner
 
     def read_requests(self, has_room: bool) -> list[bytes]:
-        """As many of those that have been announced as one turn takes; a chunk is written before its byte.
+        """Read one turn's share of the notified requests.  A client writes each request before its byte.
 
-        Without room questions are answered all the same, and are short: what is long would wait in memory.
+        Without `has_room`, only short requests are read: queries can still be answered, while long requests
+        would only wait in memory.
         """
     def events(self, batch: EventBatch, first: int, last: int) -> None:
-        """Send the events first..last-1 of a batch, like `event`."""
+        """Send the batch's events first..last-1, as `event` does."""
     def has_written(self, events: int) -> None:
-        """So many are in its ring, and are to be announced."""
+        """Record that `events` events were written to the ring and need notification bytes."""
 
 class RequestsState:
-    """Of `requests.Requests`."""
+    """The compiled part of `requests.Requests`."""
 
     queue: deque[Connection]
-    """Whose turn comes."""
+    """The connections that have requests, in the order in which they are served."""
     without_room: dict[int, Connection]
-    """Who waits for room, by id."""
+    """The connections whose requests are deferred, by id."""
     has_room: bool
     taken: int
-    """Since start."""
+    """The number of requests that the handler has accepted since the start."""
 
 class ServerState:
-    """Of `server.Server`."""
+    """The compiled part of `server.Server`."""
 
     requests: Requests
     connections: dict[int, Connection]
     by_fd: dict[int, Connection]
     waiting: dict[int, Connection]
-    """For whom something is in memory because a ring is full, by id."""
+    """The connections with events or responses queued in memory because a ring is full, by id."""
     pending_notifications: list[Connection]
-    """Who has events that were not announced."""
+    """The connections with events whose notification bytes have not been sent."""
     closing: deque[Connection]
     queued_bytes: int
-    """Of events and responses of all clients that wait for room in a ring."""
+    """The total size of the events and responses queued in memory for all clients."""
     urgent_timers: int
     eager: int
-    """Those of `waiting` that have little to read in their rings."""
+    """The number of connections in `waiting` whose event rings are nearly empty."""
     waits_for_poll: bool
     """See `Server.wait_for_poll`."""
     flush_follows: bool
-    """Who makes events now will call `flush` himself."""
+    """True while the producer of events has promised to call `flush` itself."""
     flush_scheduled: bool
 
     def events(self, batch: EventBatch) -> None:
-        """Send the events of a batch to those they are for."""
+        """Send the events of a batch to their receivers."""
     @property
     def busy(self) -> bool:
-        """Something else than clients' requests is to be done soon."""
+        """True if work other than client requests is due soon."""

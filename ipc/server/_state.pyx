@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""What is looked at for each request and event, side by side in memory, and what is done to it (see _state.pyi)."""
+"""The server's per-request and per-event state and operations, compiled for speed.  See _state.pyi."""
 
 from cpython.list cimport PyList_GET_SIZE
 
@@ -13,7 +13,7 @@ cdef Py_ssize_t _bytes_without_room = READ_BYTES_WITHOUT_ROOM
 
 
 cdef class ClientCounts:
-    # For the dataclass made of it: it has no room of its own for these.
+    # This keeps the dataclass subclass from creating its own slots for these fields.
     __slots__ = ("requests", "responses", "dispatched")
 
 

@@ -1,4 +1,4 @@
-"""Listeners and handshakes: from a connecting client to one whose set-up request may be answered."""
+"""Listens for clients, and takes each new connection through its handshake."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ READ = select.EPOLLIN | select.EPOLLRDHUP
 
 
 class Poll(Protocol):
-    """What is used of select.epoll."""
+    """The part of select.epoll that the server uses."""
 
     def fileno(self) -> int: ...
     def register(self, fd: int, eventmask: int) -> None: ...
@@ -46,24 +46,25 @@ class Poll(Protocol):
 
 
 class Host(Protocol):
-    """The server as an acceptor sees it."""
+    """The server's interface for the acceptor."""
 
     def admit(self, service: str, creds: Credentials) -> int:
-        """0 or the errno value to refuse with: the handler's word."""
+        """Return 0 if the handler admits the client, or the errno to refuse it with."""
 
     stats: ServerStats
 
     def is_full(self, creds: Credentials) -> Refusal | None:
-        """Why there is no place for one more client of this process; None: there is."""
+        """Return the limit that prevents another connection from this process, or None."""
 
     def establish(self, handshake: Handshake, creds: Credentials, size: int) -> int:
-        """Make the rings and answer: 0, or the errno value of what failed.
+        """Create the rings and respond to the handshake.  Return 0, or the errno of the failure.
 
-        The server has detached the handshake if it is 0; raises HandshakeError if the client went.
+        On success, the server has detached the handshake.  Raises HandshakeError if the client has
+        disconnected.
         """
 
     def after(self, name: str, delay: float, callback: Callable[[], None]) -> None:
-        """Call back in `delay` seconds; one timer a name."""
+        """Call `callback` after `delay` seconds, unless a timer with this name is already running."""
 
 
 def _listen(address: bytes | str) -> socket.socket:
@@ -80,7 +81,7 @@ def _listen(address: bytes | str) -> socket.socket:
 
 
 def open_listener(service: str) -> socket.socket:
-    """Listen on a service's abstract name; raises OSError, which says so when it is taken."""
+    """Listen on a service's abstract address.  Raises OSError, with advice if the address is in use."""
     try:
         return _listen(abstract_address(service))
     except OSError as error:
@@ -89,12 +90,12 @@ def open_listener(service: str) -> socket.socket:
         raise OSError(
             error.errno,
             f"IPC service '{service}' is already served in this network namespace: "
-            "another cluster executive (corosync?) runs here, stop it first",
+            "another cluster daemon (corosync?) is running here, stop it first",
         ) from None
 
 
 def open_path_listener(path: str) -> socket.socket:
-    """Listen on a path, in the place of what a former executive has left there; raises OSError."""
+    """Listen on a socket file, replacing a stale one from an earlier daemon.  Raises OSError."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
         probe.setblocking(False)
         try:
@@ -104,17 +105,17 @@ def open_path_listener(path: str) -> socket.socket:
         except FileNotFoundError:
             pass
         else:
-            raise OSError(errno.EADDRINUSE, "another cluster executive listens there")
+            raise OSError(errno.EADDRINUSE, "another cluster daemon is listening there")
     sock = _listen(path)
-    os.chmod(path, 0o777)  # who may connect is decided by the credentials
+    os.chmod(path, 0o777)  # access is checked by credentials instead
     return sock
 
 
 class Acceptor:
-    """Owns listeners and half-open connections, all registered in the server's epoll set."""
+    """Owns the listening sockets and pending handshakes, which are registered in the server's epoll set."""
 
     def __init__(self, services: Sequence[str], epoll: Poll, host: Host, log: LimitedLog) -> None:
-        """Listen for all services; raises OSError and keeps none."""
+        """Listen for all services.  On an OSError, no socket stays open."""
         self._epoll = epoll
         self._host = host
         self._log = log
@@ -138,7 +139,7 @@ class Acceptor:
                     log.limited("paths", WARNING, f"Cannot listen on {path}: {error.strerror}")
 
     def close(self) -> None:
-        """Withdraw the names and drop who is half-way in."""
+        """Close the listening sockets and drop the pending handshakes."""
         self._closed = True
         for handshake in list(self._handshakes.values()):
             self._drop(handshake)
@@ -154,13 +155,13 @@ class Acceptor:
         self._epoll.register(sock.fileno(), select.EPOLLIN)
 
     def start_turn(self) -> None:
-        """A new turn: so many clients may be let in."""
+        """Reset the number of handshakes that may be completed in this turn."""
         self._left = CONNECTIONS_PER_TURN
 
     def ready(self, fd: int) -> None:
-        """Something happened on a descriptor that is not a client's.
+        """Handle an event on a listening socket or a pending handshake.
 
-        When this turn's share is used up it is left alone, and reported again in the next turn.
+        If this turn's quota is used up, the event is ignored, and epoll reports it again in the next turn.
         """
         if self._left <= 0:
             return
@@ -170,7 +171,7 @@ class Acceptor:
             self._accept(*self._listeners[fd])
 
     def detach(self, handshake: Handshake) -> None:
-        """The handshake ended; its socket is the caller's."""
+        """Stop tracking a handshake.  The caller takes over its socket."""
         del self._handshakes[handshake.fd]
         self._epoll.unregister(handshake.fd)
 
@@ -189,7 +190,7 @@ class Acceptor:
             except ConnectionAbortedError:
                 continue
             except OSError as error:
-                self._rest(service, listener, error)
+                self._pause_listener(service, listener, error)
                 return
             if len(self._handshakes) >= HANDSHAKES_MAX:
                 oldest = next(iter(self._handshakes.values()))
@@ -200,11 +201,12 @@ class Acceptor:
             self._handshakes[handshake.fd] = handshake
             self._epoll.register(handshake.fd, READ)
             self._host.after("handshakes", HANDSHAKE_TIMEOUT, self._expire)
-            # The request mostly came with the connection: no need to wait for another turn.
+            # The request has usually arrived already, so do not wait for another turn.
             self._advance(handshake)
 
-    def _rest(self, service: str, listener: socket.socket, error: OSError) -> None:
-        """A listener that cannot accept stays readable: leave it alone for a while."""
+    def _pause_listener(self, service: str, listener: socket.socket, error: OSError) -> None:
+        """Pause a listener after accept() has failed, because it stays readable and would cause a busy loop.
+        """
         self._log.limited("accept", ERROR, f"Cannot accept {service} clients: {error.strerror}")
         self._epoll.modify(listener.fileno(), 0)
         self._host.after("accept", ACCEPT_PAUSE, self._wake)
@@ -222,7 +224,7 @@ class Acceptor:
             self._log.limited(
                 "handshakes",
                 NOTICE,
-                f"Dropping a {handshake.service} connection without set-up request for {HANDSHAKE_TIMEOUT} s",
+                f"Dropping a {handshake.service} connection: no set-up request within {HANDSHAKE_TIMEOUT} s",
             )
             self._host.stats.half_open_dropped += 1
             self._drop(handshake)
@@ -246,12 +248,12 @@ class Acceptor:
             self._drop(handshake)
 
     def _refusal(self, handshake: Handshake, creds: Credentials, size: int) -> int:
-        """0 or the errno value to refuse with, logged and counted."""
+        """Decide on a client: return 0, or log and count the refusal and return its errno."""
         refusal = self._host.admit(handshake.service, creds)
-        who = f"{handshake.service} client ({_sender(creds)})"
+        client = f"{handshake.service} client ({_sender(creds)})"
         cause = Refusal.HANDLER
         if refusal == errno.EACCES:
-            # The handler has said what to do about it.
+            # The handler has already logged the remedy.
             self._log.limited(
                 "denied",
                 DEBUG,
@@ -260,20 +262,20 @@ class Acceptor:
             )
         elif refusal == 0 and size > MESSAGE_SIZE_MAX:
             refusal, cause = errno.EMSGSIZE, Refusal.SIZE
-            self._complain(
-                cause, f"Refused {who}: wants rings for messages of {size} bytes, limit {MESSAGE_SIZE_MAX}"
+            self._warn(
+                cause, f"Refused {client}: wants rings for messages of {size} bytes, limit {MESSAGE_SIZE_MAX}"
             )
-        elif refusal == 0 and (full := self._no_place(handshake.fd, creds)) is not None:
+        elif refusal == 0 and (full := self._limit_reached(handshake.fd, creds)) is not None:
             refusal, cause = errno.EMFILE, full
-            self._complain(cause, f"Refused {who}: {_explained(full)}")
+            self._warn(cause, f"Refused {client}: {_limit_text(full)}")
         if refusal != 0:
             self._host.stats.refused[cause] += 1
         return refusal
 
-    def _no_place(self, fd: int, creds: Credentials) -> Refusal | None:
+    def _limit_reached(self, fd: int, creds: Credentials) -> Refusal | None:
         return Refusal.DESCRIPTORS if _descriptors_scarce(fd) else self._host.is_full(creds)
 
-    def _complain(self, cause: str, text: str) -> None:
+    def _warn(self, cause: str, text: str) -> None:
         self._log.limited(cause, WARNING, text)
 
 
@@ -281,15 +283,15 @@ def _sender(creds: Credentials) -> str:
     return f"process '{process_name(creds.pid)}' pid {creds.pid}"
 
 
-def _explained(refusal: Refusal) -> str:
+def _limit_text(refusal: Refusal) -> str:
     if refusal is Refusal.PROCESS:
-        return f"{refusal}, limit {CLIENTS_PER_PROCESS_MAX}: does it forget to disconnect?"
+        return f"{refusal}, limit {CLIENTS_PER_PROCESS_MAX}: the program may be leaking connections"
     if refusal is Refusal.CLIENTS:
         return f"{refusal}, limit {CLIENTS_MAX}"
     return f"too many clients; descriptor limit is {resource.getrlimit(resource.RLIMIT_NOFILE)[0]}"
 
 
 def _descriptors_scarce(fd: int) -> bool:
-    # The kernel gives the lowest free number, so a high one means that few are left.
+    # The kernel allocates the lowest free descriptor, so a high number means that few are left.
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return limit != resource.RLIM_INFINITY and fd >= limit - DESCRIPTORS_RESERVED

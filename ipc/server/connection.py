@@ -1,4 +1,4 @@
-"""One client: its rings, the bytes it is owed, what waits in memory because a ring is full."""
+"""The server side of one client: its rings, pending notifications, and queues for when a ring is full."""
 
 from __future__ import annotations
 
@@ -29,28 +29,28 @@ from aisexec_ipc.server._state import ConnectionState
 from aisexec_ipc.server.stats import ConnectionStats, CutOff
 from aisexec_ipc.zerocopy import BufferCount, BufferTable
 
-# An event is announced by one byte on the socket; its value means nothing.
+# Each event is notified by one byte on the socket.  Its value is ignored.
 ANNOUNCEMENT = memoryview(bytes(4096))
 DISCONNECTED = "disconnected"
 SEND_FLAGS = socket.MSG_NOSIGNAL | socket.MSG_DONTWAIT
 NO_MULTICASTS = 2
-"""The flow level (docs/protocol/ipc.md 3.6)."""
+"""The flow level that stops multicasts only (docs/protocol/ipc.md 3.6)."""
 CREDIT_MAX = 1
 
 
 class Owner(Protocol):
-    """What a connection tells its server; nothing of it acts before the end of the turn."""
+    """The server's interface for a connection.  These calls take effect at the end of the turn."""
 
     buffers: BufferCount
     queued_bytes: int
 
-    def is_doomed(self, conn: Connection) -> None: ...
+    def schedule_close(self, conn: Connection) -> None: ...
     def has_queue(self, conn: Connection, size: int) -> None: ...
     def shrank_queue(self, size: int) -> None: ...
 
 
 def process_name(pid: int) -> str:
-    """Command name of a process as in /proc/<pid>/stat; empty when it cannot be had."""
+    """Return a process's command name from /proc/<pid>/stat, or "" if it is unavailable."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             text = file.read(512)
@@ -61,10 +61,10 @@ def process_name(pid: int) -> str:
 
 
 class Connection(ConnectionState):
-    """A client of one service.  All methods are called from the hub, and none of them blocks.
+    """A client of one service.  All methods run in the gevent hub, and none of them blocks.
 
-    A client that breaks its rings, or never reads, is closed at the end of the turn; `respond` and
-    `event` then do nothing.
+    A client that corrupts its rings or never reads is closed at the end of the turn.  From then on, `respond`
+    and `event` do nothing.
     """
 
     __slots__ = (
@@ -101,23 +101,24 @@ class Connection(ConnectionState):
         self.owed = 0
         self.queue_bytes = 0
         self.credit = CREDIT_MAX
-        """How often its requests may be read before it reads events, if it has many; -1: it may not send."""
+        """How many more request reads a lagging client gets before it must read events.  At -1 it is blocked.
+        """
         self.lent = 0
-        """Times that it might send without having read, and has not read since."""
+        """The credits granted without the client having read.  Its later reads repay them."""
         self.flow_level = 0
-        """That of its service."""
+        """The flow level of the client's service."""
         self.doomed = None
         self.cut_off = CutOff.RULES
-        # For the server: interest in epoll's terms, whether the socket is full.
+        # For the server: the current epoll mask, and whether the socket is full.
         self.interest = 0
         self.blocked = False
-        # For the server, while something waits for room in a ring: it is told when the client makes some;
-        # the client has little to read until then.
+        # For the server, while output is queued: whether it watches for the client to read, and whether the
+        # client's ring is nearly empty.
         self.watched = False
         self.eager = False
         self.filled = 0
-        """Events in its ring when that was filled last."""
-        # For `ipc.server.requests`; queued: its turn will come.
+        """The number of events in the ring after the last refill."""
+        # For the `requests` module.  `queued` is true while the connection is in the queue to be served.
         self.held = []
         self.unread = 0
         self.queued = False
@@ -139,20 +140,20 @@ class Connection(ConnectionState):
 
     @property
     def pid(self) -> int:
-        """Of its program."""
+        """The client's process id."""
         return self.creds.pid
 
     @property
     def is_answered(self) -> bool:
-        """Each request has had its answer; never true again after one that gets none."""
+        """True if every request has had a response.  It stays false after a request that has none."""
         return self.stats.responses == self.stats.requests
 
     def respond(self, message: Buffer) -> None:
-        """Answer a synchronous request: exactly one answer a request, no longer than its C struct."""
+        """Send the response to a request.  Each request gets exactly one, no longer than its C struct."""
         if self.doomed is not None:
             return
         if self.owed:
-            self.announce()  # with the answer the program finds the events that were sent before it
+            self.announce()  # events sent before the response must be visible when it arrives
         try:
             if not self.response_queue and self._response_ring.write(message):
                 self.stats.responses += 1
@@ -163,7 +164,7 @@ class Connection(ConnectionState):
         self._queue_response(bytes(message))
 
     def event(self, *parts: Buffer) -> None:
-        """Send one event, the parts joined.  Kept in memory, in order, when the ring is full."""
+        """Send the parts as one event.  If the ring is full, queue the event in memory, in order."""
         if self.doomed is not None:
             return
         if len(parts) > WRITE_PARTS_MAX:
@@ -178,45 +179,45 @@ class Connection(ConnectionState):
         self._queue_event(parts)
 
     def keep(self, batch: EventBatch, first: int, last: int) -> None:
-        """Events for which its ring has no room now."""
+        """Queue the batch's events first..last-1, which do not fit into the ring."""
         size = batch.size_of(first, last) + (last - first) * QUEUE_OVERHEAD
-        if self._may_keep(last - first, size):
+        if self._reserve_queue(last - first, size):
             self.event_queue.extend(batch, first, last)
             self.owner.has_queue(self, size)
 
     def close(self, reason: str, cut_off: CutOff = CutOff.RULES) -> None:
-        """Drop the client at the end of this turn; `reason` is for the log, `cut_off` the counter."""
+        """Disconnect the client at the end of this turn.  `reason` is logged, and `cut_off` is counted."""
         if self.doomed is None:
             self.doomed = reason
             self.cut_off = cut_off
-            self.owner.is_doomed(self)
+            self.owner.schedule_close(self)
 
     @property
     def waiting_bytes(self) -> int:
-        """Of events and responses that wait in memory."""
+        """The total size of the events and responses queued in memory."""
         return self.queue_bytes + self._responses_bytes
 
     def drop_queues(self) -> None:
-        """Give back the memory of what waits; for a connection that is to be closed."""
+        """Discard the queued events and responses of a connection that is being closed."""
         self.owner.shrank_queue(self.waiting_bytes)
         self.event_queue.clear()
         self.response_queue.clear()
         self.queue_bytes = self._responses_bytes = 0
 
     def open_buffer(self, path: str, size: int) -> int:
-        """Take over a zero-copy buffer the client made; its cookie.  Raises OSError: refuse the client."""
+        """Map a client's zero-copy buffer and return its cookie.  Raises OSError if it must be refused."""
         if self._buffers is None:
             self._buffers = BufferTable(self.creds.uid, self.owner.buffers)
         return self._buffers.open(path, size)
 
     def read_buffer(self, cookie: int, offset: int, size: int) -> bytes:
-        """Copy out of a buffer; raises KeyError (no such cookie), ValueError (outside), OSError."""
+        """Copy bytes out of a buffer.  Raises KeyError (bad cookie), ValueError (bad range) or OSError."""
         if self._buffers is None:
             raise KeyError(cookie)
         return self._buffers.read(cookie, offset, size)
 
     def release_buffer(self, cookie: int) -> None:
-        """Unmap a buffer; raises KeyError."""
+        """Unmap a zero-copy buffer.  Raises KeyError for an unknown cookie."""
         if self._buffers is None:
             raise KeyError(cookie)
         self._buffers.release(cookie)
@@ -224,7 +225,7 @@ class Connection(ConnectionState):
     # ------------------------------------------------------------- for the server
 
     def idle(self) -> bool:
-        """The client has taken all that was sent to it."""
+        """Return whether the client has read all that was sent to it."""
         if self.doomed is not None:
             return True
         if self.owed or self.event_queue or self.response_queue:
@@ -235,22 +236,22 @@ class Connection(ConnectionState):
             return True
 
     def waiting(self) -> bool:
-        """Something waits in memory for room in a ring."""
+        """Return whether events or responses are queued in memory."""
         return bool(self.event_queue or self.response_queue)
 
     def has_plenty(self) -> bool:
-        """The client has so much to read that it need not get more at once."""
+        """Return whether the client has so many unread events that a refill is not urgent."""
         return self.events_ahead() >= EVENTS_AHEAD
 
     def events_ahead(self) -> int:
-        """It has so many to read, if it is only events that wait for room."""
+        """Return the number of unread events in the ring, or 0 if responses are queued."""
         try:
             return 0 if self.response_queue else self.event_ring.pending()
         except RingError:
             return 0
 
     def retry(self) -> bool:
-        """Write what waits, as far as the rings have room; whether anything could be written."""
+        """Move queued output into the rings as far as it fits, and return whether any was written."""
         if self.doomed is not None:
             return False
         try:
@@ -261,7 +262,7 @@ class Connection(ConnectionState):
             return False
 
     def announce(self) -> bool:
-        """Send the owed bytes; False when the socket is full and some remain."""
+        """Send the pending notification bytes.  Return False if the socket is full and some remain."""
         while self.owed and self.doomed is None:
             try:
                 self.owed -= self.sock.send(ANNOUNCEMENT[: self.owed], SEND_FLAGS)
@@ -273,15 +274,15 @@ class Connection(ConnectionState):
         return True
 
     def set_flow_level(self, level: int) -> None:
-        """Tell the client's library; see `Server.set_flow_level`."""
+        """Publish the service's flow level to the client.  See `Server.set_flow_level`."""
         self.flow_level = level
         self._publish_flow_level()
 
     def limit_sender(self) -> None:
-        """Before room is made in its request ring: who has much to read may send as much as it reads.
+        """Charge a credit before reading requests, so that a lagging client sends only as fast as it reads.
 
-        An event that finds room in its ring shows that it has read one.  It need not read while it is refused
-        (corosync's cpgbound does not): see `lend`.
+        The client earns a credit when a queued event fits into its ring, which shows that it has read one.
+        Some clients, such as corosync's cpgbound, do not read while they are blocked; see `lend`.
         """
         if self.credit >= 0 and self.queue_bytes > UNREAD_MAX * self._unread_share():
             self.credit -= 1
@@ -289,20 +290,21 @@ class Connection(ConnectionState):
                 self._publish_flow_level()
 
     def lend(self) -> None:
-        """Its ring is full: if it may not send, and reads only behind the next message, it may after all."""
-        if self.credit < 0 and self._let_send():
+        """Grant a blocked client with a full ring one credit, because it may read only after its next send.
+        """
+        if self.credit < 0 and self._grant_credit():
             self.lent += 1
 
-    def _has_read(self) -> None:
+    def _on_events_read(self) -> None:
         if self.queue_bytes <= UNREAD_MAX * self._unread_share():
             self.lent = 0
         if self.lent:
             self.lent -= 1
             return
-        self.announce()  # it finds what is in its ring from here on
-        self._let_send()
+        self.announce()  # the client must see the events that are now in its ring
+        self._grant_credit()
 
-    def _let_send(self) -> bool:
+    def _grant_credit(self) -> bool:
         if self.queue_bytes > UNREAD_FAR * self._unread_share():
             return False
         self.credit += 1
@@ -325,24 +327,24 @@ class Connection(ConnectionState):
             self.stats.flow_control_count += 1
 
     def free(self) -> None:
-        """Release socket, buffers and shared memory; raises OSError if the directory stays."""
+        """Release the socket, buffers and shared memory.  Raises OSError if the directory remains."""
         self.drop_queues()
         self.held.clear()
         if self._buffers is not None:
             self._buffers.close()
-        with suppress(OSError):  # the client may have been faster
+        with suppress(OSError):  # the client may have closed first
             self.sock.shutdown(socket.SHUT_RDWR)
         self.sock.close()
         self.rings.close()
 
     def ring_failed(self, error: RingError) -> None:
-        """The client has broken a ring."""
+        """Disconnect a client that has corrupted one of its rings."""
         self.close(f"{error.strerror} in {error.filename}", CutOff.RINGS)
 
     def _queue_response(self, message: bytes) -> None:
         size = len(message) + QUEUE_OVERHEAD
         if self._responses_bytes + size > RESPONSE_QUEUE_BYTES_MAX:
-            self.close(f"does not read responses: {self._responses_bytes} bytes wait", CutOff.RESPONSES)
+            self.close(f"does not read responses: {self._responses_bytes} bytes queued", CutOff.RESPONSES)
             return
         self.stats.send_retries += 1
         self._responses_bytes += size
@@ -352,14 +354,15 @@ class Connection(ConnectionState):
     def _queue_event(self, parts: Sequence[Buffer]) -> None:
         message = b"".join(parts)
         size = len(message) + QUEUE_OVERHEAD
-        if self._may_keep(1, size):
+        if self._reserve_queue(1, size):
             self.event_queue.append(message)
             self.owner.has_queue(self, size)
 
-    def _may_keep(self, events: int, size: int) -> bool:
-        """False, and the end of it, if the client has left too many unread; else they are counted."""
+    def _reserve_queue(self, events: int, size: int) -> bool:
+        """Account for events to be queued, or disconnect the client and return False if it is over the limit.
+        """
         if self.queue_bytes + size > EVENT_QUEUE_BYTES_MAX:
-            waiting = f"{len(self.event_queue)} events, {self.queue_bytes} bytes wait"
+            waiting = f"{len(self.event_queue)} events, {self.queue_bytes} bytes queued"
             self.close(f"does not read events: {waiting}", CutOff.EVENTS)
             return False
         if not self.event_queue:
@@ -392,7 +395,7 @@ class Connection(ConnectionState):
         self.has_written(written)
         self.owner.shrank_queue(size)
         if self.credit < CREDIT_MAX:
-            self._has_read()
+            self._on_events_read()
         if not self.event_queue:
             stats.queueing = stats.sent = 0
         return True

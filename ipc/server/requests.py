@@ -1,8 +1,8 @@
-"""Whose requests are handled when: each client in its turn, a bounded amount and time a turn.
+"""Schedules clients' requests round robin, with a bounded number and time per turn.
 
-What is handed in and finds no room stays with its client, and whoever got nothing comes first when
-there is room again.  So a client that floods waits for itself and not for the others, and what it
-has not been rid of stays in its own ring, where it finds no more room (TRY_AGAIN).
+Requests that the handler cannot accept are deferred, and clients that made no progress are served first when
+there is room again.  So a flooding client delays only itself: its requests stay in its own ring, and it gets
+TRY_AGAIN when that is full.
 """
 
 from __future__ import annotations
@@ -22,27 +22,28 @@ from aisexec_ipc.server.connection import DISCONNECTED, Connection
 from aisexec_ipc.server.stats import CutOff, ServerStats
 
 
-class Taker(Protocol):
-    """The part of `ipc.server.server.Handler` that is needed here."""
+class RequestHandler(Protocol):
+    """The part of `server.Handler` that accepts requests."""
 
     def requests(self, conn: Connection, messages: list[bytes], deadline: float) -> int: ...
 
 
 class Requests(RequestsState):
-    """`watch` is told when a connection's `stopped` has changed: its socket need not be read then.
+    """The scheduler of clients' requests.
 
-    `failed` is told what the taker has raised.
+    `watch` is called when a connection's `stopped` changes, since a stopped connection's socket is not read.
+    `failed` is called with any exception that the handler raises.
     """
 
     def __init__(
         self,
-        taker: Taker,
+        handler: RequestHandler,
         watch: Callable[[Connection], None],
         failed: Callable[[Exception], None],
         stats: ServerStats,
         clock: Callable[[], float],
     ) -> None:
-        self._taker = taker
+        self._handler = handler
         self._watch = watch
         self._failed = failed
         self._stats = stats
@@ -54,30 +55,30 @@ class Requests(RequestsState):
         self.taken = 0
         self.per_turn = REQUESTS_PER_TURN
         self.handled = 0
-        """How many were handed in since this was last set to 0."""
+        """The number of requests accepted since the server last reset this counter."""
 
     @property
     def stopped(self) -> bool:
-        """Some clients wait for room."""
+        """True if any client's requests are deferred."""
         return bool(self.without_room)
 
     @property
     def waiting(self) -> bool:
-        """Some clients have more, for the next turn."""
+        """True if any client has requests left for the next turn."""
         return bool(self.queue)
 
     def start_turn(self) -> None:
-        """The time of the turn runs from here."""
+        """Start this turn's time budget."""
         self._deadline = self._clock() + TURN_TIME
 
     def ready(self, conn: Connection) -> None:
-        """There is something on its socket."""
+        """Queue a connection whose socket is readable."""
         if not conn.queued and not conn.stopped:
             conn.queued = True
             self.queue.append(conn)
 
     def serve(self) -> None:
-        """Each client that is ready once, as far as the time goes."""
+        """Serve each queued client once, until the turn's time budget is used up."""
         queue = self.queue
         for _ in range(len(queue)):
             if not queue:  # the handler has stopped the server
@@ -91,12 +92,12 @@ class Requests(RequestsState):
                 break
 
     def serve_last(self, conn: Connection) -> None:
-        """The client has hung up: what it sent before counts, as much as one turn takes."""
+        """Serve one last share of the requests of a client that has disconnected."""
         if not conn.stopped:
             self._serve(conn)
 
     def resume(self) -> None:
-        """There may be room again."""
+        """Retry the deferred clients, because the handler may have room again."""
         waiting = list(self.without_room.values())
         served: dict[int, Connection] = {}
         self.has_room = True
@@ -113,13 +114,13 @@ class Requests(RequestsState):
                 refusals += 1
             if not conn.stopped:
                 self._watch(conn)
-        # Who got nothing keeps its place, before those who were not asked; the others come last.
+        # Clients that made no progress keep their order at the front.  Those that were served go last.
         order = [conn for conn in waiting if conn.id not in served] + list(served.values())
         self.without_room = {conn.id: conn for conn in order if conn.stopped and conn.doomed is None}
         self.has_room = not self.without_room
 
     def forget(self, conn: Connection) -> None:
-        """It is closed."""
+        """Remove a closed connection from the queues."""
         if self.without_room.pop(conn.id, None) is not None:
             self.has_room = not self.without_room
         if conn.queued:
@@ -128,18 +129,18 @@ class Requests(RequestsState):
     # ------------------------------------------------------------- one client
 
     def _serve(self, conn: Connection) -> int:
-        """Hand in what the client has, no more than one turn's share; how many were taken."""
+        """Pass one turn's share of a client's requests to the handler, and return how many it accepted."""
         messages, conn.held = conn.held, []
         if not messages:
             messages = self._read(conn)
         try:
-            taken = self._hand_in(conn, messages) if messages else 0
+            taken = self._submit(conn, messages) if messages else 0
         except Exception as error:
-            # It would wait for an answer for ever, and what came behind is lost.  The others go on: raised
-            # through here it would end the watching of all clients.
-            conn.close("internal error while its request was handled", CutOff.FAULT)
+            # Close the client, which would otherwise wait forever and has lost its later requests.  Do not
+            # re-raise, because gevent would then stop watching all clients.
+            conn.close("internal error while handling its request", CutOff.FAULT)
             self._failed(error)
-            self.handled += 1  # the turn is over for what was handed in before
+            self.handled += 1  # so that the handler's turn_over runs for the earlier requests
             return 0
         self.handled += taken
         self.taken += taken
@@ -150,19 +151,19 @@ class Requests(RequestsState):
             if taken and self._clock() >= self._deadline:
                 self.ready(conn)
                 return taken
-        self._stop_or_go_on(conn, taken)
+        self._defer_or_requeue(conn, taken)
         return taken
 
-    def _hand_in(self, conn: Connection, messages: list[bytes]) -> int:
+    def _submit(self, conn: Connection, messages: list[bytes]) -> int:
         if min(map(len, messages)) >= REQUEST_HEADER.size:
-            return self._taker.requests(conn, messages, self._deadline)
+            return self._handler.requests(conn, messages, self._deadline)
         short = next(n for n, message in enumerate(messages) if len(message) < REQUEST_HEADER.size)
-        taken = self._taker.requests(conn, messages[:short], self._deadline) if short else 0
+        taken = self._handler.requests(conn, messages[:short], self._deadline) if short else 0
         if taken == short:
             conn.close(f"request of {len(messages[short])} bytes")
         return taken
 
-    def _stop_or_go_on(self, conn: Connection, taken: int) -> None:
+    def _defer_or_requeue(self, conn: Connection, taken: int) -> None:
         if conn.held or (conn.unread and not taken):
             self.has_room = False
             self._stats.put_off += 1

@@ -1,9 +1,9 @@
-"""Server half of libqb's IPC: listeners, handshakes, and one turn of the loop over all clients.
+"""The server side of libqb's IPC: it accepts clients and serves all of them in turns of the event loop.
 
-All client sockets are in one epoll set of which the loop watches only the descriptor.  So a wake-up
-gives every ready client at once, requests are handled in one go (see `ipc.server.requests`), and a client
-whose requests must wait is still watched for its death (epoll reports HUP without being asked, which
-libev's watchers cannot express).
+All client sockets are in one epoll set, and the loop watches only that set's descriptor.  So one wake-up
+yields every ready client, and their requests are handled in a batch (see the `requests` module).  It also
+detects the exit of a client whose requests are deferred: epoll always reports HUP, which libev's watchers
+cannot do.
 """
 
 from __future__ import annotations
@@ -42,21 +42,21 @@ HUNG_UP = select.EPOLLHUP | select.EPOLLERR | select.EPOLLRDHUP
 LOOP_READ = 1  # libev's EV_READ
 
 CLOSE_MORE = "close more"
-"""Name of the timer while more clients have to be closed than one turn has time for."""
+"""The name of the timer that continues closing clients when one turn had too little time."""
 
 SERVER_STOPS = "server stops"
-ORDINARY_ENDS = (DISCONNECTED, SERVER_STOPS)
-"""Reasons for a connection's end that need no operator."""
+NORMAL_CLOSE_REASONS = (DISCONNECTED, SERVER_STOPS)
+"""The reasons for a disconnect that are normal, and are logged only at debug level."""
 
 
-PATIENT = frozenset({"handshakes", "accept", "retry", "refill"})
-"""Names of the timers for what is not urgent."""
+NON_URGENT_TIMERS = frozenset({"handshakes", "accept", "retry", "refill"})
+"""The names of the timers that do not make the server count as busy."""
 
 
 def refill_delay(before: float, left: float) -> float:
-    """Seconds until the rings of those who read get more, so that a good part of them is empty by then.
+    """Return the delay until the next refill of the event rings, aiming to find them largely empty.
 
-    left: share of the events there that the fastest of them had still to read this time.
+    `left` is the fraction of the last refill that the fastest client had not yet read.
     """
     if left > 0.75:
         return min(2 * before, EVENT_RETRY_MAX)
@@ -72,7 +72,7 @@ class Watcher(Protocol):
 
 
 class Loop(Protocol):
-    """What is used of `gevent.get_hub().loop`."""
+    """The part of `gevent.get_hub().loop` that the server uses."""
 
     def io(self, fd: int, events: int) -> Watcher: ...
     def timer(self, after: float) -> Watcher: ...
@@ -80,36 +80,37 @@ class Loop(Protocol):
 
 
 class Handler(Protocol):
-    """What stands behind the server.  Called from the hub: must not block."""
+    """The application behind the server.  Its methods run in the gevent hub and must not block."""
 
     def admit(self, service: str, creds: Credentials) -> int:
-        """0, or the errno value the client is refused with."""
+        """Return 0 to admit a client, or the errno to refuse it with."""
 
     def opened(self, conn: Connection) -> None:
-        """The client has its answer; requests may follow."""
+        """Called when a client has completed its handshake.  Requests may follow."""
 
     def requests(self, conn: Connection, messages: list[bytes], deadline: float) -> int:
-        """Requests, whole (headers included), one at least, those of a connection in order.
+        """Handle one or more whole requests of a connection, in order, and return how many were accepted.
 
-        How many were taken.  The others are offered again, before all later ones of this connection: in the
-        next turn when `deadline` (of the server's clock) has passed, which is not looked at for the first;
-        otherwise there is no room for them, until `Server.resume` is called.
+        The rest are offered again before any later request of the connection.  If `deadline` (on the server's
+        clock; not checked for the first request) has passed, that happens in the next turn.  Otherwise they
+        are deferred until `Server.resume` is called.
         """
 
     def turn_over(self) -> None:
-        """All requests of this turn have been handed in."""
+        """Called after all requests of a turn have been passed to the handler."""
 
     def closed(self, conn: Connection) -> None:
-        """The client is gone; called once for each `opened`."""
+        """Called exactly once for each opened connection, after it has been closed."""
 
 
 class Server(ServerState):
-    """Serves `services` (short names such as "cpg") to libqb clients in this network namespace.
+    """Serves `services`, such as "cpg", to libqb clients in this network namespace.
 
-    run_dir: where the rings live.  failed: told of an exception that got past everything; without it
-    the loop gets it, which does not call us again then.
-    sysv: rings with System V semaphores, for our own clients only.
-    clock, make_poll: the simulator has its own.
+    run_dir: the directory in which the ring directories are created.
+    failed: called with an unhandled exception.  Without it, the exception reaches the loop, which then stops
+    calling the server.
+    sysv: use System V semaphores, which only libais clients support.
+    clock, make_poll: replaced by the simulator.
     """
 
     def __init__(
@@ -138,7 +139,7 @@ class Server(ServerState):
         self.buffers = BufferCount()
         self.connections = {}
         self._by_process: Counter[int] = Counter()
-        self.requests = Requests(handler, self._put_off, self._failed, self.stats, clock)
+        self.requests = Requests(handler, self._on_deferral_changed, self._failed, self.stats, clock)
         self._next_id = 1
         self._levels = dict.fromkeys(self._services, 0)
         self.by_fd = {}
@@ -149,7 +150,7 @@ class Server(ServerState):
         self.eager = 0
         self._clients_watcher: Watcher | None = None
         self.waits_for_poll = False
-        self._unsettled: dict[int, Connection] = {}
+        self._stale_masks: dict[int, Connection] = {}
         self.queued_bytes = 0
         self._retry_after = self._refill_after = EVENT_RETRY_MIN
         self.flush_scheduled = False
@@ -157,7 +158,7 @@ class Server(ServerState):
         self._in_turn = False
         self._closes = False
         self.serves_ordinary: Callable[[], bool] | None = None
-        """Asked first when clients call; True: they have been served."""
+        """A fast path that is tried first when clients are ready.  It returns True if it has served them."""
         self._timers: dict[str, Watcher] = {}
         self.urgent_timers = 0
         self._watchers: list[Watcher] = []
@@ -166,13 +167,13 @@ class Server(ServerState):
 
     @property
     def active_count(self) -> int:
-        """Clients connected now."""
+        """The number of connected clients."""
         return len(self.connections)
 
     # ------------------------------------------------------------- start and stop
 
     def start(self) -> None:
-        """Listen on every service's name; raises OSError saying which is taken."""
+        """Listen for every service.  Raises OSError, which names the service if its address is in use."""
         self.watch()
         assert self._epoll is not None
         try:
@@ -182,15 +183,15 @@ class Server(ServerState):
             raise
 
     def watch(self) -> None:
-        """Serve those who are connected, and let nobody else in."""
+        """Start serving connections without listening for new ones."""
         assert self._epoll is None, "started twice"
         self._epoll = self._make_poll()
         self._space = self._make_poll()
-        self._clients_watcher = self._watch(self._epoll, self._called)
-        self._watch(self._space, self._room_made)
+        self._clients_watcher = self._watch(self._epoll, self._on_clients_ready)
+        self._watch(self._space, self._on_client_read)
 
     def stop(self) -> None:
-        """Close everything at once; what clients have not read yet is lost to them (see `idle`)."""
+        """Close all connections at once.  Clients lose the events that they have not received; see `idle`."""
         if self._epoll is None or self._space is None:
             return
         for conn in list(self.connections.values()):
@@ -212,7 +213,7 @@ class Server(ServerState):
         self._epoll = self._space = None
 
     def idle(self) -> bool:
-        """All clients have taken all their events: a good moment to stop."""
+        """Return whether all clients have read all their events, so that stopping loses none."""
         return all(conn.idle() for conn in self.connections.values())
 
     def _watch(self, epoll: Poll, callback: Callable[[], None]) -> Watcher:
@@ -230,39 +231,38 @@ class Server(ServerState):
             self._end(error)
 
     def wait_for_poll(self, waits: bool) -> None:
-        """Clients are looked at when `poll` is called, and not when they call.
+        """Choose whether clients are served only by `poll` (True), or also when their sockets become ready.
 
-        A wake-up for each request of a client that sends many is what costs most; the handler may
-        know a better moment that is not far away.
+        A wake-up per request is the main cost of a busy client, so the handler can poll at a better moment.
         """
         if waits != self.waits_for_poll and self._clients_watcher is not None:
             self.waits_for_poll = waits
             if waits:
                 self._clients_watcher.stop()
                 return
-            unsettled, self._unsettled = self._unsettled, {}
-            for conn in unsettled.values():
+            stale, self._stale_masks = self._stale_masks, {}
+            for conn in stale.values():
                 self.set_interest(conn)
-            self._clients_watcher.start(partial(self._guarded, self._called))
+            self._clients_watcher.start(partial(self._guarded, self._on_clients_ready))
 
     @property
     def has_more(self) -> bool:
-        """Some clients had more than their share of the last turn."""
+        """True if some clients had requests left at the end of the last turn."""
         return self.requests.waiting
 
     @property
     def descriptor(self) -> int:
-        """Readable when a client calls."""
+        """A descriptor that is readable when a client is ready, or -1 if the server is stopped."""
         return -1 if self._epoll is None else self._epoll.fileno()
 
     def poll(self) -> int:
-        """Look at the clients now; how many of their requests were taken."""
+        """Serve the clients now, and return the number of requests accepted."""
         before = self.requests.taken
         self._turn()
         return self.requests.taken - before
 
     def after(self, name: str, delay: float, callback: Callable[[], None]) -> None:
-        """One timer a name; a running one is left alone."""
+        """Call `callback` after `delay` seconds, unless a timer with this name is already running."""
         if name in self._timers or self._epoll is None:
             return
 
@@ -271,20 +271,20 @@ class Server(ServerState):
             self.urgent_timers -= urgent
             callback()
 
-        urgent = name not in PATIENT
+        urgent = name not in NON_URGENT_TIMERS
         self.urgent_timers += urgent
         self._timers[name] = timer = self._loop.timer(delay)
         timer.start(expired)
 
     def _cancel(self, name: str) -> None:
-        """A timer for what is not urgent."""
+        """Cancel a timer.  It must be a non-urgent one, because `urgent_timers` is not updated."""
         if timer := self._timers.pop(name, None):
             timer.stop()
             timer.close()
 
     # ------------------------------------------------------------- one turn
 
-    def _called(self) -> None:
+    def _on_clients_ready(self) -> None:
         if self.serves_ordinary is None or not self.serves_ordinary():
             self._turn()
 
@@ -304,7 +304,7 @@ class Server(ServerState):
             self._end_turn()
 
     def resume(self) -> None:
-        """There may be room for requests that the handler did not take."""
+        """Retry the deferred requests, because the handler may have room again."""
         if self._epoll is None or not self.requests.stopped:
             return
         if self._in_turn:
@@ -317,7 +317,7 @@ class Server(ServerState):
             self._end_turn()
 
     def _failed(self, error: Exception) -> None:
-        """Have the loop report it like any other, by itself: gevent ends the watching of what has raised."""
+        """Raise `error` in a separate loop callback, because gevent stops a watcher whose callback raises."""
 
         def report() -> None:
             raise error
@@ -343,23 +343,23 @@ class Server(ServerState):
             self.after("again", 0.0, self._turn)
 
     def flush(self) -> None:
-        """End a turn: announce events with one send per client, close those that failed.
+        """Send each client's pending notifications with one send, and close the failed connections.
 
-        Called by the handler in the middle of our own turn it only announces.
+        If the handler calls this during one of the server's turns, it only sends the notifications.
         """
-        owing, self.pending_notifications = self.pending_notifications, []
-        for conn in owing:
+        pending, self.pending_notifications = self.pending_notifications, []
+        for conn in pending:
             self.stats.events_per_notification.add(conn.owed)
             if not conn.announce():
                 conn.blocked = True
                 self.set_interest(conn)
         if self.closing and not self._in_turn:
-            self._close_doomed()
+            self._close_pending()
 
-    def _close_doomed(self) -> None:
-        """As many as there is time for; the others in the next turns."""
+    def _close_pending(self) -> None:
+        """Close as many pending connections as the time budget allows, and the rest in later turns."""
         if self._closes or CLOSE_MORE in self._timers:
-            return  # the handler flushes, too, when it is told of one that is closed
+            return  # the handler's `closed` calls flush, which leads here again
         deadline = self._clock() + CLOSING_TIME
         self._closes = True
         try:
@@ -370,7 +370,7 @@ class Server(ServerState):
         finally:
             self._closes = False
         if self.closing:
-            self.after(CLOSE_MORE, 0.0, self._close_doomed)
+            self.after(CLOSE_MORE, 0.0, self._close_pending)
 
     def _client_ready(self, conn: Connection, mask: int) -> None:
         if conn.doomed is not None:
@@ -388,9 +388,9 @@ class Server(ServerState):
     # ------------------------------------------------------------- flow control
 
     def set_flow_level(self, service: str, level: int) -> None:
-        """Tell the clients' libraries: 0 go, 1 stop, 2 stop multicasts.
+        """Publish a service's flow level to its clients: 0 allows all, 1 stops all, 2 stops multicasts.
 
-        Nothing follows for what is in the rings already: the handler takes it or not.
+        Requests that are already in the rings are still offered to the handler.
         """
         if self._levels[service] == level:
             return
@@ -399,33 +399,33 @@ class Server(ServerState):
             if conn.service == service:
                 conn.set_flow_level(level)
 
-    # ------------------------------------------------------------- what connections tell us
+    # ------------------------------------------------------------- calls from connections
 
-    def is_doomed(self, conn: Connection) -> None:
+    def schedule_close(self, conn: Connection) -> None:
         """Close this connection at the end of the turn."""
         self.closing.append(conn)
         self.schedule_flush()
 
     def has_queue(self, conn: Connection, size: int) -> None:
-        """`size` more bytes of this connection wait for room in a ring."""
+        """Record that a connection has queued `size` more bytes because a ring is full."""
         self.queued_bytes += size
         if conn.id not in self.waiting and conn.doomed is None:
             self.waiting[conn.id] = conn
             self._retry_after = self._refill_after = EVENT_RETRY_MIN
-            self._cancel("refill")  # it may have been planned for others that read slower
+            self._cancel("refill")  # its delay may suit slower readers
             self._watch_room(conn, reads=True)
             self.after("retry", self._retry_after, self._retry_all)
         if self.queued_bytes > QUEUES_TOTAL_BYTES_MAX:
             worst = max(self.waiting.values(), key=lambda c: c.waiting_bytes)
-            worst.close(f"{self.queued_bytes} bytes wait for all clients, most for this one", CutOff.ALL)
+            worst.close(f"largest queue while all clients have {self.queued_bytes} bytes queued", CutOff.ALL)
             worst.drop_queues()
 
     def shrank_queue(self, size: int) -> None:
-        """`size` bytes less wait."""
+        """Record that `size` queued bytes have been written or discarded."""
         self.queued_bytes -= size
 
     def schedule_flush(self) -> None:
-        """Events are to be announced, or somebody closed: at the end of the turn, or soon."""
+        """Ensure that `flush` runs, at the end of the current turn or in a loop callback."""
         if not (self._in_turn or self.flush_follows or self.flush_scheduled):
             self.flush_scheduled = True
             self._loop.run_callback(self._scheduled_flush)
@@ -434,14 +434,14 @@ class Server(ServerState):
         self.flush_scheduled = False
         self.flush()
 
-    def _room_made(self) -> None:
+    def _on_client_read(self) -> None:
         assert self._space is not None
         ready = (self.by_fd.get(fd) for fd, _ in self._space.poll(0))
         self._retry(conn for conn in ready if conn is not None)
         self.flush()
 
     def _next_waiting(self, *, watched: bool) -> list[Connection]:
-        """As many as a turn has time for; they go behind the others."""
+        """Return one turn's share of the connections with queued output, and rotate them to the back."""
         those = (conn for conn in self.waiting.values() if conn.watched == watched)
         found = list(islice(those, EVENT_RETRIES_PER_TURN))
         for conn in found:
@@ -476,7 +476,8 @@ class Server(ServerState):
         return progress
 
     def _watch_room(self, conn: Connection, *, reads: bool) -> None:
-        """A client that reads, and has plenty to read, gets more from a timer; others when they make room."""
+        """Choose how to refill a client's ring: by timer if it reads and has a backlog, else when it reads.
+        """
         conn.filled = conn.events_ahead()
         eager = not conn.has_plenty()
         self._set_watched(conn, watched=eager or not reads, eager=eager)
@@ -486,7 +487,7 @@ class Server(ServerState):
     def _set_watched(self, conn: Connection, *, watched: bool, eager: bool) -> None:
         assert self._space is not None
         if watched and not conn.watched:
-            # Edge-triggered: reported each time the client has taken bytes off its socket.
+            # Edge-triggered, so it fires each time the client reads from its socket.
             self._space.register(conn.fd, select.EPOLLOUT | select.EPOLLET)
         elif conn.watched and not watched:
             self._space.unregister(conn.fd)
@@ -497,20 +498,20 @@ class Server(ServerState):
         if self.waiting.pop(conn.id, None) is not None:
             self._set_watched(conn, watched=False, eager=False)
 
-    # ------------------------------------------------------------- connections come and go
+    # ------------------------------------------------------------- opening and closing connections
 
     def admit(self, service: str, creds: Credentials) -> int:
-        """The handler's word on a new client."""
+        """Return 0 if the handler admits the client, or the errno to refuse it with."""
         return self._handler.admit(service, creds)
 
     def is_full(self, creds: Credentials) -> Refusal | None:
-        """Why there is no place for one more client of this process."""
+        """Return the limit that prevents another connection from this process, or None."""
         if len(self.connections) >= CLIENTS_MAX:
             return Refusal.CLIENTS
         return Refusal.PROCESS if self._by_process[creds.pid] >= CLIENTS_PER_PROCESS_MAX else None
 
     def establish(self, handshake: Handshake, creds: Credentials, size: int) -> int:
-        """Make the rings and answer; 0 or the errno value of what failed; raises HandshakeError."""
+        """Create the rings and respond to the handshake.  Return 0 or an errno.  Raises HandshakeError."""
         service = handshake.service
         try:
             rings = RingSet.create(
@@ -544,7 +545,7 @@ class Server(ServerState):
     def connect(
         self, service: str, creds: Credentials, sock: socket.socket, rings: RingSet, name: str
     ) -> Connection:
-        """Serve a client that has been let in; name: of its program."""
+        """Start serving an admitted client.  `name` is its process name."""
         conn = Connection(self._next_id, service, creds, sock, rings, self)
         conn.stats.procname = name
         assert self._epoll is not None
@@ -560,16 +561,17 @@ class Server(ServerState):
         self._handler.opened(conn)
         return conn
 
-    def _put_off(self, conn: Connection) -> None:
-        """Its requests wait for room, or do so no more.  Nothing wakes us meanwhile if we are polled."""
-        # One that was blocked while it waited is not read, and has to be again before it is unblocked.
+    def _on_deferral_changed(self, conn: Connection) -> None:
+        """Update the epoll mask of a connection that was deferred or resumed.  In polled mode this can wait.
+        """
+        # A resumed connection whose mask lacks EPOLLIN needs the update at once, or it would never be read.
         if self.waits_for_poll and (conn.stopped or conn.interest & select.EPOLLIN):
-            self._unsettled[conn.id] = conn
+            self._stale_masks[conn.id] = conn
         else:
             self.set_interest(conn)
 
     def set_interest(self, conn: Connection) -> None:
-        """Watch the client's socket for what is of interest now."""
+        """Set the connection's epoll mask according to its state."""
         interest = select.EPOLLRDHUP
         if not conn.stopped:
             interest |= select.EPOLLIN
@@ -584,7 +586,7 @@ class Server(ServerState):
         if self.connections.pop(conn.id, None) is None:
             return
         assert self._epoll is not None
-        self._unsettled.pop(conn.id, None)
+        self._stale_masks.pop(conn.id, None)
         self._epoll.unregister(conn.fd)
         self._forget_waiting(conn)
         self.requests.forget(conn)
@@ -594,7 +596,7 @@ class Server(ServerState):
             del self._by_process[conn.creds.pid]
         self.stats.closed += 1
         reason = conn.doomed or ""
-        if reason.startswith(ORDINARY_ENDS):
+        if reason.startswith(NORMAL_CLOSE_REASONS):
             self._log(DEBUG, f"{conn} closed: {reason}")
         else:
             self.stats.cut_off[conn.cut_off] += 1

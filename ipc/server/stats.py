@@ -1,4 +1,4 @@
-"""Counters of the server and of each connection; all count from the start."""
+"""The counters of the IPC server and of each connection.  They are never reset."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from aisexec_ipc.server._state import ClientCounts
 
 
 class CutOff(StrEnum):
-    """Why the server closed a client of its own accord."""
+    """The reasons for which the server disconnects a client."""
 
-    RULES = "broke the rules"
-    """What it sent cannot be a request, or the handler found it to be none."""
+    RULES = "protocol violation"
+    """The client sent an invalid request."""
     FAULT = "internal error"
-    """The handler has failed with what it sent."""
-    RINGS = "spoiled its rings"
+    """The handler raised an exception on the client's request."""
+    RINGS = "corrupted its rings"
     EVENTS = "does not read events"
     RESPONSES = "does not read responses"
-    ALL = "most of all when too much waits for all"
+    ALL = "largest queue at the total limit"
 
 
 class Refusal(StrEnum):
-    """Why a client was not let in."""
+    """The reasons for which the server refuses a new client."""
 
     HANDLER = "by the handler"
     SIZE = "message size"
@@ -36,43 +36,43 @@ class Refusal(StrEnum):
 
 @dataclass(slots=True)
 class ConnectionStats(ClientCounts):
-    """What stock corosync publishes per connection under stats.ipcs.*, under the same names."""
+    """The counters that corosync publishes for each connection under stats.ipcs.*, with the same names."""
 
     procname: str = ""
     queueing: int = 0
-    """1 while events wait in memory."""
+    """The value is 1 while events are queued in memory, and otherwise 0."""
     queued: int = 0
-    """Events waiting now."""
+    """The number of events that are queued in memory."""
     sent: int = 0
-    """Events that waited and went out since the queue last was empty."""
+    """The number of queued events that were sent since the queue was last empty."""
     invalid_request: int = 0
     overload: int = 0
-    """How often a request found no room and was put off."""
+    """How often the client's requests were deferred."""
     requests: int = 0
     responses: int = 0
     dispatched: int = 0
-    """Events written into the ring."""
+    """The number of events written to the ring."""
     send_retries: int = 0
     recv_retries: int = 0
     flow_control: int = 0
-    """Flow-control level in force."""
+    """The current flow-control level."""
     flow_control_count: int = 0
-    """How often it changed."""
+    """How often the flow-control level has changed."""
 
 
 @dataclass(slots=True)
 class ServerStats:
-    """Of all clients together."""
+    """The counters for all clients together."""
 
     accepted: int = 0
     closed: int = 0
     refused: Counter[Refusal] = field(default_factory=Counter)
     cut_off: Counter[CutOff] = field(default_factory=Counter)
     half_open_dropped: int = 0
-    """Connections without a set-up request in time, or too many of them."""
+    """Handshakes that were dropped because they timed out, or because too many were pending."""
     put_off: int = 0
-    """Requests that found no room and were offered again later."""
+    """How often a client's requests were deferred."""
     turns_cut: int = 0
-    """Turns that ended because their time was over while clients still had requests."""
+    """Turns that ran out of time while clients still had requests."""
     requests_per_turn: Histogram = field(default_factory=Histogram)
     events_per_notification: Histogram = field(default_factory=Histogram)

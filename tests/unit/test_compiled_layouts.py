@@ -1,6 +1,6 @@
-"""Structures of compiled modules are those that are declared once, in Python.
+"""Checks that the packed structs of compiled modules match the layouts declared in Python.
 
-Each says behind its name whose layouts it has, one after the other.
+A comment after each struct's name lists the layouts that it consists of, in order.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ SIZES = {"char": 1, "uint8_t": 1, "uint16_t": 2, "uint32_t": 4, "int32_t": 4, "u
 
 
 class Place(NamedTuple):
-    """Of a field without fields of its own."""
+    """The position of a leaf field."""
 
     name: str
     offset: int
@@ -29,7 +29,7 @@ class Place(NamedTuple):
 
 
 class Compiled(NamedTuple):
-    """A structure as it stands in a compiled module."""
+    """A struct as a compiled module declares it."""
 
     module: str
     name: str
@@ -42,7 +42,7 @@ def structures() -> Iterator[Compiled]:
     for path in sorted(path for top in ("aisexec", "ipc") for path in (ROOT / top).rglob("_*.p[yx][xd]")):
         known: dict[str, tuple[list[Place], int]] = {}
         text = path.read_text()
-        assert text.count("cdef packed struct") == len(STRUCT.findall(text)), f"{path}: whose layout is it?"
+        assert text.count("cdef packed struct") == len(STRUCT.findall(text)), f"{path}: no layout is named"
         for name, layouts, body in STRUCT.findall(text):
             places, size = [], 0
             for line in body.splitlines():
@@ -69,7 +69,7 @@ def declared(layout: Layout[Any], base: int = 0, prefix: str = "") -> Iterator[P
 
 
 @pytest.mark.parametrize("found", list(structures()), ids=lambda found: f"{found.module}.{found.name}")
-def test_is_as_declared(found: Compiled) -> None:
+def test_struct_matches_its_layouts(found: Compiled) -> None:
     places: list[Place] = []
     size = 0
     for path in found.layouts:
@@ -83,5 +83,5 @@ def test_is_as_declared(found: Compiled) -> None:
     for ours, theirs, end in zip(found.places, places, ends, strict=True):
         names = theirs.name.split(".")
         assert ours.name in names or ours.name.endswith(names[-1]), f"{ours} for {theirs}"
-        # What is always 0 behind a number may be read with it.
+        # A field may also cover the zero padding that follows it.
         assert theirs.size <= ours.size <= end - ours.offset, f"{ours} for {theirs}"

@@ -1,4 +1,4 @@
-"""A program's side of the IPC, facing a hostile executive: its set-up answer, rings, answers and events."""
+"""Fuzzes the IPC client with a hostile daemon's handshake, rings, responses and events."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from aisexec_ipc.connection import Connection, IpcError
 from aisexec_ipc.layouts import cpg
 from aisexec_ipc.layouts.calls import pack_response
 from aisexec_ipc.layouts.headers import CONNECT_ID, CONNECT_RESPONSE, RESPONSE_HEADER, ConnectResponse
+from aisexec_ipc.ringset import create_ring
 from aisexec_ipc.waiting import ThreadWaiter, Waiter
 from libais.cpg import Handle
 from libais.errors import CsException
@@ -33,17 +34,17 @@ if TYPE_CHECKING:
 SECONDS = 10.0
 
 ANSWER, RESPOND, EVENT, FIELD, CHUNK, SCRIBBLE, TRUNCATE, BYTES, HANG_UP, CALL = range(10)
-"""Step.what; Step.where is ring, field or call.  A set-up answer comes first, by the rules or not."""
+"""The values of Step.what.  Step.where selects a ring, field or call.  The handshake response comes first."""
 
 MESSAGE_MAX: Final = 3000
 
 
 class Executive:
-    """The other side of everything: a socket, three rings, and no scruples."""
+    """A hostile daemon with one socket and three rings."""
 
     def __init__(self, directory: str) -> None:
         self.bases = [f"{directory}/qb-{name}" for name in ("request", "response", "event")]
-        self.rings = [Ring.create(base, MESSAGE_MAX) for base in self.bases]
+        self.rings = [create_ring(base, MESSAGE_MAX) for base in self.bases]
         self.scribblers = [Scribbler(base) for base in self.bases]
         self.program, self.sock = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
         self.program.setblocking(False)
@@ -56,7 +57,9 @@ class Executive:
         )
 
     def answer(self, step: Step) -> None:
-        """By the rules; or with the fixed part of the step's data; or the step's data."""
+        """Send a handshake response: a valid one, one with the step's data as its fixed part, or the data
+        alone.
+        """
         good = self.good_answer()
         head = CONNECT_RESPONSE.offset_of("request")
         data = (good, step.data[:head] + good[head:], step.data)[step.where % 3]
@@ -79,8 +82,8 @@ class Executive:
             ring.close()
 
 
-class Impatient(ThreadWaiter):
-    """Whoever would wait sees the executive die instead."""
+class NonBlockingWaiter(ThreadWaiter):
+    """A waiter that disconnects the daemon instead of blocking."""
 
     def __init__(self, executive: Executive) -> None:
         self._executive = executive
@@ -103,7 +106,7 @@ class Impatient(ThreadWaiter):
 
 
 class FuzzedHandle(Handle):
-    """A handle of the library on a connection made here."""
+    """A CPG handle that uses a given connection."""
 
     def __init__(self, connection: Connection) -> None:
         self._made = connection
@@ -114,11 +117,11 @@ class FuzzedHandle(Handle):
 
 
 def _callback(handle: Handle, event: object) -> None:
-    """Takes what comes."""
+    """Accept and ignore an event."""
 
 
 def fuzz(data: bytes) -> None:
-    """Every call ends: with what it is for, or an exception that the library declares."""
+    """Check that every call returns or raises one of the library's exceptions, and leaks no descriptor."""
     directory = tempfile.mkdtemp(prefix="aisexec-fuzz-client-", dir="/dev/shm")
     before = len(os.listdir("/proc/self/fd"))
     try:
@@ -139,7 +142,7 @@ def _session(executive: Executive, script: list[Step]) -> None:
             break
     else:
         executive.hang_up()
-    waiter = Impatient(executive)
+    waiter = NonBlockingWaiter(executive)
     try:
         answer = ipc_client._handshake(executive.program, "cpg", MESSAGE_MAX, 0.0, waiter)
         rings = ipc_client._open_rings(answer, "cpg")
@@ -228,7 +231,7 @@ def _fields(step: Step) -> Sequence[Leaf]:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Every call with an answer, then the same with something amiss."""
+    """Return sessions with a valid response to every call, and sessions with faults."""
     good = Step(ANSWER, 0, b"")
     ok = pack_response(0, 1)
     answers = [
@@ -258,8 +261,8 @@ def seeds() -> Sequence[bytes]:
     for value in (0, 0xFFFFFFFF, 1 << 31):
         number = struct.pack("<Q", value)
         for field in range(8):
-            spoilt = [Step(FIELD, field << 2 | ring, number) for ring in range(3)]
-            found.append([good, *spoilt, *(Step(CALL, n, b"") for n in (0, 4, 7, 8))])
+            corrupted = [Step(FIELD, field << 2 | ring, number) for ring in range(3)]
+            found.append([good, *corrupted, *(Step(CALL, n, b"") for n in (0, 4, 7, 8))])
         found.append([good, Step(TRUNCATE, 1, number), Step(CALL, 0, b""), Step(TRUNCATE, 130, number)])
         found.append([good, Step(CHUNK, 129, number), Step(CHUNK, 130, number), Step(CALL, 0, b"")])
     found.append([good, Step(BYTES, 200, b""), Step(CALL, 7, b""), Step(HANG_UP, 0, b""), Step(CALL, 0, b"")])
@@ -271,12 +274,12 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """A field of what the executive says, or the order of things."""
+    """Mutate a field in the daemon's output, or the order of the steps."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Set-up answers, answers and events from their layouts, and calls in between."""
+    """Generate handshakes, responses and events from their layouts, interleaved with calls."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, damaged, integer, mixed, step, step_lists, structure

@@ -1,4 +1,4 @@
-"""Events written from a batch in one go beside events written one by one."""
+"""Compares writing a batch of events at once with writing them one by one."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from aisexec_ipc._event_batch import EventBatch
 from aisexec_ipc._ring import Ring, RingError
+from aisexec_ipc.ringset import create_ring
 from tests.fuzz.hostile import Leaf
 from tests.fuzz.records import Step, join, mutation_of, steps
 
@@ -20,37 +21,38 @@ if TYPE_CHECKING:
 SECONDS = 3.0
 
 ADD, WRITE, READ, NEW = range(4)
-"""Step.what; Step.where are the receivers, the first to be written, or how many are read."""
+"""The values of Step.what.  Step.where selects the receivers, the first event to write, or the count to read.
+"""
 
 MESSAGE_MAX: Final = 2000
-"""Small, so that the ring is soon full."""
+"""The ring is small, so that it fills up quickly."""
 RECEIVERS: Final = ((1,), (1, 2), (1, 2, 3))
 
-Way = Callable[[Ring, EventBatch, int, int], int]
-"""Writes the events first..last-1."""
+WriteMethod = Callable[[Ring, EventBatch, int, int], int]
+"""A function that writes a batch's events first..last-1 to a ring."""
 
 
 class Side:
-    """A ring that is written in one of the two ways."""
+    """A ring that is written by one of the two methods."""
 
     def __init__(self, base: str) -> None:
-        self.ring = Ring.create(base, MESSAGE_MAX)
+        self.ring = create_ring(base, MESSAGE_MAX)
 
-    def write(self, how: Way, batch: EventBatch, first: int, last: int) -> int | str:
-        """How many, or what is wrong."""
+    def write(self, how: WriteMethod, batch: EventBatch, first: int, last: int) -> int | str:
+        """Return the number of events written, or the name of the exception."""
         try:
             return how(self.ring, batch, first, last)
         except (IndexError, RingError) as error:
             return type(error).__name__
 
 
-def in_one_go(ring: Ring, batch: EventBatch, first: int, last: int) -> int:
-    """As the executive does it."""
+def at_once(ring: Ring, batch: EventBatch, first: int, last: int) -> int:
+    """Write the events with one call, as the daemon does."""
     return ring.write_batch(batch, first, last)
 
 
 def one_by_one(ring: Ring, batch: EventBatch, first: int, last: int) -> int:
-    """What Ring.write_batch says that it does."""
+    """Write the events individually.  This is the reference for Ring.write_batch."""
     if last > len(batch):
         raise IndexError(last)
     for index in range(first, last):
@@ -60,7 +62,7 @@ def one_by_one(ring: Ring, batch: EventBatch, first: int, last: int) -> int:
 
 
 def fuzz(data: bytes) -> None:
-    """Both rings hold the same."""
+    """Check that both rings always hold the same chunks."""
     directory = tempfile.mkdtemp(prefix="aisexec-fuzz-batch-", dir="/dev/shm")
     sides = Side(f"{directory}/qb-batch"), Side(f"{directory}/qb-one")
     try:
@@ -75,7 +77,7 @@ def fuzz(data: bytes) -> None:
                     added.append((receivers, event))
                 case 1:
                     first, last = step.where, step.where + len(step.data)
-                    assert sides[0].write(in_one_go, batch, first, last) == sides[1].write(
+                    assert sides[0].write(at_once, batch, first, last) == sides[1].write(
                         one_by_one, batch, first, last
                     )
                 case 2:
@@ -93,7 +95,7 @@ def fuzz(data: bytes) -> None:
 
 
 def check(batch: EventBatch, added: Sequence[tuple[tuple[int, ...], bytes]]) -> None:
-    """It holds what was added, and its runs are neighbours with the same receivers."""
+    """Check that the batch holds the added events, and that each run has the same receivers throughout."""
     assert len(batch) == len(added)
     assert [batch.event(index) for index in range(len(batch))] == [event for _, event in added]
     at = 0
@@ -110,7 +112,7 @@ def _fields(step: Step) -> Sequence[Leaf]:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Small and large ones, with and without room, beyond the end, too long for the ring."""
+    """Return sessions with small, large and oversized events, full rings, and invalid ranges."""
     some = [Step(ADD, n % 3, b"event" * n) for n in range(1, 20)]
     large = [Step(ADD, 16 * n, bytes(300)) for n in range(7)]
     write, read = Step(WRITE, 0, bytes(15)), Step(READ, 9, b"")
@@ -123,12 +125,12 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """The order, or a number."""
+    """Mutate a number or the order of the steps."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Any events and ranges."""
+    """Generate arbitrary events and ranges."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import damaged, mixed, step, step_lists

@@ -1,4 +1,4 @@
-"""Requests of local programs, in any order and state: joined or not, queue full, membership changing."""
+"""Fuzzes CPG requests in any order and state: joined or not, with a full queue, during membership changes."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 SECONDS = 5.0
 
 REQUEST, PROPER, HUGE, TOKEN, RING, FULL, HANG_UP, SETTLE = range(8)
-"""Step.what; Step.where is the client and how often it asks, or the ring's members.
+"""The values of Step.what.  Step.where selects the client and a repeat count, or the ring's members.
 
-A proper one's header says its size.
+A PROPER request has the correct size in its header.
 """
 
 CLIENTS: Final = 3
@@ -35,7 +35,7 @@ _PADDED: Final = cpg.ZC_MCAST_OFFSET + cpg.MCAST_REQUEST.size + 64
 
 
 def fuzz(data: bytes) -> None:
-    """What Stage promises; and whoever waits for an answer gets it, or is cut off."""
+    """Check Stage's invariants, and that every client that awaits a response gets it or is disconnected."""
     stage = Stage()
     stage.settle()
     clients = [stage.connect() for _ in range(CLIENTS)]
@@ -79,7 +79,7 @@ def _take(stage: Stage, clients: list[int], step: Step) -> None:
 
 
 def _request(stage: Stage, client: int, messages: list[bytes]) -> None:
-    """The same a few times; what finds no room is forgotten."""
+    """Submit copies of one request, dropping those that are deferred, and check the number of responses."""
     before = stage.answers[client]
     taken = stage.requests(client, messages)
     message = messages[0]
@@ -98,7 +98,7 @@ def _fields(step: Step) -> Sequence[Leaf]:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """What libcpg sends."""
+    """Return the requests that libcpg sends."""
     def zero(number: int) -> bytes:
         layout = cpg.CALLS[cpg.CpgRequest(number)].request
         return REQUEST_HEADER.pack(RequestHeader(number, layout.size)) + bytes(layout.size - 16)
@@ -143,12 +143,12 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """Fields of a request, or the order of events."""
+    """Mutate the fields of a request, or the order of the steps."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Requests from the layouts, and spoilt sessions."""
+    """Generate requests from their layouts, and damaged sessions."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import damaged, mixed, requests, step, step_lists

@@ -1,4 +1,4 @@
-"""A ring whose peer scribbles over the shared memory: pointers, lengths, magic, semaphore, sizes, files."""
+"""Fuzzes a ring whose peer corrupts its pointers, lengths, magic numbers, semaphore and file sizes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
+from aisexec_ipc import semaphores
 from aisexec_ipc._ring import Ring, RingError
+from aisexec_ipc.ringset import create_ring
 from tests.fuzz.hostile import Leaf
 from tests.fuzz.records import Step, join, mutation_of, steps
 from tests.fuzz.shared_ring import HEADER_LEAVES, Scribbler
@@ -23,12 +25,12 @@ SECONDS = 5.0
 
 (
     CREATOR_READS, CREATOR_WRITES, OPENER_READS, OPENER_WRITES, FIELD, HEADER, DATA, CHUNK, TRUNCATE, REOPEN,
-    LOOK,
+    INSPECT,
 ) = range(11)  # fmt: skip
-"""Step.what; Step.where chooses field, variant or place."""
+"""The values of Step.what.  Step.where selects a field, variant or position."""
 
 MESSAGE_MAX: Final = 2000
-"""Small, so that rings go round often."""
+"""The ring is small, so that it wraps around often."""
 
 
 class Pair:
@@ -36,7 +38,8 @@ class Pair:
 
     def __init__(self, directory: str, sysv: bool) -> None:
         self.base = f"{directory}/qb-fuzz"
-        self.creator = Ring.create(self.base, MESSAGE_MAX, sysv=sysv)
+        self.semaphore_id = semaphores.create() if sysv else -1
+        self.creator = create_ring(self.base, MESSAGE_MAX, semaphore_id=self.semaphore_id)
         self.scribbler = Scribbler(self.base)
         self.opener: Ring | None = Ring.open(self.base, MESSAGE_MAX)
 
@@ -45,10 +48,13 @@ class Pair:
             self.opener.close()
         self.creator.close(unlink=True)
         self.scribbler.close()
+        if self.semaphore_id >= 0:
+            semaphores.remove(self.semaphore_id)
 
 
 def fuzz(data: bytes) -> None:
-    """Only RingError comes out, no chunk is longer than agreed, nothing waits longer than it was told to."""
+    """Check that only RingError is raised, no chunk exceeds the size limit, and no wait exceeds its timeout.
+    """
     directory = tempfile.mkdtemp(prefix="aisexec-fuzz-ring-", dir="/dev/shm")
     try:
         pair = Pair(directory, sysv=data[:1] == b"\xff")
@@ -89,11 +95,11 @@ def _take(pair: Pair, step: Step) -> None:
         case 9:
             _reopen(pair)
         case _:
-            _look(pair.creator, number)
+            _inspect(pair.creator, number)
 
 
 def _guarded(call: Callable[[], object]) -> object:
-    """RingError is what a spoilt ring gives."""
+    """Return the result of `call`, or None if it raises RingError, as a corrupt ring may."""
     with suppress(RingError):
         return call()
     return None
@@ -117,7 +123,7 @@ def _reads(ring: Ring, how: int) -> None:
         assert chunk is None or (isinstance(chunk, bytes) and len(chunk) <= MESSAGE_MAX)
 
 
-def _look(ring: Ring, number: int) -> None:
+def _inspect(ring: Ring, number: int) -> None:
     pending = _guarded(ring.pending)
     assert pending is None or (isinstance(pending, int) and pending >= 0)
     free = _guarded(ring.free_bytes)
@@ -128,7 +134,7 @@ def _look(ring: Ring, number: int) -> None:
 
 
 def _reopen(pair: Pair) -> None:
-    """As a client of a hostile executive does."""
+    """Open the ring again, as the client of a hostile daemon would."""
     if pair.opener is not None:
         pair.opener.close()
     pair.opener = None
@@ -144,7 +150,7 @@ def _fields(step: Step) -> Sequence[Leaf]:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Honest traffic, then each kind of dishonesty in its midst."""
+    """Return valid sessions, and sessions with each kind of corruption."""
     chunk = Step(OPENER_WRITES, 7, b"a request of a client" * 3)
     read = Step(CREATOR_READS, 2, b"")
     back = [Step(CREATOR_WRITES, 9, bytes(600)), Step(OPENER_READS, 2, b"")]
@@ -161,7 +167,7 @@ def seeds() -> Sequence[bytes]:
         for value in (0, 2001, 0xFFFFFFFF)
     ]
     found += [
-        [chunk, Step(TRUNCATE, which, size.to_bytes(8, "little")), read, *back, Step(LOOK, 0, b"")]
+        [chunk, Step(TRUNCATE, which, size.to_bytes(8, "little")), read, *back, Step(INSPECT, 0, b"")]
         for which in (0, 1)
         for size in (0, 5000)
     ]
@@ -171,13 +177,13 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """The order, or a number."""
+    """Mutate a number or the order of the steps."""
     rest = mutation_of(_fields, [seed[1:] for seed in seeds()])(data[1:], rng)
     return (data[:1] or b"\0") + rest
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Any steps, numbers at their edges."""
+    """Generate arbitrary steps with boundary values."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import damaged, integer, mixed, step, step_lists

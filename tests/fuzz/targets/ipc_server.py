@@ -1,4 +1,4 @@
-"""The server half of the IPC: set-up requests in pieces, rings and zero-copy buffers of hostile clients."""
+"""Fuzzes the IPC server with hostile clients' handshakes, rings and zero-copy buffers."""
 
 from __future__ import annotations
 
@@ -45,24 +45,24 @@ SECONDS = 5.0
 (
     RAW, CONNECT, BYTES, WRITE, FIELD, CHUNK, SCRIBBLE, TRUNCATE, TURN, HANG_UP, DESCRIPTORS, FLOW, RENAME,
 ) = range(13)  # fmt: skip
-"""Step.what; Step.where is client (two low bits), ring (the next two) and variant."""
+"""The values of Step.what.  Step.where selects the client (bits 0-1), the ring (bits 2-3) and a variant."""
 
 CLIENTS: Final = 3
 ECHO, BUFFER, EVENTS = 1, 9, 2
-"""Requests of the toy service behind the server."""
+"""The request ids of the stub service."""
 BUFFER_PATH: Final = "/dev/shm/corosync_zerocopy-aisexec-fuzz"
 _numbers = itertools.count()
 
 
 class BufferFile:
-    """The file behind a client's zero-copy buffer, which the client cuts short when it is in use."""
+    """The file of a zero-copy buffer, which the client may truncate while the server uses it."""
 
     def __init__(self) -> None:
         self._fd = -1
         self.shrinks = False
 
     def make(self) -> None:
-        """There is one, whoever has removed it."""
+        """Create the file again, even if the server has unlinked it."""
         self.close()
         self._fd = os.open(BUFFER_PATH, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         os.ftruncate(self._fd, 4096)
@@ -80,7 +80,7 @@ class BufferFile:
 
 
 class Toy:
-    """Echoes; opens zero-copy buffers; sends events."""
+    """A stub handler that echoes requests, opens zero-copy buffers and sends events."""
 
     def __init__(self) -> None:
         self.alive: dict[int, Connection] = {}
@@ -129,7 +129,7 @@ class Toy:
 
 
 class Client:
-    """As much of a client as it pleases to be."""
+    """A client that need not follow the protocol."""
 
     def __init__(self, service: str) -> None:
         self.sock = socket.socket(socket.AF_UNIX)
@@ -143,7 +143,7 @@ class Client:
             self.sock.send(data, socket.MSG_NOSIGNAL)
 
     def open_rings(self) -> bool:
-        """Read the answer, if there is a good one."""
+        """Read the handshake response and open the rings.  Return whether that succeeded."""
         with suppress(OSError):
             answer = self.sock.recv(CONNECT_RESPONSE.size)
             if len(answer) < CONNECT_RESPONSE.size:
@@ -198,7 +198,7 @@ class World:
 
 
 def fuzz(data: bytes) -> None:
-    """The server goes on serving others, and keeps nothing of those who are gone."""
+    """Check that the server keeps serving other clients, and leaks nothing after clients disconnect."""
     run_dir = tempfile.mkdtemp(prefix="aisexec-fuzz-ipc-", dir="/dev/shm")
     before = _descriptors()
     try:
@@ -279,7 +279,7 @@ def _take(world: World, step: Step) -> None:
 
 
 def _handshake(world: World, index: int, size: int) -> None:
-    """By the rules, but for the size: a modest one, or one beyond the limit."""
+    """Perform a valid handshake that requests either a small message size or one above the limit."""
     client = world.connect(index)
     if size <= MESSAGE_SIZE_MAX:
         size %= 20_000
@@ -295,7 +295,7 @@ def _send_descriptors(client: Client, step: Step) -> None:
 
 
 def _replace_directory(client: Client, step: Step) -> None:
-    """The directory of the rings belongs to the client."""
+    """Rename the ring directory or add an entry to it, as its owner can."""
     directory = os.path.dirname(client.rings[0].base)
     with suppress(OSError):
         if step.where & 128:
@@ -338,7 +338,7 @@ def _number(value: int) -> bytes:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """A session by the rules, then what breaks them."""
+    """Return a valid session, and sessions that violate the protocol."""
     good = CONNECT_REQUEST.pack(ConnectRequest(CONNECT_ID, CONNECT_REQUEST.size, MESSAGE_SIZE_MIN))
     connect = Step(CONNECT, 0, _number(MESSAGE_SIZE_MIN))
     echo = Step(WRITE, 0, REQUEST_HEADER.pack(RequestHeader(ECHO, REQUEST_HEADER.size)))
@@ -373,12 +373,12 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """The order, a number, or a field of a request."""
+    """Mutate a number, a field of a request, or the order of the steps."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Set-up requests from their layout, and any steps behind a good one."""
+    """Generate handshake requests from their layout, and arbitrary steps after a valid handshake."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, damaged, integer, mixed, step, step_lists, structure

@@ -1,4 +1,4 @@
-"""Events as the Python library decodes them: from an executive that says anything."""
+"""Fuzzes the Python library's CPG event decoder with arbitrary messages."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ HEADS: Final[dict[int, Layout[Any]]] = {
 
 
 def fuzz(data: bytes) -> None:
-    """An event, None, ValueError or a CsException; fragments held stay within their limit."""
+    """Check that decoding raises only ValueError or CsException, and that buffered fragments stay bounded."""
     decoder = Decoder()
     for step in steps(data):
         try:
@@ -51,7 +51,7 @@ def _fields(step: Step) -> Sequence[Leaf]:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """One event of each kind, and a message in fragments."""
+    """Return one event of each kind, and a fragmented message."""
     group = b"group"
     address = cpg.Address(1, 2, 1)
     events = [
@@ -65,12 +65,12 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """A field of an event, or the order of events."""
+    """Mutate a field of an event, or the order of the events."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Events from the layouts, with lists and bodies long enough or not."""
+    """Generate events from their layouts, with complete or truncated lists and bodies."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, damaged, followed, mixed, step, step_lists, structure

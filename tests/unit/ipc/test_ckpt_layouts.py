@@ -1,4 +1,4 @@
-"""Variable parts of the checkpoint service's messages, and what is made of broken ones."""
+"""Tests the variable parts of the checkpoint service's IPC messages, including malformed ones."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SECTION = st.builds(ckpt.CkptSection, st.integers(0, 9), st.integers(0, 9), LONG
 
 
 @given(VECTORS)
-def test_vectors_their_ids_and_their_data_follow_the_request(vectors: list[ckpt.Vector]) -> None:
+def test_vectors_ids_and_data_round_trip(vectors: list[ckpt.Vector]) -> None:
     parts = ckpt.pack_vectors(ckpt.CkptRequest.WRITE, 7, vectors)
     message = b"".join(parts)
     head = ckpt.CKPT_VECTORS_REQUEST.unpack(message)
@@ -28,7 +28,9 @@ def test_vectors_their_ids_and_their_data_follow_the_request(vectors: list[ckpt.
 
 
 @given(st.lists(st.tuples(SECTION, KEY), max_size=5), st.data())
-def test_sections_of_an_iteration(listed: list[tuple[ckpt.CkptSection, bytes]], data: st.DataObject) -> None:
+def test_sections_round_trip_and_truncation_is_rejected(
+    listed: list[tuple[ckpt.CkptSection, bytes]], data: st.DataObject
+) -> None:
     sections = [(section._replace(section_id_size=len(key)), key) for section, key in listed]
     message = ckpt.pack_sections(sections)
     assert len(message) % 8 == 0
@@ -40,7 +42,7 @@ def test_sections_of_an_iteration(listed: list[tuple[ckpt.CkptSection, bytes]], 
 
 
 @given(st.binary(max_size=200), st.integers(0, 2**32 - 1))
-def test_a_wrong_number_of_vectors_is_found_out(noise: bytes, count: int) -> None:
+def test_wrong_vector_count_is_detected(noise: bytes, count: int) -> None:
     try:
         found, data_at = ckpt.unpack_vectors(noise, 0, count)
     except BadMessageError:

@@ -1,4 +1,4 @@
-"""Events that wait for room in a ring, beside a plain list of them."""
+"""Compares the compiled event queue with a plain list."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import pytest
 
 from aisexec_ipc._event_batch import EventBatch
 from aisexec_ipc._ring import Ring
+from aisexec_ipc.ringset import create_ring
 from aisexec_ipc.server._event_queue import EventQueue
 
 RING_SIZE = 65536
@@ -17,7 +18,7 @@ RING_SIZE = 65536
 
 @pytest.fixture
 def ring(tmp_path: Path) -> Iterator[Ring]:
-    made = Ring.create(str(tmp_path / "ring"), RING_SIZE)
+    made = create_ring(str(tmp_path / "ring"), RING_SIZE)
     yield made
     made.close(unlink=True)
 
@@ -30,7 +31,7 @@ def batch_of(events: list[bytes]) -> EventBatch:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_all_come_out_as_they_went_in(ring: Ring, seed: int) -> None:
+def test_events_are_written_unchanged_and_in_order(ring: Ring, seed: int) -> None:
     draw = random.Random(seed)
     queue, waiting, read = EventQueue(), [], []
     sent = []
@@ -56,7 +57,7 @@ def test_all_come_out_as_they_went_in(ring: Ring, seed: int) -> None:
     assert read == sent
 
 
-def test_what_is_larger_than_a_block(ring: Ring) -> None:
+def test_event_larger_than_a_block_is_queued(ring: Ring) -> None:
     queue = EventQueue()
     large = bytes(RING_SIZE)
     queue.append(b"before")
@@ -66,7 +67,7 @@ def test_what_is_larger_than_a_block(ring: Ring) -> None:
     assert ring.read_many(3) == [b"before", large, b"behind"]
 
 
-def test_it_can_be_emptied_and_used_again(ring: Ring) -> None:
+def test_queue_is_reusable_after_clear(ring: Ring) -> None:
     queue = EventQueue()
     queue.extend(batch_of([bytes(1000)] * 500), 0, 500)
     queue.clear()
@@ -75,7 +76,7 @@ def test_it_can_be_emptied_and_used_again(ring: Ring) -> None:
     assert queue.write(ring) == (1, 3)
 
 
-def test_only_events_that_are_there() -> None:
+def test_range_outside_the_batch_raises_index_error() -> None:
     with pytest.raises(IndexError):
         EventQueue().extend(batch_of([b"one"]), 0, 2)
     with pytest.raises(IndexError):

@@ -1,4 +1,4 @@
-"""The SIGBUS guard when a process has two copies of it: ipc._ring's and that of libais.so."""
+"""Tests the SIGBUS guard in a process with two copies of it, as with aisexec_ipc._ring and libais.so."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ ctypes.string_at(start, 1)
 
 
 @pytest.mark.skipif(shutil.which("cc") is None, reason="needs a C compiler (cc)")
-def test_each_copy_catches_its_own_faults_again_and_again(tmp_path: Path) -> None:
+def test_each_copy_repeatedly_catches_its_own_faults(tmp_path: Path) -> None:
     copies = [str(tmp_path / name) for name in ("one.so", "two.so")]
     for copy in copies:
         subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-pthread", "-o", copy, str(SOURCE)], check=True)

@@ -1,4 +1,4 @@
-"""Every structure that crosses the border has the size and offsets that corosync's C headers give it.
+"""Checks that every IPC structure has the size and offsets that corosync's C headers give it.
 
 The table was printed by a C program with sizeof and offsetof against the 3.1.7 headers on x86-64.
 """
@@ -74,7 +74,7 @@ C_STRUCTURES = {
 
 
 @pytest.mark.parametrize("layout", C_STRUCTURES, ids=lambda layout: layout.name)
-def test_structure_is_where_c_puts_it(layout: Layout[tuple[object, ...]]) -> None:
+def test_size_and_offsets_match_the_c_structure(layout: Layout[tuple[object, ...]]) -> None:
     size, fields = C_STRUCTURES[layout].split(": ")
     assert layout.size == int(size)
     for field in fields.split(", "):
@@ -91,7 +91,7 @@ def test_derived_sizes() -> None:
     links = cfg.LINKS_MAX * cfg.LINK_STATUS.size
     assert cfg.NODE_STATUS_RESPONSE_SIZE == cfg.NODE_STATUS_OFFSET + cfg.NODE_STATUS_HEAD.size + links == 4200
     assert cpg.ATOMIC_MESSAGE_MAX == 1047552
-    # Found with a C program: a stock receiver gets 1048392 bytes, and stalls for ever on more.
+    # Measured with a C program: a libcpg receiver accepts 1048392 bytes, and hangs on more.
     assert cpg.DELIVER_MAX == 1048392
     assert cpg.PARTIAL_DELIVER_MAX == 1048376
 
@@ -108,7 +108,7 @@ def test_connect_request_bytes() -> None:
     assert layouts.CONNECT_REQUEST.pack(request) == bytes.fromhex(expected)
 
 
-# Events of a real corosync 3.1.7, with the garbage that its padding holds.
+# Events captured from corosync 3.1.7, including the garbage in their padding.
 STOCK_CONFCHG = (
     bytes.fromhex("04000000fc7f0000 e8000000fc7f0000 01000000fc7f0000 0400000000000000")
     + b"grp1".ljust(128, b"\0")
@@ -132,7 +132,7 @@ def test_stock_configuration_change() -> None:
     assert cpg.unpack_confchg(ours) == change
 
 
-def test_left_precedes_joined_behind_the_members() -> None:
+def test_confchg_lists_are_ordered_members_left_joined() -> None:
     members, left, joined = [cpg.Address(1, 1)], [cpg.Address(2, 2, 3)], [cpg.Address(3, 3, 1)]
     message = cpg.pack_confchg(b"g", members, left, joined)
     nodeids = [message[184 + 24 * i] for i in range(3)]
@@ -155,7 +155,7 @@ def test_membership_response_is_always_full_size() -> None:
     assert cpg.unpack_membership(message) == tuple(members)
 
 
-def test_lists_longer_than_a_client_takes_are_not_packed() -> None:
+def test_lists_above_the_client_limit_are_rejected() -> None:
     many = [cpg.Address(1, pid) for pid in range(129)]
     with pytest.raises(ValueError, match="129"):
         cpg.pack_confchg(b"g", many, [], [])
@@ -203,7 +203,7 @@ def test_errno_becomes_result_code(number: int, code: CsError) -> None:
     assert from_errno(number) is code
 
 
-def test_texts_are_those_of_cs_strerror() -> None:
+def test_error_texts_match_cs_strerror() -> None:
     assert strerror(1) == "success"
     assert strerror(6) == "CS_ERR_TRY_AGAIN"
     assert strerror(100) == "CS_ERR_SECURITY"

@@ -1,4 +1,4 @@
-"""Events of quorum and votequorum: their bytes, and what is made of broken ones."""
+"""Tests the encoding of quorum and votequorum events, including malformed ones."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LONG = st.integers(0, 2**64 - 1)
 
 
 @given(st.booleans(), NUMBER, LONG, NODES, NODES, NODES)
-def test_what_is_packed_is_unpacked(
+def test_events_round_trip(
     quorate: bool, node: int, seq: int, members: list[int], joined: list[int], left: list[int]
 ) -> None:
     plain, nodes = quorum.unpack_notification(quorum.pack_notification(quorate, seq, members))
@@ -31,8 +31,8 @@ def test_what_is_packed_is_unpacked(
     assert (event.quorate, event.context, list(found)) == (quorate, seq, entries)
 
 
-def test_lists_begin_inside_the_structure_and_sizes_count_all_of_it() -> None:
-    """As the C libraries read them, measured on corosync 3.1.7."""
+def test_lists_start_in_the_padding_and_sizes_include_it() -> None:
+    """The offsets and sizes were measured on corosync 3.1.7."""
     message = quorum.pack_notification(True, 5, [7])
     assert (len(message), message[44:48], message[48:]) == (52, b"\7\0\0\0", bytes(4))
     message = quorum.pack_v1_quorum(True, 1, 5, [7])

@@ -1,4 +1,4 @@
-"""The ring: libqb's layout byte for byte, libqb itself as the partner, and hostile peers."""
+"""Tests the ring buffer against libqb's byte layout, against libqb itself, and against hostile peers."""
 
 from __future__ import annotations
 
@@ -20,15 +20,23 @@ from pathlib import Path
 
 import pytest
 
-from aisexec_ipc._ring import Ring, RingCorrupt, RingError, RingGone, SharedMap, remove_stale_semaphore
+from aisexec_ipc import semaphores
+from aisexec_ipc._ring import Ring, RingCorrupt, RingError, RingGone, SharedMap
 from aisexec_ipc.limits import MESSAGE_SIZE, WRITE_PARTS_MAX
+from aisexec_ipc.ringset import create_ring
 
 COMMIT, ALLOC, DEAD = 0xA1A1A1A1, 0xA110CED0, 0xD0D0D0D0
 WRITE_PT, READ_PT, WORD_SIZE, HDR_PATH, DATA_PATH, REF_COUNT, SEM, USER_DATA = (
     0, 4, 8, 12, 4108, 8204, 8208, 8240,
 )  # fmt: skip
-SYSV_SETS = Path("/proc/sysvipc/sem")
 ROOT = Path(__file__).parents[3]
+
+
+@pytest.fixture
+def semaphore_id() -> Iterator[int]:
+    created = semaphores.create()
+    yield created
+    semaphores.remove(created)
 
 
 @pytest.fixture
@@ -39,8 +47,8 @@ def base() -> Iterator[str]:
 
 
 @pytest.fixture(params=[False, True], ids=["posix", "sysv"])
-def pair(base: str, request: pytest.FixtureRequest) -> Iterator[tuple[Ring, Ring]]:
-    creator = Ring.create(base, MESSAGE_SIZE, sysv=request.param)
+def pair(base: str, request: pytest.FixtureRequest, semaphore_id: int) -> Iterator[tuple[Ring, Ring]]:
+    creator = create_ring(base, MESSAGE_SIZE, semaphore_id=semaphore_id if request.param else -1)
     opener = Ring.open(base, MESSAGE_SIZE)
     yield creator, opener
     opener.close()
@@ -66,22 +74,18 @@ def peek(path: str, offset: int, code: str) -> int:
         return int(struct.unpack("<" + code, file.read(struct.calcsize(code)))[0])
 
 
-def semaphore_sets() -> set[int]:
-    return {int(line.split()[1]) for line in SYSV_SETS.read_text().splitlines()[1:]}
-
-
 # ---------------------------------------------------------------- layout
 
 
-def test_fresh_files_are_libqbs(base: str) -> None:
-    ring = Ring.create(base, MESSAGE_SIZE, user_data=2)
+def test_new_files_have_libqbs_layout(base: str) -> None:
+    ring = create_ring(base, MESSAGE_SIZE, user_data=2)
     header, data = Path(base + "-header").read_bytes(), Path(base + "-data").read_bytes()
     assert (len(header), len(data)) == (8252, 1052672)
     assert struct.unpack_from("<III", header) == (0, 0, 263168)
     assert header[HDR_PATH:].split(b"\0")[0].decode() == base + "-header"
     assert header[DATA_PATH:].split(b"\0")[0].decode() == base + "-data"
     assert struct.unpack_from("<i", header, REF_COUNT) == (1,)
-    # glibc's process-shared sem_t of value 0, as dumped from the stock executive
+    # This is glibc's process-shared sem_t with value 0, as dumped from corosync.
     assert header[SEM : SEM + 32] == struct.pack("<QI", 0, 128) + bytes(20)
     assert struct.unpack_from("<i", header, USER_DATA) == (2,)
     assert data == struct.pack("<I", 5) + bytes(len(data) - 4)
@@ -91,8 +95,8 @@ def test_fresh_files_are_libqbs(base: str) -> None:
     assert os.listdir(os.path.dirname(base)) == []
 
 
-def test_chunks_are_libqbs(base: str) -> None:
-    writer, reader = Ring.create(base, 12328), Ring.open(base, 12328)
+def test_chunks_have_libqbs_layout(base: str) -> None:
+    writer, reader = create_ring(base, 12328), Ring.open(base, 12328)
     assert writer.write(b"abcde")
     words = struct.unpack_from("<6I", Path(base + "-data").read_bytes())
     assert words[:2] == (5, COMMIT)
@@ -146,7 +150,7 @@ def test_longest_message_fits_and_longer_is_refused(pair: tuple[Ring, Ring]) -> 
     assert caught.value.errno == errno.EMSGSIZE
 
 
-def test_any_sequence_of_writes_and_reads_is_a_queue(pair: tuple[Ring, Ring]) -> None:
+def test_random_writes_and_reads_behave_as_a_fifo(pair: tuple[Ring, Ring]) -> None:
     writer, reader = pair
     rng = random.Random(7)
     oracle: deque[bytes] = deque()
@@ -173,13 +177,13 @@ def test_read_many_stops_at_its_limit(pair: tuple[Ring, Ring]) -> None:
     assert reader.read_many(9) == []
 
 
-def test_read_waits_no_longer_than_told(pair: tuple[Ring, Ring]) -> None:
+def test_read_returns_none_after_its_timeout(pair: tuple[Ring, Ring]) -> None:
     started = time.monotonic()
     assert pair[1].read(80) is None
     assert 0.07 < time.monotonic() - started < 5.0
 
 
-def test_blocked_reader_is_woken_and_protects_its_ring(pair: tuple[Ring, Ring]) -> None:
+def test_blocked_reader_prevents_close_and_is_woken_by_a_write(pair: tuple[Ring, Ring]) -> None:
     writer, reader = pair
     found: list[bytes | None] = []
     thread = threading.Thread(target=lambda: found.append(reader.read(-1)))
@@ -192,7 +196,7 @@ def test_blocked_reader_is_woken_and_protects_its_ring(pair: tuple[Ring, Ring]) 
             return error.errno == errno.EBUSY
         raise AssertionError("closed under a waiting thread")
 
-    # close() succeeds while nobody waits, so ask for evidence that the thread sleeps first
+    # close() would succeed before the thread blocks, so wait until it sleeps.
     until(lambda: "S" in Path(f"/proc/self/task/{thread.native_id}/stat").read_text().rsplit(")", 1)[1])
     assert is_busy()
     writer.write(b"wake")
@@ -200,7 +204,7 @@ def test_blocked_reader_is_woken_and_protects_its_ring(pair: tuple[Ring, Ring]) 
     assert found == [b"wake"]
 
 
-def test_signal_handler_can_end_a_blocking_read(pair: tuple[Ring, Ring]) -> None:
+def test_signal_handler_can_interrupt_a_blocking_read(pair: tuple[Ring, Ring]) -> None:
     class Alarm(Exception):
         pass
 
@@ -219,8 +223,8 @@ def test_signal_handler_can_end_a_blocking_read(pair: tuple[Ring, Ring]) -> None
 
 
 @pytest.mark.parametrize("sysv", [False, True])
-def test_between_processes(base: str, sysv: bool) -> None:
-    ring = Ring.create(base, 12328, sysv=sysv)
+def test_messages_cross_processes_in_order(base: str, sysv: bool, semaphore_id: int) -> None:
+    ring = create_ring(base, 12328, semaphore_id=semaphore_id if sysv else -1)
     code = """
 import sys
 from aisexec_ipc._ring import Ring
@@ -266,7 +270,7 @@ CREATE, SHARED_PROCESS = 1, 8
 
 def test_libqb_reads_and_writes_our_ring(base: str) -> None:
     library = libqb()
-    ours = Ring.create(base, MESSAGE_SIZE)
+    ours = create_ring(base, MESSAGE_SIZE)
     theirs = library.qb_rb_open(base.encode(), MESSAGE_SIZE, SHARED_PROCESS, 4)
     assert theirs
     assert ours.ref_count == 2
@@ -283,7 +287,7 @@ def test_libqb_reads_and_writes_our_ring(base: str) -> None:
     ours.close(unlink=True)
 
 
-def test_we_read_libqbs_ring(base: str) -> None:
+def test_ring_created_by_libqb_can_be_read(base: str) -> None:
     library = libqb()
     theirs = library.qb_rb_open(base.encode(), 20000, SHARED_PROCESS | CREATE, 4)
     assert theirs
@@ -334,13 +338,13 @@ int main(int argc, char **argv)
 
 
 @pytest.mark.skipif(shutil.which("cc") is None, reason="needs a C compiler (cc)")
-def test_c_program_over_the_same_core(base: str, tmp_path: Path) -> None:
+def test_c_client_exchanges_chunks_with_python(base: str, tmp_path: Path) -> None:
     (tmp_path / "client.c").write_text(C_CLIENT)
     core = [str(ROOT / "ipc" / name) for name in ("guard.c", "semaphore.c", "ring.c", "ring_files.c")]
     sources = [str(tmp_path / "client.c"), *core]
     flags = ["-std=gnu11", "-Wall", "-Wextra", "-Werror", "-O2", "-pthread", f"-I{ROOT / 'ipc'}"]
     subprocess.run(["cc", *flags, "-o", str(tmp_path / "client"), *sources], check=True)
-    ring = Ring.create(base, 12328)
+    ring = create_ring(base, 12328)
     ring.write(b"hello")
     ring.write(b"in place")
     done = subprocess.run(
@@ -382,7 +386,7 @@ def test_writer_reports_a_bad_read_pointer(pair: tuple[Ring, Ring], base: str) -
         pair[0].free_bytes()
 
 
-def test_own_pointers_are_not_believed_from_the_map(pair: tuple[Ring, Ring], base: str) -> None:
+def test_corrupt_shared_pointers_do_not_affect_their_owner(pair: tuple[Ring, Ring], base: str) -> None:
     writer, reader = pair
     writer.write(b"one")
     poke(base + "-header", WRITE_PT, "I", 0xFFFFFFF0)
@@ -392,8 +396,8 @@ def test_own_pointers_are_not_believed_from_the_map(pair: tuple[Ring, Ring], bas
 
 
 @pytest.mark.parametrize("value", [0x7FFFFFFF, 0x80000000, 0xFFFFFFFF])
-def test_semaphore_out_of_range(base: str, value: int) -> None:
-    ring = Ring.create(base, 12328)
+def test_out_of_range_semaphore_is_reported_as_corrupt(base: str, value: int) -> None:
+    ring = create_ring(base, 12328)
     ring.write(b"x")
     poke(base + "-header", SEM, "I", value)
     with pytest.raises(RingCorrupt):
@@ -401,9 +405,9 @@ def test_semaphore_out_of_range(base: str, value: int) -> None:
     ring.close()
 
 
-def test_scribbled_semaphore_flags_do_not_abort(base: str) -> None:
+def test_corrupt_semaphore_flags_do_not_abort(base: str) -> None:
     # glibc's sem_post() aborts the process on futex flags that the kernel does not know
-    ring = Ring.create(base, 12328)
+    ring = create_ring(base, 12328)
     poke(base + "-header", SEM + 4, "I", 7)
     poke(base + "-header", SEM + 8, "I", 0x7654)
     assert ring.write(b"x")
@@ -430,10 +434,11 @@ def test_truncated_file_is_an_error_not_a_crash(pair: tuple[Ring, Ring], base: s
     reader.close()
 
 
-def test_semaphore_set_removed_under_a_reader(base: str) -> None:
-    ring = Ring.create(base, 12328, sysv=True)
+def test_removed_semaphore_is_reported_to_the_reader(base: str, semaphore_id: int) -> None:
+    ring = create_ring(base, 12328, semaphore_id=semaphore_id)
     reader = Ring.open(base, 12328)
     ring.close()
+    semaphores.remove(semaphore_id)
     with pytest.raises(RingGone):
         reader.read(1000)
     reader.close()
@@ -444,7 +449,8 @@ import mmap, os, sys, tempfile
 if sys.argv[2] == "before":
     import faulthandler; faulthandler.enable()
 from aisexec_ipc._ring import Ring
-ring = Ring.create(sys.argv[1], 12328)
+from aisexec_ipc.ringset import create_ring
+ring = create_ring(sys.argv[1], 12328)
 if sys.argv[2] == "after":
     import faulthandler; faulthandler.enable()
     Ring.open(sys.argv[1], 12328).close()
@@ -462,7 +468,7 @@ map[0]
 
 
 @pytest.mark.parametrize("faulthandler", ["none", "before", "after"])
-def test_foreign_faults_keep_their_meaning(base: str, faulthandler: str) -> None:
+def test_sigbus_outside_a_ring_still_kills_the_process(base: str, faulthandler: str) -> None:
     done = subprocess.run(
         [sys.executable, "-c", FOREIGN_FAULT, base, faulthandler],
         cwd=ROOT, capture_output=True, text=True, timeout=30,
@@ -476,10 +482,10 @@ def test_foreign_faults_keep_their_meaning(base: str, faulthandler: str) -> None
 
 
 @pytest.mark.parametrize("taken", ["-header", "-data"])
-def test_create_never_takes_over_a_file(base: str, taken: str) -> None:
+def test_create_never_reuses_an_existing_file(base: str, taken: str) -> None:
     Path(base + taken).write_text("precious")
-    with pytest.raises(RingError) as caught:
-        Ring.create(base, 12328)
+    with pytest.raises(FileExistsError) as caught:
+        create_ring(base, 12328)
     assert caught.value.errno == errno.EEXIST
     assert [name.name for name in Path(base).parent.iterdir()] == [os.path.basename(base) + taken]
     assert Path(base + taken).read_text() == "precious"
@@ -488,31 +494,29 @@ def test_create_never_takes_over_a_file(base: str, taken: str) -> None:
 def test_create_leaves_nothing_when_memory_is_short(base: str) -> None:
     code = """
 import resource, sys
-from aisexec_ipc._ring import Ring
+from aisexec_ipc.ringset import create_ring
 resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))
 try:
-    Ring.create(sys.argv[1], 1 << 20, sysv=True)
+    create_ring(sys.argv[1], 1 << 20)
 except OSError as error:
     print(error.errno)
 """
-    before = semaphore_sets()
     done = subprocess.run(
         [sys.executable, "-c", code, base], cwd=ROOT, capture_output=True, text=True, timeout=30
     )
     assert done.stdout == f"{errno.EFBIG}\n", done.stderr
     assert os.listdir(os.path.dirname(base)) == []
-    assert semaphore_sets() <= before
 
 
 @pytest.mark.parametrize("name", ["relative", "/dev/shm/" + "x" * 250, ""])
-def test_impossible_names(name: str) -> None:
-    for make in (Ring.create, Ring.open):
+def test_invalid_names_are_rejected(name: str) -> None:
+    for make in (create_ring, Ring.open):
         with pytest.raises(RingError):
             make(name, 12328)
 
 
 def test_open_refuses_other_sizes_and_short_files(base: str) -> None:
-    ring = Ring.create(base, 12328)
+    ring = create_ring(base, 12328)
     with pytest.raises(RingError) as caught:
         Ring.open(base, MESSAGE_SIZE)
     assert caught.value.errno == errno.EINVAL
@@ -526,7 +530,7 @@ def test_open_refuses_other_sizes_and_short_files(base: str) -> None:
 
 
 def test_open_follows_the_data_path_in_the_header(base: str) -> None:
-    ring = Ring.create(base, 12328)
+    ring = create_ring(base, 12328)
     os.rename(base + "-data", base + "-moved")
     moved = (base + "-moved").encode()
     with open(base + "-header", "r+b") as file:
@@ -539,21 +543,9 @@ def test_open_follows_the_data_path_in_the_header(base: str) -> None:
     ring.close()
 
 
-def test_system_v_set_lives_as_long_as_its_ring(base: str) -> None:
-    before = semaphore_sets()
-    ring = Ring.create(base, 12328, sysv=True)
-    assert len(semaphore_sets() - before) == 1
-    opener = Ring.open(base, 12328)
-    assert opener.sysv
-    opener.close()
-    assert len(semaphore_sets() - before) == 1
-    ring.close(unlink=True)
-    assert not semaphore_sets() - before
-
-
 @pytest.mark.parametrize("sysv", [False, True])
-def test_forked_child_leaves_its_parents_ring_alone(base: str, sysv: bool) -> None:
-    ring = Ring.create(base, 12328, sysv=sysv)
+def test_forked_child_leaves_its_parents_ring_alone(base: str, sysv: bool, semaphore_id: int) -> None:
+    ring = create_ring(base, 12328, semaphore_id=semaphore_id if sysv else -1)
     opener = Ring.open(base, 12328)
     child = os.fork()
     if child == 0:
@@ -571,8 +563,8 @@ def test_forked_child_leaves_its_parents_ring_alone(base: str, sysv: bool) -> No
     ring.close(unlink=True)
 
 
-def test_system_v_counter_ends_as_a_full_ring(base: str) -> None:
-    ring = Ring.create(base, MESSAGE_SIZE, sysv=True)
+def test_system_v_semaphore_at_its_maximum_acts_as_a_full_ring(base: str, semaphore_id: int) -> None:
+    ring = create_ring(base, MESSAGE_SIZE, semaphore_id=semaphore_id)
     written = 0
     while ring.write(b""):
         written += 1
@@ -581,23 +573,6 @@ def test_system_v_counter_ends_as_a_full_ring(base: str) -> None:
     assert ring.write(b"again")
     assert ring.read_many(40000)[-1] == b"again"
     ring.close(unlink=True)
-
-
-def test_stale_semaphore_is_removed_only_if_there_is_one(base: str) -> None:
-    before = semaphore_sets()
-    code = """
-import os, signal, sys
-from aisexec_ipc._ring import Ring
-ring = Ring.create(sys.argv[1], 12328, sysv=True)
-os.kill(os.getpid(), signal.SIGKILL)
-"""
-    subprocess.run([sys.executable, "-c", code, base], cwd=ROOT, timeout=30, check=False)
-    left = semaphore_sets() - before
-    assert len(left) == 1
-    with open(base + "-header", "rb") as file:
-        assert remove_stale_semaphore(file.fileno())
-        assert not remove_stale_semaphore(file.fileno())
-    assert not semaphore_sets() & left
 
 
 def test_shared_map_bounds_and_truncation(base: str) -> None:

@@ -1,4 +1,4 @@
-"""The server half of the IPC: a raw client, Debian's libcpg, and clients that misbehave."""
+"""Tests the IPC server with a raw client, with Debian's libcpg, and with misbehaving clients."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def request(id: int, payload: bytes = b"") -> bytes:
 
 
 class Toy:
-    """Answers ECHO, keeps SILENT to itself, sends the payload's number of EVENTS."""
+    """A stub handler: it answers ECHO, only records SILENT, and sends the requested number of EVENTS."""
 
     def __init__(self) -> None:
         self.refusal = 0
@@ -77,7 +77,7 @@ class Toy:
         self.alive: dict[int, Connection] = {}
         self.closed_ids: list[int] = []
         self.room: int | None = None
-        """Requests other than ECHO that still find room; None: all."""
+        """How many more requests other than ECHO are accepted; None means no limit."""
         self.refused = 0
 
     def admit(self, service: str, creds: Credentials) -> int:
@@ -120,15 +120,15 @@ class Toy:
         self.batch = 0
 
     def work(self) -> None:
-        """What a request costs beside."""
+        """Do nothing.  Tests replace this hook to make requests slow or fail."""
 
     def numbers(self, conn: int = 1) -> list[int]:
-        """First payload words of a client's requests, in order of arrival."""
+        """Return the first payload word of each request of a client, in order of arrival."""
         return [struct.unpack_from("<I", payload)[0] for id, payload in self.seen if id == conn]
 
 
 class Client:
-    """A libqb client reduced to its bytes; every wait runs the hub."""
+    """A minimal libqb client.  It runs the hub while it waits."""
 
     def __init__(self, service: str = SERVICE, size: int = limits.MESSAGE_SIZE) -> None:
         self.sock = socket.socket(socket.AF_UNIX)
@@ -189,16 +189,16 @@ class Client:
         until(ready)
         return found[0]
 
-    def bytes_owed(self) -> int:
-        """Announcement bytes that are on the socket now."""
+    def notification_bytes(self) -> int:
+        """Return the number of notification bytes on the socket."""
         try:
             return len(self.sock.recv(1 << 20, socket.MSG_PEEK))
         except BlockingIOError:
             return 0
 
     def next_event(self) -> bytes:
-        """As libqb: wait for the byte, read the chunk, take exactly one byte."""
-        until(lambda: self.bytes_owed() > 0)
+        """Read an event as libqb does: wait for a byte, read the chunk, and consume exactly one byte."""
+        until(lambda: self.notification_bytes() > 0)
         message = self.events.read()
         assert message is not None, "byte before its chunk"
         assert len(self.sock.recv(1)) == 1
@@ -220,7 +220,7 @@ class Client:
 
 
 class World:
-    """A server with a toy behind it and a directory of its own for the rings."""
+    """A server with the stub handler and a private directory for its rings."""
 
     def __init__(self, sysv: bool = False) -> None:
         self.toy = Toy()
@@ -326,7 +326,7 @@ sys.stdin.read()
 
 
 @pytest.mark.parametrize("refusal", [errno.EAGAIN, errno.EACCES, errno.ENOSYS])
-def test_refusal_is_answered_in_full(world: World, refusal: int) -> None:
+def test_refusal_gets_a_complete_response(world: World, refusal: int) -> None:
     world.toy.refusal = refusal
     client = world.client()
     assert client.error == -refusal
@@ -337,17 +337,17 @@ def test_refusal_is_answered_in_full(world: World, refusal: int) -> None:
     assert world.log_has(denied) == (refusal == errno.EACCES)
 
 
-def test_small_wishes_are_raised_and_huge_ones_refused(world: World) -> None:
+def test_small_message_size_is_raised_and_huge_one_refused(world: World) -> None:
     assert world.client(size=1).answer.max_msg_size == limits.MESSAGE_SIZE_MIN
     assert world.client(size=limits.MESSAGE_SIZE_MAX).error == 0
     assert world.client(size=limits.MESSAGE_SIZE_MAX + 1).error == -errno.EMSGSIZE
     assert world.client(size=0xFFFFFFFF).error == -errno.EMSGSIZE
 
 
-def test_no_process_takes_all_places(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_connections_per_process_are_limited(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server_module, "CLIENTS_PER_PROCESS_MAX", 2)
     assert [world.client().error for _ in range(3)] == [0, 0, -errno.EMFILE]
-    assert world.log_has("does it forget to disconnect?")
+    assert world.log_has("may be leaking connections")
     assert world.server.stats.refused == {Refusal.PROCESS: 1}
     other = subprocess.Popen(
         [sys.executable, "-c", DYING_CLIENT, SERVICE, "1"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL
@@ -360,8 +360,8 @@ def test_no_process_takes_all_places(world: World, monkeypatch: pytest.MonkeyPat
     assert world.client().error == 0
 
 
-def test_few_are_let_in_at_a_time(world: World) -> None:
-    """Making the rings of many would keep the network waiting."""
+def test_handshakes_per_turn_are_limited(world: World) -> None:
+    """Creating many rings in one turn would delay the network."""
     sockets = [raw_connection() for _ in range(3 * limits.CONNECTIONS_PER_TURN)]
     for sock in sockets:
         sock.send(CONNECT_REQUEST.pack(ConnectRequest(-1, 24, 20000)))
@@ -381,13 +381,15 @@ def test_few_are_let_in_at_a_time(world: World) -> None:
     until(lambda: not world.toy.alive)
 
 
-def test_full_memory_is_answered(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failure_to_create_rings_is_reported_to_the_client(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(world.server, "_run_dir", world.run_dir + "/absent")
     assert world.client().error == -errno.ENOENT
     assert world.log_has("Cannot make rings")
 
 
-def test_limit_of_clients(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_total_clients_are_limited(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server_module, "CLIENTS_MAX", 3)
     for _ in range(3):
         assert world.client().error == 0
@@ -397,7 +399,7 @@ def test_limit_of_clients(world: World, monkeypatch: pytest.MonkeyPatch) -> None
     assert world.client().error == 0
 
 
-def test_descriptors_running_out(world: World) -> None:
+def test_clients_are_refused_when_descriptors_run_low(world: World) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     lowest_free = os.dup(0)
     os.close(lowest_free)
@@ -437,7 +439,7 @@ def test_half_open_connections_are_dropped(world: World, monkeypatch: pytest.Mon
     partial = raw_connection()
     partial.send(b"\xff" * 23)
     until(lambda: ends(silent) and ends(partial))
-    assert world.log_has("without set-up request")
+    assert world.log_has("no set-up request")
     assert world.client().error == 0
 
 
@@ -451,7 +453,7 @@ def test_too_many_half_open_connections(world: World, monkeypatch: pytest.Monkey
         sock.close()
 
 
-def test_request_in_pieces(world: World) -> None:
+def test_handshake_request_may_arrive_in_pieces(world: World) -> None:
     sock = raw_connection()
     data = CONNECT_REQUEST.pack(ConnectRequest(-1, 24, 20000))
     for start in range(0, 24, 8):
@@ -467,14 +469,14 @@ def test_request_in_pieces(world: World) -> None:
     [b"GET / HTTP/1.0\r\n\r\n" * 3, bytes(24), CONNECT_REQUEST.pack(ConnectRequest(-2, 24, 20000))],
     ids=["http", "zeros", "event socket"],
 )
-def test_foreign_talk_is_closed_without_answer(world: World, data: bytes) -> None:
+def test_foreign_protocol_is_closed_without_a_response(world: World, data: bytes) -> None:
     sock = raw_connection()
     sock.send(data)
     until(lambda: ends(sock))
     assert world.client().error == 0
 
 
-def test_descriptors_sent_along_are_not_kept(world: World) -> None:
+def test_passed_descriptors_are_dropped(world: World) -> None:
     sock = raw_connection()
     before = len(os.listdir("/proc/self/fd"))
     pipe = os.pipe()
@@ -489,7 +491,7 @@ def test_descriptors_sent_along_are_not_kept(world: World) -> None:
     until(lambda: not world.toy.alive)
 
 
-def test_name_taken_is_said_clearly(world: World) -> None:
+def test_address_in_use_gives_a_clear_error(world: World) -> None:
     second = Server(get_hub().loop, ["free" + SERVICE, SERVICE], Toy(), log=lambda *_: None)
     with pytest.raises(OSError, match="already served in this network namespace") as caught:
         second.start()
@@ -513,7 +515,7 @@ def test_requests_are_answered_in_order(world: World) -> None:
     assert world.connection().stats.requests == 1002
     assert world.connection().stats.responses == 2
     assert max(world.toy.batches) <= limits.REQUESTS_PER_TURN
-    assert client.bytes_owed() == 0, "responses come without a byte"
+    assert client.notification_bytes() == 0, "responses come without a byte"
 
 
 def test_one_turn_serves_all_ready_clients(world: World) -> None:
@@ -559,12 +561,12 @@ def bad_semaphore(client: Client) -> None:
         file.write(b"\xff" * 32)
 
 
-@pytest.mark.parametrize("spoil", [scribble, truncate_all, bad_semaphore])
-def test_spoiled_rings_close_only_their_client(world: World, spoil: Callable[[Client], None]) -> None:
+@pytest.mark.parametrize("corrupt", [scribble, truncate_all, bad_semaphore])
+def test_corrupt_rings_disconnect_only_their_client(world: World, corrupt: Callable[[Client], None]) -> None:
     client, other = world.client(), world.client()
     client.call(b"x")
     client.requests.write(request(ECHO))
-    spoil(client)
+    corrupt(client)
     client.sock.send(b"\0\0")
     until(client.hung_up)
     assert other.call(b"y") == b"y"
@@ -580,7 +582,7 @@ def poke_at_random(rng: random.Random, fd: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_random_garbage_harms_nobody_else(world: World, seed: int) -> None:
+def test_random_garbage_does_not_affect_other_clients(world: World, seed: int) -> None:
     rng = random.Random(seed)
     good = world.client()
     for _ in range(25):
@@ -605,7 +607,7 @@ def test_random_garbage_harms_nobody_else(world: World, seed: int) -> None:
 
 
 @pytest.mark.parametrize("ring", ["event", "response"])
-def test_truncation_found_while_sending(world: World, ring: str) -> None:
+def test_truncated_ring_disconnects_the_client_on_send(world: World, ring: str) -> None:
     client = world.client()
     os.truncate(f"{client.directory}/qb-{ring}-{SERVICE}-data", 0)
     client.send(request(ECHO) if ring == "response" else request(EVENTS, struct.pack("<II", 3, 100)))
@@ -634,10 +636,10 @@ def test_event_bytes_match_events_and_are_batched(world: World) -> None:
     client = world.client()
     conn = world.connection()
     client.send(request(EVENTS, struct.pack("<II", 500, 64)))
-    until(lambda: client.bytes_owed() == 500)
+    until(lambda: client.notification_bytes() == 500)
     for number in range(500):
         assert client.next_event()[:4] == struct.pack("<I", number)
-    assert client.bytes_owed() == 0
+    assert client.notification_bytes() == 0
     assert client.events.read() is None
     assert conn.stats.dispatched == 500
     assert conn.owed == 0
@@ -662,7 +664,7 @@ def test_full_ring_queues_in_order_and_nothing_is_lost(world: World) -> None:
     for number in range(count):
         event = client.next_event()
         assert (len(event), event[:4]) == (size, struct.pack("<I", number))
-    assert client.bytes_owed() == 0
+    assert client.notification_bytes() == 0
     assert (conn.stats.queueing, conn.stats.queued, conn.stats.dispatched) == (0, 0, count)
     until(lambda: not world.server.waiting and "retry" not in world.server._timers)
     assert world.server.queued_bytes == 0
@@ -670,7 +672,7 @@ def test_full_ring_queues_in_order_and_nothing_is_lost(world: World) -> None:
 
 
 def test_queue_moves_at_the_clients_pace(world: World) -> None:
-    # 1 MB events: one fits the ring at a time, so each waits for the client to read the one before
+    # Only one 1 MB event fits into the ring, so each waits until the client has read the previous one.
     client = world.client()
     client.send(request(EVENTS, struct.pack("<II", 30, 1000000)))
     until(lambda: world.connection().stats.queueing == 1)
@@ -679,7 +681,7 @@ def test_queue_moves_at_the_clients_pace(world: World) -> None:
         assert client.next_event()[:4] == struct.pack("<I", number)
 
 
-def test_who_has_plenty_to_read_gets_more_and_keeps_nobody_busy(world: World) -> None:
+def test_client_with_a_backlog_is_refilled_without_keeping_the_server_busy(world: World) -> None:
     stopped, reading = world.client(), world.client()
     for client in (stopped, reading):
         client.send(request(EVENTS, struct.pack("<II", 30_000, 100)))
@@ -691,7 +693,7 @@ def test_who_has_plenty_to_read_gets_more_and_keeps_nobody_busy(world: World) ->
     assert stopped.next_event()[:4] == struct.pack("<I", 0)
 
 
-def test_who_reads_slowly_is_not_looked_at_all_the_time() -> None:
+def test_refill_delay_adapts_to_the_readers_speed() -> None:
     delay = limits.EVENT_RETRY_MIN
     for left in (0.99, 0.98, 0.96, 0.92, 0.84, 0.68, 0.68):
         delay = server_module.refill_delay(delay, left)
@@ -701,7 +703,7 @@ def test_who_reads_slowly_is_not_looked_at_all_the_time() -> None:
     assert server_module.refill_delay(limits.EVENT_RETRY_MIN, 0.0) == limits.EVENT_RETRY_MIN
 
 
-def test_more_bytes_than_the_socket_takes(world: World) -> None:
+def test_notifications_survive_a_full_socket(world: World) -> None:
     client = world.client()
     conn = world.connection()
     conn.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4608)
@@ -711,7 +713,7 @@ def test_more_bytes_than_the_socket_takes(world: World) -> None:
     assert conn.owed > 0
     for number in range(2000):
         assert client.next_event() == struct.pack("<I", number)
-    assert (conn.owed, client.bytes_owed()) == (0, 0)
+    assert (conn.owed, client.notification_bytes()) == (0, 0)
 
 
 def test_client_that_never_reads_is_closed(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -755,7 +757,7 @@ def test_responses_wait_for_room_and_have_a_limit(world: World) -> None:
     assert world.server.stats.cut_off == {CutOff.RESPONSES: 1}
 
 
-def test_event_longer_than_the_clients_ring(world: World) -> None:
+def test_event_larger_than_the_ring_disconnects_the_client(world: World) -> None:
     client = world.client(size=12328)
     world.connection().event(bytes(20000))
     until(client.hung_up)
@@ -765,7 +767,7 @@ def test_event_longer_than_the_clients_ring(world: World) -> None:
 # ---------------------------------------------------------------- flow control
 
 
-def test_level_is_told_to_the_clients_of_the_service(world: World) -> None:
+def test_flow_level_is_published_to_the_services_clients(world: World) -> None:
     first, other = world.client(), world.client(SERVICE + "b")
     world.server.set_flow_level(SERVICE, 2)
     assert first.requests.flow_level == 2
@@ -779,7 +781,7 @@ def test_level_is_told_to_the_clients_of_the_service(world: World) -> None:
     assert (stats.flow_control, stats.flow_control_count) == (0, 2)
 
 
-def test_who_has_much_to_read_reads_before_it_multicasts(
+def test_lagging_client_must_read_before_it_multicasts(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(connection_module, "UNREAD_MAX", 1_000_000)
@@ -794,17 +796,17 @@ def test_who_has_much_to_read_reads_before_it_multicasts(
         for _ in range(events):
             world.connection().event(event)
 
-    for _ in range(7):  # three are in its ring
+    for _ in range(7):  # three of them fit into its ring
         send_and_get(1)
     assert client.requests.flow_level == 0
     for _ in range(3):
-        # With each message it may send the next one, though it has not read: its ring is full.
+        # Its ring is full, so it is lent one credit for each message although it has not read.
         until(lambda: client.requests.flow_level == 0)
         send_and_get(1)
     assert client.requests.flow_level == 2
     assert client.call(b"a question") == b"a question"
-    gevent.sleep(0.2)
-    assert client.requests.flow_level == 2  # far too much waits
+    until(lambda: world.server._retry_after == limits.EVENT_RETRY_MAX)
+    assert client.requests.flow_level == 2  # the queue is above UNREAD_FAR
     for _ in range(10):
         assert client.next_event() == event
     until(lambda: client.requests.flow_level == 0)
@@ -812,13 +814,13 @@ def test_who_has_much_to_read_reads_before_it_multicasts(
 
 
 def numbered(client: Client, numbers: range, size: int = 4) -> None:
-    """Requests that need room, announced together."""
+    """Send numbered requests that are subject to back-pressure, with one batch of notification bytes."""
     for number in numbers:
         client.send(request(SILENT, struct.pack("<I", number).ljust(size, b"\0")), announce=False)
     client.send_bytes(bytes(len(numbers)))
 
 
-def test_without_room_requests_wait_and_nothing_is_lost(world: World) -> None:
+def test_deferred_requests_are_not_lost(world: World) -> None:
     client = world.client()
     world.toy.room = 0
     numbered(client, range(200))
@@ -833,7 +835,7 @@ def test_without_room_requests_wait_and_nothing_is_lost(world: World) -> None:
     assert world.connection().stats.overload > 1
 
 
-def test_who_waits_for_room_costs_nothing_and_is_missed_when_dead(world: World) -> None:
+def test_deferred_client_uses_no_cpu_and_its_exit_is_detected(world: World) -> None:
     client, other = world.client(), world.client()
     world.toy.room = 0
     numbered(client, range(100))
@@ -867,7 +869,7 @@ def test_polled_server_sleeps_until_it_is_polled(world: World) -> None:
     until(lambda: world.toy.numbers(1) == list(range(60)))
 
 
-def test_who_waits_for_room_in_a_polled_server_costs_nothing_afterwards(world: World) -> None:
+def test_client_deferred_in_polled_mode_uses_no_cpu_afterwards(world: World) -> None:
     client, other = world.client(), world.client()
     world.server.wait_for_poll(True)
     world.toy.room = 0
@@ -887,7 +889,7 @@ def test_who_waits_for_room_in_a_polled_server_costs_nothing_afterwards(world: W
     until(lambda: world.toy.numbers(1) == list(range(40)) and world.toy.numbers(2) == list(range(3)))
 
 
-def test_who_was_blocked_while_it_waited_is_read_again_by_a_polled_server(world: World) -> None:
+def test_client_blocked_while_deferred_is_read_again_in_polled_mode(world: World) -> None:
     client = world.client()
     conn = world.connection()
     conn.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
@@ -896,7 +898,7 @@ def test_who_was_blocked_while_it_waited_is_read_again_by_a_polled_server(world:
     numbered(client, range(3))
     world.server.poll()
     assert conn.stopped
-    while not conn.blocked:  # it does not take the bytes that announce its events
+    while not conn.blocked:  # the client does not read its notification bytes
         conn.event(b"an event")
         world.server.flush()
     world.toy.room = None
@@ -906,7 +908,7 @@ def test_who_was_blocked_while_it_waited_is_read_again_by_a_polled_server(world:
     assert world.toy.numbers(1) == list(range(6))
 
 
-def test_clients_that_die_while_the_server_is_polled_are_missed(world: World) -> None:
+def test_client_exit_is_detected_in_polled_mode(world: World) -> None:
     client = world.client()
     world.server.wait_for_poll(True)
     world.toy.room = 0
@@ -918,7 +920,7 @@ def test_clients_that_die_while_the_server_is_polled_are_missed(world: World) ->
     assert world.server.active_count == 0
 
 
-def test_questions_of_others_are_answered_while_a_client_waits_for_room(world: World) -> None:
+def test_queries_are_answered_while_another_client_is_deferred(world: World) -> None:
     flooding, asking = world.client(), world.client()
     world.toy.room = 0
     numbered(flooding, range(50))
@@ -928,7 +930,7 @@ def test_questions_of_others_are_answered_while_a_client_waits_for_room(world: W
     assert world.toy.numbers(1) == []
 
 
-def test_who_got_nothing_comes_first_when_there_is_room_again(world: World) -> None:
+def test_client_without_progress_is_resumed_first(world: World) -> None:
     flooding, modest = world.client(), world.client()
     world.toy.room = 0
     numbered(flooding, range(40))
@@ -944,7 +946,7 @@ def test_who_got_nothing_comes_first_when_there_is_room_again(world: World) -> N
     assert order == [[1] * 10, [2] + [1] * 9, [1] * 10]
 
 
-def test_few_are_asked_in_vain(world: World) -> None:
+def test_resume_stops_after_a_few_refusals(world: World) -> None:
     count = limits.REFUSALS_PER_TURN * 3
     clients = [world.client() for _ in range(count)]
     world.toy.room = 0
@@ -959,8 +961,8 @@ def test_few_are_asked_in_vain(world: World) -> None:
     assert sorted(world.toy.seen) == [(n, struct.pack("<I", k)) for n in range(1, count + 1) for k in (0, 1)]
 
 
-def test_little_is_kept_in_memory_without_room(world: World) -> None:
-    """What finds no room stays in the client's ring, whose size it chose itself."""
+def test_deferred_requests_use_bounded_memory(world: World) -> None:
+    """Deferred requests stay in the client's own ring."""
     clients = [world.client() for _ in range(5)]
     world.toy.room = 0
     for client in clients:
@@ -977,10 +979,10 @@ def test_little_is_kept_in_memory_without_room(world: World) -> None:
         assert world.toy.numbers(id) == list(range(40))
 
 
-def test_slow_requests_end_the_turn_but_not_the_order(
+def test_slow_requests_end_the_turn_and_keep_their_order(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A client whose every request takes long does not keep the others from theirs."""
+    """A client with slow requests does not starve the others."""
     slow, quick = world.client(), world.client()
     monkeypatch.setattr(requests_module, "TURN_TIME", limits.TURN_TIME)
     monkeypatch.setattr(world.toy, "work", lambda: time.sleep(limits.TURN_TIME))
@@ -993,7 +995,7 @@ def test_slow_requests_end_the_turn_but_not_the_order(
     assert max(world.toy.batches) <= 2
 
 
-def test_handler_may_close_clients_and_flush_in_the_middle(
+def test_handler_may_close_clients_and_flush_during_a_turn(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clients = [world.client(SERVICE + suffix) for suffix in ("", "b", "", "b")]
@@ -1023,7 +1025,7 @@ def test_handler_may_close_clients_and_flush_in_the_middle(
     assert not world.server.requests.stopped
 
 
-# ---------------------------------------------------------------- the end
+# ---------------------------------------------------------------- closing
 
 
 def test_server_closes_a_client(world: World) -> None:
@@ -1037,7 +1039,7 @@ def test_server_closes_a_client(world: World) -> None:
     assert world.server.stats.cut_off == {CutOff.RULES: 1}
 
 
-def test_requests_before_a_hang_up_are_taken(world: World) -> None:
+def test_requests_sent_before_a_disconnect_are_handled(world: World) -> None:
     client = world.client()
     for number in range(5):
         client.send(request(SILENT, bytes([number])))
@@ -1047,7 +1049,7 @@ def test_requests_before_a_hang_up_are_taken(world: World) -> None:
 
 
 def test_stop_closes_all_and_leaves_nothing() -> None:
-    assert gevent.get_hub().loop is not None  # has descriptors of its own from its first use on
+    assert gevent.get_hub().loop is not None  # the loop opens its own descriptors on first use
     before = set(os.listdir("/proc/self/fd"))
     world = World()
     world.server.start()
@@ -1065,9 +1067,9 @@ def test_stop_closes_all_and_leaves_nothing() -> None:
     os.rmdir(world.run_dir)
 
 
-@pytest.mark.parametrize("door", ["opened", "request", "turn_over", "closed"])
-def test_handler_may_stop_the_server(world: World, door: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    original = getattr(world.toy, door)
+@pytest.mark.parametrize("callback", ["opened", "request", "turn_over", "closed"])
+def test_handler_may_stop_the_server(world: World, callback: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    original = getattr(world.toy, callback)
 
     def stopping(*args: object) -> object:
         result = original(*args)
@@ -1075,11 +1077,11 @@ def test_handler_may_stop_the_server(world: World, door: str, monkeypatch: pytes
         return result
 
     other, client = world.client(SERVICE + "b"), world.client()
-    monkeypatch.setattr(world.toy, door, stopping)
+    monkeypatch.setattr(world.toy, callback, stopping)
     pending = [raw_connection() for _ in range(3)]
-    if door == "opened":
+    if callback == "opened":
         pending[0].send(CONNECT_REQUEST.pack(ConnectRequest(-1, 24, 20000)))
-    elif door in ("request", "turn_over"):
+    elif callback in ("request", "turn_over"):
         client.send(request(ECHO))
     else:
         client.close()
@@ -1176,7 +1178,7 @@ def buffer_path() -> Iterator[str]:
         os.unlink(path)
 
 
-def test_buffer_is_taken_over(world: World, buffer_path: str) -> None:
+def test_buffer_is_mapped_and_unlinked(world: World, buffer_path: str) -> None:
     world.client()
     conn = world.connection()
     with open(buffer_path, "r+b") as file:
@@ -1207,11 +1209,11 @@ def test_buffer_is_taken_over(world: World, buffer_path: str) -> None:
         ("link", errno.ELOOP),
         ("fifo", errno.EACCES),
         ("traversal", errno.EACCES),
-        ("directory", errno.EISDIR),
+        ("directory", errno.EINVAL),
         ("absent", errno.ENOENT),
     ],
 )
-def test_only_proper_files_become_buffers(
+def test_unacceptable_buffer_files_are_refused(
     tmp_path: Path, buffer_path: str, kind: str, number: int
 ) -> None:
     victim = tmp_path / "victim"
@@ -1330,7 +1332,7 @@ def test_sweep_removes_only_what_dead_servers_left(tmp_path: Path) -> None:
     assert not any(path.exists() for path in gone)
     assert all(path.exists() for path in kept)
     assert len(os.listdir(kept[0])) == 2
-    assert any("other files" in line for line in lines)
+    assert any("files other than rings" in line for line in lines)
     assert sweep(lambda *_: None, str(tmp_path / "absent")) == 0
 
 
@@ -1374,7 +1376,7 @@ print(cpg.cpg_finalize(handle))
 
 
 def network_namespace() -> list[str]:
-    """Command prefix that gives a process an abstract namespace of its own."""
+    """Return a command prefix that runs a process in its own network namespace."""
     prefix = ["unshare", "-n"] if os.getuid() == 0 else ["unshare", "-rn"]
     if shutil.which("unshare") is None or subprocess.run([*prefix, "true"], capture_output=True).returncode:
         pytest.skip("cannot make a network namespace (needs unshare and root or user namespaces)")
@@ -1409,7 +1411,7 @@ def test_debians_libcpg_connects_calls_and_leaves(tmp_path: Path) -> None:
         shutil.rmtree(run_dir)
 
 
-def test_a_request_that_the_handler_fails_with_costs_its_client_only(
+def test_handler_exception_disconnects_only_its_client(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     failed: list[object] = []
@@ -1432,12 +1434,12 @@ def test_a_request_that_the_handler_fails_with_costs_its_client_only(
     assert failed == [ZeroDivisionError]
     failed.clear()
     assert (0, b"behind") not in world.toy.seen
-    assert world.log_has("internal error while its request was handled")
+    assert world.log_has("internal error while handling its request")
     assert world.server.stats.cut_off[CutOff.FAULT] == 1
     assert second.call(b"again") == b"again"
 
 
-def test_one_that_fails_when_there_is_room_again_leaves_the_others_their_turn(
+def test_handler_exception_on_resume_does_not_skip_other_clients(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(gevent.get_hub(), "print_exception", lambda *report: None)

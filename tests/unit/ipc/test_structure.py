@@ -1,4 +1,4 @@
-"""The border's NamedTuple does what typing's does."""
+"""Compares the fast NamedTuple with typing.NamedTuple."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from aisexec_ipc import structure
 
 
 class Ours(structure.NamedTuple):
-    """What it is for."""
+    """A sample structure."""
 
     one: int
     two: str = "2"
@@ -25,7 +25,7 @@ class Ours(structure.NamedTuple):
 
 
 class Typings(typing.NamedTuple):
-    """What it is for."""
+    """A sample structure."""
 
     one: int
     two: str = "2"
@@ -57,7 +57,7 @@ PAIR: tuple[Any, Any] = (Ours, Typings)
         lambda kind: [(each.name, each.kind, each.default) for each in signature(kind).parameters.values()],
     ],
 )
-def test_the_same(use: Any) -> None:
+def test_behaves_like_typing_namedtuple(use: Any) -> None:
     ours, theirs = map(use, PAIR)
     assert ours == theirs
     assert type(ours).__name__ == type(theirs).__name__ or isinstance(ours, Ours)
@@ -65,7 +65,7 @@ def test_the_same(use: Any) -> None:
 
 @pytest.mark.parametrize("values", [(), (1, 2, 3)])
 @pytest.mark.parametrize("named", [{}, {"one": 1, "three": 3}, {"one": 1, "two": 2, "three": 3}])
-def test_the_same_mistakes(values: tuple[int, ...], named: dict[str, int]) -> None:
+def test_rejects_the_same_misuse(values: tuple[int, ...], named: dict[str, int]) -> None:
     for kind in PAIR:
         with pytest.raises(TypeError):
             kind(*values, **named)

@@ -1,4 +1,4 @@
-"""An executive of which a test plays the part, step by step."""
+"""A fake daemon that a test drives step by step."""
 
 from __future__ import annotations
 
@@ -22,14 +22,15 @@ from aisexec_ipc.layouts.headers import (
     ConnectResponse,
 )
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
+from aisexec_ipc.ringset import create_ring
 from aisexec_ipc.waiting import ThreadWaiter, Waiter
 
-PATIENCE = 10.0
+TIMEOUT = 10.0
 _names = itertools.count()
 
 
 class ScriptedExecutive:
-    """Listens on a service name of its own; a test plays the executive's part step by step."""
+    """A fake daemon that listens on a unique service name and sends what the test tells it to."""
 
     def __init__(self, message_size: int = MESSAGE_SIZE_MIN) -> None:
         self.message_size = message_size
@@ -43,13 +44,13 @@ class ScriptedExecutive:
 
     def accept(self) -> None:
         self.sock, _ = self.listener.accept()
-        self.sock.settimeout(PATIENCE)
+        self.sock.settimeout(TIMEOUT)
         assert len(self.sock.recv(CONNECT_REQUEST.size, socket.MSG_WAITALL)) == CONNECT_REQUEST.size
 
     def answer(self, error: int = 0, kind: int = CONNECTION_TYPE_SHM) -> None:
         bases = [f"{self.directory}/qb-{name}-{self.service}" for name in ("request", "response", "event")]
         if error == 0:
-            self.rings = [Ring.create(base, self.message_size) for base in bases]
+            self.rings = [create_ring(base, self.message_size) for base in bases]
         response = ConnectResponse(
             -1, CONNECT_RESPONSE.size, error, kind, self.message_size, 0, *map(os.fsencode, bases)
         )
@@ -57,11 +58,11 @@ class ScriptedExecutive:
 
     def connect(self, waiter: Waiter | None = None) -> Connection:
         with self.serving(self.answer):
-            return connect(self.service, waiter=waiter or ThreadWaiter(), timeout=PATIENCE)
+            return connect(self.service, waiter=waiter or ThreadWaiter(), timeout=TIMEOUT)
 
     @contextlib.contextmanager
     def serving(self, *steps: Callable[[], object]) -> Iterator[None]:
-        """Accept a client and take `steps` beside the body."""
+        """Accept a client and run `steps` in a thread, concurrently with the `with` block."""
 
         def run() -> None:
             self.accept()
@@ -73,11 +74,11 @@ class ScriptedExecutive:
         try:
             yield
         finally:
-            thread.join(PATIENCE)
+            thread.join(TIMEOUT)
             assert not thread.is_alive()
 
     def request(self) -> bytes:
-        request = self.rings[0].read(int(PATIENCE * 1000))
+        request = self.rings[0].read(int(TIMEOUT * 1000))
         assert request is not None
         self.sock.recv(1)
         return request

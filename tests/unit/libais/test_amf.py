@@ -1,4 +1,4 @@
-"""A component on a desk, and what the executive says to one."""
+"""Tests a standalone AMF component, and the encoding of CSI attributes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from aisexec_ipc.layouts.sa import pack_name
 from libais import amf
 
 
-def test_without_a_name_it_is_active_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_standalone_component_is_active_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv(amf.NAME_VARIABLE, raising=False)
     with amf.Component() as component:
         roles = [(role.active, role.changed.is_set()) for role in component.roles()]
@@ -27,7 +27,7 @@ def test_without_a_name_it_is_active_at_once(monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.parametrize("attributes", [(), (("a", "1"),), (("a", ""), ("ä", "two words"))])
-def test_attributes(attributes: tuple[tuple[str, str], ...]) -> None:
+def test_attributes_round_trip_and_wrong_count_is_rejected(attributes: tuple[tuple[str, str], ...]) -> None:
     packed, name = pack_attributes(attributes), pack_name(b"x")
     size, state = AMF_CSI_NOTICE.size + len(packed), HaState.ACTIVE
     numbers = (AmfNotice.CSI_SET, size, CsError.OK, 1, state, 0, 0, 0, len(attributes))

@@ -1,4 +1,4 @@
-"""Annotations of the library mean the same to programs that look at them as to type checkers."""
+"""Checks that the library's annotations can be resolved at run time."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from libais import cfg, cmap, errors, quorum, votequorum, waiting
 
 
 @pytest.mark.parametrize("module", [cfg, cmap, quorum, votequorum])
-def test_handles(module: typing.Any) -> None:
+def test_handle_annotations_resolve(module: typing.Any) -> None:
     handle = module.Handle
     assert typing.get_type_hints(handle.__enter__) == {"return": typing.Self}
     assert str(typing.get_type_hints(handle.events)["return"]) == "collections.abc.Iterator[~E]"
@@ -33,5 +33,5 @@ def test_handles(module: typing.Any) -> None:
         (cmap.MapView.__iter__, Iterator[str]),
     ],
 )
-def test_functions(function: Callable[..., object], returned: object) -> None:
+def test_return_annotations_resolve(function: Callable[..., object], returned: object) -> None:
     assert typing.get_type_hints(function)["return"] == returned

@@ -1,4 +1,4 @@
-"""What the configuration service's answers become."""
+"""Tests how libais.cfg decodes responses."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from libais import cfg
     ("family", "texts"),
     [(AF_INET, ("192.0.2.1", "192.0.2.2")), (AF_INET6, ("2001:db8::1", "fe80::1:2")), (0, ())],
 )
-def test_addresses_of_a_node(family: int, texts: tuple[str, ...], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_node_addresses_are_decoded_and_empty_links_omitted(
+    family: int, texts: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
+) -> None:
     packed = [ip_address(text).packed for text in texts]
     answer = pack_node_addrs(family, [packed[0], bytes(16), *packed[1:]] if packed else [bytes(range(16))])
     monkeypatch.setattr(cfg.Handle, "_request", lambda *_: answer)

@@ -1,4 +1,4 @@
-"""libais.ckpt against a scripted executive: requests, answers in several parts, events, interruptions."""
+"""Tests libais.ckpt against a fake daemon: requests, multi-part responses, events and interruptions."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_ipc.waiting import GeventWaiter
 from libais import ckpt, errors
 from libais._ckpt_vectors import Batch, Reading, write_batches
-from tests.unit.libais.scripted_executive import PATIENCE, ScriptedExecutive
+from tests.unit.libais.scripted_executive import TIMEOUT, ScriptedExecutive
 
 WHAT = "test"
 
 
-# --- cutting ------------------------------------------------------------------------------------------
+# --- splitting ----------------------------------------------------------------------------------------
 
 
 def bytes_written(batches: list[Batch], name: bytes) -> bytes:
-    """What a section holds after these writes, each piece having told how much follows."""
+    """Apply the writes to an empty section and return its content, checking each piece's total_size."""
     section = bytearray()
     for batch in batches:
         for vector in batch.vectors:
@@ -44,7 +44,7 @@ def test_writes_that_fit_together_are_one_request() -> None:
     assert [(batch.first, len(batch.vectors)) for batch in batches] == [(0, 2), (2, 2)]
 
 
-def test_long_writes_are_cut_and_tell_what_follows() -> None:
+def test_long_writes_are_split_and_carry_the_remaining_size() -> None:
     long = bytes(range(256)) * 10_000
     batches = list(write_batches([("a", 0, b"1"), ("b", 5, long), ("c", 0, b"2")], WHAT))
     assert bytes_written(batches, b"b") == bytes(5) + long
@@ -54,7 +54,7 @@ def test_long_writes_are_cut_and_tell_what_follows() -> None:
     assert [batch.first for batch in batches] == [0, 1, 1, 1, 2]
 
 
-def test_many_small_writes_stay_below_the_limit_of_heads() -> None:
+def test_many_small_writes_stay_below_heads_max() -> None:
     batches = list(write_batches([(f"{number:0100}", 0, b"") for number in range(1000)], WHAT))
     assert sum(len(batch.vectors) for batch in batches) == 1000
     for batch in batches:
@@ -63,7 +63,7 @@ def test_many_small_writes_stay_below_the_limit_of_heads() -> None:
 
 
 def read_response(vectors: list[Vector], sections: dict[bytes, bytes]) -> bytes:
-    """As the executive answers: DATA_MAX bytes at most, the last vectors cut short."""
+    """Build a READ response as the daemon does, cutting the data off at DATA_MAX bytes."""
     results, data = [], b""
     for vector in vectors:
         section = sections[vector.section_id]
@@ -90,7 +90,7 @@ def test_reads_are_joined_from_several_answers() -> None:
     assert reading.results() == [b"234", sections[b"large"][7:], b"", sections[b"large"][:12], b""]
 
 
-def test_an_answer_that_brings_nothing_is_an_error() -> None:
+def test_read_response_without_progress_is_an_error() -> None:
     reading = Reading([("large", 0, None)], WHAT)
     batch = reading.next_batch()
     assert batch is not None
@@ -113,7 +113,7 @@ def executive() -> Iterator[ScriptedExecutive]:
 @pytest.fixture
 def handle(executive: ScriptedExecutive, monkeypatch: pytest.MonkeyPatch) -> Iterator[ckpt.Handle]:
     monkeypatch.setattr(ckpt, "SERVICE_NAME", executive.service)
-    with executive.serving(executive.answer), ckpt.Handle(connect_timeout=PATIENCE) as made:
+    with executive.serving(executive.answer), ckpt.Handle(connect_timeout=TIMEOUT) as made:
         yield made
 
 
@@ -129,7 +129,7 @@ def request_id(executive: ScriptedExecutive) -> int:
     return REQUEST_HEADER.unpack(executive.request()).id
 
 
-def test_attributes_ask_to_create(executive: ScriptedExecutive, handle: ckpt.Handle) -> None:
+def test_attributes_imply_the_create_flag(executive: ScriptedExecutive, handle: ckpt.Handle) -> None:
     for attributes in (None, ckpt.Attributes(max_sections=3, max_section_size=10, retention_duration=None)):
         executive.respond(CsError.OK)
         handle.open("state", attributes)
@@ -145,7 +145,9 @@ def test_attributes_ask_to_create(executive: ScriptedExecutive, handle: ckpt.Han
         handle.open("x" * 257)
 
 
-def test_closed_checkpoint(executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint) -> None:
+def test_closed_checkpoint_raises_bad_handle(
+    executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint
+) -> None:
     executive.respond(CsError.OK)
     checkpoint.close()
     checkpoint.close()
@@ -167,7 +169,7 @@ def test_long_data_of_a_new_section_follows_in_writes(
     thread = threading.Thread(target=lambda: requests.extend(executive.request() for _ in range(2)))
     thread.start()
     assert checkpoint.section_create(data=b"x" * DATA_MAX + b"yz") == b"new"
-    thread.join(PATIENCE)
+    thread.join(TIMEOUT)
     create = layout.CKPT_SECTION_CREATE_REQUEST.unpack(requests[0])
     assert (create.total_size, create.data_size, create.section_id_size) == (DATA_MAX + 2, DATA_MAX, 0)
     [(vector, key)], at = layout.unpack_vectors(requests[1], layout.CKPT_VECTORS_REQUEST.size, 1)
@@ -189,7 +191,9 @@ def test_interrupted_open_is_closed_later(
         assert (close.id, close.checkpoint) == (CkptRequest.CHECKPOINT_CLOSE, abandoned)
 
 
-def test_events_of_asynchronous_calls(executive: ScriptedExecutive, handle: ckpt.Handle) -> None:
+def test_asynchronous_calls_report_results_as_events(
+    executive: ScriptedExecutive, handle: ckpt.Handle
+) -> None:
     for invocation, error in ((7, CsError.OK), (8, CsError.EXIST)):
         executive.respond(CsError.OK)
         handle.open_async(invocation, "state")
@@ -216,7 +220,7 @@ def test_the_loop_runs_while_a_call_waits(executive: ScriptedExecutive, handle: 
             await asyncio.sleep(0.001)
         assert not opening.done()
         executive.respond(CsError.OK)
-        opened = await asyncio.wait_for(opening, PATIENCE)
+        opened = await asyncio.wait_for(opening, TIMEOUT)
         executive.respond(CsError.NOT_EXIST)
         with pytest.raises(errors.NotExistError):
             await opened.aread("nothing")
@@ -239,8 +243,10 @@ def test_cancelled_open_leaves_nothing_open(executive: ScriptedExecutive, handle
 # --- the dictionary -----------------------------------------------------------------------------------
 
 
-def test_assignment_wins_races_with_others(executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint) -> None:
-    """Another program creates the key between our overwrite and our creation."""
+def test_assignment_retries_after_a_concurrent_create(
+    executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint
+) -> None:
+    """Another program creates the key between the failed overwrite and the create."""
     for answer in (CsError.NOT_EXIST, CsError.EXIST, CsError.OK):
         executive.respond(answer)
     ckpt.Mapping(checkpoint)["key"] = b"value"
@@ -248,7 +254,7 @@ def test_assignment_wins_races_with_others(executive: ScriptedExecutive, checkpo
     assert asked == [CkptRequest.OVERWRITE, CkptRequest.SECTION_CREATE, CkptRequest.OVERWRITE]
 
 
-def test_missing_keys(executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint) -> None:
+def test_missing_keys_behave_as_in_a_dict(executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint) -> None:
     mapping = ckpt.Mapping(checkpoint)
     for _ in range(4):
         executive.respond(CsError.NOT_EXIST)
@@ -261,3 +267,8 @@ def test_missing_keys(executive: ScriptedExecutive, checkpoint: ckpt.Checkpoint)
     assert "" not in mapping
     with pytest.raises(KeyError):
         mapping[""] = b"value"
+
+
+def test_str_value_raises_a_clear_type_error(checkpoint: ckpt.Checkpoint) -> None:
+    with pytest.raises(TypeError, match="values must be bytes, not str"):
+        ckpt.Mapping(checkpoint)["key"] = "text"  # type: ignore[assignment]

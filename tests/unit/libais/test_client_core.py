@@ -1,4 +1,4 @@
-"""The core of the C client library under many threads, signals, time-outs, fork, and a dying executive."""
+"""Tests the core of the C client library with many threads, signals, timeouts, fork and a dying daemon."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ ROOT = Path(__file__).parents[3]
 SERVICE = f"aisexec-core-{os.getpid()}"
 ECHO, LATER, NEVER, EVENTS = range(1, 5)
 NUMBERS = struct.Struct("<II")
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 
 class Handler:
-    """Plays the service that tests/c/client_core.c talks to."""
+    """Implements the service that tests/c/client_core.c connects to."""
 
     def __init__(self) -> None:
         self.connections: dict[int, Connection] = {}
@@ -106,12 +106,12 @@ def test_threads_signals_timeouts_fork_and_death(program: Path, server: Server, 
     output = tmp_path / "output"
     with output.open("w") as file:
         process = subprocess.Popen([program, SERVICE], stdout=file, stderr=subprocess.STDOUT)
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
     while process.poll() is None and not output.read_text().endswith("waiting\n"):
         assert time.monotonic() < end, output.read_text()
         gevent.sleep(0.005)
     server.stop()
-    assert process.wait(PATIENCE) == 0, output.read_text()
+    assert process.wait(TIMEOUT) == 0, output.read_text()
     assert output.read_text().splitlines() == [
         "handles",
         "watched",

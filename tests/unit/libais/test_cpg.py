@@ -1,4 +1,4 @@
-"""The parts of libais.cpg that need no executive: decoding, reassembly, cutting, error classes."""
+"""Tests the parts of libais.cpg that need no daemon: decoding, reassembly, fragmentation and errors."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_events_become_objects() -> None:
     assert totem == cpg.TotemChange(cpg.RingId(1, 0x1A), (1, 2))
 
 
-def test_reason_nobody_defined_is_undefined() -> None:
+def test_unknown_reason_becomes_undefined() -> None:
     change = Decoder().decode(layout.pack_confchg(b"g", [], [Address(2, 20, 77)], []))
     assert isinstance(change, cpg.ConfigChange)
     assert change.left[0].reason is Reason.UNDEFINED
@@ -53,7 +53,7 @@ def test_group_names_survive_the_round_trip(group: bytes) -> None:
     assert encode_group(group) == group
 
 
-def test_long_message_is_put_together() -> None:
+def test_fragmented_message_is_reassembled() -> None:
     decoder = Decoder()
     assert decoder.decode(part(FIRST, b"abc", 8)) is None
     assert decoder.decode(part(CONTINUED, b"def", 8)) is None
@@ -85,7 +85,7 @@ def test_message_whose_start_was_missed_is_ignored() -> None:
     assert decoder.decode(part(LAST, b"abc", 9)) is None
 
 
-def test_member_that_leaves_takes_its_fragments_along() -> None:
+def test_fragments_of_a_departed_member_are_dropped() -> None:
     decoder = Decoder()
     decoder.decode(part(FIRST, b"abc", 6))
     decoder.decode(part(FIRST, b"abc", 6, nodeid=2))
@@ -95,7 +95,7 @@ def test_member_that_leaves_takes_its_fragments_along() -> None:
     assert decoder._held == 0
 
 
-def test_fragments_that_do_not_add_up() -> None:
+def test_inconsistent_fragment_lengths_raise() -> None:
     decoder = Decoder()
     decoder.decode(part(FIRST, b"abc", 4))
     with pytest.raises(errors.NoMemoryError, match="node 1"):
@@ -120,26 +120,28 @@ def test_reassembly_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @given(st.binary(max_size=260))
-def test_garbage_never_does_worse_than_an_exception_we_know(message: bytes) -> None:
+def test_garbage_raises_only_documented_exceptions(message: bytes) -> None:
     try:
-        Decoder().decode(message)
+        event = Decoder().decode(message)
     except (ValueError, errors.CsException):
         return
+    assert event is None or isinstance(event, cpg.Event)
 
 
 @given(
     st.sampled_from([4, 5, 13, 17]),
     st.binary(min_size=150, max_size=400),
 )
-def test_garbage_behind_a_good_head(kind: int, rest: bytes) -> None:
+def test_garbage_after_a_valid_id_raises_only_documented_exceptions(kind: int, rest: bytes) -> None:
     try:
-        Decoder().decode(kind.to_bytes(8, "little") + rest)
+        event = Decoder().decode(kind.to_bytes(8, "little") + rest)
     except (ValueError, errors.CsException):
         return
+    assert event is None or isinstance(event, cpg.Event)
 
 
 @given(st.lists(st.binary(max_size=30), max_size=8), st.integers(1, 40))
-def test_cutting_loses_nothing_and_keeps_the_limit(parts: list[bytes], limit: int) -> None:
+def test_fragments_preserve_the_data_and_respect_the_limit(parts: list[bytes], limit: int) -> None:
     cut = [b"".join(bytes(piece) for piece in group) for group in fragments(flatten(parts), limit)]
     assert b"".join(cut) == b"".join(parts)
     assert all(len(fragment) == limit for fragment in cut[:-1])
@@ -151,13 +153,13 @@ def test_message_of_wide_items_is_counted_in_bytes() -> None:
     assert total_size(parts) == 16
 
 
-def test_message_of_many_pieces_becomes_one() -> None:
+def test_message_with_too_many_parts_is_joined() -> None:
     assert flatten([b"ab"] * (PARTS_MAX + 1)) == [b"ab" * (PARTS_MAX + 1)]
 
 
 @pytest.mark.parametrize("message", ["text", 7, None, [b"good", "bad"]])
-def test_message_that_is_not_bytes(message: object) -> None:
-    with pytest.raises(TypeError):
+def test_message_that_is_not_bytes_raises_type_error(message: object) -> None:
+    with pytest.raises(TypeError, match="values must be bytes, not "):
         flatten(message)  # type: ignore[arg-type]
 
 
@@ -171,6 +173,6 @@ def test_one_exception_class_per_code(code: CsError) -> None:
     assert str(error).startswith(f"cpg_call: CS_ERR_{code.name} ({int(code)}) - ")
 
 
-def test_limits_hold_the_library_s_largest_message() -> None:
+def test_limits_allow_the_largest_message() -> None:
     assert limits.MESSAGE_MAX > layout.ATOMIC_MESSAGE_MAX
     assert limits.REASSEMBLY_BYTES_MAX >= limits.MESSAGE_MAX

@@ -1,4 +1,4 @@
-"""The client half against a scripted executive: refusals, flow control, death, interruption, fork."""
+"""Tests the IPC client against a fake daemon: refusals, flow control, crashes, interruption and fork."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from aisexec_ipc.layouts.headers import (
 from aisexec_ipc.limits import MESSAGE_SIZE_MIN
 from aisexec_ipc.waiting import GeventWaiter, ThreadWaiter, Waiter
 from libais import cpg, errors
-from tests.unit.libais.scripted_executive import PATIENCE, ScriptedExecutive
+from tests.unit.libais.scripted_executive import TIMEOUT, ScriptedExecutive
 
 
 @pytest.fixture
@@ -50,7 +50,7 @@ REQUEST = pack_request(layout.CpgRequest.LOCAL_GET)
 
 
 def until(condition: Callable[[], bool]) -> None:
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
     while not condition():
         assert time.monotonic() < end, "condition not reached"
         time.sleep(0.001)
@@ -65,14 +65,14 @@ def failing(action: Callable[[], object]) -> IpcError:
 # --- connecting -------------------------------------------------------------------------------------
 
 
-def test_nobody_listens() -> None:
+def test_connect_without_a_daemon_is_refused() -> None:
     error = failing(lambda: connect("aisexec-test-nobody"))
     assert error.errno == errno.ECONNREFUSED
     assert "aisexec-test-nobody" in str(error)
 
 
 @pytest.mark.parametrize("name", ["", "x" * 108, "a\0b"])
-def test_impossible_service_name(name: str) -> None:
+def test_invalid_service_name_is_rejected(name: str) -> None:
     assert failing(lambda: connect(name)).errno == errno.EINVAL
 
 
@@ -82,18 +82,18 @@ def test_impossible_service_name(name: str) -> None:
         (errno.EAGAIN, "try again"),
         (errno.EACCES, "uidgid"),
         (errno.ENOSYS, "no service"),
-        (errno.EMFILE, "its log says which limit"),
-        (errno.ENOMEM, "refuses"),
+        (errno.EMFILE, "its log names the limit"),
+        (errno.ENOMEM, "refused"),
     ],
 )
-def test_refusal_tells_what_to_do(executive: ScriptedExecutive, refusal: int, text: str) -> None:
+def test_refusal_message_gives_the_remedy(executive: ScriptedExecutive, refusal: int, text: str) -> None:
     with executive.serving(lambda: executive.answer(-refusal)):
-        error = failing(lambda: connect(executive.service, timeout=PATIENCE))
+        error = failing(lambda: connect(executive.service, timeout=TIMEOUT))
     assert error.errno == refusal
     assert text in str(error)
 
 
-def test_a_program_without_descriptors_is_told_so() -> None:
+def test_descriptor_exhaustion_names_the_ulimit() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     free = os.dup(0)
     os.close(free)
@@ -105,25 +105,25 @@ def test_a_program_without_descriptors_is_told_so() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-def test_answer_without_shared_memory(executive: ScriptedExecutive) -> None:
+def test_non_shared_memory_transport_is_not_supported(executive: ScriptedExecutive) -> None:
     with executive.serving(lambda: executive.answer(kind=0)):
-        error = failing(lambda: connect(executive.service, timeout=PATIENCE))
+        error = failing(lambda: connect(executive.service, timeout=TIMEOUT))
     assert error.errno == errno.ENOTSUP
 
 
-def test_closed_without_answer(executive: ScriptedExecutive) -> None:
+def test_close_during_the_handshake_is_an_error(executive: ScriptedExecutive) -> None:
     with executive.serving(executive.hang_up):
-        error = failing(lambda: connect(executive.service, timeout=PATIENCE))
+        error = failing(lambda: connect(executive.service, timeout=TIMEOUT))
     assert error.errno in (errno.ENOTCONN, errno.ECONNRESET)
 
 
 @pytest.mark.parametrize("waiter", [ThreadWaiter(), GeventWaiter()])
-def test_no_answer_in_time(executive: ScriptedExecutive, waiter: Waiter) -> None:
+def test_handshake_times_out(executive: ScriptedExecutive, waiter: Waiter) -> None:
     error = failing(lambda: connect(executive.service, timeout=0.05, waiter=waiter))
     assert error.errno == errno.ETIME
 
 
-def test_shared_memory_out_of_sight(executive: ScriptedExecutive) -> None:
+def test_missing_ring_files_hint_at_dev_shm(executive: ScriptedExecutive) -> None:
     def answer_elsewhere() -> None:
         bases = (os.fsencode(f"{executive.directory}/{name}") for name in "abc")
         answer = ConnectResponse(
@@ -132,7 +132,7 @@ def test_shared_memory_out_of_sight(executive: ScriptedExecutive) -> None:
         executive.sock.sendall(CONNECT_RESPONSE.pack(answer))
 
     with executive.serving(answer_elsewhere):
-        error = failing(lambda: connect(executive.service, timeout=PATIENCE))
+        error = failing(lambda: connect(executive.service, timeout=TIMEOUT))
     assert error.errno == errno.ENOENT
     assert "/dev/shm" in str(error)
 
@@ -147,7 +147,7 @@ def test_call_and_response(executive: ScriptedExecutive, connection: Connection)
 
 
 @pytest.mark.parametrize(("level", "limit", "sent"), [(1, 1, 0), (2, 1, 1), (1, 2, 0), (2, 2, 0), (0, 2, 1)])
-def test_flow_level(
+def test_flow_level_blocks_requests_up_to_their_limit(
     executive: ScriptedExecutive, connection: Connection, level: int, limit: int, sent: bool
 ) -> None:
     executive.rings[0].flow_level = level
@@ -158,7 +158,9 @@ def test_flow_level(
     assert executive.rings[0].pending() == sent
 
 
-def test_dropped_by_reference_count(executive: ScriptedExecutive, connection: Connection) -> None:
+def test_zero_reference_count_means_disconnected(
+    executive: ScriptedExecutive, connection: Connection
+) -> None:
     executive.rings[0].ref_count = 0
     assert failing(lambda: connection.send(REQUEST)).errno == errno.ENOTCONN
     executive.rings[0].ref_count = 2
@@ -170,7 +172,7 @@ def test_full_ring_and_long_request(executive: ScriptedExecutive, connection: Co
     assert failing(lambda: connection.send(b"x" * (MESSAGE_SIZE_MIN + 1))).errno == errno.EMSGSIZE
 
 
-def test_without_waiting_a_slow_executive_means_try_again(
+def test_non_blocking_send_to_a_slow_daemon_gives_eagain(
     executive: ScriptedExecutive, connection: Connection
 ) -> None:
     def send_without_end() -> None:
@@ -181,7 +183,7 @@ def test_without_waiting_a_slow_executive_means_try_again(
     assert executive.rings[0].pending() > 10
 
 
-def test_with_waiting_every_request_is_announced(
+def test_blocking_send_notifies_every_request(
     executive: ScriptedExecutive, connection: Connection
 ) -> None:
     total = 350  # more bytes than the socket holds unread, fewer requests than the ring holds
@@ -194,12 +196,12 @@ def test_with_waiting_every_request_is_announced(
     sender.start()
     for _ in range(total):
         assert executive.request() == REQUEST
-    sender.join(PATIENCE)
+    sender.join(TIMEOUT)
     assert not sender.is_alive()
 
 
 @pytest.mark.parametrize("waiter", [ThreadWaiter(), GeventWaiter()])
-def test_executive_dies_during_a_call(executive: ScriptedExecutive, waiter: Waiter) -> None:
+def test_daemon_exit_during_a_call_gives_enotconn(executive: ScriptedExecutive, waiter: Waiter) -> None:
     connection = executive.connect(waiter)
 
     def die() -> None:
@@ -211,11 +213,13 @@ def test_executive_dies_during_a_call(executive: ScriptedExecutive, waiter: Wait
     started = time.monotonic()
     assert failing(lambda: connection.call(REQUEST)).errno == errno.ENOTCONN
     assert time.monotonic() - started < 2.0
-    thread.join(PATIENCE)
+    thread.join(TIMEOUT)
     connection.close()
 
 
-def test_answer_given_before_death_counts(executive: ScriptedExecutive, connection: Connection) -> None:
+def test_response_sent_before_the_daemon_exits_is_returned(
+    executive: ScriptedExecutive, connection: Connection
+) -> None:
     def answer_and_die() -> None:
         executive.request()
         executive.respond(CsError.EXIST)
@@ -224,7 +228,7 @@ def test_answer_given_before_death_counts(executive: ScriptedExecutive, connecti
     thread = threading.Thread(target=answer_and_die)
     thread.start()
     assert RESPONSE_HEADER.unpack(connection.call(REQUEST)).error == CsError.EXIST
-    thread.join(PATIENCE)
+    thread.join(TIMEOUT)
 
 
 def test_answer_to_an_interrupted_call_is_not_given_to_the_next(executive: ScriptedExecutive) -> None:
@@ -265,7 +269,7 @@ def test_greenlets_run_while_one_waits_for_a_response(executive: ScriptedExecuti
         turns += 1
         assert not caller.ready()
     executive.respond(CsError.OK)
-    assert RESPONSE_HEADER.unpack(caller.get(timeout=PATIENCE)).error == CsError.OK
+    assert RESPONSE_HEADER.unpack(caller.get(timeout=TIMEOUT)).error == CsError.OK
     connection.close()
 
 
@@ -292,7 +296,7 @@ def test_calls_of_several_threads_get_their_own_answers(
     for worker in workers:
         worker.start()
     for worker in workers:
-        worker.join(PATIENCE)
+        worker.join(TIMEOUT)
         assert not worker.is_alive()
     assert wrong == []
 
@@ -314,7 +318,7 @@ def test_descriptor_is_readable_exactly_while_events_wait(
     executive.event(b"one")
     executive.event(b"two")
     assert readable(connection)
-    assert connection.wait_event(PATIENCE)
+    assert connection.wait_event(TIMEOUT)
     assert connection.take_event() == b"one"
     connection.acknowledge()
     assert readable(connection)
@@ -324,7 +328,7 @@ def test_descriptor_is_readable_exactly_while_events_wait(
     connection.close()
 
 
-def test_byte_that_comes_after_its_event_was_taken(
+def test_late_notification_byte_is_consumed(
     executive: ScriptedExecutive, connection: Connection
 ) -> None:
     assert executive.rings[2].write(b"early")
@@ -345,7 +349,7 @@ def test_byte_without_event_neither_wakes_nor_spins(executive: ScriptedExecutive
     connection.close()
 
 
-def test_events_left_by_a_dead_executive_come_before_the_error(
+def test_pending_events_are_delivered_before_the_disconnect_error(
     executive: ScriptedExecutive, connection: Connection
 ) -> None:
     executive.event(b"last words")
@@ -355,7 +359,7 @@ def test_events_left_by_a_dead_executive_come_before_the_error(
     assert failing(lambda: connection.wait_event(None)).errno == errno.ENOTCONN
 
 
-def test_spoiled_ring_is_an_error(executive: ScriptedExecutive, connection: Connection) -> None:
+def test_corrupt_ring_is_an_error(executive: ScriptedExecutive, connection: Connection) -> None:
     assert executive.rings[2].write(b"event")
     data = Path(f"{executive.directory}/qb-event-{executive.service}-data")
     with data.open("r+b") as file:
@@ -364,10 +368,10 @@ def test_spoiled_ring_is_an_error(executive: ScriptedExecutive, connection: Conn
     assert failing(connection.take_event).errno == errno.EBADMSG
 
 
-# --- life -------------------------------------------------------------------------------------------
+# --- life cycle -------------------------------------------------------------------------------------
 
 
-def test_close_wakes_those_who_wait(executive: ScriptedExecutive, connection: Connection) -> None:
+def test_close_wakes_blocked_threads(executive: ScriptedExecutive, connection: Connection) -> None:
     results: list[int | None] = []
 
     def wait(action: Callable[[], object]) -> None:
@@ -383,7 +387,7 @@ def test_close_wakes_those_who_wait(executive: ScriptedExecutive, connection: Co
     assert executive.request() == REQUEST
     connection.close()
     for thread in waiting:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
         assert not thread.is_alive()
     assert results == [errno.EBADF, errno.EBADF]
     assert connection.closed
@@ -392,7 +396,7 @@ def test_close_wakes_those_who_wait(executive: ScriptedExecutive, connection: Co
     connection.close()
 
 
-def test_close_lets_the_executive_know(executive: ScriptedExecutive, connection: Connection) -> None:
+def test_close_is_visible_to_the_daemon(executive: ScriptedExecutive, connection: Connection) -> None:
     assert executive.rings[0].ref_count == 2
     connection.close()
     assert executive.sock.recv(1) == b""
@@ -405,7 +409,7 @@ def test_child_process_may_not_use_the_connection(
     reader, writer = os.pipe()
     child = os.fork()
     if child == 0:
-        # Only os._exit ends a child that must not run pytest's own clean-up.
+        # The child must exit with os._exit, so that it skips pytest's clean-up.
         try:
             report = str(failing(lambda: connection.send(REQUEST)))
             connection.close()
@@ -423,7 +427,7 @@ def test_child_process_may_not_use_the_connection(
     assert RESPONSE_HEADER.unpack(connection.call(REQUEST)).error == CsError.OK
 
 
-def test_death_of_the_parent_is_seen_though_a_child_lives(executive: ScriptedExecutive) -> None:
+def test_parent_exit_is_detected_while_a_child_lives(executive: ScriptedExecutive) -> None:
     connection = executive.connect()
     reader, writer = os.pipe()
     child = os.fork()
@@ -440,13 +444,13 @@ def test_death_of_the_parent_is_seen_though_a_child_lives(executive: ScriptedExe
     connection._sock.detach()
 
 
-# --- the handle on top ------------------------------------------------------------------------------
+# --- the CPG handle ---------------------------------------------------------------------------------
 
 
 @pytest.fixture
 def handle(executive: ScriptedExecutive, monkeypatch: pytest.MonkeyPatch) -> Iterator[cpg.Handle]:
     monkeypatch.setattr(cpg, "SERVICE_NAME", executive.service)
-    with executive.serving(executive.answer), cpg.Handle(retry_for=0.0, connect_timeout=PATIENCE) as made:
+    with executive.serving(executive.answer), cpg.Handle(retry_for=0.0, connect_timeout=TIMEOUT) as made:
         yield made
 
 
@@ -469,14 +473,14 @@ def test_unknown_result_code(executive: ScriptedExecutive, handle: cpg.Handle) -
     assert caught.value.code == 4711
 
 
-def test_short_answer(executive: ScriptedExecutive, handle: cpg.Handle) -> None:
+def test_short_response_raises_library_error(executive: ScriptedExecutive, handle: cpg.Handle) -> None:
     assert executive.rings[1].write(b"abc")
     with pytest.raises(errors.LibraryError, match="too short"):
         handle.leave("group")
 
 
 @pytest.mark.parametrize("call", ["local_get", "membership_get", "iteration"])
-def test_answer_that_ends_after_its_head(
+def test_header_only_response_raises_library_error(
     executive: ScriptedExecutive, handle: cpg.Handle, call: str
 ) -> None:
     executive.respond(CsError.OK)
@@ -484,7 +488,7 @@ def test_answer_that_ends_after_its_head(
         getattr(handle, call)(*(["group"] if call == "membership_get" else []))
 
 
-def test_busy_is_repeated(executive: ScriptedExecutive, handle: cpg.Handle) -> None:
+def test_busy_is_retried(executive: ScriptedExecutive, handle: cpg.Handle) -> None:
     executive.respond(CsError.BUSY)
     executive.respond(CsError.BUSY)
     executive.respond(CsError.OK)
@@ -495,23 +499,23 @@ def test_busy_is_repeated(executive: ScriptedExecutive, handle: cpg.Handle) -> N
     assert (layout.group_name(join), join.pid) == (b"group", os.getpid())
 
 
-def test_try_again_is_repeated_when_asked_for(executive: ScriptedExecutive, handle: cpg.Handle) -> None:
+def test_try_again_is_retried_with_retry_for(executive: ScriptedExecutive, handle: cpg.Handle) -> None:
     executive.respond(CsError.TRY_AGAIN)
     with pytest.raises(errors.TryAgainError):
         handle.join("group")
-    handle.retry_for = PATIENCE
+    handle.retry_for = TIMEOUT
     executive.respond(CsError.TRY_AGAIN)
     executive.respond(CsError.OK)
     handle.join("group")
 
 
-def test_multicast_waits_for_flow_control_when_asked_to(
+def test_multicast_waits_for_flow_control_with_retry_for(
     executive: ScriptedExecutive, handle: cpg.Handle
 ) -> None:
     executive.rings[0].flow_level = 2
     with pytest.raises(errors.TryAgainError, match="flow level 2"):
         handle.mcast_joined(b"message")
-    handle.retry_for = PATIENCE
+    handle.retry_for = TIMEOUT
     timer = threading.Timer(0.05, lambda: setattr(executive.rings[0], "flow_level", 0))
     timer.start()
     handle.mcast_joined([b"mess", bytearray(b"age")], cpg.Guarantee.SAFE)
@@ -522,7 +526,7 @@ def test_multicast_waits_for_flow_control_when_asked_to(
     assert request[40:] == b"message"
 
 
-def test_limits_of_the_multicast_are_the_library_s_own(handle: cpg.Handle) -> None:
+def test_library_checks_limits_without_the_daemon(handle: cpg.Handle) -> None:
     assert handle.max_atomic_msgsize_get() == 1047552
     assert handle.flow_control_state_get() is cpg.FlowControlState.DISABLED
     with pytest.raises(errors.NameTooLongError):
@@ -537,9 +541,9 @@ def test_limits_of_the_multicast_are_the_library_s_own(handle: cpg.Handle) -> No
         handle.mcast_joined("text")  # type: ignore[arg-type]
 
 
-def test_buffer_the_executive_did_not_take(executive: ScriptedExecutive, handle: cpg.Handle) -> None:
+def test_refused_buffer_raises_and_leaves_no_file(executive: ScriptedExecutive, handle: cpg.Handle) -> None:
     executive.respond(CsError.OK)
-    with pytest.raises(errors.LibraryError, match="did not take"):
+    with pytest.raises(errors.LibraryError, match="refused the buffer"):
         handle.zcb_alloc(100)
     alloc = layout.ZC_ALLOC_REQUEST.unpack(executive.request())
     path = Path(os.fsdecode(alloc.path_to_file.rstrip(b"\0")))
@@ -549,7 +553,7 @@ def test_buffer_the_executive_did_not_take(executive: ScriptedExecutive, handle:
     assert not path.exists()
 
 
-def test_an_executive_without_zero_copy_gets_messages(
+def test_zero_copy_falls_back_to_ordinary_messages(
     executive: ScriptedExecutive, handle: cpg.Handle
 ) -> None:
     executive.respond(CsError.NOT_SUPPORTED, layout.CpgResponse.NONE)
@@ -565,13 +569,15 @@ def test_an_executive_without_zero_copy_gets_messages(
         handle.zcb_free(buffer)
 
 
-def test_event_of_unknown_kind(executive: ScriptedExecutive, handle: cpg.Handle) -> None:
+def test_unknown_event_raises_library_error(executive: ScriptedExecutive, handle: cpg.Handle) -> None:
     executive.event(pack_response(99, CsError.OK))
     with pytest.raises(errors.LibraryError, match="99"):
         handle.dispatch()
 
 
-def test_events_that_contradict_themselves(executive: ScriptedExecutive, handle: cpg.Handle) -> None:
+def test_malformed_event_raises_and_later_events_are_delivered(
+    executive: ScriptedExecutive, handle: cpg.Handle
+) -> None:
     executive.event(layout.pack_deliver(b"group", 1, 2, 100) + b"too short")
     executive.event(layout.pack_deliver(b"group", 1, 2, 4) + b"good")
     with pytest.raises(errors.MessageError, match="100"):
@@ -619,12 +625,12 @@ def test_dispatch_and_events_return_when_another_thread_closes(handle: cpg.Handl
     until(lambda: handle._connection._users == 2)
     handle.close()
     for thread in threads:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
         assert not thread.is_alive()
     assert results == [0, 0]
 
 
-def test_exception_of_a_callback_comes_out_and_its_event_is_done(
+def test_callback_exception_propagates_and_consumes_its_event(
     executive: ScriptedExecutive, handle: cpg.Handle
 ) -> None:
     for payload in (b"bad", b"good"):
@@ -648,7 +654,7 @@ def test_forgotten_handle_warns_and_disconnects(
 ) -> None:
     monkeypatch.setattr(cpg, "SERVICE_NAME", executive.service)
     with executive.serving(executive.answer):
-        forgotten = cpg.Handle(connect_timeout=PATIENCE)
+        forgotten = cpg.Handle(connect_timeout=TIMEOUT)
     with pytest.warns(ResourceWarning, match="unclosed"):
         del forgotten
     assert executive.sock.recv(1) == b""

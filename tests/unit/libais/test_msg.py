@@ -1,4 +1,4 @@
-"""libais.msg against a scripted executive: what becomes of calls that are interrupted."""
+"""Tests libais.msg against a fake daemon, mainly with interrupted calls."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def interrupt(queue: msg.Queue) -> None:
         queue.get()
 
 
-def test_the_message_of_an_interrupted_call_comes_next(
+def test_message_of_an_interrupted_get_is_returned_next(
     executive: ScriptedExecutive, handle: msg.Handle
 ) -> None:
     executive.respond(CsError.OK)
@@ -59,7 +59,7 @@ def test_the_message_of_an_interrupted_call_comes_next(
     assert queue.get().data == b"second"
 
 
-def test_a_call_may_be_interrupted_while_it_ends_what_another_has_begun(
+def test_get_may_be_interrupted_while_cancelling_an_earlier_ticket(
     executive: ScriptedExecutive, handle: msg.Handle
 ) -> None:
     executive.respond(CsError.OK)
@@ -67,13 +67,13 @@ def test_a_call_may_be_interrupted_while_it_ends_what_another_has_begun(
     interrupt(queue)
     answer(executive, b"", ticket=7)
     answer(executive, b"only one")
-    interrupt(queue)  # that nobody waits for the ticket any more is not answered
+    interrupt(queue)  # the GIVE_UP for the ticket gets no response
     executive.respond(CsError.OK)
     executive.respond(CsError.NOT_EXIST)
     assert queue.get().data == b"only one"
 
 
-def test_what_an_interrupted_call_for_many_has_taken_comes_next(
+def test_messages_of_an_interrupted_get_many_are_returned_next(
     executive: ScriptedExecutive, handle: msg.Handle
 ) -> None:
     executive.respond(CsError.OK)
@@ -88,7 +88,9 @@ def test_what_an_interrupted_call_for_many_has_taken_comes_next(
     assert [message.data for message in queue.get_many(2)] == [b"4"]
 
 
-def test_an_older_executive_gives_one_at_a_time(executive: ScriptedExecutive, handle: msg.Handle) -> None:
+def test_get_many_falls_back_to_get_on_an_older_daemon(
+    executive: ScriptedExecutive, handle: msg.Handle
+) -> None:
     executive.respond(CsError.OK)
     queue = handle.open("orders")
     executive.respond(CsError.INVALID_PARAM)
@@ -107,8 +109,8 @@ def test_an_interrupted_open_is_closed_later(executive: ScriptedExecutive, handl
     assert (close.id, close.queue) == (MsgRequest.QUEUE_CLOSE, abandoned)
 
 
-def test_one_that_exists_is_opened_as_it_is(executive: ScriptedExecutive, handle: msg.Handle) -> None:
-    """Somebody else creates it, and another one, just when we want to."""
+def test_open_retries_after_a_concurrent_create(executive: ScriptedExecutive, handle: msg.Handle) -> None:
+    """Another program creates the queue with different attributes between the open and the create."""
     for error in (CsError.NOT_EXIST, CsError.EXIST, CsError.OK):
         executive.respond(error)
     handle.open("orders", create=True, sizes=(5, 6))
@@ -124,3 +126,16 @@ def test_wrong_arguments_are_not_sent(executive: ScriptedExecutive, handle: msg.
     with pytest.raises(errors.InvalidParamError):
         handle.send("x" * 257)
     assert executive.rings[0].pending() == 0
+
+
+def test_missing_queue_error_says_how_to_create_it(executive: ScriptedExecutive, handle: msg.Handle) -> None:
+    for call in (handle.send, handle.ask, handle.open):
+        executive.respond(CsError.NOT_EXIST)
+        with pytest.raises(errors.NotExistError) as caught:
+            call(b"jobs")
+        assert caught.value.advice == "queue 'jobs' does not exist; create it with open('jobs', create=True)"
+
+
+def test_str_data_raises_a_clear_type_error(handle: msg.Handle) -> None:
+    with pytest.raises(TypeError, match="values must be bytes, not str"):
+        handle.send("jobs", "text")  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""Pacemaker's commands for resource agents, in the forms in which agents of resource-agents call them."""
+"""Tests the Pacemaker-compatible commands with the command lines that resource-agents uses."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from libais.errors import LibraryError
 from libais.ocf import command
 
 
-class Kept:
-    """In the place of the executive."""
+class FakeExecutive:
+    """An in-memory replacement for the connection to the daemon."""
 
     values: dict[tuple[str, str, Scope], str]
 
@@ -47,12 +47,12 @@ def run(line):
 
 @pytest.fixture(autouse=True)
 def kept(monkeypatch):
-    Kept.values = {}
-    monkeypatch.setattr(command, "Executive", Kept)
+    FakeExecutive.values = {}
+    monkeypatch.setattr(command, "Executive", FakeExecutive)
     monkeypatch.setenv("OCF_RESOURCE_INSTANCE", "db.pgsql")
     monkeypatch.setenv("SA_AMF_COMPONENT_NAME", "safComp=pgsql,safSu=alpha,safSg=db,safApp=db")
     monkeypatch.setenv("OCF_RESKEY_CRM_meta_on_node", "alpha")
-    return Kept.values
+    return FakeExecutive.values
 
 
 @pytest.mark.parametrize(
@@ -69,12 +69,12 @@ def kept(monkeypatch):
         ("attrd_updater -n db-gtid -N beta -U 1000", ("db-gtid", "beta", Scope.NODE)),
     ],
 )
-def test_what_agents_write(kept, line, key):
+def test_attribute_writes_use_the_right_name_node_and_scope(kept, line, key):
     assert run(line) == 0
     assert kept == {key: "1000"}
 
 
-def test_what_agents_read(kept, capsys):
+def test_attribute_queries_print_pacemakers_format(kept, capsys):
     kept["db-gtid", "beta", Scope.NODE] = "0-1-7"
     kept["x", "beta", Scope.NODE_FOR_GOOD] = "LATEST"
     assert run("attrd_updater -p -N beta -n db-gtid -Q") == 0
@@ -87,7 +87,7 @@ def test_what_agents_read(kept, capsys):
     assert run("crm_attribute -p -D") == 0
 
 
-def test_who_is_there_and_who_is_promoted(capsys):
+def test_membership_and_promotion_are_reported(capsys):
     assert command.main("crm_mon", ["-1", "--output-as=xml"]) == 0
     shown = capsys.readouterr().out
     assert '<node name="alpha" id="1" online="true"' in shown
@@ -98,7 +98,7 @@ def test_who_is_there_and_who_is_promoted(capsys):
         assert capsys.readouterr().out.strip() == answer
 
 
-def test_who_ends_behind_the_executive_is_not_held_up(monkeypatch, capsys):
+def test_stop_action_succeeds_without_a_daemon(monkeypatch, capsys):
     def refuse():
         raise LibraryError("amf_initialize")
 
@@ -109,6 +109,6 @@ def test_who_ends_behind_the_executive_is_not_held_up(monkeypatch, capsys):
     assert command.main("crm_mon", ["-1X"]) == 0
 
 
-def test_what_is_not_known_is_refused(capsys):
+def test_unsupported_option_is_a_usage_error(capsys):
     assert command.main("crm_resource", ["--move", "-r", "db"]) == command.USAGE
     assert "--move" in capsys.readouterr().err

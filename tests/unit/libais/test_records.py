@@ -1,4 +1,4 @@
-"""Events and answers go on being data classes for programs that ask."""
+"""Checks that events and results work with the `dataclasses` functions."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ RECORDS = [
 
 
 @pytest.mark.parametrize("record", RECORDS, ids=lambda each: f"{each.__module__}.{each.__name__}")
-def test_they_have_fields(record: Any) -> None:
+def test_records_have_dataclass_fields(record: Any) -> None:
     assert dataclasses.is_dataclass(record)
     assert tuple(field.name for field in dataclasses.fields(record)) == record._fields
 
 
-def test_as_dictionary_and_with_changes() -> None:
+def test_asdict_and_replace_work() -> None:
     status = cast(Any, cfg.RingStatus("0 192.0.2.1", "OK"))
     assert dataclasses.asdict(status) == {"name": "0 192.0.2.1", "status": "OK"}
     assert dataclasses.replace(status, status="n3") == cfg.RingStatus("0 192.0.2.1", "n3")
 
 
-def test_who_tracks_has_no_part_in_comparing_changes() -> None:
+def test_notification_comparison_ignores_the_track() -> None:
     first, second, other = (
         cmap.Notification(key, cmap.TrackEvent.ADD, None, None, cast(Any, object()))
         for key in ("a.b", "a.b", "a.c")

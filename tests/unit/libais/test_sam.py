@@ -1,4 +1,4 @@
-"""libais.sam without an executive: who is restarted, warned, killed, and with what status it ends."""
+"""Tests libais.sam without a daemon: restarts, warning signals, kills and exit statuses."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[3]
-PATIENCE = 30.0
+TIMEOUT = 30.0
 
 HEAD = """\
 import os, signal, sys, time
@@ -30,7 +30,7 @@ def expect(error, call, *arguments):
 
 
 def run(program: str) -> tuple[int, list[str]]:
-    """Exit status and lines of a program."""
+    """Run a program, and return its exit status and output lines."""
     done = subprocess.run(
         [sys.executable, "-c", HEAD + textwrap.dedent(program)],
         env={**os.environ, "PYTHONPATH": str(ROOT)},
@@ -38,13 +38,13 @@ def run(program: str) -> tuple[int, list[str]]:
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        timeout=PATIENCE,
+        timeout=TIMEOUT,
         check=False,
     )
     return done.returncode, done.stdout.splitlines()
 
 
-def test_a_process_that_dies_is_started_again_with_its_data() -> None:
+def test_dead_process_is_restarted_with_its_data() -> None:
     status, lines = run(
         """
         handle = sam.Handle(0, sam.RecoveryPolicy.RESTART)
@@ -89,7 +89,7 @@ def test_a_silent_process_is_warned_and_then_killed() -> None:
     assert status == 0
 
 
-def test_quit_ends_with_the_status_of_the_process() -> None:
+def test_quit_policy_exits_with_the_childs_status() -> None:
     program = """
         handle = sam.Handle(0, sam.RecoveryPolicy.QUIT)
         handle.register()
@@ -100,7 +100,7 @@ def test_quit_ends_with_the_status_of_the_process() -> None:
     assert run(program) == (5, ["once"])
 
 
-def test_without_start_nothing_is_a_failure() -> None:
+def test_stopped_monitoring_detects_no_failure() -> None:
     program = """
         handle = sam.Handle(0.05, sam.RecoveryPolicy.RESTART)
         handle.register()
@@ -113,7 +113,7 @@ def test_without_start_nothing_is_a_failure() -> None:
     assert run(program) == (5, ["once"])
 
 
-def test_the_callback_decides_about_health() -> None:
+def test_failing_health_callback_causes_a_restart() -> None:
     status, lines = run(
         """
         calls = []
@@ -138,7 +138,7 @@ def test_the_callback_decides_about_health() -> None:
     assert status == 4
 
 
-def test_calls_at_the_wrong_time() -> None:
+def test_invalid_arguments_and_states_raise() -> None:
     status, lines = run(
         """
         expect(errors.InvalidParamError, sam.Handle, 1, sam.RecoveryPolicy.QUORUM)
@@ -170,7 +170,7 @@ def test_calls_at_the_wrong_time() -> None:
     assert status == -9
 
 
-def test_with_gevent() -> None:
+def test_restart_works_under_gevent() -> None:
     pytest.importorskip("gevent")
     status, lines = run(
         """

@@ -1,4 +1,4 @@
-"""The timer service of the C library, with a clock of the test's own and in real time."""
+"""Tests the C library's timer service, with a fake clock and in real time."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ import pytest
 from tests.harness.node import ROOT
 from tests.harness.programs import compiled
 
-PATIENCE = 30.0
+TIMEOUT = 30.0
 
 pytestmark = pytest.mark.skipif(shutil.which("gcc") is None, reason="needs a C compiler (gcc)")
 
 
 def output(program: Path) -> str:
-    run = subprocess.run([program], stdout=subprocess.PIPE, text=True, timeout=PATIENCE)
+    run = subprocess.run([program], stdout=subprocess.PIPE, text=True, timeout=TIMEOUT)
     assert run.returncode == 0, run.stdout
     return run.stdout
 
 
-def test_when_timers_expire(tmp_path: Path) -> None:
+def test_timers_expire_on_schedule(tmp_path: Path) -> None:
     program = tmp_path / "tmr_schedule"
     flags = ["-std=gnu11", "-O1", "-g", "-Wall", "-Wextra", "-Werror", "-Ilibais/include", "-Ilibais/src"]
     sources = ["tests/c/tmr_schedule.c", "libais/src/tmr_schedule.c"]

@@ -1,4 +1,4 @@
-"""What libais.cmap and libais.cfg make of bytes, without an executive."""
+"""Tests the encoding of cmap values and cfg statuses, without a daemon."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ VALUES = st.one_of(
 
 @given(VALUES)
 @example((ValueType.STRING, "\udc80\udcff"))
-def test_values_come_back(value: tuple[ValueType, int | float | str | bytes]) -> None:
+def test_values_round_trip(value: tuple[ValueType, int | float | str | bytes]) -> None:
     kind, plain = value
     stored = encode_value(kind, plain) + (b"\0" if kind == ValueType.STRING else b"")
     assert decode_value(kind, stored).plain == plain
 
 
 @given(st.integers(0, 255), st.binary(max_size=20))
-def test_any_bytes_are_a_value_or_refused(kind: int, data: bytes) -> None:
+def test_arbitrary_bytes_decode_or_raise_value_error(kind: int, data: bytes) -> None:
     try:
         value = decode_value(kind, data)
     except ValueError:
@@ -48,15 +48,14 @@ def notification(new: bytes, old: bytes) -> bytes:
 
 
 @given(st.binary(max_size=40), st.binary(max_size=40))
-def test_notifications_come_back(new: bytes, old: bytes) -> None:
+def test_notifications_round_trip(new: bytes, old: bytes) -> None:
     decoded = cmap.unpack_notification(notification(new, old))
     assert (decoded.track_inst_handle, decoded.key, decoded.event) == (0x1122334455667788, b"my.key", 2)
     assert (decoded.new, decoded.old) == (cmap.StoredValue(11, new), cmap.StoredValue(12, old))
 
 
 @given(st.data())
-def test_damaged_messages_are_refused_as_such(data: st.DataObject) -> None:
-    """Cut off and overwritten: ValueError, nothing else."""
+def test_damaged_messages_raise_only_value_error(data: st.DataObject) -> None:
     status = cfg.NodeStatus(cfg.NodeStatusHead(1, 2), (cfg.LinkStatus(1, 1, 0, 1500, b"10.0.0.1"),))
     messages = [
         (notification(b"new", b"old"), cmap.unpack_notification),
@@ -70,10 +69,10 @@ def test_damaged_messages_are_refused_as_such(data: st.DataObject) -> None:
         if damaged:
             damaged[data.draw(st.integers(0, len(damaged) - 1))] = data.draw(st.integers(0, 255))
     with contextlib.suppress(ValueError):
-        unpack(bytes(damaged))
+        assert isinstance(unpack(bytes(damaged)), tuple)
 
 
-def test_statuses_come_back() -> None:
+def test_statuses_round_trip() -> None:
     interfaces = (cfg.Interface(b"0 10.0.0.1", b"OK"), cfg.Interface(b"1 fe80::1", b"n33"))
     assert cfg.unpack_ring_status(cfg.pack_ring_status(interfaces)) == interfaces
     head = cfg.NodeStatusHead(1, 7, reachable=1, onwire_max=1)
