@@ -1,7 +1,7 @@
-"""corosync.conf: grammar, schema, contradictions, effective values.
+"""Parse and validate corosync.conf, and derive the effective configuration.
 
     loaded = load(path)
-    config = effective(loaded, machine)     # None when there are errors
+    config = effective(loaded, machine)     # None if there are errors
     print(check_report(loaded))             # all errors and warnings
 """
 

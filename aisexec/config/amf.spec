@@ -1,12 +1,16 @@
-# Application failover: programs that run on one node, described in amf.conf.
+# Failover of the services defined in amf.conf.
 [amf]
-# With 'disabled' amf.conf is not read: no program is started.
+# With 'disabled', amf.conf is not read and no service is started.
 mode = choice('enabled', 'disabled', default='enabled', change=reload)
-# Command that switches a lost node off: an agent of fence-agents, or any other, to which the node's name is added.
+# Command that fences a lost node: a fence agent, or any other command, which gets the node's name as its last
+# argument.
 fence = text(default='', change=reload)
-# May services of a lost node be taken over without it, when the node's lease is over?
+# With yes and a fence command, a lost node's services fail over only after fencing has succeeded. With no, they also
+# fail over when the node's lease expires.
 fence_required = choice('yes', 'no', default='yes', change=reload)
-# With two_node: time that the node that runs less waits before it switches the other one off, which may do the same.
+# With two_node: how long the node that runs fewer services waits before fencing its peer, so that the two do
+# not fence each other.
 fence_delay = u32(default=5000, unit=ms, change=reload)
-# With two_node: may this node take over when its partner does not answer? It may be cut off and do the same.
+# With two_node: take over services from a peer that does not respond. If only the network has failed, both
+# nodes run them (split brain).
 two_node_takeover = choice('no', 'yes', default='no', change=reload)

@@ -1,4 +1,4 @@
-"""What differs between two configuration files, and when each difference takes effect."""
+"""Compare two configuration files, and report when each difference takes effect."""
 
 from __future__ import annotations
 
@@ -13,31 +13,31 @@ from aisexec.config.schema import keys
 
 
 class Effect(Enum):
-    """When a changed key counts."""
+    """When a changed key takes effect."""
 
     NOW = "in force now"
-    RESTART = "takes effect when the executive is restarted"
+    RESTART = "takes effect when the daemon is restarted"
     NEVER = "has no effect"
 
 
 class Change(NamedTuple):
-    """A key that was written, removed or has another value; the texts are as written, None for absent."""
+    """A key that was added, removed or changed. `old` and `new` are the literal values, or None if absent."""
 
     where: Where
-    """In the new file, or where it was in the old one."""
+    """The key's position in the new file, or in the old file if it was removed."""
     name: str
     old: str | None
     new: str | None
     effect: Effect
 
     def __str__(self) -> str:
-        old = "not written" if self.old is None else self.old
+        old = "not set" if self.old is None else self.old
         new = "removed" if self.new is None else self.new
         return f"{self.where}: {self.name}: {old} -> {new}: {self.effect.value}"
 
 
 def changes(old: Section, new: Section) -> list[Change]:
-    """All differences between two files as parsed, in the order of the new file."""
+    """Return all differences between two parsed files, sorted by position."""
     before, after = dict(_flat(old)), dict(_flat(new))
     transport = _transport(old)
     found = []
@@ -50,7 +50,7 @@ def changes(old: Section, new: Section) -> list[Change]:
 
 
 def _flat(root: Section, name: str = "") -> Iterator[tuple[str, tuple[str, Item]]]:
-    """Every key with a name that is the same in both files."""
+    """Yield every key under a name that identifies it in both files, whatever the order of sections."""
     repeated: dict[str, int] = {}
     for item in root.items:
         repeated[item.key] = count = repeated.get(item.key, 0) + 1
@@ -66,7 +66,7 @@ def _flat(root: Section, name: str = "") -> Iterator[tuple[str, tuple[str, Item]
 
 
 def _label(section: Section) -> str:
-    """Sections that may be repeated are told apart by what they are about, not by their place."""
+    """Name a repeatable section by its identifying key, such as nodeid, and not by its position."""
     for key in ("nodeid", "ring0_addr", "subsys", "linknumber", "ringnumber"):
         for item in section.items:
             if item.key == key and section.name in ("node", "logger_subsys", "logging_daemon", "interface"):
@@ -75,7 +75,7 @@ def _label(section: Section) -> str:
 
 
 def _transport(root: Section) -> str:
-    """That of the executive which was started with this file."""
+    """Return the transport that a daemon started with this file uses."""
     written = [item.text for totem in root.named("totem") for item in totem.items if item.key == "transport"]
     return written[-1] if written else "knet"
 

@@ -1,4 +1,4 @@
-"""Contradictions that show in the file alone, whatever the machine."""
+"""Consistency checks that depend only on the file and not on the machine."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from aisexec.config.security import check_crypto
 def check_sections(root: Section, problems: Problems) -> None:
     """Report sections that must not be repeated."""
     for section in root.named("nodelist")[1:]:
-        # corosync numbers the nodes of each from 0, so that later ones take the place of earlier ones.
+        # corosync numbers each list's nodes from 0, so a later list would overwrite the earlier one.
         first = root.named("nodelist")[0].where
         what = f"a second nodelist (the first is at {first})"
-        problems.error(section.where, what, "write one with all nodes")
+        problems.error(section.where, what, "merge them into one nodelist")
 
 
 def check_values(root: Values, problems: Problems) -> None:
-    """Report what cannot be used as it is written."""
+    """Report values that contradict each other, and warn about keys that have no effect."""
     check_crypto(root, problems)
     if root.one("totem").value("transport") == "knet":
         check_links(root, problems)
@@ -37,8 +37,8 @@ def _check_durable(root: Values, problems: Problems) -> None:
         if section.value("durable") and root.one("quorum").value("provider") is None:
             problems.error(
                 section.where_of("durable"),
-                f"durable {what} need quorum: without it nobody knows which nodes have the newest state",
-                "write quorum { provider: corosync_votequorum }, a line for each key",
+                f"durable {what} need quorum to determine which nodes have the newest state",
+                "add quorum { provider: corosync_votequorum }, with each key on its own line",
             )
 
 
@@ -67,7 +67,7 @@ def _check_interfaces(root: Values, problems: Problems) -> None:
             problems.warning(
                 section.where_of("bindnetaddr"),
                 "interface section bindnetaddr is used together with nodelist",
-                "the nodelist one is used: remove it",
+                "the address in the nodelist is used: remove bindnetaddr",
             )
         if section.all("member"):
             problems.warning(
@@ -77,7 +77,7 @@ def _check_interfaces(root: Values, problems: Problems) -> None:
 
 def _further_interface(section: Values, key: str, link: int, problems: Problems) -> None:
     if key == "ringnumber":
-        # corosync 3 does not know ringnumber and takes such a section for one more of interface 0.
+        # corosync 3 ignores ringnumber and treats such a section as another one for interface 0.
         what = f"ring {link} is not used: redundant rings need transport knet"
         problems.warning(section.where, what, "remove the section")
     elif section.given("bindnetaddr"):
@@ -105,8 +105,8 @@ def _check_nodelist(root: Values, problems: Problems) -> None:
         problems.error(
             root.one("nodelist").where,
             "no nodes are listed, so no valid name is found for the local host",
-            f"write nodelist {{ node {{ ring0_addr: {example} nodeid: 1 }} ... }}, a line for each key,"
-            " with a node section for every node of the cluster",
+            f"add nodelist {{ node {{ ring0_addr: {example} nodeid: 1 }} ... }}, with each key on its own"
+            " line and a node section for every node",
         )
 
 
@@ -116,7 +116,7 @@ def _note_ignored(root: Values, problems: Problems) -> None:
         problems.warning(
             totem.where_of("nodeid"),
             "nodeid in totem section is deprecated and ignored",
-            "the nodeid of the nodelist (or one made from the address) is used",
+            "the nodeid from the nodelist, or one derived from the address, is used",
         )
     old = [
         info.key
@@ -126,12 +126,12 @@ def _note_ignored(root: Values, problems: Problems) -> None:
     for key in old:
         if totem.given(key):
             problems.warning(
-                totem.where_of(key), f"totem.{key} of an older version has no effect", "remove it"
+                totem.where_of(key), f"totem.{key} is obsolete and has no effect", "remove it"
             )
     for section in (root.one("timeout"), totem.one("timeout")):
         if section.written:
             problems.warning(
-                section.where, "section timeout is the old form", "write its keys in section totem"
+                section.where, "section timeout is obsolete", "move its keys to section totem"
             )
     logging = root.one("logging")
     if logging.given("logoutput"):
@@ -147,11 +147,11 @@ def _note_ipc(root: Values, problems: Problems) -> None:
     for section, key in ((system, "qb_ipc_type"), (old, "ipc_type")):
         if section.value(key) == "socket":
             problems.warning(
-                section.where_of(key), "IPC over sockets is not served", "shared memory is used"
+                section.where_of(key), "IPC over sockets is not supported", "shared memory is used"
             )
     if system.value("ipc_semaphores") == "sysv":
         problems.warning(
             system.where_of("ipc_semaphores"),
-            "with System V semaphores only client libraries of this project can connect",
-            "write 'ipc_semaphores: posix' for others",
+            "with System V semaphores, only aisexec's own client libraries can connect",
+            "write 'ipc_semaphores: posix' for programs that use corosync's libraries",
         )

@@ -1,58 +1,60 @@
-# The schema of corosync.conf: one entry for every key, read by aisexec.config.schema.
+# The schema of corosync.conf, with one entry per key. aisexec.config.schema reads it.
 #
 # Types: u8 u16 u32 i32 u64 (optionally with min= max=), choice(...), priority, dscp, text, texts (the key
-# may be repeated).  Arguments of every type:
-#   default=  value when the key is absent (none given: the key is required; None: decided elsewhere)
-#   unit=     what a number counts
-#   change=   live: at run time, one by one or by reload; reload: by a reload of the file only;
-#             start: read once; ignored: of an older version, has no effect here
-#   knet=     the same for transport knet, where it differs there
-#   on=       the only transport for which the key counts
-# choice takes what stands in also=, too, without naming it.
-# The comment above a key is its documentation.  A section holding only __many__ may be repeated;
-# `___many___ = text` leaves a section free: any further key is taken as it is.
+# may be repeated). Every type takes these arguments:
+#   default=  the value if the key is absent (omitted: the key is required; None: computed elsewhere)
+#   unit=     the unit of a number
+#   change=   when a change applies. live: by reload or through cmap; reload: by reload only;
+#             start: at the next start; ignored: obsolete, has no effect
+#   knet=     overrides change= for transport knet
+#   on=       the only transport to which the key applies
+# choice also accepts the values in also=, but does not list them in messages.
+# The comment above a key is its documentation. A section that holds only __many__ may be repeated.
+# `___many___ = text` makes a section accept any further key.
 
-# Level of compatibility of corosync 1.x.
+# Compatibility level of corosync 1.x.
 compatibility = text(default=None, change=ignored)
 
-# The totem protocol.
+# The Totem protocol: transport, encryption and timeouts.
 [totem]
-# Version of the configuration file's format; only 2 exists.
+# Version of the file format. Must be 2.
 version = u32(min=2, max=2, change=start)
-# Name of the cluster; with transport udp the default multicast address is made from it.
+# Name of the cluster. With transport udp, the default multicast address is derived from it.
 cluster_name = text(default=None, change=start)
-# Identifier that pcs gives a cluster; kept in cmap for it.
+# Cluster identifier assigned by pcs. It is only stored in cmap.
 cluster_uuid = text(default=None, change=start)
-# Version of the file's contents; a node whose file is older than the others' does not join. 0 is off.
+# Version number of the configuration. A node with a lower version than the others does not join. 0 disables
+# the check.
 config_version = u64(default=0, change=reload)
-# How frames travel: knet (over one or several links), udpu (one datagram for each node) or udp (multicast or broadcast).
+# Network transport: knet (one or several links), udpu (unicast to each node) or udp (multicast or broadcast).
 transport = choice('knet', 'udp', 'udpu', default='knet', change=start)
-# Which address family a name is resolved to. Default: ipv4 for udp, else ipv6-4.
+# Address family for resolving names. Default: ipv4 for transport udp, otherwise ipv6-4.
 ip_version = choice('ipv4', 'ipv6', 'ipv4-6', 'ipv6-4', default=None, change=start)
 # Identifier of this node; replaced by nodelist.node.nodeid.
 nodeid = u32(default=None, change=ignored)
-# Clear the top bit of a nodeid made from an IPv4 address.
+# Clear the top bit of a nodeid that is derived from an IPv4 address.
 clear_node_high_bit = choice('yes', 'no', default='no', change=start)
-# Encrypt and authenticate: crypto_cipher aes256 and crypto_hash sha256 unless they are given.
+# Encrypt and authenticate cluster traffic. Sets the defaults crypto_cipher aes256 and crypto_hash sha256.
 secauth = choice('on', 'off', also='false no 0', default='off', change=start, knet=reload)
-# Library that encrypts. Default: the fastest installed; nss and gcrypt, which are knet's, mean the same.
+# Encryption library. Default: the fastest one installed. The knet values nss and gcrypt also select the
+# default.
 crypto_model = choice('nss', 'openssl', 'gcrypt', 'pycryptodome', default=None, change=start, knet=reload)
 # Cipher: AES-CBC with knet, AES-GCM or ChaCha20-Poly1305 with udp and udpu; requires crypto_hash.
 crypto_cipher = choice('none', 'aes256', 'aes192', 'aes128', 'chacha20', also='aes-256-cbc aes-192-cbc aes-128-cbc aes-256-ctr aes-192-ctr aes-128-ctr aes256-ctr aes192-ctr aes128-ctr', default=None, change=start, knet=reload)
-# HMAC that authenticates; with udp and udpu it counts only where crypto_cipher is none.
+# HMAC that authenticates traffic. With udp and udpu it is used only if crypto_cipher is none.
 crypto_hash = choice('none', 'md5', 'sha1', 'sha256', 'sha384', 'sha512', default=None, change=start, knet=reload)
 # Cipher of corosync 1.x and 2.x.
 crypto_type = text(default=None, change=ignored)
-# Which frame formats corosync 1.x accepts.
+# Frame formats that corosync 1.x accepts.
 crypto_accept = text(default=None, change=ignored)
-# Path of the shared key. Default: COROSYNC_TOTEM_AUTHKEY_FILE, else /etc/corosync/authkey.
+# Path of the shared key. Default: COROSYNC_TOTEM_AUTHKEY_FILE, otherwise /etc/corosync/authkey.
 keyfile = text(default=None, change=start, knet=reload)
-# The shared key itself, where everybody who may read this file sees it; keyfile has precedence.
+# The shared key itself, visible to anyone who can read this file. keyfile takes precedence.
 key = text(default=None, change=start, knet=reload)
-# How several links are used.
+# How several links are used: passive (the best link), active (all links at once) or rr (round robin).
 link_mode = choice('passive', 'active', 'rr', default='passive', change=reload, on=knet)
-# Class of service in the packets' IP headers (DSCP), as a number from 0 to 63 or by its name: cs0 to cs7, af11
-# to af43, ef. 0 asks for low delay with knet, and for nothing with the others.
+# DSCP value for the IP headers: a number from 0 to 63, or a name (cs0 to cs7, af11 to af43, ef). With 0, knet
+# requests low delay and the other transports set nothing.
 ip_dscp = dscp(default=0, change=start)
 # Redundant rings of corosync 1.x and 2.x.
 rrp_mode = text(default=None, change=ignored)
@@ -70,89 +72,91 @@ rrp_autorecovery_check_timeout = u32(default=None, unit=ms, change=ignored)
 vsftype = text(default=None, change=ignored)
 # Sending threads of corosync 1.x.
 threads = u32(default=None, change=ignored)
-# Bytes of the largest packet; 1500 unless all network devices take larger ones.
+# Maximum packet size. Use more than 1500 only if all network devices support it.
 netmtu = u32(default=None, unit=bytes, change=start)
-# Time without a token after which it is lost; grows with token_coefficient. 0 is the default.
+# Token timeout: the token counts as lost after this time. token_coefficient is added per node. 0 selects the
+# default.
 token = u32(default=3000, unit=ms, change=live)
-# Percent of the token timeout after which its absence is logged; 0 is never.
+# Log a warning when the token has been missing for this share of the token timeout. 0 disables the warning.
 token_warning = u32(default=75, unit='percent of token', change=live)
-# Added to token for each node of the nodelist beyond two.
+# Time added to the token timeout for each node in the nodelist beyond two.
 token_coefficient = u32(default=650, unit=ms, change=live)
-# Time after which the token last sent is sent again. Default: token / (token_retransmits_before_loss_const + 0.2).
+# Time after which the token is retransmitted. Default: token / (token_retransmits_before_loss_const + 0.2).
 token_retransmit = u32(default=None, unit=ms, change=live)
-# How often a token is sent again before it is lost.
+# Number of token retransmissions before the token counts as lost.
 token_retransmits_before_loss_const = u32(default=4, change=live)
-# Time that the token of an idle ring rests with one member. Default: 0.8 token_retransmit - 10.
+# Time for which one member holds the token of an idle ring. Default: 0.8 * token_retransmit - 10.
 hold = u32(default=None, unit=ms, change=live)
-# Time between join messages while a membership is formed.
+# Interval between join messages while a membership is being formed.
 join = u32(default=50, unit=ms, change=live)
 # Upper bound of a random delay before a join message.
 send_join = u32(default=0, unit=ms, change=live)
-# Time to agree on a membership. Default: 1.2 token.
+# Timeout for agreeing on a new membership. Default: 1.2 * token.
 consensus = u32(default=None, unit=ms, change=live)
-# Idle time after which other partitions are looked for.
+# Idle time after which the ring probes for other partitions.
 merge = u32(default=200, unit=ms, change=live)
-# Time between checks of a network interface that is down.
+# Interval between checks of a network interface that is down.
 downcheck = u32(default=1000, unit=ms, change=live)
-# Token rotations without progress in receiving, after which a new membership is formed.
+# Number of token rotations without receiving an expected message, after which a new membership is formed.
 fail_recv_const = u32(default=2500, unit=rotations, change=live)
-# Idle token rotations after which the token is held.
+# Number of idle token rotations after which the token is held.
 seqno_unchanged_const = u32(default=30, unit=rotations, change=live)
-# Token rotations that may be missed before the token is lost; 0 switches this off.
+# Number of missed heartbeats after which the token counts as lost. 0 disables heartbeat detection.
 heartbeat_failures_allowed = u32(default=0, change=live)
-# Time a packet takes through the network, for the heartbeat.
+# Maximum network delay assumed for heartbeat detection.
 max_network_delay = u32(default=50, unit=ms, change=live)
-# Messages the whole ring may send in one token rotation.  Unless this or max_messages is given, more where all
-# nodes run aisexec and nothing is lost.
+# Maximum number of messages that the whole ring sends per token rotation. If neither this key nor
+# max_messages is set, a ring of only aisexec nodes sends more while there is no loss.
 window_size = u32(default=50, unit=messages, change=live)
-# Messages one node may send at once in a token visit; one after the other they may be window_size less this.
+# Maximum number of messages that one node sends at once per token visit. In several batches, it may send up
+# to window_size minus this number.
 max_messages = u32(default=17, unit=messages, change=live)
-# Last messages of a token visit that are sent after the token has been passed on; 0 sends all before it.
+# Number of messages per token visit that are sent after forwarding the token. With 0, all are sent before it.
 accelerated_window = u32(default=0, unit=messages, change=live)
-# Token visits a missing message is waited for before it is asked for.
+# Number of token visits to wait for a missing message before requesting its retransmission.
 miss_count_const = u32(default=5, unit='token visits', change=live)
-# Drop datagrams from addresses outside the nodelist. With knet they are dropped in any case; no only keeps them
-# out of the log.
+# Drop datagrams from addresses that are not in the nodelist. knet always drops them; there, the value no only
+# suppresses the log message.
 block_unlisted_ips = choice('yes', 'no', default='yes', change=live)
-# Never hold the token while messages are being sent again.
+# Do not hold the token while messages are being retransmitted.
 cancel_token_hold_on_retransmit = choice('yes', 'no', default='no', change=live)
-# Time between searches for the path MTU.
+# Interval between path MTU discoveries.
 knet_pmtud_interval = u32(default=30, unit=s, change=live, on=knet)
-# Fixed MTU; 0 finds it.
+# Fixed MTU. With 0, the MTU is discovered automatically.
 knet_mtu = u32(default=0, unit=bytes, change=live, on=knet)
-# Compression.
+# Compression algorithm.
 knet_compression_model = choice('none', 'zlib', 'lz4', 'lz4hc', 'lzo2', 'lzma', 'bzip2', 'zstd', default='none', change=live, on=knet)
-# Size from which packets are compressed.
+# Minimum size of a packet that is compressed.
 knet_compression_threshold = u32(default=0, unit=bytes, change=live, on=knet)
-# Level of compression.
+# Compression level.
 knet_compression_level = i32(default=0, change=live, on=knet)
 
 # A network interface (udp), or a link (knet).
 [[interface]]
 [[[__many__]]]
-# Number of the link; 0 is the only one of udp and udpu.
+# Link number. udp and udpu have only link 0.
 linknumber = u8(default=None, change=start)
-# The same in corosync 1.x and 2.x.
+# Name of linknumber in corosync 1.x and 2.x.
 ringnumber = u8(default=None, change=start)
 # Address of this node or of its network; the address in the nodelist overrides it.
 bindnetaddr = text(default=None, change=start)
 # Send to the broadcast address instead of a multicast group.
 broadcast = choice('yes', 'no', default='no', change=start, on=udp)
-# Multicast group. Default: made from cluster_name.
+# Multicast group. Default: derived from cluster_name.
 mcastaddr = text(default=None, change=start, on=udp)
-# UDP port; udp also sends from the port below it. Default: 5405.
+# UDP port. Transport udp also sends from this port minus 1. Default: 5405.
 mcastport = u16(default=None, change=start, knet=reload)
-# Routers a multicast may pass.
+# Time to live of multicast packets.
 ttl = u8(default=1, change=start, on=udp)
 # Priority of the link in link_mode passive.
 knet_link_priority = u8(default=1, change=reload, on=knet)
-# Time between pings.
+# Interval between pings.
 knet_ping_interval = u32(default=None, unit=ms, change=reload, on=knet)
-# Time without a ping after which a link is down.
+# Time without a ping reply after which the link counts as down.
 knet_ping_timeout = u32(default=None, unit=ms, change=reload, on=knet)
-# Pings that the average latency is taken of.
+# Number of pings over which the latency is averaged.
 knet_ping_precision = u32(default=2048, change=reload, on=knet)
-# Pings answered before a link is up.
+# Number of ping replies needed before the link counts as up.
 knet_pong_count = u32(default=2, change=reload, on=knet)
 # IP protocol of the link.
 knet_transport = choice('udp', 'sctp', default='udp', change=start, on=knet)
@@ -163,7 +167,7 @@ knet_transport = choice('udp', 'sctp', default='udp', change=start, on=knet)
 # Address of a node.
 memberaddr = texts(default=None, change=ignored)
 
-# Timeouts as openais had them; taken for the keys of totem of the same meaning.
+# Timeouts in OpenAIS syntax. Each sets the totem key of the same meaning.
 [[timeout]]
 token = u32(default=None, unit=ms, change=reload)
 token_retransmit = u32(default=None, unit=ms, change=reload)
@@ -178,7 +182,7 @@ merge = u32(default=None, unit=ms, change=reload)
 downcheck = u32(default=None, unit=ms, change=reload)
 fail_recv_const = u32(default=None, unit=rotations, change=reload)
 
-# The same section at the top level, where openais had it.
+# The section totem.timeout at the top level, where OpenAIS had it.
 [timeout]
 token = u32(default=None, unit=ms, change=reload)
 token_retransmit = u32(default=None, unit=ms, change=reload)
@@ -198,32 +202,32 @@ fail_recv_const = u32(default=None, unit=rotations, change=reload)
 # One node.
 [[node]]
 [[[__many__]]]
-# Identifier of the node; made from ring0_addr (IPv4) when absent.
+# Identifier of the node. Default: derived from an IPv4 ring0_addr.
 nodeid = u32(default=None, change=reload)
-# Name of the node; the one equal to the host name is this node.
+# Name of the node. The entry whose name equals the host name is the local node.
 name = text(default=None, change=reload)
-# Options of amf.fence for this node, if that is an agent of fence-agents: ip=192.0.2.101, or plug=3.
+# Options for fencing this node if amf.fence is a fence agent, such as ip=192.0.2.101 or plug=3.
 fence = text(default=None, change=reload)
 # Votes of the node.
 quorum_votes = u32(default=1, change=live)
 # Address or host name of the node.
 ring0_addr = text(default=None, change=reload)
-# Address on a further link.
+# Address of the node on link 1.
 ring1_addr = text(default=None, change=reload, on=knet)
-# Address on a further link.
+# Address of the node on link 2.
 ring2_addr = text(default=None, change=reload, on=knet)
-# Address on a further link.
+# Address of the node on link 3.
 ring3_addr = text(default=None, change=reload, on=knet)
-# Address on a further link.
+# Address of the node on link 4.
 ring4_addr = text(default=None, change=reload, on=knet)
-# Address on a further link.
+# Address of the node on link 5.
 ring5_addr = text(default=None, change=reload, on=knet)
-# Address on a further link.
+# Address of the node on link 6.
 ring6_addr = text(default=None, change=reload, on=knet)
-# Address on a further link.
+# Address of the node on link 7.
 ring7_addr = text(default=None, change=reload, on=knet)
 
-# The log.
+# Log destinations and format.
 [logging]
 # Log to standard error.
 to_stderr = choice('yes', 'no', 'on', 'off', default='yes', change=live)
@@ -231,37 +235,37 @@ to_stderr = choice('yes', 'no', 'on', 'off', default='yes', change=live)
 to_syslog = choice('yes', 'no', 'on', 'off', default='yes', change=live)
 # Log to the file `logfile`.
 to_logfile = choice('yes', 'no', 'on', 'off', default='no', change=live)
-# The same in corosync 1.0.
+# Name of to_logfile in corosync 1.0.
 to_file = choice('yes', 'no', 'on', 'off', default=None, change=live)
 # Path of the log file.
 logfile = text(default=None, change=live)
-# Least important priority that the log file and standard error take.
+# Lowest priority that is written to the log file and to standard error.
 logfile_priority = priority(default=info, change=live)
-# Facility in the system log.
+# Syslog facility.
 syslog_facility = choice('auth', 'authpriv', 'cron', 'daemon', 'ftp', 'kern', 'lpr', 'mail', 'news', 'syslog', 'user', 'uucp', 'local0', 'local1', 'local2', 'local3', 'local4', 'local5', 'local6', 'local7', default='daemon', change=live)
-# Least important priority that the system log takes.
+# Lowest priority that is written to the system log.
 syslog_priority = priority(default=info, change=live)
-# The same in corosync 1.0.
+# Name of syslog_priority in corosync 1.0.
 syslog_level = priority(default=None, change=live)
-# Log debug messages, or with trace the most detailed ones.
+# Log debug messages. With trace, log the most detailed ones too.
 debug = choice('on', 'off', 'trace', default='off', change=live)
-# Time stamp of lines: none, to the second, to the millisecond.
+# Timestamp on each line: off (none), on (seconds) or hires (milliseconds).
 timestamp = choice('on', 'off', 'hires', default='hires', change=live)
 # Log source file and line.
 fileline = choice('on', 'off', default='off', change=live)
-# Log the function.
+# Log the function name.
 function_name = choice('on', 'off', default='off', change=live)
-# Keep a flight recorder: the last log records down to trace, read with corosync-blackbox(8).
+# Keep a flight recorder of recent log records, including trace level. Read it with corosync-blackbox(8).
 blackbox = choice('on', 'off', default='on', change=start)
-# Memory of the flight recorder; corosync has 8 MB always.
+# Size of the flight recorder. corosync always uses 8 MB.
 blackbox_size = u32(min=16384, max=67108864, default=1048576, unit=bytes, change=start)
-# Where openais logs to: file, stderr, syslog.
+# Log destinations in OpenAIS: file, stderr, syslog.
 logoutput = texts(default=None, change=ignored)
 
-# What differs for one subsystem.
+# Logging settings for one subsystem.
 [[logger_subsys]]
 [[[__many__]]]
-# Name of the subsystem as in the log's tags, QUORUM for example.
+# Name of the subsystem as in the log tags, such as QUORUM.
 subsys = text(change=live)
 to_stderr = choice('yes', 'no', 'on', 'off', default=None, change=live)
 to_syslog = choice('yes', 'no', 'on', 'off', default=None, change=live)
@@ -276,12 +280,12 @@ debug = choice('on', 'off', 'trace', default=None, change=live)
 # Trace classes of corosync 1.x.
 tags = text(default=None, change=ignored)
 
-# What differs for another daemon, or for corosync itself (name: corosync).
+# Logging settings for another daemon, or for this one (name: corosync).
 [[logging_daemon]]
 [[[__many__]]]
-# The daemon.
+# Name of the daemon.
 name = text(change=live)
-# One subsystem of it.
+# Restrict the settings to this subsystem of the daemon.
 subsys = text(default=None, change=live)
 to_stderr = choice('yes', 'no', 'on', 'off', default=None, change=live)
 to_syslog = choice('yes', 'no', 'on', 'off', default=None, change=live)
@@ -295,92 +299,93 @@ syslog_level = priority(default=None, change=live)
 debug = choice('on', 'off', 'trace', default=None, change=live)
 ___many___ = text
 
-# Subsystems as openais 0.80 had them.
+# Subsystem logging in OpenAIS 0.80.
 [[logger]]
 [[[__many__]]]
 ___many___ = text
 
 # Quorum; see votequorum(5).
 [quorum]
-# The algorithm; none when absent.
+# Quorum algorithm. Without this key the cluster has no quorum service.
 provider = choice('corosync_votequorum', default=None, change=start)
-# Votes of the whole cluster; overrides the number counted in the nodelist.
+# Total votes of the cluster. Overrides the sum of the votes in the nodelist.
 expected_votes = u32(default=None, unit=votes, change=live)
 # Votes of this node when there is no nodelist.
 votes = u32(default=None, unit=votes, change=live)
-# One of two nodes is enough; sets wait_for_all.
+# Keep quorum with one of two nodes. Enables wait_for_all by default.
 two_node = u8(default=0, change=live)
-# Quorate for the first time only when all nodes have been seen. Default: two_node.
+# After a start, become quorate only once all nodes have been seen. Default: the value of two_node.
 wait_for_all = u8(default=None, change=start)
 # Recalculate the expected votes while nodes are lost one by one.
 last_man_standing = u8(default=0, change=start)
 # Time after which last_man_standing recalculates.
 last_man_standing_window = u32(default=10000, unit=ms, change=start)
-# Half of the nodes stay quorate if they have the tie breaker.
+# In an even split, the half that contains the tie breaker node stays quorate.
 auto_tie_breaker = u8(default=0, change=start)
 # The tie breaker: lowest, highest or a list of nodeids.
 auto_tie_breaker_node = text(default=None, change=start)
-# Lower the expected votes when nodes leave in order.
+# Lower the expected votes when nodes leave cleanly.
 allow_downscale = u8(default=0, change=start)
-# Never expect fewer votes than were once seen.
+# Persist the highest expected votes ever seen, and never expect fewer.
 expected_votes_tracking = u8(default=0, change=start)
 # Time to wait for a leaving node.
 leaving_timeout = u32(default=None, unit=ms, change=ignored)
 
-# A quorum device; the sections below belong to its daemon.
+# A quorum device. Its subsections are read by the device's daemon.
 [[device]]
-# Kind of the device; without it there is none.
+# Model of the quorum device. Without this key there is no device.
 model = text(default=None, change=live)
-# Time without a vote of the device after which it is gone.
+# Time without a vote after which the device counts as lost.
 timeout = u32(default=10000, unit=ms, change=live)
-# The same while the membership changes.
+# Replaces timeout during a membership change.
 sync_timeout = u32(default=30000, unit=ms, change=live)
 # Votes of the device.
 votes = u32(default=None, unit=votes, change=live)
-# The device decides alone.
+# The device's vote alone makes a partition quorate.
 master_wins = u8(default=0, change=start)
 ___many___ = text
 # Options of the device's model.
 [[[__many__]]]
 ___many___ = text
 
-# The process.
+# Scheduling, IPC and state directory of the daemon.
 [system]
-# Kind of IPC; shared memory is the only one served.
+# IPC mechanism. Only shared memory is supported.
 qb_ipc_type = choice('native', 'shm', 'socket', default='native', change=start)
-# Semaphores in shared memory. Other than posix only clients of this project understand it.
+# Kind of semaphore for IPC. With sysv, only aisexec's own client libraries can connect.
 ipc_semaphores = choice('posix', 'sysv', default='posix', change=start)
-# Real-time round robin scheduling with the highest priority.
+# Use real-time round-robin scheduling at the highest priority.
 sched_rr = choice('yes', 'no', default='yes', change=start)
 # Nice value, or max or min, when sched_rr is no.
 priority = nice(default=None, change=start)
-# Move to the root cgroup; auto: when real-time scheduling is refused.
+# Move the daemon to the root cgroup. With auto, it moves only if real-time scheduling is refused.
 move_to_root_cgroup = choice('yes', 'no', 'auto', default='auto', change=start)
-# Go on with small socket buffers where the kernel gives no larger ones.
+# Continue with small socket buffers if the kernel refuses larger ones.
 allow_knet_handle_fallback = choice('yes', 'no', default='no', change=start, on=knet)
-# Directory of ring ids and other state. Absent, STATE_DIRECTORY of the environment goes before the default.
+# Directory for ring ids and other persistent state. If the key is absent, the environment variable
+# STATE_DIRECTORY overrides the default.
 state_dir = text(default='/var/lib/corosync', change=start)
 
-# Resources that are watched.
+# The watchdog and the resources that it monitors.
 [resources]
-# Watchdog device, /dev/watchdog for example; off or empty: none. It resets the computer when this process
-# does not run for watchdog_timeout, or when a watched resource fails.
+# Watchdog device, such as /dev/watchdog; off or empty disables it. The watchdog resets the machine if the
+# daemon hangs for watchdog_timeout, or if a monitored resource fails.
 watchdog_device = text(default=None, change=start)
-# Time after which the watchdog fires, 2 to 120.
+# Watchdog timeout, from 2 to 120.
 watchdog_timeout = u32(default=6, unit=s, change=live)
-# memory_used (percent) and load_15min: watched while the key max is there; recovery: none, watchdog,
-# reboot or shutdown when it is exceeded.
+# The subsections memory_used (percent) and load_15min are monitored if they have the key max. The key
+# recovery sets the action when max is exceeded: none, watchdog, reboot or shutdown.
 [[system]]
 ___many___ = text
 [[[__many__]]]
-# Time between looks.
+# Polling interval.
 poll_period = u64(default=None, unit=ms, change=live)
 ___many___ = text
 # Processes that use SAM.
 [[process]]
 ___many___ = text
 [[[__many__]]]
-# Time between looks.
+# Polling interval.
 poll_period = u64(default=None, unit=ms, change=live)
 ___many___ = text
 
@@ -390,12 +395,12 @@ ___many___ = text
 name = text(default=None, change=ignored)
 # Address of the device.
 ipaddr = text(default=None, change=ignored)
-# Bits of its network.
+# Prefix length of the device's network.
 ipprefix = text(default=None, change=ignored)
 # MAC address of the device.
 macaddr = text(default=None, change=ignored)
 
-# Who may connect besides root and the executive's own user.
+# Users and groups that may connect in addition to root.
 [uidgid]
 [[__many__]]
 # User name or number.
@@ -405,9 +410,9 @@ gid = texts(default=None, change=reload)
 
 # Load generator.
 [pload]
-# Messages.
+# Number of messages.
 count = u32(default=None, change=ignored)
-# Bytes of a message.
+# Size of a message.
 size = u32(default=None, unit=bytes, change=ignored)
 ___many___ = text
 
@@ -425,10 +430,10 @@ ___many___ = text
 [[__many__]]
 ___many___ = text
 
-# Event service of openais.
+# Event service of OpenAIS.
 [event]
 ___many___ = text
 
-# Network of openais 0.6.
+# Network settings of OpenAIS 0.6.
 [network]
 ___many___ = text

@@ -1,6 +1,6 @@
-"""The reference of all keys, made from the schema: `python -m aisexec.config.document FILE.md`.
+"""Generate the Markdown reference of all keys from the schema: `python -m aisexec.config.document FILE.md`.
 
-Replaces what stands between the two marker lines of the file.
+The text between the file's two marker lines is replaced.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ _CHANGE = {"live": "running", "reload": "reload", "start": "start", "ignored": "
 
 
 def reference() -> str:
-    """Markdown: a heading for each section, a table row for each key."""
+    """Return the key reference in Markdown, with a heading per section and a table row per key."""
     return "\n".join(_lines()) + "\n"
 
 
 def replace_reference(text: str) -> str:
-    """The text with its reference made anew.  Raises ValueError without the marker lines."""
+    """Return `text` with its key reference regenerated. Raise ValueError if a marker line is missing."""
     before, begin, rest = text.partition(BEGIN)
     _, end, after = rest.partition(END)
     if not begin or not end:
@@ -52,7 +52,8 @@ def _row(info: KeyInfo) -> str:
 
 
 def same_elsewhere(key: str) -> str:
-    """For a key that has no words of its own: where the same key has."""
+    """Return a cross-reference for an undocumented key to the section that documents a key of the same name.
+    """
     home = next((info.section for info in keys() if info.key == key and info.doc), None)
     return f"As in section {home}." if home else ""
 
@@ -66,7 +67,7 @@ def _kind(info: KeyInfo) -> str:
 
 
 def default_of(info: KeyInfo) -> str:
-    """As it would be written; empty where there is none, or none that is always the same."""
+    """Return a key's default as it would be written in the file, or "" if it has no fixed default."""
     if info.default is None:
         return ""
     return "info" if info.kind == "priority" else str(info.default)

@@ -1,4 +1,4 @@
-"""The effective configuration, derived from a loaded one and the machine it is meant for."""
+"""Derive the effective configuration from a loaded file and the machine that it will run on."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ NICE = {"max": -20, "min": 19}
 
 
 def effective(loaded: Loaded, machine: Machine) -> Effective | None:
-    """Everything the executive runs with; None when there are errors.
+    """Return the configuration that the daemon runs with, or None if there are errors.
 
-    What is found here joins `loaded.problems`, which is then in the order of the file's lines.
+    New problems are added to `loaded.problems`, which is then sorted by file and line.
     """
     if not loaded.readable:
         return None
@@ -37,12 +37,12 @@ def effective(loaded: Loaded, machine: Machine) -> Effective | None:
 
 
 def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Problem]]:
-    """Derive as much as possible; None when there is no local node to derive for."""
+    """Return the configuration and all problems. The configuration is None if the local node is unknown."""
     problems = Problems()
     root = loaded.values
     nodes = resolve_nodes(root, machine, problems)
     local = _local_node(root, nodes, machine, problems)
-    # Timeouts grow with the nodes that have an address, as corosync counts them.
+    # As in corosync, only nodes with an address count for the token timeout.
     timing = Timing(root, sum(1 for n in root.one("nodelist").all("node") if n.value("ring0_addr")))
     knet = root.one("totem").value("transport") == "knet"
     crypto = derive_crypto(root, nodes, machine, problems) if knet else None
@@ -66,8 +66,12 @@ def _derive(loaded: Loaded, machine: Machine) -> tuple[Effective | None, list[Pr
         check_quorum(root, quorum, problems)
         check_fence(root, machine, problems)
     elif root.one("amf").value("fence"):
-        what = "fence switches off nodes that may run services of amf.conf, and there are none"
-        problems.warning(root.one("amf").where_of("fence"), what, "for locks alone add a quorum device")
+        what = "amf.fence has no effect, because amf.conf defines no services"
+        problems.warning(
+            root.one("amf").where_of("fence"),
+            what,
+            "if the cluster only uses locks, add a quorum device instead",
+        )
     allowed = rights(root, problems)
     found = _in_order(loaded.problems.found + problems.found, loaded.path)
     if network is None:
@@ -100,7 +104,7 @@ def _local_node(
         return None  # reported by check_values
     position = find_local(listed, machine)
     if position is None and len(nodes) < len(listed):
-        return None  # it may be one of those whose address is refused
+        return None  # the local node may be one whose address was rejected
     if position is None:
         addresses = ", ".join(sorted(str(a.address) for a in machine.addresses)) or "none"
         problems.error(
@@ -143,6 +147,6 @@ def _system(root: Values, machine: Machine, problems: Problems) -> System:
 
 def _in_order(found: list[Problem], main_file: str) -> list[Problem]:
     wrong = {problem.where for problem in found if not problem.warning and problem.where.line}
-    # A line that is refused needs no warnings beside.
+    # Drop warnings for lines that already have an error.
     unique = [each for each in dict.fromkeys(found) if not each.warning or each.where not in wrong]
     return sorted(unique, key=lambda p: (p.where.file != main_file, p.where.file, p.where.line))

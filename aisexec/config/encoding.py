@@ -1,4 +1,4 @@
-"""How editors save a text: byte order marks, wide characters, line ends."""
+"""Detect byte order marks, wide encodings and unusual line endings in a configuration file."""
 
 from __future__ import annotations
 
@@ -10,28 +10,28 @@ WIDE = {
     codecs.BOM_UTF16_LE: "UTF-16",
     codecs.BOM_UTF16_BE: "UTF-16",
 }
-"""The longer marks first: one begins with another."""
+"""Byte order marks, longest first, because the UTF-32 LE mark starts with the UTF-16 LE mark."""
 
 SAMPLE = 64
-"""Bytes that show an encoding without a mark."""
+"""Number of leading bytes examined to detect UTF-16 without a byte order mark."""
 
 
 def without_mark(data: bytes) -> bytes:
-    """The text behind a byte order mark of UTF-8."""
+    """Return the data without a leading UTF-8 byte order mark."""
     return data.removeprefix(codecs.BOM_UTF8)
 
 
 def unreadable(data: bytes) -> tuple[str, str] | None:
-    """Why a file as a whole cannot be read line by line, and what to do."""
+    """Return (problem, fix) if the file's encoding or line endings make it unreadable, otherwise None."""
     if encoding := _wide_encoding(data):
         return f"the file is in {encoding}", f"save it as UTF-8, or 'iconv -f {encoding} -t UTF-8'"
     if b"\r" in data.rstrip(b"\r\n") and b"\n" not in data:
-        return "all lines end in a carriage return alone", "save it with the line ends of Unix"
+        return "all lines end in a bare carriage return", "save it with Unix line endings"
     return None
 
 
 def _wide_encoding(data: bytes) -> str:
-    """UTF-16 or UTF-32 when a file is written in it, else empty."""
+    """Return "UTF-16" or "UTF-32" if the data is in that encoding, otherwise ""."""
     for mark, name in WIDE.items():
         if data.startswith(mark):
             return name

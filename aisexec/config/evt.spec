@@ -1,16 +1,17 @@
-# The event service: what programs of this node may ask for. Reloads concern programs that connect later.
+# Limits of the event service, applied to this node's clients. A reload affects only clients that connect
+# later.
 [evt]
-# Channels in the cluster; beyond that, no more are created.
+# Maximum number of channels in the cluster.
 channels = u32(min=1, max=65536, default=4096, change=reload)
-# Channels that one connection may have open.
+# Maximum number of channels that one connection may have open.
 opens = u32(min=1, default=1024, change=reload)
-# Retained events in the cluster; beyond that, no more are published.
+# Maximum number of retained events in the cluster. At the limit, publishing another one fails.
 retained_events = u32(max=262144, default=16384, change=reload)
-# Their size; beyond that, no more are published.
+# Maximum total size of retained events. At the limit, publishing another one fails.
 retained_bytes = u32(max=1073741824, default=67108864, unit=bytes, change=reload)
-# Events that wait for a program; beyond that, it loses the least urgent ones.
+# Maximum number of events queued for one client. Beyond it, the lowest-priority events are dropped.
 queue_events = u32(min=1, default=16384, change=reload)
-# Their size; beyond that, it loses the least urgent ones.
+# Maximum size of the events queued for one client. Beyond it, the lowest-priority events are dropped.
 queue_bytes = u32(min=1, default=16777216, unit=bytes, change=reload)
-# Memory for all programs that subscribe; beyond that, they lose events and get no more subscriptions.
+# Maximum memory for all subscribers on this node. Beyond it, events are dropped and new subscriptions fail.
 clients_bytes = u32(default=268435456, unit=bytes, change=reload)

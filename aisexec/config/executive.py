@@ -1,4 +1,4 @@
-"""What the services need of the configuration, as the executive takes it."""
+"""Convert the effective configuration into the options that the services use."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from aisexec.services.options import ExecutiveOptions
 
 
 def executive_options(config: Effective, tracked_votes: int = 0) -> ExecutiveOptions:
-    """What the services need."""
+    """Return the ExecutiveOptions for a configuration. `tracked_votes` is the stored expected votes value."""
     return ExecutiveOptions(
         votequorum=config.quorum.provider == "corosync_votequorum",
         quorum=replace(config.quorum, tracked_votes=tracked_votes),
@@ -29,13 +29,15 @@ def executive_options(config: Effective, tracked_votes: int = 0) -> ExecutiveOpt
 
 
 def may_have_others(config: Effective) -> bool:
-    """Nodes that nobody has named: without a nodelist, unless this one votes alone or hears only itself."""
+    """Return True if unlisted nodes may join: there is no nodelist, and the node is not single or on
+    loopback.
+    """
     alone = config.quorum.provider == "corosync_votequorum" and config.quorum.expected_votes == 1
     return not (config.network.members or alone or ip_address(config.network.local_address).is_loopback)
 
 
 def link_addresses(knet: KnetSettings | None) -> dict[int, dict[int, str]]:
-    """Of every node, by link."""
+    """Return the knet addresses as {node id: {link number: address}}."""
     found: dict[int, dict[int, str]] = {}
     for link in knet.links if knet is not None else ():
         for nodeid, address in link.addresses.items():

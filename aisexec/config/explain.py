@@ -1,4 +1,4 @@
-"""What a configuration means, for people: the text of `aisexec --explain` and `aisexec -t`."""
+"""Format the output of `aisexec -t` and `aisexec --explain`."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ _UNITS = {"times": "", "rotations": "rotations", "token visits": "token visits"}
 
 
 def check_report(loaded: Loaded) -> str:
-    """The text of `aisexec -t`: every problem on a line `file:line: what; what to write`, then a sum.
+    """Return the output of `aisexec -t`: a `file:line: problem; fix` line per problem, then a summary.
 
-    It can be written to any stream: what is not text was replaced by escapes.
+    Unprintable characters are escaped, so the result can be written to any stream.
     """
     path, errors, warnings = loaded.path, len(loaded.errors), len(loaded.warnings)
     lines = [str(problem) for problem in loaded.problems.found]
@@ -30,7 +30,9 @@ def check_report(loaded: Loaded) -> str:
 
 
 def explain(config: Effective) -> str:
-    """The text of `aisexec --explain`: who takes part, every number with its source, what follows."""
+    """Return the output of `aisexec --explain`: the nodes, each value with its source, and the resulting
+    timings.
+    """
     parts = [_cluster(config), _nodes(config), _numbers(config.derived), _consequences(config)]
     if config.amf.groups:
         parts.append(_services(config))
@@ -48,11 +50,11 @@ def _cluster(config: Effective) -> list[str]:
     if network.transport == "udp":
         group = "broadcast" if network.broadcast else f"multicast group {network.mcast_address}"
         lines[-1] += f" (and {network.port - 1} for sending), {group}, ttl {network.ttl}"
-    interface = network.interface_name or "no interface now"
+    interface = network.interface_name or "no interface at present"
     lines.append(f"This node: {network.nodeid} at {network.local_address} on {interface}")
     security = network.security
     lines.append(
-        "Security: none, anybody on the network can read and send frames"
+        "Security: none, anyone on the network can read and send frames"
         if security is None
         else f"Security: {security.algorithm}, key from {security.key_source}"
     )
@@ -60,7 +62,7 @@ def _cluster(config: Effective) -> list[str]:
 
 
 def _links(knet: KnetSettings) -> list[str]:
-    mtu = f"MTU {knet.mtu}" if knet.mtu else f"MTU searched every {knet.pmtud_interval:g} s"
+    mtu = f"MTU {knet.mtu}" if knet.mtu else f"MTU discovery every {knet.pmtud_interval:g} s"
     compression = "none" if knet.compression is None else knet.compression.model
     crypto = knet.crypto
     return [
@@ -73,7 +75,7 @@ def _links(knet: KnetSettings) -> list[str]:
             for each in knet.links
         ),
         f"This node: {knet.nodeid}",
-        "Security: none, anybody on the network can read and send frames"
+        "Security: none, anyone on the network can read and send frames"
         if crypto is None
         else f"Security: {crypto.cipher or 'not encrypted'}, {crypto.hash}, key from {crypto.source}",
     ]
@@ -81,11 +83,11 @@ def _links(knet: KnetSettings) -> list[str]:
 
 def _quorum(quorum: Quorum) -> list[str]:
     if not quorum.provider:
-        return ["Quorum: no provider, every partition works on"]
+        return ["Quorum: no provider, every partition keeps running"]
     needed = votes_needed(quorum.expected_votes, 0, two_node=quorum.two_node)
     return [
         f"Quorum: {quorum.provider}, {_count(quorum.expected_votes, 'vote')} expected, {needed} needed"
-        + (", after all were seen once" if quorum.wait_for_all else "")
+        + (", once all nodes have been seen (wait_for_all)" if quorum.wait_for_all else "")
     ]
 
 
@@ -111,19 +113,19 @@ def _consequences(config: Effective) -> list[str]:
     totem = config.totem
     recovery = totem.token + totem.consensus
     lines = [
-        "What follows for this node list:",
-        f"  detection: a node that stops is noticed after {totem.token:.3f} s (token)",
-        f"  recovery:  the others go on without it after at most {recovery:.3f} s (token + consensus)",
-        "  leaving:   a node that ends in order costs no timeout",
-        f"  watchdog:  one that fires in less than {recovery:.0f} s plus its own update interval resets nodes"
+        "Resulting behaviour with this node list:",
+        f"  detection: a failed node is detected after {totem.token:.3f} s (token)",
+        f"  recovery:  the others resume without it after at most {recovery:.3f} s (token + consensus)",
+        "  leaving:   a node that shuts down cleanly causes no timeout",
+        f"  watchdog:  a timeout below {recovery:.0f} s plus the watchdog's update interval resets nodes"
         " during a normal recovery",
     ]
     knet = config.network.knet
     if knet is not None and len(knet.links) > 1:
         silence = max(link.ping_timeout for link in knet.links)
         lines.append(
-            f"  failover:  when a link fails, frames take another one after at most {silence:.3f} s; a ring"
-            " whose token timeout is longer stays as it is"
+            f"  failover:  if a link fails, traffic moves to another after at most {silence:.3f} s; the"
+            " membership is unaffected if the token timeout is longer"
         )
     if totem.token_warning:
         lines.append(
@@ -131,15 +133,16 @@ def _consequences(config: Effective) -> list[str]:
             f" ({totem.token_warning} % of token)"
         )
         if totem.token * totem.token_warning / 100 < totem.token_retransmit:
-            lines.append("             that is before its first retransmission: expect false alarms")
-    lines.append(f"  idle:      the token goes round about every {totem.hold:.3f} s (hold)")
+            lines.append("             this is before its first retransmission, so expect false alarms")
+    lines.append(f"  idle:      the token rotates about every {totem.hold:.3f} s (hold)")
     lines.append(
         f"  flow:      up to {totem.window_size} messages of {totem.net_mtu} bytes in a rotation,"
         f" {totem.max_messages} from one node"
     )
     if totem.widest_visit > totem.max_messages:
         lines.append(
-            f"             up to {totem.widest_visit} from one node where all run aisexec and nothing is lost"
+            f"             up to {totem.widest_visit} from one node if all nodes run aisexec and there is no"
+            " loss"
         )
     if totem.accelerated_window:
         lines.append(
@@ -156,20 +159,23 @@ def _consequences(config: Effective) -> list[str]:
 
 
 def _services(config: Effective) -> list[str]:
-    """Of amf.conf, and how long they are away when a node is lost."""
+    """Return the lines that list the services of amf.conf and their failover time."""
     totem, amf = config.totem, config.amf
     lease = lease_length(totem.token, totem.consensus)
-    lines = [f"{_count(len(amf.instances), 'service')} of amf.conf:"]
+    lines = [f"{_count(len(amf.instances), 'service')} in amf.conf:"]
     for group in amf.groups:
         nodes = " ".join(amf.units[unit].node or amf.units[unit].label for unit in group.units)
         lines.append(f"  {group.label}: {nodes}")
     if not config.quorum.provider:
-        return [*lines, "  takeover:  at once; without quorum services may run twice when the network fails"]
+        return [
+            *lines,
+            "  takeover:  immediately; without quorum, services may run twice during a network partition",
+        ]
     return [
         *lines,
-        f"  takeover:  {lease + STOPPING:.3f} s after a node is lost: it may go on for token + consensus +"
-        f" {SPARE:.0f} s, and has {STOPPING:.0f} s to end",
-        "             at once when a node ends in good order, or amf.fence has switched it off",
+        f"  takeover:  {lease + STOPPING:.3f} s after a node is lost: its lease lasts token + consensus +"
+        f" {SPARE:.0f} s, and it has {STOPPING:.0f} s to stop",
+        "             immediately if the node shuts down cleanly or amf.fence has fenced it",
     ]
 
 
@@ -178,7 +184,7 @@ def _count(number: int, what: str) -> str:
 
 
 def _printable(text: str) -> str:
-    """Names and values come from a file, and must not send commands to a terminal."""
+    """Escape control characters, so that text from a file cannot send commands to the terminal."""
     if text.replace("\n", "").isprintable():
         return text
     return "".join(c if c.isprintable() or c == "\n" else c.encode("unicode_escape").decode() for c in text)

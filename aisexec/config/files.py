@@ -1,4 +1,4 @@
-"""Reading a configuration file without ever waiting for somebody to write it."""
+"""Read a configuration file without blocking."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from aisexec.config.limits import FILE_SIZE_MAX
 
 
 def read_file(path: str) -> bytes:
-    """Its content, FILE_SIZE_MAX + 1 bytes at most.  Raises OSError; ValueError for a NUL in the path.
+    """Return up to FILE_SIZE_MAX + 1 bytes of a regular file. Raise OSError, or ValueError for a NUL in the
+    path.
 
-    A FIFO or a terminal in its place would hold up the reader, and with it every later reload.
+    Other file types are refused, because a FIFO or terminal would block this and every later reload.
     """
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY)
     with open(descriptor, "rb") as file:

@@ -1,8 +1,8 @@
-"""The grammar of corosync.conf: sections in braces, `key: value`, whole-line `#` comments.
+"""Parse corosync.conf: sections in braces, `key: value` lines and whole-line `#` comments.
 
-It takes what corosync's own parser takes, with its peculiarities: a `{` anywhere makes the line
-the start of a section, the first `:` ends the key, `#` starts a comment only as the first visible
-character, and only blanks and tabs are trimmed.
+The parser accepts what corosync's does, including its quirks: a `{` anywhere in a line opens a section, the
+first `:` ends the key, `#` starts a comment only as the first visible character, and only spaces and tabs are
+trimmed.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from aisexec.config.limits import (
     SYNTAX_ERRORS_MAX,
 )
 from aisexec.config.problems import Problems, Where
-from aisexec.config.surroundings import hidden
+from aisexec.config.stray_text import hidden
 
 BLANKS = " \t\udca0"
-"""The last one is the byte 0xA0, which some editors write for a blank: no character of UTF-8."""
+"""Characters that are trimmed. The last is the raw byte 0xA0, which some editors write for a space."""
 
-# The characters of a cmap key: what a name may consist of in corosync.
+# corosync restricts names to the characters of a cmap key.
 _NAME = re.compile(r"[A-Za-z0-9._/:-]+", re.ASCII)
 
 
@@ -39,7 +39,7 @@ class Item(NamedTuple):
 
 @dataclass(slots=True)
 class Section:
-    """A section as written: `items` and `sections` in file order, `path` is its dotted name."""
+    """A parsed section. `items` and `sections` are in file order, and `path` is its dotted name."""
 
     name: str
     path: str
@@ -48,20 +48,20 @@ class Section:
     sections: list[Section] = field(default_factory=list)
 
     def named(self, name: str) -> list[Section]:
-        """Every direct subsection of that name."""
+        """Return all direct subsections with this name."""
         return [section for section in self.sections if section.name == name]
 
 
 def parse(data: bytes, file: str) -> tuple[Section, Problems]:
-    """The tree of a file's contents and all its syntax errors; never raises.
+    """Parse a file's contents and return the tree and all syntax errors. Nothing is raised.
 
-    A line that cannot be understood is reported and skipped.  Bytes that are not UTF-8 are kept
-    as surrogates (PEP 383), so that paths and names survive.
+    An invalid line is reported and skipped. Bytes that are not UTF-8 are kept as surrogates (PEP 383), so
+    that paths and names stay intact.
     """
     parser = _Parser(file)
     if len(data) > FILE_SIZE_MAX:
         parser.problems.error(
-            Where(file), f"the file has {len(data)} bytes, more than the {FILE_SIZE_MAX} that are read"
+            Where(file), f"the file has {len(data)} bytes; the limit is {FILE_SIZE_MAX}"
         )
         return parser.root, parser.problems
     if reason := unreadable(data):
@@ -121,13 +121,15 @@ class _Parser:
         if equals and _NAME.fullmatch(key) is not None:
             write = f"write '{key}: {value}'"
         elif name := hidden(text):
-            write = f"it has a character that cannot be seen, {name}: write the line again"
+            write = f"it contains an invisible character, {name}: retype the line"
         elif _NAME.fullmatch(text) is not None:
             self.alone = (text, len(self.problems.found))
         self.problems.error(where, f"{text!r} is neither a section nor a value", write)
 
     def _brace_below(self, name: str, position: int) -> None:
-        """The line above is the name of this section: one mistake, at that line."""
+        """Handle a `{` on the line after its section name, replacing that line's error with a more specific
+        one.
+        """
         where = self.problems.found[position].where
         del self.problems.found[position]
         self.problems.error(
@@ -162,11 +164,11 @@ class _Parser:
             self.problems.error(
                 where,
                 f"extra characters after opening bracket '{{': {after.strip(BLANKS)!r}",
-                "put them on a line of their own (a brace in a value is not possible)",
+                "move them to their own line (a value cannot contain a brace)",
             )
         elif self._good_name(name, path, where) and len(self.open) > SECTION_DEPTH_MAX:
             self.problems.error(where, f"sections are nested deeper than {SECTION_DEPTH_MAX}")
-        # Opened in spite of an error: its closing brace will come, and its contents are checked too.
+        # Open the section despite the error, so that its closing brace matches and its contents are checked.
         if self.unclosed is None and self._beside(name, indent):
             self.unclosed = (self.open[-1], where)
         self._open(Section(name, path, where), indent)
@@ -179,7 +181,7 @@ class _Parser:
         self.inner.append(None)
 
     def _beside(self, name: str, indent: int) -> bool:
-        """Is a new section meant to stand beside the open one, by its name or as lines are indented?"""
+        """Return True if the name or indentation suggests that a new section is a sibling of the open one."""
         outer, inner = self.indents[-1], self.inner[-1]
         return name == self.open[-1].name or (inner is not None and inner > outer >= indent)
 
@@ -213,8 +215,8 @@ class _Parser:
         if _NAME.fullmatch(name) is None:
             write = "names consist of letters, digits, '_', '-', '.' and '/'"
             if unseen := hidden(name):
-                write = f"it has a character that cannot be seen, {unseen}: write the line again"
-            self.problems.error(where, f"{name!r} is not a name", write)
+                write = f"it contains an invisible character, {unseen}: retype the line"
+            self.problems.error(where, f"{name!r} is not a valid name", write)
             return False
         if len(path) > KEY_PATH_MAX:
             self.problems.error(

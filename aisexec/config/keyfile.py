@@ -1,4 +1,4 @@
-"""Reading the shared key: its size, what has been done to it, and who else can read or change it."""
+"""Read the shared key file, and check its size, content and permissions."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ import stat
 from aisexec.config.limits import KEY_SIZE_MAX, KEY_SIZE_MIN
 
 FORBIDDEN_MODE = 0o077
-"""Permissions of a key file that anybody but its owner has."""
+"""The group and other permission bits, none of which a key file should have."""
 
 
 KEY_SIZE_STEP = 64
-"""Keys that are made have a multiple of so many bytes; one byte more is a line break that was added."""
+"""Generated keys are a multiple of this size, so an extra trailing line break was probably added later."""
 
 _HEXADECIMAL = re.compile(rb"(?:0x)?[0-9a-fA-F:\s]+")
 
 
 class KeyFileError(Exception):
-    """The key cannot be used: what is wrong, and what to do."""
+    """The key file is unusable. `what` describes the problem and `write` the fix."""
 
     def __init__(self, what: str, write: str) -> None:
         super().__init__(what)
@@ -29,12 +29,11 @@ class KeyFileError(Exception):
 
 
 def read_key(path: str) -> bytearray:
-    """The content of the key file, as much as corosync takes, in memory that can be wiped.
-
-    Raises KeyFileError.
+    """Return up to KEY_SIZE_MAX bytes of the key file in a buffer that can be wiped. Raise KeyFileError on
+    failure.
     """
     try:
-        # A FIFO in its place must not make the start hang.
+        # O_NONBLOCK keeps a FIFO at this path from blocking the start.
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
@@ -44,7 +43,7 @@ def read_key(path: str) -> bytearray:
         ) from None
     try:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
-            raise KeyFileError(f"{path} is not a file", "name the file that corosync-keygen has written")
+            raise KeyFileError(f"{path} is not a file", "use the file that corosync-keygen created")
         key = bytearray(KEY_SIZE_MAX)
         del key[os.readv(descriptor, [key]) :]
     except OSError as error:
@@ -60,20 +59,20 @@ def read_key(path: str) -> bytearray:
 
 
 def looks_edited(key: bytes | bytearray) -> str:
-    """What an editor, a shell or a copy through a terminal has left in a key; empty for a usual one."""
+    """Describe traces that an editor, shell or terminal has left in the key, or return ""."""
     if key.startswith((codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return "begins with the byte order mark of an editor, which is part of the key"
+        return "begins with a byte order mark, which becomes part of the key"
     blanks = b" \t\n\r\x0b\f" if key.isascii() else b"\r\n"
     text = key if key[-1] not in blanks else key.rstrip(blanks)
     if _HEXADECIMAL.fullmatch(key) is not None:
-        return "is in hexadecimal, which is used as it is written and not as the bytes it stands for"
+        return "is hexadecimal text, which is used literally and not decoded"
     if text != key and (text.isascii() or len(text) % KEY_SIZE_STEP == 0):
-        return "ends in a line break or blanks, which are part of the key"
+        return "ends in a line break or spaces, which become part of the key"
     return ""
 
 
 def exposure(path: str) -> tuple[str, str] | None:
-    """Who else can read or change the key, or what of it does not count, and what to do about it."""
+    """Return (problem, fix) if others can read or change the key file or it is too long, otherwise None."""
     try:
         status = os.stat(path)
     except (OSError, ValueError):
@@ -82,12 +81,12 @@ def exposure(path: str) -> tuple[str, str] | None:
         return f"belongs to user {status.st_uid}, who could change it", f"'chown root: {path}'"
     if status.st_mode & FORBIDDEN_MODE:
         return (
-            f"is open to others (mode {stat.S_IMODE(status.st_mode):04o})",
-            f"'chmod 0400 {path}', and make a new key if strangers may have read it",
+            f"is accessible to other users (mode {stat.S_IMODE(status.st_mode):04o})",
+            f"'chmod 0400 {path}', and generate a new key if others may have read it",
         )
     if status.st_size > KEY_SIZE_MAX:
         return (
-            f"has {status.st_size} bytes, of which the first {KEY_SIZE_MAX} count",
-            f"copy the same file to all nodes, or make a usual one with 'corosync-keygen -k {path}'",
+            f"has {status.st_size} bytes, of which only the first {KEY_SIZE_MAX} are used",
+            f"copy the same file to all nodes, or generate a standard key with 'corosync-keygen -k {path}'",
         )
     return None

@@ -1,7 +1,7 @@
-"""The configuration as keys of cmap: names and types that corosync gives them for the same file.
+"""Convert the configuration to cmap keys, with the names and types that corosync uses for the same file.
 
-What the executive derives from the file is among them: the timeouts in force (runtime.config.),
-addresses and nodeids that were not written, who may connect (uidgid.config.).
+This includes derived values: the effective timeouts (runtime.config.*), default addresses and node ids, and
+the admitted users (uidgid.config.*).
 """
 
 from __future__ import annotations
@@ -20,25 +20,25 @@ from aisexec.icmap import Value, i32, is_key, text, u8, u16, u32, u64
 Make = Callable[[int], Value]
 
 MAKERS: dict[str, Make] = {"u8": u8, "u16": u16, "i32": i32, "u32": u32, "u64": u64}
-"""By the schema's kinds; all others are strings ..."""
+"""The cmap value constructor for each numeric schema type. All other types are stored as strings."""
 
 TEXTS = frozenset({"logging", "pload", "timeout", "totem.timeout"})
-"""... and all of these sections."""
+"""Sections whose values are all stored as strings, whatever their schema type."""
 
 NOT_OF_A_LINK = frozenset({"linknumber", "ringnumber"})
-"""In an interface section."""
+"""Keys of an interface section that identify the link and are not stored under its number."""
 
 KNET_PONG_COUNT = 2
 NOT_SHOWN = frozenset({"token_coefficient", "netmtu"})
-"""Of the derived numbers; stock has no runtime.config key for them."""
+"""Derived values for which corosync has no runtime.config key."""
 
 Pair = tuple[str, Value]
 
 
 def configuration_keys(loaded: Loaded, config: Effective) -> dict[str, Value]:
-    """Every key that comes from the configuration, whose files have no errors.
+    """Return all cmap keys for an error-free configuration.
 
-    Keys whose names cmap does not take (shorter than 3 characters) are left out.
+    Keys with names that cmap rejects (shorter than 3 characters) are omitted.
     """
     keys: dict[str, Value] = {}
     for section in loaded.root.sections:
@@ -72,7 +72,7 @@ def _value(path: str, item: Item) -> Value:
 
 @cache
 def _kinds() -> dict[tuple[str, str], str]:
-    """What the schema says, by section and key."""
+    """Return the schema type of each (section, key)."""
     return {(info.section, info.key): info.kind for info in schema_keys()}
 
 
@@ -91,12 +91,12 @@ def _interface(section: Section) -> Iterator[Pair]:
         elif item.key != "linknumber":
             yield f"totem.interface.{item.key}", text(item.text)
     members = [item for member in section.named("member") for item in member.items]
-    for position, item in enumerate(reversed(members)):  # stock puts each in front of the others
+    for position, item in enumerate(reversed(members)):  # corosync numbers them in reverse order
         yield f"totem.interface.{number}.member.{position}", text(item.text)
 
 
 def _logger_subsys(section: Section) -> Iterator[Pair]:
-    """Of a key that is written twice corosync takes the first."""
+    """Yield the keys of a logger_subsys section. As in corosync, the first of two duplicate keys wins."""
     name = next((item.text for item in reversed(section.items) if item.key == "subsys"), "")
     yield from _first_wins(section, f"logging.logger_subsys.{name}", without={"subsys"})
     yield f"logging.logger_subsys.{name}.subsys", text(name)
@@ -133,7 +133,7 @@ SPECIAL: dict[str, Callable[[Section], Iterator[Pair]]] = {
     "logging.logging_daemon": _logging_daemon,
     "uidgid": _nothing,
 }
-"""Sections whose keys are named in another way than by their path."""
+"""Converters for the sections whose cmap keys are not simply named after their path."""
 
 
 def _admitted(admitted: UidGid) -> Iterator[Pair]:
@@ -147,7 +147,8 @@ def _derived(config: Effective, written: dict[str, Value]) -> Iterator[Pair]:
     network = config.network
     local = next(i for i, node in enumerate(config.nodes) if node.nodeid == network.nodeid)
     yield "nodelist.local_node_pos", u32(local)
-    if config.system.state_dir != System().state_dir:  # the environment may name it: tools look for it here
+    # it may come from the environment, and tools read it from cmap
+    if config.system.state_dir != System().state_dir:
         yield "system.state_dir", text(config.system.state_dir)
     for position, node in enumerate(config.nodes):
         yield f"nodelist.node.{position}.nodeid", u32(node.nodeid)
@@ -155,24 +156,24 @@ def _derived(config: Effective, written: dict[str, Value]) -> Iterator[Pair]:
         for each in network.knet.links:
             address = written[f"nodelist.node.{local}.ring{each.number}_addr"]
             yield f"totem.interface.{each.number}.bindnetaddr", address
-        yield from _in_force(config, written)
+        yield from _runtime_keys(config, written)
         return
     link = "totem.interface.0"
     yield f"{link}.bindnetaddr", written[f"nodelist.node.{local}.ring0_addr"]
     if network.transport == "udp":
         yield f"{link}.mcastaddr", written.get(f"{link}.mcastaddr", text(network.mcast_address))
         yield f"{link}.mcastport", u16(network.port)
-    yield from _in_force(config, written)
+    yield from _runtime_keys(config, written)
 
 
-def _in_force(config: Effective, written: dict[str, Value]) -> Iterator[Pair]:
+def _runtime_keys(config: Effective, written: dict[str, Value]) -> Iterator[Pair]:
     numbers = {number.key: number.value for number in config.derived if number.key not in NOT_SHOWN}
     for key, number in numbers.items():
         yield f"runtime.config.totem.{key}", u32(number)
     yield "runtime.config.totem.block_unlisted_ips", u32(config.network.block_unlisted_ips)
     cancel = config.totem.cancel_token_hold_on_retransmit
     yield "runtime.config.totem.cancel_token_hold_on_retransmit", u32(cancel)
-    for key, default in KNET_DEFAULTS.items():  # there with every transport: scripts compare them
+    for key, default in KNET_DEFAULTS.items():  # present with every transport, because scripts compare them
         value = written.get(f"totem.{key}", default)
         zero = key == "knet_pmtud_interval" and value == u32(0)
         yield f"runtime.config.totem.{key}", default if zero else value

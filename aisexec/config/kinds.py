@@ -1,7 +1,7 @@
-"""The types that corosync.spec names: check functions for configobj's Validator.
+"""The value types of the .spec files, as check functions for configobj's Validator.
 
-Each takes the text of a value and returns what it means, or raises BadValueError.  Numbers follow
-corosync's parser (strtoll in base 10): leading blanks, a sign and leading zeros are fine.
+Each converts the text of a value or raises BadValueError. As in corosync (strtoll in base 10), numbers may
+have leading spaces, a sign and leading zeros.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ PRIORITIES = {
     "info": 6,
     "debug": 7,
 }
-"""Names of syslog priorities as logging{} writes them, any case."""
+"""The syslog priority names that the logging section accepts, in any case."""
 
 DSCP_MAX = 63
 
@@ -31,12 +31,12 @@ DSCP_NAMES = {
     **{f"af{group}{drop}": 8 * group + 2 * drop for group in range(1, 5) for drop in range(1, 4)},
     "ef": 46,
 }
-"""Of the DSCP registry (RFC 2474, 2597 and 3246)."""
+"""The code point names of the DSCP registry (RFC 2474, 2597 and 3246)."""
 
 _C_NUMBER = re.compile(
     r"[ \t\n\v\f\r]*([+-]?)(?:0[xX]([0-9a-fA-F]{1,40})|(0[0-7]{0,40})|([1-9][0-9]{0,40}))", re.ASCII
 )
-"""As strtol(3) reads it with any base."""
+"""Matches a decimal, octal or hexadecimal number, as strtol(3) with base 0 does."""
 
 NICE_MAX = 2**31 - 1
 
@@ -59,11 +59,11 @@ _RANGES = {
 
 
 _SWITCHED = {"yes": 1, "on": 1, "true": 1, "no": 0, "off": 0, "false": 0}
-"""What people write where corosync wants a number."""
+"""Boolean words that users write where corosync expects 0 or 1."""
 
 
 class BadValueError(ValidateError):  # type: ignore[misc]
-    """`what` completes the sentence "the value ..."; `write` says what to write."""
+    """An invalid value. `what` completes the sentence "the value ...", and `write` is the suggested fix."""
 
     def __init__(self, what: str, write: str) -> None:
         super().__init__(what)
@@ -94,21 +94,21 @@ def _whole_number(kind: str) -> Check:
 
 
 def _without_unit(value: str, unit: str) -> str:
-    """What to write instead of a number with a unit behind it, which values do not have."""
+    """Suggest the bare number for a value written with a unit, such as "5s". Return "" for other values."""
     match = _WITH_UNIT.fullmatch(value)
     if match is None or not unit:
         return ""
     factor = _MILLISECONDS.get(match[2].lower()) if unit == "ms" else match[2].lower() == unit and 1
-    return f"write {int(match[1]) * factor}: the number alone, its unit is always {unit}" if factor else ""
+    return f"write {int(match[1]) * factor} without a unit; the unit is always {unit}" if factor else ""
 
 
 def _choice(value: str, *options: str, also: str = "", **_: str) -> str:
     if value in also.split():
         return value
     if value not in options and value.lower() in options:
-        raise BadValueError("is not known here", f"write {value.lower()}, in small letters")
+        raise BadValueError("is not a valid value", f"write {value.lower()}, in lower case")
     if value not in options:
-        raise BadValueError("is not known here", "write " + one_of(options))
+        raise BadValueError("is not a valid value", "write " + one_of(options))
     return value
 
 
@@ -120,7 +120,7 @@ def _priority(value: str, **_: str) -> int:
 
 
 def dscp(text: str) -> int | None:
-    """The number of a class of service that is written as corosync takes it; None for anything else."""
+    """Parse a DSCP name or number as corosync does. Return None if it is invalid."""
     if text in DSCP_NAMES:
         return DSCP_NAMES[text]
     match = _C_NUMBER.fullmatch(text)
@@ -133,7 +133,7 @@ def dscp(text: str) -> int | None:
 def _dscp(value: str | int, **_: str) -> int:
     number = value if isinstance(value, int) else dscp(value)
     if number is None:
-        raise BadValueError("is no class of service", f"write a number from 0 to {DSCP_MAX}, or cs6 or ef")
+        raise BadValueError("is not a DSCP value", f"write a number from 0 to {DSCP_MAX}, or cs6 or ef")
     return number
 
 
@@ -142,7 +142,7 @@ def _nice(value: str, **_: str) -> str | int:
         return value
     match = _NUMBER.fullmatch(value)
     if match is None or abs(int(match[1])) > NICE_MAX:
-        raise BadValueError("is not a priority of a process", "write max, min or a nice value")
+        raise BadValueError("is not a process priority", "write max, min or a nice value")
     return int(match[1])
 
 
@@ -155,7 +155,7 @@ def _texts(value: list[str], **_: str) -> list[str]:
 
 
 def one_of(options: Iterable[str]) -> str:
-    """`a, b or c`."""
+    """Join options as "a, b or c"."""
     names = list(options)
     return names[0] if len(names) == 1 else ", ".join(names[:-1]) + " or " + names[-1]
 
@@ -171,4 +171,4 @@ CHECKS: dict[str, Check] = {
 }
 
 REPEATED = frozenset({"texts"})
-"""Kinds whose key may be written several times, every value counts."""
+"""Types whose key may be repeated, with all values kept."""

@@ -1,14 +1,16 @@
-# The lock service: what programs of this node may ask for. Use the same on all nodes.
+# Limits and timeouts of the lock service, applied to this node's clients. Use the same values on all nodes.
 [lck]
-# Resources that are open in the cluster; beyond that, programs of this node open no more.
+# Maximum number of lock resources open in the cluster.
 resources = u32(min=1, max=1048576, default=16384, change=reload)
-# Locks in the cluster, held and waited for; beyond that, programs of this node get no more.
+# Maximum number of held and requested locks in the cluster.
 locks = u32(min=1, max=1048576, default=65536, change=reload)
-# Resources that one connection may have open.
+# Maximum number of lock resources that one connection may have open.
 opens = u32(min=1, default=1024, change=reload)
-# How long a request waits until it goes before all that are younger, whatever they want.
+# Waiting time after which a request takes precedence over all newer requests, whatever their mode.
 fair_ms = u32(min=1, default=1000, unit=ms, change=reload)
-# How long programs that hear who waits for their locks have to let go, if these wait for each other.
+# Time that deadlocked holders with waiter notifications get to release their locks before a request is
+# refused.
 deadlock_ms = u32(min=1, default=500, unit=ms, change=reload)
-# With two_node: may this node grant locks when its partner does not answer? It may be cut off and do the same.
+# With two_node: grant locks when the peer does not respond. If only the network has failed, both nodes grant
+# them (split brain).
 two_node_takeover = choice('no', 'yes', default='no', change=reload)

@@ -1,4 +1,4 @@
-"""The links of transport knet: what the interface sections and the nodelist say together."""
+"""Derive the knet links from the interface sections and the nodelist."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ COMPRESSION_THRESHOLD = 100
 
 
 def check_links(root: Values, problems: Problems) -> None:
-    """Contradictions in the file alone."""
+    """Report knet settings that are invalid on any machine."""
     _check_names(root, problems)
     for section in root.one("totem").all("interface"):
         number = link_number(section)
         if section.value("knet_transport") == "sctp":
             problems.error(
                 section.where_of("knet_transport"),
-                "knet_transport sctp is not served, and deprecated in corosync",
+                "knet_transport sctp is not supported, and is deprecated in corosync",
                 "remove it on all nodes: udp is the default",
             )
         if section.given("ttl") and section.value("ttl") != 1:
@@ -39,13 +39,13 @@ def check_links(root: Values, problems: Problems) -> None:
                 problems.warning(
                     section.where_of(key),
                     f"{key} has no effect with transport knet, which is the default since corosync 3",
-                    "remove it, or write 'transport: udp' on all nodes where the others use multicast",
+                    "remove it, or write 'transport: udp' on all nodes if the other nodes use multicast",
                 )
         if bool(section.value("knet_ping_interval")) != bool(section.value("knet_ping_timeout")):
             problems.warning(
                 section.where,
-                f"interface {number}: knet_ping_interval and knet_ping_timeout belong together",
-                "write both or none",
+                f"interface {number}: knet_ping_interval and knet_ping_timeout must be set together",
+                "set both or neither",
             )
 
 
@@ -78,7 +78,7 @@ def derive_knet(
     machine: Machine,
     problems: Problems,
 ) -> KnetSettings:
-    """All that the transport needs."""
+    """Return the settings of the knet transport for the local node."""
     totem = root.one("totem")
     _check_addresses(local, machine, problems)
     return KnetSettings(
@@ -96,11 +96,11 @@ def derive_knet(
 
 
 def _link(root: Values, number: int, nodes: list[ResolvedNode], token: int) -> LinkSettings:
-    """token: milliseconds."""
+    """Return the settings of one link. `token` is the token timeout in milliseconds."""
     sections = [each for each in root.one("totem").all("interface") if link_number(each) == number]
 
     def written(key: str) -> int:
-        """Of several sections the last one that says something; 0 stands for the default."""
+        """Return the key's value from the last section that sets it, or 0, which selects the default."""
         return next((each.value(key) or 0 for each in reversed(sections) if each.given(key)), 0)
 
     pongs = written("knet_pong_count") or PONG_COUNT
@@ -124,7 +124,8 @@ def _compression(totem: Values, machine: Machine, problems: Problems) -> Compres
     if model not in machine.compressions:
         problems.error(
             totem.where_of("knet_compression_model"),
-            f"knet_compression_model {model}: this node has no library for it, so could not read messages",
+            f"knet_compression_model {model}: the library is not installed, so this node could not read"
+            " messages",
             f"install {COMPRESSIONS[model]}, or write 'knet_compression_model: zlib' on all nodes",
         )
         return None

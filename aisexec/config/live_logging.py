@@ -1,4 +1,4 @@
-"""Section logging from keys of cmap: a program may change them without the file (cmap_keys(7))."""
+"""Derive the logging settings from cmap keys, which clients may change at run time (cmap_keys(7))."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from aisexec.icmap import Value, ValueType
 SUBSYSTEM = "logging.logger_subsys."
 
 KEYS_MAX = 512
-"""Keys that are looked at: the loop waits meanwhile."""
+"""Maximum number of keys examined, because the event loop is blocked meanwhile."""
 
 
 def live_logging(written: Mapping[str, Value], machine: Machine) -> tuple[Logging, list[Problem]]:
-    """From all keys that begin with logging.; what is wrong is passed over and reported.
+    """Return the logging settings that the logging.* keys describe, and the problems of invalid keys.
 
-    As in corosync keys of another type than string are not looked at.
+    Invalid keys are skipped. As in corosync, keys that are not strings are ignored.
     """
     logging = Section("logging", "logging", Where("cmap"))
     subsystems: dict[str, Section] = {}
@@ -45,7 +45,7 @@ def live_logging(written: Mapping[str, Value], machine: Machine) -> tuple[Loggin
     values, wrong = validate(Section("", "", Where("cmap"), sections=[logging]))
     found = Problems()
     if len(written) > KEYS_MAX:
-        what = f"of {len(written)} keys that begin with logging. only the first {KEYS_MAX} are looked at"
-        found.warning(Where("cmap"), what, "delete those that mean nothing")
+        what = f"there are {len(written)} logging.* keys; only the first {KEYS_MAX} are used"
+        found.warning(Where("cmap"), what, "delete the unused ones")
     derived = derive_logging(values, machine, found)
     return derived, [*found.found, *wrong.found]

@@ -1,4 +1,4 @@
-"""Totem's numbers from keys of cmap: a program may change them without the file (cmap_keys(7))."""
+"""Derive the Totem settings from cmap keys, which clients may change at run time (cmap_keys(7))."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ NOT_SHOWN = frozenset({"token_coefficient", "netmtu"})
 
 @dataclass(slots=True)
 class LiveTotem:
-    """What follows from the keys; `settings` is None when they cannot be used."""
+    """The Totem settings derived from cmap. `settings` is None if the keys are invalid."""
 
     settings: Settings | None
     block_unlisted_ips: bool
     problems: list[Problem]
     keys: dict[str, Value] = field(default_factory=dict)
-    """runtime.config.totem., which say what is in force."""
+    """The runtime.config.totem.* keys, which publish the effective values."""
 
 
 def live_totem(written: Mapping[str, Value], nodes: int) -> LiveTotem:
-    """From keys that begin with totem., see `written_keys()`, and the number of nodes that have an address.
+    """Derive the settings from the result of `written_keys()` and the number of nodes that have an address.
 
-    As in corosync a key of another type than its own, or another word than yes and no, is passed over.
+    As in corosync, a key with the wrong type or an unknown choice is ignored.
     """
     section = Section("totem", "totem", Where("cmap"), [Item("version", "2", Where("cmap"))])
     for key, value in written.items():
@@ -64,13 +64,13 @@ def live_totem(written: Mapping[str, Value], nodes: int) -> LiveTotem:
 
 
 def written_keys(map: Icmap) -> dict[str, Value]:
-    """What `live_totem()` looks at; programs may have added any number of other keys."""
+    """Return the cmap keys that `live_totem()` reads, without scanning any others that clients have added."""
     return {key: value for key in _live() if (value := map.get(key)) is not None}
 
 
 @cache
 def _live() -> dict[str, KeyInfo]:
-    """Of section totem, by their names in cmap, in order."""
+    """Return the schema entries of the relevant totem keys, sorted and keyed by cmap name."""
     return {
         f"totem.{info.key}": info
         for info in sorted(keys(), key=lambda info: info.key)

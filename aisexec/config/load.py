@@ -1,4 +1,4 @@
-"""From a path to a checked, not yet derived configuration."""
+"""Read and validate the configuration files. effective.py then derives the values for this machine."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ DEFAULT_PATH = "/etc/corosync/corosync.conf"
 PATH_VARIABLES = ("COROSYNC_MAIN_CONFIG_FILE", "OPENAIS_MAIN_CONFIG_FILE")
 PARSER_VARIABLES = ("COROSYNC_DEFAULT_CONFIG_IFACE", "OPENAIS_DEFAULT_CONFIG_IFACE")
 OWN_PARSERS = ("", "corosync_parser", "aisparser")
-"""Names of the parser module of older versions that mean the grammar we read."""
+"""Parser module names of older versions that select the corosync.conf grammar."""
 
 
 @dataclass(slots=True)
 class Loaded:
-    """A configuration that has been read.  `problems` holds errors and warnings so far."""
+    """A configuration that has been read. `problems` holds the errors and warnings found so far."""
 
     path: str
     root: Section
-    """The main file as written."""
+    """The parse tree of the main file."""
     values: Values
-    """Its values, converted, with defaults."""
+    """The converted values of the main file, including defaults."""
     admitted: UidGid
     amf: Block | None = None
-    """amf.conf as written, if there is one."""
+    """The parse tree of amf.conf, or None if there is none."""
     problems: Problems = field(default_factory=Problems)
     readable: bool = True
-    """False when there was nothing to read or to understand; then there is nothing more to say."""
+    """False if the main file could not be read or parsed, in which case no further checks run."""
 
     @property
     def errors(self) -> list[Problem]:
@@ -45,12 +45,12 @@ class Loaded:
 
     @property
     def exit_code(self) -> ExitCode:
-        """Corosync's exit status for these errors, 0 without any."""
+        """The exit status that corosync would use for these errors, or 0 if there are none."""
         return exit_code_of(self.problems.found)
 
     @property
     def may_pass(self) -> bool:
-        """All its errors are of a network that is not there yet."""
+        """True if there are errors and all of them may disappear once the network is up."""
         return bool(self.errors) and all(error.may_pass for error in self.errors)
 
     @property
@@ -59,24 +59,26 @@ class Loaded:
 
 
 def config_path(option: str | None = None, environ: Mapping[str, str] = os.environ) -> str:
-    """The main file: option -c, else the environment, else /etc/corosync/corosync.conf."""
+    """Return the path of the main file: the -c option, otherwise the environment, otherwise DEFAULT_PATH."""
     if option is not None:
         return option
     return next((environ[name] for name in PATH_VARIABLES if environ.get(name)), DEFAULT_PATH)
 
 
 def load(path: str | None = None, environ: Mapping[str, str] = os.environ) -> Loaded:
-    """Read and check the main file and uidgid.d beside it.  Never raises: see `Loaded.problems`."""
+    """Read and validate the main file, uidgid.d and amf.conf. Errors go to `Loaded.problems` and are not
+    raised.
+    """
     file = config_path(path, environ)
     problems = Problems()
     for name in PARSER_VARIABLES:
         if environ.get(name, "").split(":")[-1] not in OWN_PARSERS:
             what = f"{environ[name]!r} has no effect"
-            problems.warning(Where(name), what, "corosync.conf's grammar is read")
+            problems.warning(Where(name), what, "the file is always read in corosync.conf syntax")
     data = _read(file, problems)
     root, syntax = parse(data if data is not None else b"", file)
     if syntax.errors:
-        # What else seems wrong in such a file may follow from them.
+        # Report only the syntax errors, because other errors could be their consequences.
         problems.found.extend(syntax.found)
         nothing, _ = validate(Section("", "", Where(file)))
         return Loaded(file, root, nothing, UidGid(), None, problems, readable=False)
@@ -105,5 +107,5 @@ def _read(path: str, problems: Problems) -> bytes | None:
         return read_file(path)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
-        problems.error(Where(path), f"can't read file: {reason}", "name another with -c FILE")
+        problems.error(Where(path), f"can't read file: {reason}", "use -c FILE to select another file")
         return None

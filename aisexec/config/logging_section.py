@@ -1,4 +1,4 @@
-"""Section logging: destinations of the default and of each subsystem."""
+"""Derive the default and per-subsystem log destinations from the logging section."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from aisexec.config.schema import Values, validate
 from aisexec.exit_codes import ExitCode
 
 OWN_DAEMONS = ("corosync", "aisexec")
-"""Names under which logging_daemon means this executive."""
+"""The values of logging_daemon.name that refer to this daemon."""
 
 DEBUG, TRACE = 7, 8
 
 
 def derive_logging(root: Values, machine: Machine, problems: Problems) -> Logging:
-    """The effective section.  What a subsystem does not say it takes from the default."""
+    """Return the effective logging settings. A subsystem inherits every setting that it does not override."""
     section = root.one("logging")
     daemons = [d for d in section.all("logging_daemon") if d.value("name") in OWN_DAEMONS]
     default = _destinations(section, Destinations(), machine, problems)
@@ -46,7 +46,7 @@ def derive_logging(root: Values, machine: Machine, problems: Problems) -> Loggin
 
 
 def logging_as_written(root: Section, machine: Machine) -> Logging:
-    """The section of a file that has errors, as far as it can be understood."""
+    """Return best-effort logging settings from a file that has errors."""
     return derive_logging(validate(root)[0], machine, Problems())
 
 
@@ -79,7 +79,7 @@ def _destinations(
 def _check_logfile(section: Values, logfile: str, machine: Machine, problems: Problems) -> None:
     where = section.where_of("logfile")
     if not logfile.startswith("/"):
-        problems.warning(where, f"logfile {logfile!r} is relative to where the start happens", "write '/...'")
+        problems.warning(where, f"logfile {logfile!r} is a relative path", "use an absolute path")
         return
     directory = os.path.dirname(logfile)
     reason = machine.directory_problem(directory)

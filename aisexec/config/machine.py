@@ -1,4 +1,5 @@
-"""What a configuration is checked against besides itself: this machine, handed in as data."""
+"""The facts about the local machine that validation needs, passed in as data so that tests can replace them.
+"""
 
 from __future__ import annotations
 
@@ -20,14 +21,14 @@ from aisexec.services.amf.model import OCF_ROOT
 IFF_UP = 0x1
 
 KEY_VARIABLES = ("COROSYNC_TOTEM_AUTHKEY_FILE", "OPENAIS_TOTEM_AUTHKEY_FILE")
-"""Environment variables that name the key file where the configuration does not."""
+"""Environment variables that name the key file if the configuration does not."""
 
 CRYPTO_PACKAGES = {"openssl": ("cryptography", "cryptography"), "pycryptodome": ("pycryptodome", "Crypto")}
-"""Python package of each crypto_model, and the name it is imported by."""
+"""The Python package and its import name for each crypto_model."""
 
 
 class LocalAddress(Protocol):
-    """One address of one interface (`aisexec.net.interfaces.InterfaceAddress` is one)."""
+    """One address of a network interface. `aisexec.net.interfaces.InterfaceAddress` implements it."""
 
     @property
     def name(self) -> str:
@@ -39,18 +40,18 @@ class LocalAddress(Protocol):
 
     @property
     def address(self) -> IPAddress:
-        """The address itself."""
+        """The IP address."""
 
     @property
     def prefix(self) -> int:
-        """Length of its network part in bits."""
+        """The prefix length in bits."""
 
 
 def _no_addresses(_name: str) -> list[IPAddress]:
     return []
 
 
-def _nobody(_names: Sequence[str]) -> None:
+def _no_prefetch(_names: Sequence[str]) -> None:
     pass
 
 
@@ -67,7 +68,7 @@ def _no_problem(_path: str) -> str:
 
 
 def _no_key(path: str) -> bytes:
-    raise KeyFileError(f"could not open key file {path}: this machine is imagined", "")
+    raise KeyFileError(f"could not open key file {path}: this machine is simulated", "")
 
 
 def _no_exposure(_path: str) -> None:
@@ -75,68 +76,73 @@ def _no_exposure(_path: str) -> None:
 
 
 class Installed(Container[str]):
-    """Names of what is there.  Libraries are loaded to see, so nobody looks before a name is asked for."""
+    """A container of installed libraries. It checks a name only on request, because the check loads the
+    library.
+    """
 
-    def __init__(self, look: Callable[[str], bool]) -> None:
-        self._look = look
+    def __init__(self, is_installed: Callable[[str], bool]) -> None:
+        self._is_installed = is_installed
 
     def __contains__(self, name: object) -> bool:
-        return isinstance(name, str) and self._look(name)
+        return isinstance(name, str) and self._is_installed(name)
 
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """The machine a configuration is meant for.  The defaults know nothing beyond the arguments."""
+    """The machine that a configuration is validated for. The defaults never access the real system."""
 
     hostname: str = ""
     addresses: Sequence[LocalAddress] = ()
     resolve: Callable[[str], list[IPAddress]] = _no_addresses
-    """Addresses of a host name or of a numeric text, in the resolver's order; empty when unknown."""
+    """Resolves a host name or numeric address, in the resolver's order. Returns [] for an unknown name."""
     reverse: Callable[[IPAddress], str | None] = _no_name
-    """Host name of an address."""
+    """Returns the host name of an address, or None."""
     interface_index: Callable[[str], int | None] = _no_index
     directory_problem: Callable[[str], str] = _no_problem
-    """Why a directory cannot be entered; empty when it can."""
+    """Returns why a directory cannot be entered, or ""."""
     command_problem: Callable[[str], str] = _no_problem
-    """Why a program cannot be started; empty when it can."""
+    """Returns why a program cannot be started, or ""."""
     describe_agent: Callable[[str], str] = _no_problem
-    """What a fence agent says of its options; empty where that is not asked.  Raises ValueError."""
+    """Returns a fence agent's XML metadata, or "" if agents are not queried. Raises ValueError on failure."""
     describe_resource: Callable[[str], str] = _no_problem
-    """The same of an OCF resource agent."""
+    """Returns an OCF resource agent's XML metadata, or "" if agents are not queried. Raises ValueError on
+    failure.
+    """
     account_problem: Callable[[str], str] = _no_problem
-    """Why nothing can run as NAME or NAME:GROUP."""
+    """Returns why no process can run as NAME or NAME:GROUP, or ""."""
     mounted_at_boot: Callable[[str, str], str] = lambda device, directory: ""
-    """The line of fstab(5) that mounts a device, or something in a directory; empty without one."""
+    """Returns the fstab(5) line that mounts the device or the directory at boot, or ""."""
     started_at_boot: Callable[[str], str] = _no_problem
-    """The unit of systemd that has to be disabled so that this one is not started then; mostly itself."""
+    """Returns the systemd unit to disable so that the given unit does not start at boot, or ""."""
     unit_problem: Callable[[str], str] = _no_problem
-    """Why systemd cannot start a unit."""
+    """Returns why systemd cannot start a unit, or ""."""
     device_problem: Callable[[str], str] = _no_problem
-    """Why nothing can be mounted from there."""
+    """Returns why a device cannot be mounted, or ""."""
     authkey_file: str | None = None
-    """The key file that the environment names."""
+    """The key file named in the environment, if any."""
     read_key: Callable[[str], bytes | bytearray] = _no_key
-    """The content of a key file; raises KeyFileError."""
+    """Returns the content of a key file. Raises KeyFileError on failure."""
     key_exposure: Callable[[str], tuple[str, str] | None] = _no_exposure
-    """Who else can read or change a key file, and what to do about it."""
+    """Returns (problem, fix) if other users can read or change a key file."""
     crypto_models: Container[str] = frozenset(CRYPTO_PACKAGES)
-    """Libraries for encryption that are installed."""
+    """The crypto_model values whose library is installed."""
     sealing_problem: Callable[[str, str], str] = lambda cipher, hashing: ""
-    """Why libcrypto cannot seal knet's packets with a cipher and a hash, of which one may be none."""
+    """Returns why libcrypto cannot provide a cipher and hash for knet, or "". One of the two may be "none".
+    """
     compressions: Container[str] = frozenset(COMPRESSIONS)
-    """Models of knet's compression for which there is a library."""
+    """The knet compression models whose library is installed."""
     state_dir: str | None = None
-    """The state directory that the environment names."""
-    resolve_soon: Callable[[Sequence[str]], None] = _nobody
-    """All names that `resolve` will be asked for."""
+    """The state directory named in the environment, if any."""
+    resolve_soon: Callable[[Sequence[str]], None] = _no_prefetch
+    """Announces the names that `resolve` will be asked for, so that they can be looked up in parallel."""
 
 
 AGENT_TIMEOUT = 10.0
-"""Seconds for an agent to say what options it has."""
+"""Seconds that an agent gets to print its metadata."""
 
 
 def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] = os.environ) -> Machine:
-    """The machine we run on, with its interface addresses."""
+    """Return a Machine that queries the real system and has the given interface addresses."""
     resolver = Resolver()
     return Machine(
         os.uname().nodename,
@@ -159,13 +165,14 @@ def this_machine(addresses: Sequence[LocalAddress], environ: Mapping[str, str] =
         Installed(_has_model),
         sealing_problem,
         Installed(_has_compression),
-        environ.get("STATE_DIRECTORY", "").partition(":")[0] or None,  # systemd's list, the first is ours
+        # systemd passes a list; use its first entry
+        environ.get("STATE_DIRECTORY", "").partition(":")[0] or None,
         resolver.ahead,
     )
 
 
 def _has_model(model: str) -> bool:
-    """OpenSSL's own library serves as well as the package."""
+    """Return True if a crypto_model is available. For openssl, libcrypto can replace the Python package."""
     if model == "openssl":
         with suppress(_libcrypto.LibcryptoError):
             return bool(_libcrypto.library())
@@ -173,7 +180,7 @@ def _has_model(model: str) -> bool:
 
 
 def sealing_problem(cipher: str, hashing: str) -> str:
-    """There may be no libcrypto, or one that refuses some algorithms, as in FIPS mode."""
+    """Return why libcrypto cannot provide the algorithms, or "". It may be missing, or in FIPS mode."""
     try:
         if hashing != "none":
             _libcrypto.Hmac(hashing, bytes(KEY_SIZE_MIN))
@@ -193,7 +200,7 @@ def _has_compression(model: str) -> bool:
 
 
 def reverse(address: IPAddress) -> str | None:
-    """getnameinfo(3) with a name required."""
+    """Return the host name of an address, or None if it has none."""
     try:
         return socket.getnameinfo((str(address), 0), socket.NI_NAMEREQD)[0]
     except (OSError, UnicodeError):
@@ -201,7 +208,7 @@ def reverse(address: IPAddress) -> str | None:
 
 
 def interface_index(name: str) -> int | None:
-    """if_nametoindex(3)."""
+    """Return the index of a network interface, or None if it does not exist."""
     try:
         return socket.if_nametoindex(name)
     except OSError:
@@ -209,7 +216,7 @@ def interface_index(name: str) -> int | None:
 
 
 def directory_problem(path: str) -> str:
-    """Why corosync's chdir() into it would fail."""
+    """Return why chdir() to the path would fail, or ""."""
     try:
         descriptor = os.open(path, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     except (OSError, ValueError) as error:
@@ -219,18 +226,20 @@ def directory_problem(path: str) -> str:
 
 
 def describe_agent(program: str) -> str:
-    """It is only asked when somebody wants to know whether the configuration is right: it takes its time."""
+    """Return a fence agent's metadata. Running the agent is slow, so only an explicit configuration check
+    does it.
+    """
     return _describe([program, "-o", "metadata"], os.environ)
 
 
 def describe_resource(program: str) -> str:
-    """In the way of OCF."""
+    """Return the output of an OCF resource agent's meta-data action."""
     environ = {**os.environ, "OCF_ROOT": OCF_ROOT, "OCF_RESOURCE_INSTANCE": "aisexec"}
     return _describe([program, "meta-data"], environ)
 
 
 def _describe(command: Sequence[str], environ: Mapping[str, str]) -> str:
-    import subprocess  # only for fence agents
+    import subprocess  # imported late because only agent checks need it
 
     try:
         answer = subprocess.run(
@@ -239,13 +248,13 @@ def _describe(command: Sequence[str], environ: Mapping[str, str]) -> str:
     except (OSError, subprocess.TimeoutExpired) as error:
         raise ValueError(str(error)) from None
     if answer.returncode or b"<parameters" not in answer.stdout:
-        said = answer.stderr.decode("utf-8", "replace").strip().rpartition("\n")[2]
-        raise ValueError(said or f"exit status {answer.returncode}")
+        last_line = answer.stderr.decode("utf-8", "replace").strip().rpartition("\n")[2]
+        raise ValueError(last_line or f"exit status {answer.returncode}")
     return answer.stdout.decode("utf-8", "replace")
 
 
 def mounted_at_boot(device: str, directory: str, table: str = "/etc/fstab") -> str:
-    """As systemd and mount -a do it."""
+    """Return the fstab line without `noauto` that names the device or the directory, or ""."""
     with suppress(OSError), open(table, encoding="utf-8", errors="replace") as lines:
         for line in lines:
             fields = line.split()
@@ -259,7 +268,7 @@ UNIT_DIRECTORIES: Final = (
     "/etc/systemd/system", "/run/systemd/system", "/run/systemd/generator", "/run/systemd/generator.late",
     "/usr/lib/systemd/system", "/lib/systemd/system",
 )  # fmt: skip
-"""Where systemd.unit(5) looks for the links that `systemctl enable` and generators make."""
+"""The directories in which `systemctl enable` and generators create dependency links (systemd.unit(5))."""
 
 UNIT_FILES: Final = (
     "/etc/systemd/system",
@@ -268,7 +277,7 @@ UNIT_FILES: Final = (
     "/usr/lib/systemd/system",
     "/lib/systemd/system",
 )
-"""And for units."""
+"""The directories in which systemd looks for unit files."""
 
 UNIT_KINDS: Final = (
     ".service", ".socket", ".timer", ".target", ".mount", ".automount", ".path", ".swap", ".slice",
@@ -276,7 +285,9 @@ UNIT_KINDS: Final = (
 
 
 def started_at_boot(unit: str, directories: Sequence[str] = UNIT_DIRECTORIES) -> str:
-    """By a target, or by another unit that is."""
+    """Return the unit through which a target starts `unit` at boot, usually `unit` itself, or "" if none
+    does.
+    """
     from glob import escape, glob  # only for amf.conf
 
     seen: set[str] = set()
@@ -294,34 +305,35 @@ def started_at_boot(unit: str, directories: Sequence[str] = UNIT_DIRECTORIES) ->
 
 
 def unit_problem(unit: str, directories: Sequence[str] = UNIT_FILES) -> str:
-    """It has a file of its own, or one for all instances; some are made of /etc/init.d."""
+    """Return an error text if the unit has no unit file, template or /etc/init.d script, otherwise ""."""
     from glob import escape, glob  # only for amf.conf
 
     name = unit if unit.endswith(UNIT_KINDS) else f"{unit}.service"
     instance, _, kind = name.rpartition(".")
     names = {name, f"{instance.partition('@')[0]}@.{kind}" if "@" in instance else name}
     if not any(map(os.path.isdir, directories)):
-        return ""  # nothing is known of units here
+        return ""  # no systemd on this machine, so nothing to check
     if any(glob(f"{place}/{escape(one)}") for place in directories for one in names):
         return ""
     return "" if os.path.exists(f"/etc/init.d/{instance}") else f"there is no unit {name} on this node"
 
 
 def device_problem(device: str) -> str:
-    """Those in folders of /dev may come when something before them has started."""
+    """Return an error text if a device directly in /dev is missing. Those in subdirectories may appear later.
+    """
     there = os.path.dirname(device) != "/dev" or os.path.exists(device)
     return "" if there else f"there is no device {device} on this node"
 
 
 def command_problem(program: str) -> str:
-    """As execvp(3) would find it."""
-    import shutil  # only for amf.conf, and it brings much along
+    """Return an error text if execvp(3) would not find the program, otherwise ""."""
+    import shutil  # imported late because it is heavy and only amf.conf needs it
 
     return "" if shutil.which(program) else f"there is no program {program} on this node"
 
 
 def account_problem(user: str) -> str:
-    """As the guard finds it."""
+    """Return why the guard could not run a process as this user, or ""."""
     from aisexec_guard.identity import NotPreparedError, find_account  # most nodes have no amf.conf
 
     try:

@@ -1,6 +1,6 @@
-"""The keys in corosync.conf(5), made from the schema: `python -m aisexec.config.manual FILE.5`.
+"""Generate the key reference of corosync.conf(5) from the schema: `python -m aisexec.config.manual FILE.5`.
 
-Replaces what stands between the two marker lines of the page.
+The text between the page's two marker lines is replaced.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ END = '.\\" keys: end'
 WIDTH = 110
 
 OLDER = frozenset(OLD_SECTIONS) | {"qb", "timeout", "totem.interface.member", "totem.timeout"}
-"""Sections that nobody writes any more."""
+"""Obsolete sections, which the page lists only briefly."""
 
 _CHANGES = {
-    "live": "May change while the executive runs.",
-    "reload": "Read again by a reload.",
+    "live": "Can be changed while the daemon runs.",
+    "reload": "A reload applies a change.",
     "start": "",
 }
 
@@ -40,12 +40,12 @@ _KINDS = {
 
 
 def pages_keys() -> str:
-    """The roff text between the markers: a subsection for each section, a paragraph for each key."""
+    """Return the key reference in roff, with a subsection per section and a paragraph per key."""
     return "\n".join(_lines()) + "\n"
 
 
 def replace_keys(text: str) -> str:
-    """The page with its keys made anew.  Raises ValueError without the marker lines."""
+    """Return `text` with its key reference regenerated. Raise ValueError if a marker line is missing."""
     before, begin, rest = text.partition(f"{BEGIN}\n")
     _, end, after = rest.partition(f"{END}\n")
     if not begin or not end:
@@ -61,21 +61,21 @@ def _lines() -> Iterator[str]:
             yield f".SS {_escape(section)}"
             infos = list(found)
             head = [*_sentences(docs.get(section, ""))]
-            for info in filter(_counts, infos):
+            for info in filter(_is_documented, infos):
                 head += _key(info)
             yield from head
-            yield from _others(infos, section in free, behind=bool(head))
+            yield from _others(infos, section in free, after_text=bool(head))
     yield ".SS Sections of older versions"
-    yield "They load, so that a file need not be changed at once."
+    yield "These sections are still accepted, so that old files keep working."
     for section in sorted(OLDER, key=lambda path: (path not in docs, path)):
         yield ".TP"
         yield f".B {_escape(section)}"
         yield from _sentences(docs.get(section, ""))
         if section in OLD_SECTIONS:
-            yield "Without effect."
+            yield "Has no effect."
 
 
-def _counts(info: KeyInfo) -> bool:
+def _is_documented(info: KeyInfo) -> bool:
     return bool(info.doc) and info.change != "ignored"
 
 
@@ -85,7 +85,7 @@ def _key(info: KeyInfo) -> Iterator[str]:
     yield from _sentences(info.doc)
     change = _CHANGES[info.change]
     if info.knet != info.change:
-        change += " With transport knet read again by a reload."
+        change += " With transport knet, a reload applies a change."
     only = f" Only with transport {info.on}." if info.on else ""
     yield from _sentences(f"{_kind(info)}{_default(info)}.{only} {change.strip()}")
 
@@ -100,28 +100,29 @@ def _default(info: KeyInfo) -> str:
     if info.required:
         return "; required"
     default = default_of(info)
-    return f"; {default} unless given" if default else ""
+    return f"; default: {default}" if default else ""
 
 
-def _others(infos: list[KeyInfo], free: bool, *, behind: bool) -> Iterator[str]:
-    """The keys that need no words of their own; `behind` something else in the section."""
+def _others(infos: list[KeyInfo], free: bool, *, after_text: bool) -> Iterator[str]:
+    """Yield the lists of ignored and cross-referenced keys. `after_text` is True if other text precedes them.
+    """
     lists: dict[str, list[str]] = {}
     for info in infos:
         if info.change == "ignored":
-            lists.setdefault("Accepted, without effect", []).append(info.key)
+            lists.setdefault("Accepted but ignored", []).append(info.key)
         elif not info.doc:
             lists.setdefault(same_elsewhere(info.key).rstrip("."), []).append(info.key)
     if free:
-        lists["Further keys"] = ["accepted as they are"]
+        lists["Further keys"] = ["accepted without validation"]
     for what, names in lists.items():
-        if behind:
+        if after_text:
             yield ".PP"
         yield from _sentences(f"{what}: {', '.join(names)}.")
-        behind = True
+        after_text = True
 
 
 def _sentences(text: str) -> Iterator[str]:
-    """One line of input for a sentence, as roff wants it; long ones are folded."""
+    """Yield one roff input line per sentence, wrapping long ones."""
     for sentence in re.split(r"(?<=[.;]) (?=[A-Z0-9])", text.strip()):
         if sentence:
             yield from textwrap.wrap(

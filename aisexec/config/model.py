@@ -1,4 +1,4 @@
-"""The effective configuration: everything decided, derived and resolved."""
+"""The data types of the effective configuration, in which all values are derived and all names resolved."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from aisexec.totem.settings import Settings
 
 
 class Derived(NamedTuple):
-    """A number the protocol runs with and where it comes from, for people to read."""
+    """An effective Totem value with a description of its source, for `aisexec --explain`."""
 
     key: str
     value: int
@@ -25,7 +25,7 @@ class Derived(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A node of the nodelist.  `address` is numeric text."""
+    """A node of the nodelist. `address` is a numeric IP address."""
 
     nodeid: int
     address: str
@@ -35,56 +35,58 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Network(NetworkSettings):
-    """With transport knet the addresses are those of the first link, and `knet` has everything."""
+    """The transport settings. With knet, the inherited fields describe the first link and `knet` describes
+    all.
+    """
 
     knet: KnetSettings | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Quorum(QuorumOptions):
-    """Section quorum."""
+    """The effective settings of the quorum section."""
 
     provider: str = ""
-    """Empty without one."""
+    """The quorum provider, or "" if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
 class Destinations:
-    """Where the lines of a subsystem go.  Priorities are syslog's, 8 is trace."""
+    """The log destinations of a subsystem. Priorities are syslog's, plus 8 for trace."""
 
     to_stderr: bool = True
     to_syslog: bool = True
     to_logfile: bool = False
     logfile: str | None = None
     logfile_priority: int = 6
-    """Least important priority that the file and standard error take."""
+    """The lowest priority that is written to the log file and to standard error."""
     syslog_priority: int = 6
 
 
 @dataclass(frozen=True, slots=True)
 class Logging:
-    """Section logging."""
+    """The effective settings of the logging section."""
 
     default: Destinations = field(default_factory=Destinations)
     subsystems: dict[str, Destinations] = field(default_factory=dict)
-    """By upper case name, for subsystems that differ from the default."""
+    """The destinations of subsystems that override the default, keyed by upper-case name."""
     syslog_facility: str = "daemon"
     timestamp: Literal["off", "on", "hires"] = "hires"
     fileline: bool = False
     function_name: bool = False
     blackbox: bool = True
     blackbox_size: int = 1024 * 1024
-    """Bytes of the flight recorder's ring."""
+    """Size of the flight recorder's ring buffer in bytes."""
 
 
 @dataclass(frozen=True, slots=True)
 class System:
-    """Section system."""
+    """The effective settings of the system section."""
 
     state_dir: str = "/var/lib/corosync"
     sched_rr: bool = True
     priority: int | None = None
-    """Nice value to set when there is no real-time scheduling; None leaves it."""
+    """The nice value to set without real-time scheduling. None leaves it unchanged."""
     move_to_root_cgroup: Literal["yes", "no", "auto"] = "auto"
     qb_ipc_type: Literal["native", "shm", "socket"] = "native"
     ipc_semaphores: Literal["posix", "sysv"] = "posix"
@@ -92,7 +94,7 @@ class System:
 
 @dataclass(frozen=True, slots=True)
 class Effective:
-    """The whole configuration, ready to run with."""
+    """The complete configuration that the daemon runs with."""
 
     totem: Settings
     network: Network
@@ -104,10 +106,10 @@ class Effective:
     cluster_name: str
     config_version: int
     nodes: tuple[Node, ...]
-    """In the order of the nodelist."""
+    """The nodes in nodelist order."""
     rights: Mapping[Right, Named] = field(default_factory=dict)
     amf: Cluster = NOTHING
-    """What amf.conf describes."""
+    """The service model built from amf.conf."""
     derived: tuple[Derived, ...] = ()
-    """Every timeout and constant with its source."""
+    """Every Totem timeout and constant, with its source."""
     warnings: tuple[str, ...] = ()

@@ -1,4 +1,4 @@
-"""Addresses, port and group of the transports udp and udpu (spec of totemconfig.c and totemip.c)."""
+"""Derive the addresses, port and multicast group for udp and udpu, as corosync's totemconfig.c does."""
 
 from __future__ import annotations
 
@@ -19,14 +19,16 @@ BROADCAST = "255.255.255.255"
 
 
 class Match(NamedTuple):
-    """An interface found for an address: exact, or only its network."""
+    """The interface found for an address. `exact` is False if only its network matches."""
 
     found: LocalAddress
     exact: bool
 
 
 def match_interface(wanted: IPAddress, addresses: tuple[LocalAddress, ...]) -> Match | None:
-    """The interface with that address; else the first one whose network contains it."""
+    """Return the interface that has the address, otherwise the first whose network contains it, otherwise
+    None.
+    """
     nearest: Match | None = None
     for candidate in addresses:
         if candidate.address.version != wanted.version:
@@ -40,9 +42,9 @@ def match_interface(wanted: IPAddress, addresses: tuple[LocalAddress, ...]) -> M
 
 
 def cluster_mcast_address(cluster_name: str, family: int, link: int = 0) -> str:
-    """The multicast group made from the cluster's name (get_cluster_mcast_addr).
+    """Derive the default multicast group from the cluster name, as corosync's get_cluster_mcast_addr() does.
 
-    The bytes of the name are C chars, which are signed here.
+    The bytes of the name are treated as signed C chars.
     """
     cluster_id = 0
     for byte in os.fsencode(cluster_name):
@@ -54,7 +56,7 @@ def cluster_mcast_address(cluster_name: str, family: int, link: int = 0) -> str:
 
 
 def link_number(interface: Values) -> int:
-    """linknumber, or ringnumber as it was called before 3.0."""
+    """Return an interface section's linknumber, or its ringnumber (the name before corosync 3.0), or 0."""
     for key in ("linknumber", "ringnumber"):
         if interface.given(key):
             return int(interface.value(key))
@@ -62,7 +64,7 @@ def link_number(interface: Values) -> int:
 
 
 class Interface:
-    """What the interface sections of link 0 say together; the last one to say something wins."""
+    """The merged interface sections of link 0. If several set a key, the last one wins."""
 
     def __init__(self, root: Values) -> None:
         self.totem = root.one("totem")
@@ -70,7 +72,7 @@ class Interface:
         self.where = self.sections[0].where if self.sections else self.totem.where
 
     def get(self, key: str) -> tuple[object, Where]:
-        """Value (None when not written) and place."""
+        """Return a key's value, or None if it is not set, and its position in the file."""
         for section in reversed(self.sections):
             if section.given(key):
                 return section.value(key), section.where_of(key)
@@ -80,7 +82,7 @@ class Interface:
 def derive_network(
     root: Values, nodes: list[ResolvedNode], local: ResolvedNode, machine: Machine, problems: Problems
 ) -> Network:
-    """Settings of the transport; what cannot be used is reported and replaced by a default."""
+    """Return the settings for udp or udpu. Invalid values are reported and replaced by defaults."""
     totem = root.one("totem")
     transport = cast(Literal["udp", "udpu"], totem.value("transport"))
     interface = Interface(root)
@@ -118,7 +120,7 @@ def derive_network(
 def network_of_links(
     knet: KnetSettings, nodes: list[ResolvedNode], local: ResolvedNode, machine: Machine
 ) -> Network:
-    """Transport knet as everybody else sees it, by its first link."""
+    """Return the Network settings for knet, with the generic fields taken from the first link."""
     match = match_interface(local.address, tuple(machine.addresses))
     name = match.found.name if match is not None and match.exact else None
     return Network(
@@ -137,7 +139,9 @@ def network_of_links(
 def _check_port_below(transport: str, port: object, interface: Interface, problems: Problems) -> None:
     if transport == "udp" and port == 1:
         problems.error(
-            interface.get("mcastport")[1], "mcastport 1: udp sends from the port below it", "write 5405"
+            interface.get("mcastport")[1],
+            "mcastport 1 is invalid, because transport udp sends from mcastport - 1",
+            "write 5405",
         )
 
 
@@ -153,7 +157,9 @@ def _group(
     if broadcast:
         if local.address.version == 6:
             problems.error(
-                interface.get("broadcast")[1], "IPv6 has no broadcast", "remove broadcast: a group is used"
+                interface.get("broadcast")[1],
+                "IPv6 has no broadcast",
+                "remove broadcast to use a multicast group",
             )
         if written is not None:
             problems.warning(where, "mcastaddr is not used together with broadcast", "remove one of them")
@@ -164,7 +170,7 @@ def _group(
             problems.error(
                 interface.where,
                 "no multicast address specified for interface 0",
-                "write 'cluster_name: NAME' in section totem (the group is made from it), or mcastaddr",
+                "write 'cluster_name: NAME' in section totem to derive the group from it, or set mcastaddr",
             )
             return ""
         return cluster_mcast_address(name, local.address.version)
@@ -192,13 +198,13 @@ def _written_group(
             where,
             "multicast address family does not match bind address family for interface 0"
             f" ({group}, {local.address})",
-            "write both in the same family",
+            "use the same address family for both",
         )
     elif not group.is_multicast:
         problems.error(
             where,
             f"mcastaddr {group} is not a correct multicast address for interface 0",
-            "write one from 239.192.0.0/14, or remove the key: it is made from cluster_name",
+            "write an address in 239.192.0.0/14, or remove the key to derive it from cluster_name",
         )
     return str(group)
 

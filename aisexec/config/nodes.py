@@ -1,4 +1,4 @@
-"""The nodelist: which node is this machine, what are the addresses and nodeids of all."""
+"""Resolve the addresses and node ids in the nodelist, and find the local node."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from aisexec.config.machine import Machine
 from aisexec.config.problems import Problems, Where
 from aisexec.config.resolver import IPAddress, numeric_address
 from aisexec.config.schema import Values
-from aisexec.config.surroundings import inner
+from aisexec.config.stray_text import inner
 
 FAMILIES = {"ipv4": (4,), "ipv6": (6,), "ipv4-6": (4, 6), "ipv6-4": (6, 4)}
-"""IP versions acceptable for each value of ip_version, the preferred one first."""
+"""The IP versions that each value of ip_version accepts, in order of preference."""
 
 _HOST_NAME = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9_.-]*[A-Za-z0-9_])?", re.ASCII)
 
 ADDRESS_KEYS = tuple(f"ring{link}_addr" for link in range(LINKS_MAX))
-"""By the number of the link."""
+"""The address keys of a node, indexed by link number."""
 
 
 class ResolvedNode(NamedTuple):
@@ -31,20 +31,20 @@ class ResolvedNode(NamedTuple):
     nodeid: int
     generated: bool
     addresses: Mapping[int, IPAddress]
-    """By the number of the link; udp and udpu have link 0 only."""
+    """The node's addresses by link number. udp and udpu have only link 0."""
     name: str
     votes: int
     where: Where
-    """Of the first address."""
+    """The position of the node's first address in the file."""
 
     @property
     def address(self) -> IPAddress:
-        """The one of the first link."""
+        """The node's address on its lowest-numbered link."""
         return self.addresses[min(self.addresses)]
 
 
 def ip_version(totem: Values) -> str:
-    """How names are resolved: as written, else by transport."""
+    """Return the configured ip_version, or the default for the transport."""
     written = totem.value("ip_version")
     if written is not None:
         return str(written)
@@ -52,7 +52,7 @@ def ip_version(totem: Values) -> str:
 
 
 def choose(addresses: list[IPAddress], version: str) -> IPAddress | None:
-    """The first address of the family that ip_version prefers (totemip_parse)."""
+    """Return the first address of the most preferred family, as corosync's totemip_parse() does, or None."""
     for family in FAMILIES[version]:
         for address in addresses:
             if address.version == family:
@@ -61,17 +61,17 @@ def choose(addresses: list[IPAddress], version: str) -> IPAddress | None:
 
 
 def generate_nodeid(address: IPAddress, clear_high_bit: bool) -> int | None:
-    """An IPv4 address as a number; None for IPv6, which needs a configured nodeid."""
+    """Derive a node id from an IPv4 address. Return None for IPv6, which needs an explicit nodeid."""
     if not isinstance(address, ipaddress.IPv4Address):
         return None
     return int(address) & 0x7FFFFFFF if clear_high_bit else int(address)
 
 
 def find_local(nodes: list[Values], machine: Machine) -> int | None:
-    """Position of the node that is this machine, found in corosync's order (corosync.conf(5), name).
+    """Return the local node's position in the nodelist, or None. The search order is corosync's:
 
-    By host name; by host name less its domain, part after part; by the node's name less its domain;
-    by a numeric address; by what the nodes' names resolve to; by the names of our addresses.
+    the host name; the host name with its domain labels removed one by one; node names without their domain;
+    numeric addresses; resolved node names; reverse lookups of the local addresses.
     """
     names = [_names(node) for node in nodes]
     candidate = machine.hostname
@@ -118,7 +118,7 @@ def _by_resolving(names: list[list[str]], local: set[IPAddress], machine: Machin
 
 def _by_reverse(names: list[list[str]], machine: Machine) -> int | None:
     if all(numeric_address(name) is not None for group in names for name in group):
-        return None  # nothing a host name could equal, so a slow resolver is not asked
+        return None  # only numeric addresses are listed, so skip the slow reverse lookups
     for address in machine.addresses:
         host = machine.reverse(address.address)
         if host is None:
@@ -131,7 +131,7 @@ def _by_reverse(names: list[list[str]], machine: Machine) -> int | None:
 
 
 def resolve_nodes(root: Values, machine: Machine, problems: Problems) -> list[ResolvedNode]:
-    """Every node that has a usable address and nodeid; the others are reported."""
+    """Return every node with valid addresses and a valid node id, and report the others."""
     totem = root.one("totem")
     version = ip_version(totem)
     listed = root.one("nodelist").all("node")
@@ -158,10 +158,10 @@ def _resolve_node(
     if totem.value("transport") != "knet":
         _check_links(node, problems)
         links = links[:1] if links[:1] == [0] else []
-    slip = node.misspelt.get(ADDRESS_KEYS[0])
-    if not links and slip is not None:
-        what = f"a node without ring0_addr cannot be reached: it is spelt {slip.key!r}"
-        problems.error(slip.where, what, f"write 'ring0_addr: {slip.text}'")
+    typo = node.misspelt.get(ADDRESS_KEYS[0])
+    if not links and typo is not None:
+        what = f"a node without ring0_addr cannot be reached: the key is misspelt as {typo.key!r}"
+        problems.error(typo.where, what, f"write 'ring0_addr: {typo.text}'")
         return None
     if not links:
         problems.error(
@@ -201,7 +201,7 @@ def _resolve(
 def _identify(
     node: Values, key: str, totem: Values, machine: Machine, problems: Problems
 ) -> tuple[int, bool] | None:
-    """The nodeid, and whether it was made from the address."""
+    """Return (node id, whether it was derived from the address), or report an error and return None."""
     nodeid, written = node.value("nodeid"), node.value(key)
     if totem.value("transport") == "knet":
         what = None
@@ -267,7 +267,7 @@ def _check_unique(nodes: list[ResolvedNode], problems: Problems) -> None:
             problems.error(
                 node.where,
                 f"nodeid {node.nodeid}{made} appears twice, first for the node at {first.where}",
-                "give every node a nodeid of its own",
+                "give every node a unique nodeid",
             )
         for address in node.addresses.values():
             first = by_address.setdefault(address, node)
@@ -275,12 +275,12 @@ def _check_unique(nodes: list[ResolvedNode], problems: Problems) -> None:
                 problems.error(
                     node.where,
                     f"address {address} appears twice, first for the node at {first.where}",
-                    "give every node an address of its own",
+                    "give every node a unique address",
                 )
 
 
 def _on_links(nodes: list[ResolvedNode]) -> Iterator[tuple[int, list[tuple[ResolvedNode, IPAddress]]]]:
-    """Each link with the nodes that are on it and their addresses there."""
+    """Yield each link number with the (node, address) pairs on that link."""
     found = sorted(
         ((link, node, address) for node in nodes for link, address in node.addresses.items()),
         key=lambda entry: (entry[0], entry[1].position),
@@ -302,7 +302,7 @@ def _check_families(nodes: list[ResolvedNode], problems: Problems) -> None:
 
 
 def _check_loopback(nodes: list[ResolvedNode], problems: Problems) -> None:
-    """Debian's installer maps the host name to 127.0.1.1, which no other machine can reach."""
+    """Reject loopback addresses mixed with real ones. Debian's installer maps the host name to 127.0.1.1."""
     for _, members in _on_links(nodes):
         looped = [(node, address) for node, address in members if address.is_loopback]
         if not looped or len(looped) == len(members):
@@ -310,7 +310,6 @@ def _check_loopback(nodes: list[ResolvedNode], problems: Problems) -> None:
         for node, address in looped:
             problems.error(
                 node.where,
-                f"the node's address is {address}, which is this machine for every machine,"
-                " while other nodes have real addresses",
+                f"the node's address is the loopback address {address}, which the other nodes cannot reach",
                 "write its network address, or correct its line in /etc/hosts",
             )

@@ -1,4 +1,4 @@
-"""What is wrong with a configuration: where, what, and what to write instead."""
+"""Configuration errors and warnings, each with its position and a suggested fix."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from aisexec.exit_codes import ExitCode
 
 
 class Where(NamedTuple):
-    """A place in a configuration file; line 0 is the file as a whole."""
+    """A position in a configuration file. Line 0 refers to the whole file."""
 
     file: str
     line: int = 0
@@ -21,17 +21,17 @@ class Where(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One thing to mend.  `write` says what to write or do, empty when `what` says it all."""
+    """An error or warning. `what` describes it, and `write` is the suggested fix, which may be empty."""
 
     where: Where
     what: str
     write: str = ""
     warning: bool = False
     early: bool = False
-    """Found while corosync would still read the file, before it looks at the logging section."""
+    """True if corosync would find the error while parsing the file, before it applies the logging section."""
     exit_code: ExitCode = ExitCode.MAIN_CONFIG_READ
     may_pass: bool = False
-    """The network may cure it, which comes late at boot."""
+    """True if the error may disappear once the network is up, which can be late during boot."""
 
     def __str__(self) -> str:
         text = f"{self.where}: {'warning: ' if self.warning else ''}{self.what}"
@@ -39,7 +39,7 @@ class Problem:
 
 
 class Problems:
-    """Collects problems in the order found; nothing is fatal before the end."""
+    """Collects problems in the order they are found, so that one run reports all of them."""
 
     def __init__(self) -> None:
         self.found: list[Problem] = []
@@ -68,10 +68,7 @@ class Problems:
 
 
 def exit_code_of(problems: Iterable[Problem]) -> ExitCode:
-    """The code corosync would exit with: that of the stage of its start that fails first.
-
-    0 when there are only warnings.
-    """
+    """Return the exit code of the first start-up stage at which corosync would fail, or OK without errors."""
     errors = [problem for problem in problems if not problem.warning]
     if any(problem.early for problem in errors):
         return ExitCode.MAIN_CONFIG_READ

@@ -1,4 +1,4 @@
-"""Section quorum: what votequorum starts with, and its contradictions (votequorum_readconfig)."""
+"""Derive and validate the votequorum settings, as corosync's votequorum_readconfig() does."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _NODEIDS = re.compile(r"[0-9]{1,10}(?: +[0-9]{1,10})*", re.ASCII)
 def derive_quorum(
     root: Values, nodes: list[ResolvedNode], local: ResolvedNode | None, problems: Problems
 ) -> Quorum:
-    """The effective section; contradictions end corosync's start with a service engine error."""
+    """Return the effective quorum settings. Contradictions get corosync's exit code SERVICE_ENGINE_INIT."""
     section = root.one("quorum")
     if section.value("provider") is None:
         if section.written and section.items and "provider" not in section.wrong:
@@ -43,7 +43,8 @@ def derive_quorum(
         problems.warning(
             section.where_of("two_node"),
             f"two_node is set but there are {len(nodes)} nodes in the nodelist",
-            "remove it: it is disabled for quorum when they meet, but nobody takes over from a lost node",
+            "remove it: quorum ignores it once more than two nodes join, but it still prevents takeover"
+            " from a lost node",
         )
     counted = sum(node.votes for node in nodes)
     tracking = bool(section.value("expected_votes_tracking") or section.value("allow_downscale"))
@@ -69,7 +70,8 @@ def derive_quorum(
 
 
 def check_expected_votes(root: Values, nodes: list[ResolvedNode], problems: Problems) -> None:
-    """expected_votes overrides what the nodelist counts: more is never quorate, fewer may split."""
+    """Warn if expected_votes differs from the nodelist: too many prevents quorum, too few allows split brain.
+    """
     section = root.one("quorum")
     expected = section.value("expected_votes")
     device = section.one("device")
@@ -79,14 +81,14 @@ def check_expected_votes(root: Values, nodes: list[ResolvedNode], problems: Prob
     if section.value("expected_votes_tracking") or section.value("allow_downscale"):
         problems.warning(
             section.where_of("expected_votes"),
-            f"expected_votes {expected} is not used: with expected_votes_tracking the nodelist's votes count",
-            "remove it: the votes are counted",
+            f"expected_votes {expected} is ignored: expected_votes_tracking uses the votes in the nodelist",
+            "remove it to use the sum of the nodes' votes",
         )
     elif expected != counted:
         problems.warning(
             section.where_of("expected_votes"),
             f"expected_votes {expected} overrides the {counted} votes of the nodelist",
-            "remove it: the votes are counted",
+            "remove it to use the sum of the nodes' votes",
         )
 
 
@@ -108,9 +110,10 @@ def _device(section: Values, nodes: list[ResolvedNode], problems: Problems) -> D
 
 
 def _expected_votes(section: Values, counted: int, device: DeviceOptions | None, tracking: bool) -> int:
-    """A device's votes are expected from the start only if they were not written but calculated.
+    """Return the initial expected votes. They include a device's votes only if those were computed, not
+    configured.
 
-    With tracking the nodelist counts and not what is written, as in corosync.
+    As in corosync, the nodelist takes precedence over expected_votes when tracking is on.
     """
     written: int = section.value("expected_votes") or 0
     if device is not None and section.one("device").value("votes") is None:
@@ -133,7 +136,7 @@ def _check_device(section: Values, device: DeviceOptions | None, problems: Probl
     written = section.one("device").value("votes")
     if expected and written and expected - written < 2:
         what = "quorum.device.votes is too high or expected_votes is too low"
-        write = "expected_votes counts the device's votes and those of at least two nodes"
+        write = "expected_votes must cover the device's votes plus those of at least two nodes"
         _refuse(section, "expected_votes", what, write, problems)
 
 
@@ -156,8 +159,8 @@ def _tie_breaker(
     if _NODEIDS.fullmatch(text) is None:
         problems.error(
             where,
-            f"quorum.auto_tie_breaker_node: {text!r} is not known here",
-            "write lowest, highest or nodeids with blanks between them",
+            f"quorum.auto_tie_breaker_node: {text!r} is not a valid value",
+            "write lowest, highest or a space-separated list of nodeids",
             ExitCode.SERVICE_ENGINE_INIT,
         )
         return TieBreaker.LOWEST, ()
@@ -181,7 +184,7 @@ def _odd_tie_breaker(section: Values, problems: Problems) -> TieBreaker:
         problems.warning(
             where,
             "auto_tie_breaker is set and the cluster has an odd number of nodes",
-            "it is disabled: write 'wait_for_all: 1', which it needs then",
+            "it is disabled; write 'wait_for_all: 1' to use it with an odd number of nodes",
         )
     return TieBreaker.NONE
 

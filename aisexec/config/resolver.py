@@ -1,4 +1,4 @@
-"""Addresses of names, asked for side by side: a name server that is down costs each question ten seconds."""
+"""Resolve host names in parallel, because each query takes ten seconds if the name server is down."""
 
 from __future__ import annotations
 
@@ -14,38 +14,38 @@ if TYPE_CHECKING:
 
 IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
-PATIENCE: Final = 15.0
-"""Seconds for all names together; the system's resolver gives up on one after ten, mostly."""
+TOTAL_TIMEOUT: Final = 15.0
+"""Seconds allowed for all parallel lookups together. The system resolver usually gives up after ten."""
 THREADS_MAX: Final = 16
 STACK: Final = 512 * 1024
-"""Bytes of each: the executive's memory is locked, and so is all of this."""
+"""Stack size of each lookup thread. It is small because the daemon locks all of its memory."""
 
 
 class Resolver:
-    """getaddrinfo(3), both families, in its order."""
+    """Resolves names to IPv4 and IPv6 addresses with getaddrinfo(3), keeping its order."""
 
     def __init__(self) -> None:
         self._found: dict[str, list[IPAddress]] = {}
         self._wanted: deque[str] = deque()
         self._ahead: set[str] = set()
-        self._news: Condition | None = None
-        """Names are looked up ahead."""
+        self._finished: Condition | None = None
+        """Signalled when a background lookup finishes. None until the first one starts."""
         self._deadline = 0.0
 
     def __call__(self, name: str) -> list[IPAddress]:
-        """Empty when unknown."""
+        """Return the addresses of a name, or [] if it is unknown or the lookup times out."""
         numeric = numeric_address(name)
         if numeric is not None:
             return [numeric]
-        if self._news is None or name not in self._ahead:
-            return _ask(name)
-        with self._news:
+        if self._finished is None or name not in self._ahead:
+            return _getaddrinfo(name)
+        with self._finished:
             while name not in self._found and (left := self._deadline - time.monotonic()) > 0:
-                self._news.wait(left)
+                self._finished.wait(left)
         return self._found.get(name, [])
 
     def ahead(self, names: Iterable[str]) -> None:
-        """These will be asked for."""
+        """Start background lookups for names that will be needed soon."""
         new = {name for name in names if numeric_address(name) is None} - self._ahead
         if len(new) < 2:
             return
@@ -53,28 +53,28 @@ class Resolver:
         self._wanted.extend(new)
         from threading import Condition, Thread, stack_size
 
-        self._news = self._news or Condition()
-        self._deadline = time.monotonic() + PATIENCE
+        self._finished = self._finished or Condition()
+        self._deadline = time.monotonic() + TOTAL_TIMEOUT
         before = stack_size(STACK)
         try:
             for _ in range(min(len(self._wanted), THREADS_MAX)):
-                Thread(target=self._look_up, args=(self._news,), daemon=True).start()
+                Thread(target=self._look_up, args=(self._finished,), daemon=True).start()
         finally:
             stack_size(before)
 
-    def _look_up(self, news: Condition) -> None:
+    def _look_up(self, finished: Condition) -> None:
         while self._wanted:
             try:
                 name = self._wanted.popleft()
             except IndexError:
                 return
-            found = _ask(name)
-            with news:
+            found = _getaddrinfo(name)
+            with finished:
                 self._found[name] = found
-                news.notify_all()
+                finished.notify_all()
 
 
-def _ask(name: str) -> list[IPAddress]:
+def _getaddrinfo(name: str) -> list[IPAddress]:
     try:
         found = socket.getaddrinfo(name, None, type=socket.SOCK_DGRAM, proto=socket.IPPROTO_UDP)
     except (OSError, UnicodeError):
@@ -84,7 +84,7 @@ def _ask(name: str) -> list[IPAddress]:
 
 
 def numeric_address(text: str) -> IPAddress | None:
-    """The address a text spells, without its zone (%eth0); None for anything else."""
+    """Parse a numeric IP address, ignoring a zone such as %eth0. Return None if the text is not one."""
     try:
         return ipaddress.ip_address(text.partition("%")[0])
     except ValueError:

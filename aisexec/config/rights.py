@@ -1,4 +1,4 @@
-"""Section rights{}: users and groups that may do something, and nothing else."""
+"""Parse the rights section, which limits users and groups to specific permissions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from aisexec.services.options import Named, Right
 
 
 def rights(root: Values, problems: Problems) -> dict[Right, Named]:
-    """Who is named for each, with the members that a group has now."""
+    """Return the users and groups that hold each right, including the groups' current members."""
     section = root.one("rights")
     return {right: _named(section.value(right), section.where_of(right), problems) for right in Right}
 
@@ -29,10 +29,12 @@ def _named(text: str, where: Where, problems: Problems) -> Named:
                 continue
             group = grp.getgrgid(int(name)) if name.isdigit() else grp.getgrnam(name)
         except (KeyError, OverflowError):
-            problems.error(where, f"the {what} {name!r} is not known", f"create it or write a known {what}")
+            problems.error(
+                where, f"the {what} {name!r} is not known", f"create it or write an existing {what}"
+            )
             continue
         gids.add(group.gr_gid)
         for member in group.gr_mem:
-            with suppress(KeyError):  # of a group that has not forgotten him
+            with suppress(KeyError):  # the group may still list a deleted user
                 uids.add(pwd.getpwnam(member).pw_uid)
     return Named(frozenset(uids), frozenset(gids))

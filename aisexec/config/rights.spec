@@ -1,8 +1,8 @@
-# Who may do something, and nothing else: users, and groups as @NAME, with blanks or commas between them.
+# Restricted permissions. Each key lists users, and groups as @NAME, separated by spaces or commas.
 [rights]
-# See the cluster: nodes, votes, settings, services, who has a lock.
+# May view the cluster: nodes, votes, settings, services and lock holders.
 look = text(default='', change=reload)
-# Use locks.
+# May use locks.
 lock = text(default='', change=reload)
-# Give orders to services: move, lock, restart; and see the cluster.
+# May run administrative commands on services, such as move, lock and restart, and may view the cluster.
 order = text(default='', change=reload)

@@ -15,39 +15,38 @@ from aisexec.config.grammar import Item, Section
 from aisexec.config.kinds import CHECKS, REPEATED, BadValueError
 from aisexec.config.limits import SUGGESTIONS_MAX
 from aisexec.config.problems import Problems, Where
-from aisexec.config.surroundings import inner, taken_along
+from aisexec.config.stray_text import inner, stray_text_in
 from aisexec.exit_codes import ExitCode
 
 MANY = "__many__"
-"""configobj's name of the specification of sections not named."""
+"""configobj's name for the specification that applies to all sections not listed by name."""
 
 MANY_KEYS = "___many___"
-"""The same for keys."""
+"""configobj's name for the specification that applies to all keys not listed by name."""
 
 OLD_SECTIONS = {
-    "aisexec": "user and group of corosync 1.x; clients of other users are admitted by section uidgid",
-    "event": "the event service of openais is not served by this version",
+    "aisexec": "it set the user and group in corosync 1.x; use section uidgid to admit other users",
+    "event": "the OpenAIS event settings are not supported; use section evt",
     "logging.logger": "subsystems are now configured by logger_subsys { subsys: NAME }",
     "network": "write totem { version: 2 } with an interface section and a nodelist instead",
-    "nozzle": "the network device over knet is not served",
-    "service": "nothing is started by it since corosync 2: Pacemaker has a unit of its own,"
-    " 'systemctl enable --now pacemaker'",
+    "nozzle": "the network device over knet is not supported",
+    "service": "it starts nothing since corosync 2; start Pacemaker with 'systemctl enable --now pacemaker'",
 }
-"""Sections of older versions: they load, without effect, with this note."""
+"""Obsolete sections, which are accepted but ignored, and the hint in their warning."""
 
 
 SECRET = frozenset({("totem", "key")})
-"""Values that no message shows."""
+"""Keys whose values must never appear in a message."""
 
-NO_IDEA = "remove it"
-"""To do about a name that is like no known one."""
+REMOVE_HINT = "remove it"
+"""The hint for an unknown name that resembles no known one."""
 
 CLOSED = frozenset({"uidgid"})
-"""Sections in which corosync refuses a key that it does not know."""
+"""Sections in which corosync rejects unknown keys."""
 
 
 class KeyInfo(NamedTuple):
-    """What the schema says of a key.  `section` is a dotted path, `default` a converted value."""
+    """The schema entry of a key. `section` is a dotted path, and `default` is a converted value."""
 
     section: str
     key: str
@@ -59,19 +58,20 @@ class KeyInfo(NamedTuple):
     change: str
     doc: str
     knet: str
-    """`change` with transport knet."""
+    """The value of `change` with transport knet."""
     on: str
-    """The only transport for which the key counts; empty for a key of all."""
+    """The only transport to which the key applies, or "" if it applies to all."""
 
     def change_on(self, transport: str) -> str:
-        """When a new value counts there."""
+        """Return when a new value takes effect with this transport: "live", "reload", "start" or "ignored".
+        """
         if self.on not in ("", transport):
             return "ignored"
         return self.knet if transport == "knet" else self.change
 
 
 class Setting(NamedTuple):
-    """A converted value and where it was written; None for the schema's default."""
+    """A converted value and its position in the file. `where` is None for a default."""
 
     value: Any
     where: Where | None
@@ -87,36 +87,36 @@ class Values:
     settings: dict[str, Setting] = field(default_factory=dict)
     defaults: dict[str, Any] = field(default_factory=dict)
     wrong: set[str] = field(default_factory=set)
-    """Keys whose written value was rejected; their settings are the defaults."""
+    """Keys whose value was rejected and replaced by the default."""
     children: dict[str, list[Values]] = field(default_factory=dict)
     items: list[Item] = field(default_factory=list)
     misspelt: dict[str, Item] = field(default_factory=dict)
-    """Unknown keys as written, by the known one they are most like."""
+    """Unknown keys, each stored under the known key that it most resembles."""
 
     def value(self, key: str) -> Any:
-        """The value of a key, its default when absent or wrong."""
+        """Return a key's value, or its default if the key is absent or invalid."""
         return self.settings[key].value
 
     def where_of(self, key: str) -> Where:
-        """Where a key was written, or the section when it was not."""
+        """Return the position of a key, or that of the section if the key is absent."""
         return self.settings[key].where or self.where
 
     def given(self, key: str) -> bool:
-        """Was the key written in the file?"""
+        """Return True if the file sets the key to a valid value."""
         return self.settings[key].where is not None
 
     def one(self, name: str) -> Values:
-        """The subsection of that name, empty with defaults when it was not written."""
+        """Return the named subsection. If the file omits it, the result holds only defaults."""
         return self.children[name][0]
 
     def all(self, name: str) -> list[Values]:
-        """Every section of a name that may be repeated."""
+        """Return all occurrences of a repeatable subsection."""
         return self.children.get(name, [])
 
 
 @cache
 def specification() -> Any:
-    """corosync.spec as a ConfigObj configspec, and behind it the sections that services of ours have."""
+    """Return the ConfigObj configspec made of corosync.spec followed by the services' .spec files."""
     files = list(Path(__file__).parent.glob("*.spec"))
     files.sort(key=lambda file: (file.name != "corosync.spec", file.name))
     lines = [line for file in files for line in file.read_text("utf-8").splitlines()]
@@ -127,25 +127,24 @@ def specification() -> Any:
 
 @cache
 def keys() -> tuple[KeyInfo, ...]:
-    """Every key of the schema, in its order."""
+    """Return all keys in schema order."""
     return tuple(_keys_of(specification(), ""))
 
 
 def section_docs() -> dict[str, str]:
-    """What the comment above each section says, by dotted path."""
+    """Return the description of each section, keyed by dotted path."""
     return {path: doc for path, doc, _ in _sections_of(specification(), "")}
 
 
 def open_sections() -> frozenset[str]:
-    """Dotted paths of the sections that take any further key."""
+    """Return the dotted paths of the sections that accept arbitrary keys."""
     return frozenset(path for path, _, spec in _sections_of(specification(), "") if _is_open(spec))
 
 
 def validate(root: Section) -> tuple[Values, Problems]:
-    """Check a parsed file against the schema; all errors are collected, values converted.
+    """Validate a parsed file against the schema, and return the converted values and all problems.
 
-    A wrong or missing value is replaced by its default (None without one), so that what is
-    derived from the others can still be checked.
+    An invalid or missing value is replaced by its default, or None, so that later checks can still run.
     """
     problems = Problems()
     plain: dict[str, Any] = {}
@@ -157,17 +156,17 @@ def validate(root: Section) -> tuple[Values, Problems]:
 
 
 def suggestion(name: str, known: list[str]) -> str:
-    """What to write instead of an unknown name."""
+    """Return a hint for an unknown key: a similar name, the section that it belongs in, or to remove it."""
     near = nearest(name, known)
     if near:
         return f"did you mean {near!r}?"
     home = _homes().get(name)
-    return f"it belongs in section {home}" if home else NO_IDEA
+    return f"it belongs in section {home}" if home else REMOVE_HINT
 
 
 def nearest(name: str, known: list[str]) -> str:
-    """The known name most like another, the first of equals; empty when none is."""
-    import difflib  # for mistakes only
+    """Return the known name most similar to `name`, the first one on a tie, or "" if none is similar."""
+    import difflib  # imported late because only errors need it
 
     likely = difflib.get_close_matches(name, known, n=len(known) or 1, cutoff=0.6)
     ratio = {each: difflib.SequenceMatcher(None, each, name).ratio() for each in known if each in likely}
@@ -176,7 +175,7 @@ def nearest(name: str, known: list[str]) -> str:
 
 @cache
 def _homes() -> dict[str, str]:
-    """The first section that has a key of that name."""
+    """Map each key name to the first section that has it."""
     homes: dict[str, str] = {}
     for info in keys():
         homes.setdefault(info.key, info.section)
@@ -190,7 +189,7 @@ def _repeated(spec: Any) -> bool:
 def _arrange(
     sections: list[Section], spec: Any, path: str, plain: dict[str, Any], problems: Problems
 ) -> Values:
-    """Put one section (written in one or more places) into the nested mapping that is validated."""
+    """Merge the occurrences of one section into `plain`, the nested mapping that ConfigObj validates."""
     first = sections[0]
     values = Values(path, first.where, written=True)
     for section in sections:
@@ -236,9 +235,9 @@ def _arrange_item(
             write = suggestion(key, known)
             values.misspelt.setdefault(nearest(key, known), item)
         else:
-            write = NO_IDEA
-        if path not in CLOSED and key not in spec.sections and (path or write == NO_IDEA):
-            # corosync keeps it in cmap, where other tools and later versions look for keys of theirs.
+            write = REMOVE_HINT
+        if path not in CLOSED and key not in spec.sections and (path or write == REMOVE_HINT):
+            # Only warn: corosync stores unknown keys in cmap, where other tools may read them.
             problems.warning(item.where, f"{what} has no effect", write)
         else:
             problems.error(item.where, what, write, _exit_code(path))
@@ -251,7 +250,7 @@ def _arrange_item(
         if earlier is not None and earlier.value != item.text:
             problems.warning(
                 item.where,
-                f"{_dotted(path, key)} is given again",
+                f"{_dotted(path, key)} is set more than once",
                 f"the value at {earlier.where} is not used",
             )
         plain[key] = item.text
@@ -275,8 +274,8 @@ def _section_spec(name: str, section: Section, spec: Any, problems: Problems) ->
     if near:
         problems.error(section.where, f"unknown section {section.path!r}", f"did you mean {near[0]!r}?")
     else:
-        # corosync keeps any section in cmap for other programs.
-        problems.warning(section.where, f"section {section.path!r} is not known here", "it has no effect")
+        # Only warn: corosync stores unknown sections in cmap for other programs.
+        problems.warning(section.where, f"unknown section {section.path!r}", "it has no effect")
     return None
 
 
@@ -312,10 +311,10 @@ def _convert(values: Values, config: Any, result: Any, problems: Problems) -> No
     for key in spec.scalars:
         if key not in values.settings and key != MANY_KEYS:
             if values.written:
-                slip = values.misspelt.get(key)
-                spelt = "" if slip is None else f": it is spelt {slip.key!r}"
+                typo = values.misspelt.get(key)
+                spelt = "" if typo is None else f": the key is misspelt as {typo.key!r}"
                 problems.error(
-                    values.where if slip is None else slip.where,
+                    values.where if typo is None else typo.where,
                     f"{_dotted(values.path, key)} is missing{spelt}",
                     _how_to_write(spec, key),
                 )
@@ -335,7 +334,7 @@ def _is_repeated(section: Any) -> bool:
 
 
 def _check_text(path: str, key: str, value: object, where: Where, problems: Problems) -> None:
-    if isinstance(value, str) and (path, key) not in SECRET and (found := taken_along(value)):
+    if isinstance(value, str) and (path, key) not in SECRET and (found := stray_text_in(value)):
         problems.warning(where, f"{_dotted(path, key)}: {found[0]}", found[1])
 
 
@@ -386,7 +385,7 @@ def _how_to_write(spec: Any, key: str) -> str:
 
 
 def _kind(check: str) -> tuple[str, tuple[str, ...], dict[str, str]]:
-    """Name, positional and named arguments of a check, by letting a Validator read it."""
+    """Parse a check string with a Validator, and return its type name, positional and keyword arguments."""
 
     def reader(name: str) -> Any:
         return lambda _value, *args, **kwargs: (name, args, kwargs)
@@ -418,7 +417,7 @@ def _keys_of(spec: Any, path: str) -> Iterator[KeyInfo]:
         if key == MANY_KEYS:
             continue
         kind, options, arguments = _kind(spec[key])
-        # configobj takes everything above the file's first key for the file's own comment.
+        # configobj treats all comments above the first key as the file's own comment.
         first = not path and key == spec.scalars[0]
         comment = spec.initial_comment[-1:] if first else spec.comments[key]
         change = arguments.get("change", "start")

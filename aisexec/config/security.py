@@ -1,4 +1,4 @@
-"""Encryption and authentication of frames: what secauth, crypto_* and the key file come to."""
+"""Derive the encryption and authentication settings from secauth, the crypto_* keys and the key file."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from aisexec.net.settings import Security
 CIPHERS = frozenset({"aes256", "aes192", "aes128", "chacha20"})
 
 OVERHEAD = 53
-"""Bytes that sealing adds to a frame (`aisexec.net.sealed_frame.OVERHEAD`)."""
+"""Bytes that encryption adds to a frame. Must equal `aisexec.net.sealed_frame.OVERHEAD`."""
 
 DEFAULT_KEYFILE = "/etc/corosync/authkey"
 
@@ -25,26 +25,28 @@ NEXT_CIPHERS = frozenset(
     {f"aes-{bits}-{mode}" for bits in (128, 192, 256) for mode in ("cbc", "ctr")}
     | {f"aes{bits}-ctr" for bits in (128, 192, 256)}
 )
-"""Names that libknet lists and the next corosync takes, with which it encrypts by aes256 all the same."""
+"""Cipher names from libknet that the next corosync release accepts and treats as aes256."""
 
 KNET_MODELS = ("nss", "openssl", "gcrypt")
-"""Stock's libraries; what knet makes of a packet is the same with all."""
+"""corosync's crypto_model values. All produce the same packet format."""
 
 
 class Wanted(NamedTuple):
-    """Cipher and hash, `none` where there is none."""
+    """The configured cipher and hash. Each is "none" if unused."""
 
     cipher: str
     hash: str
 
     @property
     def algorithm(self) -> str | None:
-        """What seals frames: the cipher, or the hash alone; None without both."""
+        """The algorithm that protects frames: the cipher, otherwise the hash, otherwise None."""
         return next((name for name in self if name != "none"), None)
 
 
 def wanted(totem: Values) -> Wanted:
-    """As totem_get_crypto decides: secauth stands for aes256 and sha256 where they are not given."""
+    """Return the cipher and hash as corosync's totem_get_crypto() does: secauth defaults them to aes256 and
+    sha256.
+    """
     secure = totem.value("secauth") == "on"
     cipher = totem.value("crypto_cipher")
     return Wanted(
@@ -54,13 +56,13 @@ def wanted(totem: Values) -> Wanted:
 
 
 def check_crypto(root: Values, problems: Problems) -> None:
-    """Contradictions in the file alone."""
+    """Report encryption settings that are invalid on any machine."""
     totem = root.one("totem")
     cipher, hashing = wanted(totem)
     if (written := totem.value("crypto_cipher")) in NEXT_CIPHERS:
         problems.warning(
             totem.where_of("crypto_cipher"),
-            f"crypto_cipher {written} means aes256, as in the next corosync",
+            f"crypto_cipher {written} is treated as aes256, as in the next corosync release",
             "write 'crypto_cipher: aes256' on all nodes",
         )
     if cipher != "none" and hashing == "none":
@@ -76,8 +78,8 @@ def check_crypto(root: Values, problems: Problems) -> None:
     if model is not None and model not in CRYPTO_PACKAGES and cipher != "none":
         problems.warning(
             totem.where_of("crypto_model"),
-            f"crypto_model {model} is a library of knet",
-            "the fastest of openssl and pycryptodome is used",
+            f"crypto_model {model} applies only to transport knet",
+            "the faster of openssl and pycryptodome is used",
         )
 
 
@@ -85,32 +87,32 @@ def _check_knet_crypto(totem: Values, problems: Problems) -> None:
     if totem.value("crypto_cipher") == "chacha20":
         problems.error(
             totem.where_of("crypto_cipher"),
-            "knet has no cipher chacha20",
+            "knet does not support the cipher chacha20",
             "write 'crypto_cipher: aes256' on all nodes",
         )
     model = totem.value("crypto_model")
     if model is not None and model not in KNET_MODELS:
         problems.error(
             totem.where_of("crypto_model"),
-            f"{model} is no crypto_model of knet",
-            "remove it: all of them mean the same here",
+            f"knet does not support crypto_model {model}",
+            "remove the key: with knet, all models use libcrypto",
         )
 
 
 def derive_crypto(
     root: Values, nodes: list[ResolvedNode], machine: Machine, problems: Problems
 ) -> Crypto | None:
-    """How knet seals packets; None when it does not, or when the key cannot be used (reported)."""
+    """Return knet's encryption settings, or None if encryption is off or an error was reported."""
     totem = root.one("totem")
     cipher, hashing = wanted(totem)
     if hashing == "none":
         if cipher == "none":
-            _warn_open(totem, nodes, problems)
+            _warn_unencrypted(totem, nodes, problems)
         return None
     if refusal := machine.sealing_problem(cipher, hashing):
         problems.error(
             _where_asked(totem),
-            f"packets cannot be sealed: {refusal}",
+            f"packets cannot be encrypted or authenticated: {refusal}",
             "choose another crypto_cipher or crypto_hash on all nodes, or install OpenSSL's libcrypto",
         )
         return None
@@ -118,7 +120,7 @@ def derive_crypto(
     if not key:
         return None
     if totem.given("key") and not totem.given("keyfile"):
-        key += b"\0"  # corosync counts the end of the text
+        key += b"\0"  # corosync includes the terminating NUL in the key
     model = totem.value("crypto_model") or KNET_MODELS[0]
     return Crypto(None if cipher == "none" else cipher, hashing, key, source, model)
 
@@ -126,11 +128,12 @@ def derive_crypto(
 def derive_security(
     root: Values, nodes: list[ResolvedNode], machine: Machine, problems: Problems
 ) -> Security | None:
-    """How frames are sealed; None when they are not, or when the key cannot be used (reported)."""
+    """Return the encryption settings for udp and udpu, or None if encryption is off or the key is unusable.
+    """
     totem = root.one("totem")
     algorithm = wanted(totem).algorithm
     if algorithm is None:
-        _warn_open(totem, nodes, problems)
+        _warn_unencrypted(totem, nodes, problems)
         return None
     model = totem.value("crypto_model")
     if model not in CRYPTO_PACKAGES:
@@ -139,12 +142,12 @@ def derive_security(
         problems.error(
             totem.where_of("crypto_model"),
             f"crypto_model {model}: the Python package {CRYPTO_PACKAGES[model][0]} is not installed",
-            "install it, or remove the key: what is installed is used",
+            "install it, or remove the key to use an installed library",
         )
     elif algorithm in CIPHERS and not any(each in machine.crypto_models for each in CRYPTO_PACKAGES):
         problems.error(
             _where_asked(totem),
-            "there is no library that encrypts on this node",
+            "no encryption library is installed on this node",
             "install OpenSSL's libcrypto, or the Python package cryptography",
         )
     key, source = _key(root, machine, problems)
@@ -153,19 +156,19 @@ def derive_security(
     return Security(algorithm, bytes(key), source, model)
 
 
-def _warn_open(totem: Values, nodes: list[ResolvedNode], problems: Problems) -> None:
+def _warn_unencrypted(totem: Values, nodes: list[ResolvedNode], problems: Problems) -> None:
     if all(node.address.is_loopback for node in nodes):
-        return  # nobody outside this machine can reach it
+        return  # a loopback-only cluster is unreachable from other machines
     what = (
-        "frames are neither encrypted nor authenticated: anybody on the network can read messages and"
-        " disturb the ring"
+        "frames are neither encrypted nor authenticated: anyone on the network can read messages and"
+        " disrupt the cluster"
     )
     if totem.value("transport") != "knet":
-        others = " (nodes that run corosync itself cannot take part then; the next corosync has knet only)"
+        others = " (nodes that run corosync cannot join then; the next corosync release supports only knet)"
     elif any(totem.given(key) for key in ("secauth", "crypto_cipher", "crypto_hash")):
-        others = "; the next corosync refuses an open ring"
+        others = "; the next corosync release refuses an unencrypted cluster"
     else:
-        others = "; the next corosync takes this file for that of an encrypted cluster"
+        others = "; the next corosync release turns encryption on by default with this file"
     secure = totem.value("secauth") == "on"
     write = "remove crypto_cipher and crypto_hash" if secure else "write 'secauth: on'"
     problems.warning(
@@ -176,7 +179,8 @@ def _warn_open(totem: Values, nodes: list[ResolvedNode], problems: Problems) -> 
 
 
 def _key(root: Values, machine: Machine, problems: Problems) -> tuple[bytes | bytearray, str]:
-    """The key and where it is from, in corosync's order; empty after a problem."""
+    """Return the key and its source, searched in corosync's order. Both are empty if an error was reported.
+    """
     totem = root.one("totem")
     if totem.given("key") and not totem.given("keyfile"):
         return _written_key(totem, problems)
@@ -187,7 +191,7 @@ def _key(root: Values, machine: Machine, problems: Problems) -> tuple[bytes | by
     try:
         key = machine.read_key(path)
         if what := looks_edited(key):
-            same = f"copy the same file to all nodes: 'sha256sum {path}' has to print the same on each"
+            same = f"copy the same file to all nodes: 'sha256sum {path}' must print the same on each"
             problems.warning(where, f"key file {path} {what}", same)
         if exposed := machine.key_exposure(path):
             problems.warning(where, f"key file {path} {exposed[0]}", exposed[1])
@@ -213,7 +217,7 @@ def _written_key(totem: Values, problems: Problems) -> tuple[bytes, str]:
         return b"", ""
     problems.warning(
         where,
-        "the key is in the configuration, where everybody who may read the file sees it",
+        "the key is in the configuration file, where anyone who can read the file sees it",
         "remove it and make a key file with corosync-keygen",
     )
     return key, f"key in {where}"

@@ -1,4 +1,4 @@
-"""Timeouts and constants of totem{}: defaults, formulas and limits as totemconfig.c has them."""
+"""Derive the timeouts and constants of the totem section, with the formulas and limits of totemconfig.c."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from aisexec.config.schema import Values
 from aisexec.totem.settings import Settings
 
 MINIMUM = 30
-"""Milliseconds: three ticks of a kernel with HZ 100."""
+"""The minimum timeout in milliseconds: three ticks of a kernel with HZ=100."""
 MINIMUM_HOLD = 14
 UDP_NETMTU = 1500
 FRAME_HEADERS = 90
-"""Two mcast headers of 45 bytes: the outer one is needed when a frame is re-sent in recovery."""
+"""Two mcast headers of 45 bytes. The outer one is added when a frame is retransmitted during recovery."""
 U32_MAX = 2**32 - 1
 
-# openais' section timeout{} in terms of totem{}.
+# For each totem key, its names in the OpenAIS timeout section.
 _OLD_NAMES = {
     "token": ("token",),
     "token_retransmit": ("token_retransmit", "retransmit"),
@@ -45,11 +45,11 @@ _MAY_BE_ZERO = frozenset(
 )
 
 ACCELERATED_MISS_COUNT = 2
-"""Least miss_count_const with which messages may come behind the token."""
+"""The lowest miss_count_const that allows messages to be sent after the token."""
 
 
 class Timing:
-    """Derives the numbers one by one and remembers the source of each (`derived`)."""
+    """Derives the Totem values and records the source of each in `derived`."""
 
     def __init__(self, root: Values, nodes: int) -> None:
         self.totem = root.one("totem")
@@ -91,7 +91,9 @@ class Timing:
         self._plain("netmtu", "bytes", KNET_NETMTU_MAX if self.knet else UDP_NETMTU, "default")
 
     def _plain(self, key: str, unit: str, default: int | None = None, source: str = "default") -> int:
-        """A number as written, or its default; 0 counts as not written where corosync sees it so."""
+        """Record and return a key's value or its default. As in corosync, 0 selects the default for most
+        keys.
+        """
         values, name = self._holder(key)
         written = values.value(name) if values.given(name) else None
         if written is None or (written == 0 and key not in _MAY_BE_ZERO):
@@ -106,7 +108,7 @@ class Timing:
         return number
 
     def _holder(self, key: str) -> tuple[Values, str]:
-        """The section and name a number was written under: totem{} before timeout{}."""
+        """Return the section and name under which a key is set. totem{} takes precedence over timeout{}."""
         if not self.totem.given(key):
             for old in self.old:
                 for name in _OLD_NAMES.get(key, ()):
@@ -120,18 +122,18 @@ class Timing:
         return default
 
     def check(self, problems: Problems) -> None:
-        """Corosync's limits, with its texts; then what would not work or surprise."""
-        told: set[Where] = set()  # what follows from a wrong value needs no message
+        """Enforce corosync's limits with its messages, then warn about risky values."""
+        reported: set[Where] = set()  # report each line once, not every value derived from it
         for key, what, minimum in _minima():
-            if self[key] < minimum and self.where[key] not in told:
+            if self[key] < minimum and self.where[key] not in reported:
                 text = f"the {what} parameter ({self[key]} ms) may not be less than ({minimum} ms)"
                 if key == "token_retransmit" and not self.totem.given(key):
                     text = (
                         "not appropriate token or token_retransmits_before_loss_const value set:"
                         f" token_retransmit becomes {self[key]} ms, less than {minimum} ms"
                     )
-                told.add(self.where[key])
-                write = "raise it (it counts milliseconds) or remove the key"
+                reported.add(self.where[key])
+                write = "raise it (the unit is milliseconds) or remove the key"
                 problems.error(self.where[key], f"totem.{key}: {text}", write)
             if self[key] > U32_MAX:
                 problems.error(self.where[key], f"totem.{key} becomes {self[key]} ms", "lower the timeouts")
@@ -141,7 +143,7 @@ class Timing:
                 f"totem.token_warning: the token warning parameter ({self['token_warning']}%)"
                 " must be between 0 (disabled) and 100",
             )
-        if self["consensus"] < self["join"] and self.where["consensus"] not in told:
+        if self["consensus"] < self["join"] and self.where["consensus"] not in reported:
             problems.error(
                 self.where["consensus"],
                 f"totem.consensus: the consensus timeout parameter ({self['consensus']} ms) may not be"
@@ -152,12 +154,12 @@ class Timing:
         if not NETMTU_MIN <= self["netmtu"] <= largest:
             problems.error(
                 self.where["netmtu"],
-                f"totem.netmtu: no frames of {self['netmtu']} bytes can be sent {how}",
+                f"totem.netmtu: frames of {self['netmtu']} bytes cannot be sent {how}",
                 f"write a number from {NETMTU_MIN} to {largest}, or remove the key",
             )
-        self._check_wisdom(problems)
+        self._warn_of_risky_values(problems)
 
-    def _check_wisdom(self, problems: Problems) -> None:
+    def _warn_of_risky_values(self, problems: Problems) -> None:
         least = _single_precision(1.2 * self["token"])
         if self.totem.given("consensus") and self["consensus"] < least:
             problems.warning(
@@ -171,41 +173,45 @@ class Timing:
                 problems.warning(
                     self.where[key],
                     f"totem.{key} ({self[key]}) is more than 256000 / netmtu ({limit})",
-                    "socket buffers may overflow and messages be sent again",
+                    "socket buffers may overflow and cause retransmits",
                 )
         if self["accelerated_window"] and not self.accelerated_window:
             problems.warning(
                 self.where["accelerated_window"],
                 f"totem.accelerated_window has no effect with miss_count_const {self['miss_count_const']}",
-                "nodes would ask for what is under way to be sent again; set miss_count_const to 2 or more",
+                "nodes would request retransmission of messages still in flight; set miss_count_const to 2"
+                " or more",
             )
         if self.recovery > WATCHDOG_TYPICAL:
             problems.warning(
                 self.where["token"],
                 f"a failed node blocks the others for up to {self.recovery:.1f} s (token + consensus),"
-                f" longer than a watchdog usually waits ({WATCHDOG_TYPICAL:.0f} s)",
-                "lower token_coefficient (125 ms does for a good network) or lengthen the watchdog",
+                f" longer than a typical watchdog timeout ({WATCHDOG_TYPICAL:.0f} s)",
+                "lower token_coefficient (125 ms is enough on a good network) or raise the watchdog timeout",
             )
 
     @property
     def accelerated_window(self) -> int:
-        """0 where a message that is not there when the token comes is asked for at once."""
+        """The effective accelerated_window: 0 if miss_count_const would request missing messages immediately.
+        """
         return self["accelerated_window"] if self["miss_count_const"] >= ACCELERATED_MISS_COUNT else 0
 
     @property
     def widest_visit(self) -> int:
-        """0 where the configuration says how much a visit may send, or that some goes after the token."""
+        """The raised limit of frames per token visit, or 0 if flow control or accelerated_window is
+        configured.
+        """
         sources = (self.derived[key].source for key in ("window_size", "max_messages"))
         chosen = self.accelerated_window or not all(source.startswith("default") for source in sources)
         return 0 if chosen else WIDE_VISIT_BYTES // self["netmtu"]
 
     @property
     def recovery(self) -> float:
-        """Seconds from the failure of a node to the new membership, at worst."""
+        """The worst-case time in seconds from a node's failure to the new membership."""
         return (self["token"] + self["consensus"]) / 1000
 
     def settings(self, overhead: int = 0) -> Settings:
-        """The numbers in the form the protocol takes; `overhead` is what encryption adds to each frame."""
+        """Return the values as Totem Settings. `overhead` is the bytes that encryption adds to each frame."""
         return Settings(
             token=self["token"] / 1000,
             token_retransmit=self["token_retransmit"] / 1000,
@@ -233,7 +239,7 @@ class Timing:
 
 
 def _minima() -> Iterator[tuple[str, str, int]]:
-    """Key, its name in corosync's message, least milliseconds."""
+    """Yield (key, its name in corosync's error message, minimum in milliseconds)."""
     yield "max_network_delay", "max_network_delay", MINIMUM
     yield "token", "token timeout", MINIMUM
     yield "token_retransmit", "token retransmit timeout", MINIMUM
@@ -245,6 +251,6 @@ def _minima() -> Iterator[tuple[str, str, int]]:
 
 
 def _single_precision(number: float) -> int:
-    # corosync cuts the product to a C float first, which decides the last millisecond.
+    # corosync rounds the product to a C float first, which can change the last millisecond.
     value: float = struct.unpack("f", struct.pack("f", number))[0]
     return int(value)

@@ -1,4 +1,4 @@
-"""Who may connect: sections uidgid{} of the main file and of the files in uidgid.d beside it."""
+"""Read the admitted users and groups from the uidgid sections of the main file and of uidgid.d."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from aisexec.config.limits import UIDGID_FILES_MAX
 from aisexec.config.problems import Problems, Where
 
 ID_MAX = 2**32 - 2
-"""The id above it, -1, means "nobody asked for" in the kernel's calls."""
+"""The highest valid id. The next one is -1, which system calls reserve for "no id"."""
 
 _NUMBER = re.compile(r"[ \t\n\v\f\r]*\+?([0-9]{1,20})", re.ASCII)
 
@@ -26,14 +26,14 @@ _LEFTOVER = re.compile(r"^[.#]|[~#]$|\.(sw[op]|bak|orig|rej|save|rpm\w+|dpkg-[\w
 
 @dataclass(slots=True)
 class UidGid:
-    """Numeric users and groups that may connect, besides root and the executive's own user."""
+    """The numeric user and group ids that may connect in addition to root."""
 
     uids: set[int] = field(default_factory=set)
     gids: set[int] = field(default_factory=set)
 
 
 def from_sections(root: Section, admitted: UidGid, problems: Problems) -> None:
-    """Add what the uidgid sections of a parsed file say."""
+    """Add the users and groups from the uidgid sections of a parsed file to `admitted`."""
     for section in root.named("uidgid"):
         for item in section.items:
             if item.key == "uid":
@@ -43,7 +43,9 @@ def from_sections(root: Section, admitted: UidGid, problems: Problems) -> None:
 
 
 def from_directory(directory: str, admitted: UidGid, problems: Problems) -> None:
-    """Add what the regular files of uidgid.d say; a directory that is not there says nothing."""
+    """Add the users and groups from the regular files in uidgid.d to `admitted`. The directory may be
+    missing.
+    """
     try:
         names = sorted(os.listdir(directory))
     except FileNotFoundError:
@@ -62,11 +64,11 @@ def _from_file(path: str, admitted: UidGid, problems: Problems) -> None:
         if not stat.S_ISREG(os.stat(path).st_mode):
             return
         if _LEFTOVER.search(os.path.basename(path)):
-            problems.warning(Where(path), "an editor or a package has left this", "delete it; it is not read")
+            problems.warning(Where(path), "backup file of an editor or package", "delete it; it is not read")
             return
         data = read_file(path)
     except OSError as error:
-        # corosync passes over a file it cannot open.
+        # Only warn, because corosync skips a file that it cannot open.
         problems.warning(Where(path), f"cannot be read: {error.strerror}", "its users are not admitted")
         return
     root, found = parse(data, path)
@@ -100,7 +102,7 @@ def _add(
     try:
         ids.add(look_up(text))
     except (KeyError, ValueError, OSError):
-        problems.error(where, f"the {what} {text!r} is not known", f"create it or write a known {what}")
+        problems.error(where, f"the {what} {text!r} is not known", f"create it or write an existing {what}")
 
 
 def _user_id(name: str) -> int:

@@ -1,4 +1,4 @@
-# Alerts on what aisexec-exporter(8) tells; in prometheus.yml:
+# Alerting rules for the metrics of aisexec-exporter(8). Add to prometheus.yml:
 #     rule_files: [/usr/share/aisexec/aisexec.rules.yml]
 groups:
   - name: aisexec
@@ -10,8 +10,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no quorum"
           description: >-
-            Its part of the cluster has too few votes: services stop there, and what needs quorum waits.
-            Start the missing nodes, or repair the network between them.
+            Its partition has too few votes: services are stopped there, and operations that need quorum block.
+            Start the missing nodes or repair the network.
 
       - alert: AisexecServiceWithoutActive
         expr: >-
@@ -20,8 +20,8 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} services run nowhere"
-          description: "`aisexec-amf` says which, and `aisexec-amf why SERVICE` the reason."
+          summary: "{{ $value }} services have no active node, as seen by at least one node"
+          description: "Run `aisexec-amf` to list them, and `aisexec-amf why SERVICE` for the reason."
 
       - alert: AisexecStateWaits
         expr: >-
@@ -30,42 +30,42 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Durable state waits for nodes that may have a newer one"
+          summary: "Durable state is waiting for nodes that may have newer data"
           description: >-
-            Programs cannot use it until then. `aisexec-state` says which nodes these are: start them. If they are gone
-            for good, `aisexec-state go-on` does without them.
+            Clients cannot use durable state until they rejoin. `aisexec-state` lists these nodes; start them.
+            If they are permanently lost, run `aisexec-state go-on`.
 
       - alert: AisexecDiskFailing
         expr: aisexec_durable_disk_failing == 1
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} takes no durable state"
+          summary: "{{ $labels.instance }} cannot write durable state to disk"
           description: >-
-            It is full, or fails: `aisexec-state` there has the error. As long as other nodes save enough copies, programs
-            go on.
+            The disk is full or failing. Run `aisexec-state` on that node to see the error. Clients are unaffected
+            while the other nodes store enough copies.
 
       - alert: AisexecDown
         expr: aisexec_up == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "No cluster executive on {{ $labels.instance }}"
+          summary: "The cluster daemon on {{ $labels.instance }} is down"
           description: >-
-            The machine runs, and aisexec or corosync does not, or it does not answer.
-            `systemctl status corosync` says why it ended.
+            The machine is up, but aisexec or corosync is not running or not responding.
+            Run `systemctl status corosync` to see why.
 
       - alert: AisexecExporterGone
         expr: last_over_time(aisexec_up[1d]) unless aisexec_up
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Nothing is heard of {{ $labels.instance }}"
+          summary: "No metrics from {{ $labels.instance }}"
           description: >-
-            The machine is off or cannot be reached, or aisexec-exporter has ended there. If the node has been taken
-            out for good, this ends after a day.
+            The machine is off or unreachable, or aisexec-exporter has stopped. If the node was removed
+            permanently, this alert clears after a day.
 
-      # Who is cut off misses everybody else: only those count that have quorum.
+      # A partitioned node sees all others as missing, so count only the reports of quorate nodes.
       - alert: AisexecNodeMissing
         expr: >-
           min by (job, cluster, node, name)
@@ -76,16 +76,16 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} ({{ $labels.name }}) is not in the ring"
           description: >-
-            It was shut down, died, or is cut off. The line "Membership change complete" in the log of the others
-            says what they saw of it.
+            It was shut down, has crashed or is unreachable. See "Membership change complete" in the other
+            nodes' logs for the reason.
 
       - alert: AisexecNoSpareVote
         expr: aisexec_quorate == 1 and aisexec_votes == aisexec_votes_needed and aisexec_votes < aisexec_votes_expected
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: one more node lost, and quorum is gone"
-          description: "Nodes are missing, and there are just as many votes as are needed. Bring the missing back."
+          summary: "{{ $labels.instance }} will lose quorum if one more node fails"
+          description: "Nodes are missing, and the remaining votes only just reach quorum. Restore the missing nodes."
 
       - alert: AisexecQuorumDeviceSilent
         expr: aisexec_quorum_device_voting == 0
@@ -94,8 +94,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the quorum device gives no vote"
           description: >-
-            Quorum may be gone with the next node. `corosync-qdevice-tool -s` on this node says whether it reaches its
-            server, `corosync-qnetd-tool -l` on the server who does.
+            The next node failure may end quorum. Check the connection with `corosync-qdevice-tool -s` on this node
+            and `corosync-qnetd-tool -l` on the server.
 
       - alert: AisexecLinkDown
         expr: aisexec_link_up == 0 and on (instance, job, node) aisexec_node_joined == 1
@@ -104,14 +104,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: link {{ $labels.link }} to node {{ $labels.node }} ({{ $labels.name }}) is down"
           description: >-
-            The ring goes on by another link, and there may be no further one.
-            Look at cable, switch and interface of this link.
+            Traffic uses another link, which may be the last one.
+            Check the cable, switch and interface of this link.
 
       - alert: AisexecLinkFlaps
         expr: increase(aisexec_link_changes_total{state="down"}[1h]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: link {{ $labels.link }} to node {{ $labels.node }} comes and goes"
+          summary: "{{ $labels.instance }}: link {{ $labels.link }} to node {{ $labels.node }} is flapping"
           description: "Often a loose cable, a port that renegotiates, or a duplicate address."
 
       - alert: AisexecTokenLost
@@ -120,17 +120,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has lost the token {{ $value | humanize }} times within an hour"
           description: >-
-            Each time messages stand still until there is a new ring. If no node was down: a machine is too busy or
-            paused, or the network loses packets. The log names the node.
+            Each loss pauses message delivery until a new ring forms. If no node was down, a machine is overloaded
+            or paused, or the network is losing packets. The log names the node.
 
       - alert: AisexecNotScheduled
         expr: time() - aisexec_not_scheduled_timestamp_seconds < 600
         labels: {severity: warning}
         annotations:
-          summary: "The executive on {{ $labels.instance }} was not let run"
+          summary: "The daemon on {{ $labels.instance }} was not scheduled in time"
           description: >-
-            So long that the others nearly missed the token: an overloaded machine, or a virtual one that was paused
-            or moved. Relieve it, or raise `totem.token`.
+            The pause nearly caused a token timeout. The machine is overloaded, or is a virtual machine that was paused
+            or migrated. Reduce its load, or raise `totem.token`.
 
       - alert: AisexecRetransmits
         expr: >-
@@ -140,18 +140,18 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} sends more than 5 % of its messages again"
+          summary: "{{ $labels.instance }} retransmits more than 5 % of its messages"
           description: >-
-            It costs throughput; now and then it is harmless. Look at the network, its buffers, and the processor time
-            of the node that asks, which the log names.
+            Frequent retransmits reduce throughput. Check the network, its buffers, and the CPU load of the node
+            that requests them, which the log names.
 
       - alert: AisexecProgramDoesNotRead
         expr: aisexec_program_waiting_events > 1000
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.program }} on {{ $labels.instance }} does not take its events ({{ $labels.service }})"
-          description: "It hangs or is too slow. When too much waits, the executive closes its connection."
+          summary: "{{ $labels.program }} on {{ $labels.instance }} is not reading its events ({{ $labels.service }})"
+          description: "The client hangs or is too slow. If too many events queue up, the daemon disconnects it."
 
       - alert: AisexecMessagesWait
         expr: >-
@@ -160,4 +160,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A message has waited {{ $value | humanizeDuration }} in a queue"
-          description: "Nobody reads it. `aisexec-msg` lists queues, and who has them open."
+          description: "The queue is not being read. `aisexec-msg` lists the queues and their readers."

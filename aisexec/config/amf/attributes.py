@@ -1,4 +1,4 @@
-"""The attributes that amf.conf's classes have, by class, and the words that some take."""
+"""The attributes of each SA Forum class in amf.conf, and the values that some of them accept."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ DEFAULT_TIMES: Final = {
 }
 COMMANDS: Final = ("Instantiate", "Terminate", "Cleanup")
 
-OF_COMPONENT: Final = frozenset(
+COMPONENT_ATTRIBUTES: Final = frozenset(
     {
         *TIMES, *DEFAULT_TIMES, *(f"saAmfComp{what}Cmd{more}" for what in COMMANDS for more in ("", "Argv")),
         "saAmfCompCategory", "saAmfCompCapability", "saAmfCompNumMaxActiveCsi", "saAmfCompNumMaxStandbyCsi",
@@ -38,22 +38,22 @@ OF_COMPONENT: Final = frozenset(
         "saAmfCompRecoveryOnError", "saAmfCompDisableRestart", "saAmfCompProxyCsi", "clccli_path",
     }
 )  # fmt: skip
-OF: Final[Mapping[str, frozenset[str]]] = {
+CLASS_ATTRIBUTES: Final[Mapping[str, frozenset[str]]] = {
     "safAmfCluster": frozenset({"saAmfClusterStartupTimeout", "saAmfClusterClmCluster"}),
     "safAmfNode": frozenset(
         {"saAmfNodeClmNode", "saAmfNodeSuFailOverProb", "saAmfNodeSuFailoverMax", "saAmfNodeAutoRepair",
          "saAmfNodeRebootOnTerminationFailure", "saAmfNodeRebootOnInstantiationFailure"}
     ),
-    "safApp": OF_COMPONENT,
-    "safSg": OF_COMPONENT
+    "safApp": COMPONENT_ATTRIBUTES,
+    "safSg": COMPONENT_ATTRIBUTES
     | {"saAmfSGRedundancyModel", "saAmfSGNumPrefActiveSUs", "saAmfSGNumPrefStandbySUs",
        "saAmfSGNumPrefInserviceSUs", "saAmfSGNumPrefAssignedSUs", "saAmfSGMaxActiveSIsperSUs",
        "saAmfSGMaxStandbySIsperSUs", "saAmfSGCompRestartProb", "saAmfSGCompRestartMax",
        "saAmfSGSuRestartProb", "saAmfSGSuRestartMax", "saAmfSGAutoAdjustProb", "saAmfSGAutoAdjust",
        "saAmfSGAutoRepair"},
-    "safSu": OF_COMPONENT
+    "safSu": COMPONENT_ATTRIBUTES
     | {"saAmfSUHostedByNode", "saAmfSUNumComponents", "saAmfSUIsExternal", "saAmfSUFailover"},
-    "safComp": OF_COMPONENT,
+    "safComp": COMPONENT_ATTRIBUTES,
     "safSi": frozenset(
         {"saAmfSINumCSIs", "saAmfSIProtectedbySG", "saAmfSIRank", "saAmfSIPrefActiveAssignments",
          "saAmfSIPrefStandbyAssignments"}
@@ -66,4 +66,4 @@ WITHOUT_EFFECT: Final = frozenset(
      "saAmfSGAutoAdjustProb", "saAmfSGNumPrefInserviceSUs", "saAmfSGNumPrefAssignedSUs", "saAmfSUFailover",
      "saAmfSUIsExternal", "saAmfCompProxyCsi"}
 )  # fmt: skip
-"""Known, and nothing is done about them; `false` says what is so anyway."""
+"""Attributes that are accepted but not implemented. Any value other than `false` or 0 gives a warning."""

@@ -1,4 +1,4 @@
-"""Putting the model of amf.conf together: numbers, names of nodes, values that several forms share."""
+"""Assemble the AMF model from amf.conf: numbering, node lookup, and value parsers shared by all syntaxes."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ from aisexec.config.problems import Problems, Where
 from aisexec.services.amf.model import Cluster, Group, Instance, Node, Unit
 
 MANY: Final = 64
-"""Instances that a component takes that says of no limit."""
+"""The number of assignments allowed for a component whose capability model sets no limit."""
 
-NOWHERE: Final = Machine()
-"""Where everything is there."""
+ANY_MACHINE: Final = Machine()
+"""A placeholder machine on which all checks for programs, users and devices pass."""
 
 _TIME = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|s|min|h)?")
 _SECONDS = {"ms": 0.001, "s": 1.0, "min": 60.0, "h": 3600.0}
 
 
 class Builder:
-    """Collects what the blocks of a file describe."""
+    """Collects the groups, units and service instances that the blocks of amf.conf define."""
 
     def __init__(
-        self, listed: Sequence[ListedNode], problems: Problems, machine: Machine = NOWHERE, here: int = 0
+        self, listed: Sequence[ListedNode], problems: Problems, machine: Machine = ANY_MACHINE, here: int = 0
     ) -> None:
-        """here: number of the node that the machine is."""
+        """`listed` is the nodelist, and `here` is the node id of `machine`."""
         self._listed = listed
         self.problems = problems
         self.machine = machine
@@ -39,12 +39,13 @@ class Builder:
         self.units: list[Unit] = []
         self.instances: list[Instance] = []
         self.relations: list[tuple[Item, str]] = []
-        """What services say of others, with their names."""
+        """The `with` and `after` lines, each paired with the name of its service."""
         self._names: dict[str, Where] = {}
         self._addresses: dict[str, Where] = {}
 
     def node(self, name: str, where: Where) -> Node | None:
-        """One of the nodelist, by its name, address or number."""
+        """Look up a nodelist entry by name, address or id. Report an error and return None if there is none.
+        """
         if name in self.nodes:
             return self.nodes[name]
         for node in self._listed:
@@ -56,38 +57,41 @@ class Builder:
         return None
 
     def every_node(self) -> list[Node]:
-        """Of the nodelist."""
+        """Return all nodes of the nodelist, and add them to the model."""
         found = (self.node(str(node.nodeid), Where("")) for node in self._listed)
         return [node for node in found if node is not None]
 
     def is_new(self, name: str, where: Where) -> bool:
-        """Names are unique in the cluster."""
+        """Register a cluster-wide name. Report an error and return False if it is already taken."""
         if name in self._names:
-            self.problems.error(where, f"a second {name} (the first is at {self._names[name]})", "rename it")
+            self.problems.error(
+                where, f"duplicate {name} (first defined at {self._names[name]})", "rename it"
+            )
             return False
         self._names[name] = where
         return True
 
     def has_service(self, name: str) -> bool:
-        """Be it right or wrong."""
+        """Return True if a service of this name is defined, even if its definition has errors."""
         return f"safApp={name}" in self._names
 
     def is_free(self, address: str, where: Where) -> bool:
-        """An address is one step's."""
+        """Reserve a virtual IP. Report an error and return False if a node or another step already uses it.
+        """
         for node in self._listed:
             if address == node.address:
                 what = f"{address} is the address of node {node.name or node.nodeid}"
-                self.problems.error(where, what, "write one that no machine has of its own")
+                self.problems.error(where, what, "use a virtual IP that is not assigned to any machine")
                 return False
         if address in self._addresses:
-            what = f"{address} is taken already, at {self._addresses[address]}"
-            self.problems.error(where, what, "give each service an address of its own")
+            what = f"{address} is already used at {self._addresses[address]}"
+            self.problems.error(where, what, "give each service its own address")
             return False
         self._addresses[address] = where
         return True
 
     def add(self, group: Group, units: Sequence[Unit], instances: Sequence[Instance]) -> None:
-        """They get their numbers here."""
+        """Add a group with its units and service instances, and assign their numbers."""
         number, first, instance = len(self.groups), len(self.units), len(self.instances)
         self.units += [replace(one, number=first + i, group=number) for i, one in enumerate(units)]
         self.instances += [replace(one, number=instance + i, group=number) for i, one in enumerate(instances)]
@@ -101,7 +105,7 @@ class Builder:
         )
 
     def cluster(self, **rest: float) -> Cluster:
-        """All of it, with a number that tells it from others."""
+        """Return the finished model, with a digest by which nodes compare their configurations."""
         made = Cluster(
             nodes=tuple(sorted(self.nodes.values(), key=lambda node: node.nodeid)),
             groups=tuple(self.groups),
@@ -111,50 +115,51 @@ class Builder:
         )
         if not made.groups:
             return made
-        import hashlib  # most nodes have no amf.conf
+        import hashlib  # imported late because most nodes have no amf.conf
 
         digest = hashlib.blake2b(repr(made).encode(), digest_size=8).digest()
         return replace(made, digest=int.from_bytes(digest, "little") or 1)
 
-    # Values.
+    # Value parsers.
 
     def seconds(self, item: Item, unit: str) -> float | None:
-        """A time; unit: of a number without one."""
+        """Parse a duration into seconds, or report an error and return None. A bare number is in `unit`."""
         found = _TIME.fullmatch(item.value)
         if found is None:
-            what = f"{item.key}: {item.value!r} is no time"
+            what = f"{item.key}: {item.value!r} is not a duration"
             self.problems.error(item.where, what, "write 500ms, 5s or 2min")
             return None
         return float(found[1]) * _SECONDS[found[2] or unit]
 
     def number(self, item: Item, least: int = 0) -> int | None:
-        """A whole one."""
+        """Parse an integer of at least `least`, or report an error and return None."""
         if not item.value.isascii() or not item.value.isdigit() or int(item.value) < least:
-            self.problems.error(item.where, f"{item.key}: {item.value!r}", f"write a number from {least} on")
+            what = f"{item.key}: invalid value {item.value!r}"
+            self.problems.error(item.where, what, f"write a whole number of at least {least}")
             return None
         return int(item.value)
 
     def unknown(self, item: Item, known: Collection[str]) -> None:
-        """A key that means nothing here."""
-        self.problems.error(item.where, f"{item.key!r} is unknown here", suggest(item.key, known))
+        """Report an unknown key and suggest a known one."""
+        self.problems.error(item.where, f"unknown key {item.key!r}", suggest(item.key, known))
 
 
 def looks_like_time(value: str) -> bool:
-    """Rather than a command."""
+    """Return True if a `stop` value is a duration and not a command."""
     return value[:1].isdigit()
 
 
 def suggest(name: str, known: Collection[str]) -> str:
-    """What may have been meant, else what there is."""
+    """Return a hint that names the closest known name, or lists all of them."""
     import difflib
 
     close = difflib.get_close_matches(name, known, 1)
     close = close or [one for one in known if name and one.startswith(name)]
-    return f"did you mean {close[0]!r}?" if close else f"there are {', '.join(sorted(known)) or 'none'}"
+    return f"did you mean {close[0]!r}?" if close else f"valid names: {', '.join(sorted(known)) or 'none'}"
 
 
 class Limits(TypedDict):
-    """Members of Component."""
+    """The fields of Component that its capability model determines."""
 
     max_active: int
     max_standby: int
@@ -162,7 +167,7 @@ class Limits(TypedDict):
 
 
 def capability(model: str) -> Limits:
-    """What a component of this capability model can do; 1 and one mean the same."""
+    """Return the assignment limits of a capability model. The spellings "1" and "one" are equivalent."""
     model = model.replace("one_", "1_").replace("_one", "_1")
     return {
         "max_active": 0 if model == "no_active" else 1 if model.startswith("1_active") else MANY,

@@ -1,6 +1,7 @@
-"""`safAmfCluster = NAME {` ...: the file of OpenAIS 0.80 to 1.1.4, with defaults for everything.
+"""Parse the `safAmfCluster = NAME {` syntax of OpenAIS 0.80 to 1.1.4. Every attribute has a default.
 
-What is said of components may also stand in their unit, group or application, and holds for all below.
+A component attribute may also be set on a unit, group or application, and is inherited by all components in
+it.
 """
 
 from __future__ import annotations
@@ -13,10 +14,10 @@ from typing import NamedTuple
 from aisexec.config.amf.attributes import (
     CAPABILITIES,
     CATEGORIES,
+    CLASS_ATTRIBUTES,
     COMMANDS,
     DEFAULT_TIMES,
     MODELS,
-    OF,
     TIMES,
     WITHOUT_EFFECT,
 )
@@ -43,19 +44,19 @@ from aisexec.services.amf.model import (
 
 
 class Scope(NamedTuple):
-    """What holds for a component: said of it, or of what it belongs to, the nearest first."""
+    """The attributes that apply to a component: its own first, then those of the enclosing blocks."""
 
     items: ChainMap[str, Item]
     blocks: tuple[Block, ...]
 
     def below(self, block: Block) -> Scope:
-        """One level down."""
+        """Return the scope of a nested block."""
         items = {item.key: item for item in block.items}
         return Scope(self.items.new_child(items), (block, *self.blocks))
 
 
 def add_cluster(block: Block, builder: Builder) -> dict[str, float]:
-    """Everything in it.  Comes back with what concerns the cluster as a whole."""
+    """Add everything in a safAmfCluster block to the builder, and return the cluster-wide settings."""
     reader = _Reader(builder)
     reader.check(block)
     for node in block.named("safAmfNode"):
@@ -77,11 +78,11 @@ class _Reader:
         self._nodes: dict[str, Block] = {}
         self._hosts: dict[str, str] = {}
 
-    # Values.
+    # Value parsers.
 
     def check(self, block: Block) -> None:
-        """Every attribute is one of its class."""
-        known = OF.get(block.word, frozenset())
+        """Report attributes that the block's class does not have, or that have no effect."""
+        known = CLASS_ATTRIBUTES.get(block.word, frozenset())
         for item in block.items:
             if item.key not in known:
                 self._builder.unknown(item, known)
@@ -113,10 +114,10 @@ class _Reader:
             self.number(items, most, default.most), self.seconds(items, period, default.period)
         )
 
-    # Entities.
+    # Nodes, applications, groups, units and components.
 
     def node(self, block: Block) -> None:
-        """The class's name may be another than the node's."""
+        """Read a safAmfNode block. saAmfNodeClmNode, if present, gives the node's name in the nodelist."""
         self.check(block)
         items = _items(block)
         host = items["saAmfNodeClmNode"].value if "saAmfNodeClmNode" in items else block.name
@@ -147,7 +148,7 @@ class _Reader:
                 given[name].append(instance)
             else:
                 where = protector.where if protector else instance.where
-                what = f"safSi={instance.name} is protected by no group"
+                what = f"safSi={instance.name} is not protected by any service group"
                 known = " or ".join(given) or "..."
                 self._problems.error(where, what, f"write saAmfSIProtectedbySG = {known}")
         for group in groups:
@@ -160,8 +161,8 @@ class _Reader:
         units = [unit for one in block.named("safSu") if (unit := self.unit(one, name, scope.below(one)))]
         components = [component for unit in units for component in unit.components]
         if model is Redundancy.N_WAY and not all(one.both for one in components):
-            what = "nway: a component cannot be active and standby at a time"
-            write = "write saAmfCompCapability = x_active_and_y_standby, if it can"
+            what = "nway needs components that can be active and standby at the same time"
+            write = "write saAmfCompCapability = x_active_and_y_standby if the components support it"
             self._problems.error(items["saAmfSGRedundancyModel"].where, what, write)
         made = [self.instance(one, application) for one in sorted(instances, key=self._rank)]
         if not made:
@@ -191,11 +192,11 @@ class _Reader:
         self._builder.add(group, units, made)
 
     def _rank(self, block: Block) -> int:
-        """1 is the most important, 0 the least."""
+        """Return the sort key of a service instance. Rank 1 comes first, and rank 0 (unranked) last."""
         return self.number(_items(block), "saAmfSIRank", 0) or 1_000_000
 
     def _most(self, units: Iterable[Unit]) -> tuple[int, int]:
-        """What the weakest component can do."""
+        """Return the lowest (active, standby) assignment limits among the units' components."""
         components = [component for unit in units for component in unit.components]
         active = min((component.max_active for component in components), default=ALL)
         return active, min((component.max_standby for component in components), default=ALL)
@@ -223,7 +224,7 @@ class _Reader:
 
     def _count(self, items: Mapping[str, Item], key: str, number: int) -> None:
         if key in items and items[key].value != str(number):
-            what = f"{key} is {items[key].value}, there are {number}"
+            what = f"{key} is {items[key].value}, but the actual number is {number}"
             self._problems.warning(items[key].where, what, "remove it")
 
     def component(self, block: Block, unit: str, scope: Scope) -> Component:
@@ -237,7 +238,7 @@ class _Reader:
         on_demand = ability == "non_preinstantiable"
         aware = category == "proxied" or not (category == "local" or on_demand)
         if not aware and not commands["Instantiate"]:
-            what = f"nothing starts safComp={block.name}"
+            what = f"safComp={block.name} has no start command"
             self._problems.error(block.where, what, "write saAmfCompInstantiateCmd = ...")
         limits = capability(ability)
         limits["max_active"] = self.number(items, "saAmfCompNumMaxActiveCsi", limits["max_active"])
@@ -267,7 +268,7 @@ class _Reader:
         )
 
     def command(self, scope: Scope, what: str, where: Where) -> tuple[str, ...]:
-        """A relative path is below the nearest clccli_path."""
+        """Return a component's command line. A relative path is resolved against the nearest clccli_path."""
         item = scope.items.get(f"saAmfComp{what}Cmd")
         if item is None:
             return ()
@@ -306,7 +307,7 @@ class _Reader:
                 found[block.name] = Check(block.name, period=max(0.01, period), duration=max(0.01, duration))
         return tuple(found.values())
 
-    # Work.
+    # Service instances.
 
     def instance(self, block: Block, application: str) -> Instance:
         items, name = _items(block), f"safSi={block.name},{application}"
@@ -331,7 +332,7 @@ class _Reader:
         )  # fmt: skip
 
     def _implied(self, group: str, application: str, units: Iterable[Unit]) -> Instance:
-        """A group without work has one instance, with a part for each name of a component."""
+        """Return the default service instance for a group that has none, with one CSI per component name."""
         name = f"safSi={group},{application}"
         names = dict.fromkeys(_short(component) for unit in units for component in unit.components)
         return Instance(0, name, group, 0, tuple(Part(f"safCsi={one},{name}", one) for one in names))

@@ -1,4 +1,4 @@
-"""Commands of amf.conf: words with quotes as in a shell, and what people bring from shells and web pages."""
+"""Split amf.conf command lines as a shell would, and detect shell syntax and copy-and-paste mistakes."""
 
 from __future__ import annotations
 
@@ -7,19 +7,19 @@ from typing import Final
 
 from aisexec.config.amf.grammar import Item
 from aisexec.config.problems import Problems
-from aisexec.config.surroundings import hidden
+from aisexec.config.stray_text import hidden
 
 _QUOTED: Final = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'|\\.""")
 _DASHES: Final = "\u2013\u2014\u2212"
 _TYPOGRAPHIC: Final = re.compile(rf"(?:^|(?<=[\s=]))[\u2018\u201a\u201c\u201d\u201e\u00ab\u00bb{_DASHES}]")
-"""Quotes and dashes at the beginning of a word: elsewhere they are part of a text."""
+"""Matches a typographic quote or dash at the start of a word. Elsewhere it is taken as ordinary text."""
 _OPERATOR: Final = re.compile(r"(?<!\S)(\d?(?:>>?|<)(?:&\d|/\S*)?|&>>?\S*|\|\|?|&&?)(?!\S)")
 _VARIABLE: Final = re.compile(r"\$(?:\w+|\{\w+\}|\()")
 _ASSIGNMENT: Final = re.compile(r"[A-Za-z_]\w*=")
 
 
 def argv(item: Item, problems: Problems) -> tuple[str, ...]:
-    """The words of a command; without any when something is wrong with it."""
+    """Return the words of a command, or report an error and return () if the command is invalid."""
     import shlex
 
     try:
@@ -29,27 +29,28 @@ def argv(item: Item, problems: Problems) -> tuple[str, ...]:
         return ()
     if not words:
         problems.error(item.where, f"{item.key} is empty", "write a command, or remove the line")
-    elif wrong := _foreign(item, words):
+    elif wrong := _paste_mistake(item, words):
         problems.error(item.where, *wrong)
     elif not words[0].startswith("/") and "/" in words[0]:
-        problems.error(item.where, f"{words[0]!r} is a relative path", "begin it with '/'")
+        problems.error(item.where, f"{words[0]!r} is a relative path", "use an absolute path")
     else:
         _warn_of_shell(item, problems)
         return words
     return ()
 
 
-def _foreign(item: Item, words: tuple[str, ...]) -> tuple[str, str] | None:
-    """What stands there and does not do here what it does elsewhere, and what to write."""
+def _paste_mistake(item: Item, words: tuple[str, ...]) -> tuple[str, str] | None:
+    """Return (problem, fix) for a typographic or invisible character or a leading VAR=value, otherwise None.
+    """
     bare = _QUOTED.sub("''", item.value)
     if found := _TYPOGRAPHIC.search(bare):
         plain = "'-'" if found[0] in _DASHES else "\" or '"
         return f"{item.key}: {found[0]} is a typographic character", f"write {plain}"
     if name := hidden(bare):
-        return f"{item.key}: a character that cannot be seen is part of it: {name}", "write a blank"
+        return f"{item.key}: contains an invisible character: {name}", "replace it with a space"
     if _ASSIGNMENT.match(words[0]):
-        what = f"{item.key}: {words[0]!r} is no program"
-        return what, f"write environment = {words[0]} in a line of its own"
+        what = f"{item.key}: {words[0]!r} is a variable assignment, not a program"
+        return what, f"write environment = {words[0]} on its own line"
     return None
 
 
@@ -59,12 +60,16 @@ def _by_shell(command: str) -> str:
 
 
 def _warn_of_shell(item: Item, problems: Problems) -> None:
-    """Most programs ignore words that they do not know, and run."""
+    """Warn about shell operators and variables. Many programs would silently ignore them as extra arguments.
+    """
     bare = _QUOTED.sub("''", item.value)
     if found := _OPERATOR.search(bare):
-        what = f"{item.key}: {found[0]} is for a shell, and there is none: the program gets it as a word"
+        what = (
+            f"{item.key}: {found[0]} is passed to the program as an argument, because no shell runs the"
+            " command"
+        )
         write = f"remove it, or write {item.key} = {_by_shell(item.value.rstrip(' &'))}"
         problems.warning(item.where, what, write)
     elif found := _VARIABLE.search(bare):
-        what = f"{item.key}: nothing takes the place of {found[0]}: there is no shell"
+        what = f"{item.key}: {found[0]} is not expanded, because no shell runs the command"
         problems.warning(item.where, what, "write its value, or /bin/sh -c '...'")

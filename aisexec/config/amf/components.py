@@ -1,4 +1,4 @@
-"""What a step of a service is made of: how it is started, ended and looked at."""
+"""Turn each step of a service into AMF components with start, stop and check commands."""
 
 from __future__ import annotations
 
@@ -20,20 +20,22 @@ systemctl stop --no-block "$0"
 systemctl kill --signal=SIGKILL "$0" 2>/dev/null
 exec systemctl stop "$0"
 """
-"""Others do not wait as long as a unit may take to stop; one that is to stop is not started again."""
+"""Cleanup script for a systemd unit. It kills the unit, because other nodes do not wait for a slow stop.
+Queuing the stop first keeps systemd from restarting the unit.
+"""
 
 MOUNT_TIMES: Final = Times(instantiate=300.0)
-"""What a failure has left in the file system's journal is carried out first."""
+"""A mount gets a long start timeout, because it may have to replay the file system's journal."""
 
 _AGENT: Final = re.compile(r"ocf::?([\w.-]+):([\w.-]+)")
 _PARAMETER: Final = re.compile(r"[A-Za-z_][\w.-]*")
 
 CHECK_PERIOD: Final = 10.0
-"""Seconds between two checks, unless `every` says otherwise."""
+"""Default for `every`: seconds between two checks."""
 
 
 def components_of(step: Step, builder: Builder) -> list[Component]:
-    """One, but for several addresses; none when something is wrong with its own line."""
+    """Return the step's component, or one per virtual IP for `address`. Return [] if the step is invalid."""
     if step.item.key == "address":
         return _addresses(step, builder)
     made = _MAKERS[step.item.key](step, builder)
@@ -41,7 +43,7 @@ def components_of(step: Step, builder: Builder) -> list[Component]:
 
 
 def name_of(step: Step) -> str:
-    """What tells it from other steps, for people."""
+    """Return a short display name for a step, such as the name of its program, agent or unit."""
     if step.item.key == "run":
         word = step.item.value.partition(" ")[0].rpartition("/")[2]
     elif step.item.key == "agent":
@@ -70,8 +72,8 @@ def _program(step: Step, builder: Builder) -> Component | None:
 def _systemd(step: Step, builder: Builder) -> Component | None:
     name = _bare(step.item.value)
     if not name or " " in name:
-        what = f"unit: {name!r} is no name of a unit" if name else "unit is empty"
-        builder.problems.error(step.item.where, what, "write one, as in unit = nginx.service")
+        what = f"unit: {name!r} is not a valid unit name" if name else "unit is empty"
+        builder.problems.error(step.item.where, what, "write a systemd unit, as in unit = nginx.service")
         return None
     alive = Check("active", ("systemctl", "is-active", "--quiet", name), _period(step, builder))
     return Component(
@@ -86,29 +88,32 @@ def _systemd(step: Step, builder: Builder) -> Component | None:
 
 
 def _agent(step: Step, builder: Builder) -> Component | None:
-    """As Pacemaker names it, and its parameters.  Times that are 0 are the agent's own."""
+    """Build the component for `agent = ocf:PROVIDER:TYPE NAME=VALUE...`. A time of 0 selects the agent's
+    default.
+    """
     words = argv(step.item, builder.problems)
     if not words:
         return None
     found = _AGENT.fullmatch(words[0])
     if found is None:
-        what = f"agent: {words[0]!r} is no OCF resource agent"
+        what = f"agent: {words[0]!r} is not an OCF resource agent"
         builder.problems.error(step.item.where, what, _instead_of_agent(words[0]))
         return None
     parameters: dict[str, str] = {}
     for word in words[1:]:
         name, equals, value = word.partition("=")
         if not equals or not _PARAMETER.fullmatch(name):
-            what, write = f"agent: {word!r} is no parameter", "write NAME=VALUE, in quotes if it has blanks"
+            what = f"agent: {word!r} is not a parameter"
+            write = "write NAME=VALUE, in quotes if it contains spaces"
         elif name in parameters:
-            what, write = f"agent: a second {name!r}", "write it once"
+            what, write = f"agent: duplicate parameter {name!r}", "write it once"
         else:
             parameters[name] = value
             continue
         builder.problems.error(step.item.where, what, write)
         return None
     program = f"{OCF_ROOT}/resource.d/{found[1]}/{found[2]}"
-    period = _every(step, builder, "as often as the agent says")
+    period = _every(step, builder, "the agent's default interval")
     promotes = not step.lines.keys().isdisjoint(REPLICAS)
     return Component(
         name_of(step),
@@ -121,7 +126,7 @@ def _agent(step: Step, builder: Builder) -> Component | None:
         prepare=_command(step, "prepare", builder),
         standby=promotes,
         promotes=promotes,
-        # Who stands by is there for that.
+        # A promoted agent fails over at once, because its standby is ready to take over.
         recovery=Recovery.COMPONENT_FAILOVER if promotes else Recovery.COMPONENT_RESTART,
     )
 
@@ -131,12 +136,14 @@ def _instead_of_agent(name: str) -> str:
     if kind in ("systemd", "service") and rest:
         return f"write unit = {rest.removesuffix('.service')}.service"
     if kind == "lsb" and rest:
-        return f"write unit = {rest}.service: systemd makes one of /etc/init.d/{rest}"
-    return "write ocf:heartbeat:NAME, as one of /usr/lib/ocf/resource.d/heartbeat"
+        return f"write unit = {rest}.service: systemd generates it from /etc/init.d/{rest}"
+    return "write ocf:heartbeat:NAME, where NAME is an agent in /usr/lib/ocf/resource.d/heartbeat"
 
 
 def _addresses(step: Step, builder: Builder) -> list[Component]:
-    """192.0.2.10/24, further ones, and the name of a device if it is not the one with that network."""
+    """Build the components for `address = IP/PREFIX... [DEVICE]`. Without DEVICE, the network selects the
+    device.
+    """
     words = step.item.value.split()
     device = words.pop() if len(words) > 1 and not _looks_like_address(words[-1]) else ""
     found = [_address(text, device, step, builder) for text in words]
@@ -154,13 +161,13 @@ def _address(text: str, device: str, step: Step, builder: Builder) -> Component 
     try:
         address = ipaddress.ip_interface(text)
     except ValueError:
-        problems.error(where, f"{text!r} is no address", "write it as 192.0.2.10/24")
+        problems.error(where, f"{text!r} is not an IP address", "write it as 192.0.2.10/24")
         return None
     if "/" not in text:
-        problems.error(where, f"{text} has no prefix", f"write {text}/24, as the network has it")
+        problems.error(where, f"{text} has no prefix length", f"add the network's prefix, as in {text}/24")
         return None
-    if wrong := _of_nobody(address):
-        problems.error(where, f"{address.ip} {wrong}", "write one that a node can have")
+    if wrong := _unassignable_reason(address):
+        problems.error(where, f"{address.ip} {wrong}", "use a host address")
         return None
     if not builder.is_free(str(address.ip), where):
         return None
@@ -171,25 +178,26 @@ def _address(text: str, device: str, step: Step, builder: Builder) -> Component 
         address=address.with_prefixlen,
         device=device,
         check=check,
-        # What a check of an address finds wrong lies on the node: another one has its turn.
+        # A failed address check points to a fault of the node, so fail over instead of restarting.
         recovery=Recovery.COMPONENT_FAILOVER if check else Recovery.COMPONENT_RESTART,
         times=_times(step, builder),
     )
 
 
 def _mount(step: Step, builder: Builder) -> Component | None:
-    """In the words of fstab(5)."""
+    """Build the component for `mount = DEVICE DIRECTORY [TYPE [OPTIONS]]`, which has the fields of fstab(5).
+    """
     words = step.item.value.split()
     if len(words) == 6 and words[4].isdigit() and words[5].isdigit():
-        words = words[:4]  # a whole line of it
+        words = words[:4]  # a complete fstab line; drop the dump and pass fields
     device, directory, kind, options = (*words, "", "", "", "")[:4]
     where, problems = step.item.where, builder.problems
     if not 2 <= len(words) <= 4 or device.startswith("-"):
         what = f"mount: {step.item.value!r}"
-        problems.error(where, what, "write DEVICE DIRECTORY, and TYPE and OPTIONS where that is not enough")
+        problems.error(where, what, "write mount = DEVICE DIRECTORY [TYPE [OPTIONS]]")
         return None
     if not directory.startswith("/") or directory.startswith("/dev/"):
-        problems.error(where, f"mount: {directory} is no directory", f"write mount = {directory} {device}")
+        problems.error(where, f"mount: {directory} is not a directory", f"write mount = {directory} {device}")
         return None
     there = Check("mounted", ("mountpoint", "-q", directory))
     return Component(
@@ -202,20 +210,21 @@ def _mount(step: Step, builder: Builder) -> Component | None:
 
 
 def cleanup(item: Item, builder: Builder) -> Component:
-    """Begins before all others, and ends behind them."""
+    """Build the component for `cleanup`. It starts first and so stops last, which is when its command runs.
+    """
     return Component("cleanup", Kind.CLEANUP, cleanup=argv(item, builder.problems))
 
 
-def _of_nobody(address: ipaddress.IPv4Interface | ipaddress.IPv6Interface) -> str:
-    """Why no node can have it."""
+def _unassignable_reason(address: ipaddress.IPv4Interface | ipaddress.IPv6Interface) -> str:
+    """Return why the address cannot be assigned to a host, or "" if it can."""
     network = address.network
     if address.is_multicast or address.is_unspecified:
-        return "is no address of a node"
+        return "is not a unicast address"
     if address.version == 4 and network.num_addresses > 2:
         if address.ip == network.broadcast_address:
             return f"is the broadcast address of {network}"
         if address.ip == network.network_address:
-            return f"is the network {network} itself"
+            return f"is the network address of {network}"
     return ""
 
 
@@ -227,7 +236,7 @@ _MAKERS: Final[Mapping[str, Callable[[Step, Builder], Component | None]]] = {
 }
 
 
-# Lines about a step.
+# Options of a step.
 
 
 def _times(step: Step, builder: Builder, times: Times = DEFAULT_TIMES) -> Times:
@@ -242,23 +251,25 @@ def _command(step: Step, key: str, builder: Builder) -> tuple[str, ...]:
 
 
 def _period(step: Step, builder: Builder) -> float:
-    return _every(step, builder, f"every {CHECK_PERIOD:g} s") or CHECK_PERIOD
+    return _every(step, builder, f"the default of {CHECK_PERIOD:g} s") or CHECK_PERIOD
 
 
 def _every(step: Step, builder: Builder, otherwise: str) -> float:
-    """Seconds between two checks; 0: the line does not say."""
+    """Return the check interval in seconds, or 0 if `every` is absent or zero. `otherwise` describes the
+    default.
+    """
     if "every" not in step.lines:
         return 0.0
     item = step.lines["every"]
     seconds = builder.seconds(item, "s")
     if seconds == 0.0:
-        what = f"every: {item.value} is no time between two checks, which run {otherwise}"
+        what = f"every: {item.value} is not a valid check interval; using {otherwise}"
         builder.problems.warning(item.where, what, "write 1s or more")
     return max(0.1, seconds) if seconds else 0.0
 
 
 def _check(step: Step, builder: Builder, otherwise: Check | None = None) -> Check | None:
-    """otherwise: when there is no line."""
+    """Return the check that the step's `check` line defines, or `otherwise` if it has none."""
     if "check" in step.lines:
         period = _period(step, builder)
         return Check("check", _command(step, "check", builder), period, min(5.0, max(1.0, period)))
@@ -268,5 +279,5 @@ def _check(step: Step, builder: Builder, otherwise: Check | None = None) -> Chec
 
 
 def _bare(value: str) -> str:
-    """Without quotes around it, as people write them."""
+    """Strip matching quotes from around a value."""
     return value[1:-1].strip() if len(value) > 1 and value[0] == value[-1] and value[0] in "\"'" else value

@@ -1,4 +1,4 @@
-"""Whether the command that switches lost nodes off can do so: known before a node is lost."""
+"""Validate the fence command and each node's fence options, so that mistakes show before a node is lost."""
 
 from __future__ import annotations
 
@@ -12,11 +12,13 @@ from aisexec.config.schema import Values
 from aisexec.services.amf.fence_agents import Agent, read_agent, read_options
 
 GIVEN: Final = {"action", "nodename"}
-"""Options that every agent is given anyway."""
+"""Options that the daemon always passes to a fence agent."""
 
 
 def check_fence(root: Values, machine: Machine, problems: Problems) -> None:
-    """Warnings: other nodes may have what is missing here."""
+    """Check amf.fence and the nodes' options. Missing programs only give warnings, as other nodes may have
+    them.
+    """
     section = root.one("amf")
     command = section.value("fence")
     if not command:
@@ -24,7 +26,7 @@ def check_fence(root: Values, machine: Machine, problems: Problems) -> None:
     where = section.where_of("fence")
     program = command.split()[0]
     if problem := machine.command_problem(program):
-        problems.warning(where, f"fence: {problem}", "install it, or lost nodes cannot be switched off")
+        problems.warning(where, f"fence: {problem}", "install it, or lost nodes cannot be fenced")
     try:
         agent = read_agent(command)
     except ValueError as error:
@@ -36,13 +38,13 @@ def check_fence(root: Values, machine: Machine, problems: Problems) -> None:
     try:
         described = {} if problem else read_parameters(machine.describe_agent(program))
     except ValueError as error:
-        text = f"{program} does not work here, not even to say what options it has: {error}"
-        problems.warning(where, text, f"see what '{program} -o metadata' wants")
+        text = f"cannot read the metadata of {program}: {error}"
+        problems.warning(where, text, f"run '{program} -o metadata' to see why")
     for node in root.one("nodelist").all("node"):
         own = node.value("fence")
         name = node.value("name") or node.value("ring0_addr")
         if not own:
-            text = f"{program} does not know the outlet of node {name}: it could not be switched off"
+            text = f"node {name} has no fence options, so {program} cannot fence it"
             problems.warning(node.where, text, "write 'fence: ip=ADDRESS' or 'fence: plug=NAME' here")
             continue
         for what, write in _mistakes(agent, own, described):
@@ -50,13 +52,13 @@ def check_fence(root: Values, machine: Machine, problems: Problems) -> None:
 
 
 def _mistakes(agent: Agent, own: str, described: Mapping[str, Parameter]) -> Iterator[tuple[str, str]]:
-    """What is wrong, and what to do."""
-    import shlex  # most clusters have no fence
+    """Yield (problem, fix) for each mistake in one node's fence options."""
+    import shlex  # imported late because most clusters have no fence command
 
     try:
         options = {**agent.options, **dict(read_options(shlex.split(own)))}
     except ValueError as error:
-        yield f"cannot read this: {error}", "close the quotes"
+        yield f"options cannot be parsed: {error}", "close the quotes"
         return
     for name in options if described else ():
         if name not in described:

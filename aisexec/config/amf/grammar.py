@@ -1,6 +1,7 @@
-"""The grammar of amf.conf: `name = value`, and blocks `word name {`, `Class = name {` or `word {` to `}`.
+"""Parse amf.conf: `name = value` lines, and blocks that open with `word name {`, `Class = name {` or `word
+{`.
 
-A `#` begins a comment at the beginning of a line and behind white space, unless it stands in quotes.
+An unquoted `#` at the start of a line or after white space starts a comment.
 """
 
 from __future__ import annotations
@@ -25,11 +26,11 @@ BLOCKS = frozenset(
         "saAmfCompCsTypes", "saAmfCompCmdEnv",
     }
 )  # fmt: skip
-"""Words that begin one: a brace behind another is part of a value."""
+"""The keywords that open a block. After any other word, a brace is part of the value."""
 
 
 class Item(NamedTuple):
-    """One line that is no block; the value is empty without `=`."""
+    """A `key = value` line. The value is empty if the line has no `=`."""
 
     key: str
     value: str
@@ -38,7 +39,7 @@ class Item(NamedTuple):
 
 @dataclass(slots=True)
 class Block:
-    """As written."""
+    """A parsed block with its lines and nested blocks, in file order."""
 
     word: str
     name: str
@@ -47,15 +48,15 @@ class Block:
     blocks: list[Block] = field(default_factory=list)
 
     def named(self, word: str) -> Iterator[Block]:
-        """Those directly below that begin with this word."""
+        """Yield the direct child blocks that open with the given keyword."""
         return (block for block in self.blocks if block.word == word)
 
 
 def parse(data: bytes, file: str, problems: Problems) -> Block:
-    """The tree of a file's contents; never raises.  Lines that are wrong are reported and left out."""
+    """Parse a file's contents into a tree. Invalid lines are reported and skipped; nothing is raised."""
     root = Block("", "", Where(file))
     if len(data) > FILE_SIZE_MAX:
-        problems.error(root.where, f"the file has {len(data)} bytes, more than the {FILE_SIZE_MAX} read")
+        problems.error(root.where, f"the file has {len(data)} bytes; the limit is {FILE_SIZE_MAX}")
         return root
     if reason := unreadable(data):
         problems.error(root.where, *reason)
@@ -63,7 +64,7 @@ def parse(data: bytes, file: str, problems: Problems) -> Block:
     parser = _Parser(root, problems)
     lines = without_mark(data).decode("utf-8", "backslashreplace").splitlines()
     begun, begins = "", 0
-    """Of a line that goes on in the next one, as a backslash at its end says."""
+    """The text so far and the first line number of a line that is continued with a backslash."""
     for number, line in enumerate(lines, start=1):
         if len(problems.errors) >= SYNTAX_ERRORS_MAX:
             problems.error(Where(file, number), "too many errors, the rest of the file was not read")
@@ -85,7 +86,7 @@ class _Parser:
         self._problems = problems
 
     def line(self, text: str, where: Where) -> None:
-        """What stands in one, or what is left of it."""
+        """Parse one logical line, or the rest of a line after a brace."""
         word = text.split("=")[0].split("{")[0].split()
         if not text:
             return
@@ -101,7 +102,7 @@ class _Parser:
             self._close(where)
         elif text.endswith("{"):
             known = ", ".join(sorted(BLOCKS))
-            self._problems.error(where, f"{text[:-1].strip()!r} begins no block", f"there are {known}")
+            self._problems.error(where, f"unknown block {text[:-1].strip()!r}", f"valid blocks: {known}")
             self._begin("service ?", where)
         else:
             key, _, value = text.partition("=")

@@ -1,4 +1,4 @@
-"""`group {` ... of OpenAIS up to 0.70.1: components that somebody else starts, on any node."""
+"""Parse the `group {` syntax of OpenAIS up to 0.70.1, whose components are started externally on any node."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from aisexec.services.amf.model import (
 )
 
 HEARTBEAT: Final = Check("heartbeat", period=0.1, duration=0.1)
-"""What components were asked in that time, without having asked for it."""
+"""The health check that these OpenAIS versions ran on every component without being asked."""
 
 MODELS: Final = ("2n", "nplusm", "noredundancy")
 CAPABILITIES: Final = (
@@ -28,7 +28,7 @@ CAPABILITIES: Final = (
     "x_active", "1_active", "no_active",
 )  # fmt: skip
 
-LATER: Final[Mapping[str, str]] = {
+UNSUPPORTED_KEYS: Final[Mapping[str, str]] = {
     "preferred-active-units": "active-units",
     "preferred-standby-units": "backup-units",
     "maximum-active-instances": "",
@@ -40,20 +40,20 @@ LATER: Final[Mapping[str, str]] = {
         "safAmfCluster",
     ),
 }  # fmt: skip
-"""Keys of versions in between, and what does the same today."""
+"""Unsupported keys of OpenAIS versions between 0.70.1 and 0.80, each with its replacement, if any."""
 
 
 def add_group(block: Block, builder: Builder) -> None:
-    """With its units, which all do the same."""
+    """Add a `group` block to the builder. All of its units provide the same service."""
     values = _values(block, ("name", "model", "active-units", "backup-units"), builder)
     name = values.get("name", "")
     dn = f"safApp={name}"
     if not name:
-        builder.problems.error(block.where, "a group without name", "write 'name = ...'")
+        builder.problems.error(block.where, "the group has no name", "write 'name = ...'")
         return
     model = values.get("model", "nplusm")
     if model not in MODELS:
-        builder.problems.error(block.where, f"model {model!r}", f"write one of {', '.join(MODELS)}")
+        builder.problems.error(block.where, f"unknown model {model!r}", f"write one of {', '.join(MODELS)}")
     if not builder.is_new(dn, block.where):
         return
     active = _number(values, "active-units", 1)
@@ -68,11 +68,11 @@ def add_group(block: Block, builder: Builder) -> None:
 
 def _values(block: Block, known: tuple[str, ...], builder: Builder) -> dict[str, str]:
     for item in block.items:
-        if item.key in LATER:
-            instead = LATER[item.key]
+        if item.key in UNSUPPORTED_KEYS:
+            instead = UNSUPPORTED_KEYS[item.key]
             builder.problems.error(
                 item.where,
-                f"{item.key!r} is of a version in between",
+                f"{item.key!r} belongs to an intermediate OpenAIS version and is not supported",
                 f"write {instead!r}" if instead else "remove it",
             )
         elif item.key not in known:
@@ -94,7 +94,7 @@ def _unit(block: Block, group: str, builder: Builder) -> Unit:
         values = _values(inner, ("name", "model"), builder)
         model = values.get("model", "1_active_or_1_standby")
         if model not in CAPABILITIES:
-            what = f"model {model!r}"
+            what = f"unknown model {model!r}"
             builder.problems.error(inner.where, what, f"write one of {', '.join(CAPABILITIES)}")
         if builder.is_new(values.get("name", ""), inner.where):
             components.append(
@@ -113,7 +113,7 @@ def _unit(block: Block, group: str, builder: Builder) -> Unit:
 
 
 def _parts(block: Block, units: list[Unit], instance: str, builder: Builder) -> tuple[Part, ...]:
-    """The protections; without any, one for each place in a unit."""
+    """Return one CSI per `protection` block or, if there are none, one per component position in a unit."""
     known = {component.name for unit in units for component in unit.components}
     parts = []
     for protection in block.named("protection"):
@@ -121,7 +121,9 @@ def _parts(block: Block, units: list[Unit], instance: str, builder: Builder) -> 
         members = [item for item in protection.items if item.key == "member"]
         for item in members:
             if item.value not in known:
-                builder.problems.error(item.where, f"there is no component {item.value!r}", "mend its name")
+                builder.problems.error(
+                    item.where, f"there is no component {item.value!r}", "correct the name"
+                )
         parts.append(Part(name, members=tuple(item.value for item in members)))
     if parts:
         return tuple(parts)

@@ -1,4 +1,4 @@
-"""As whom, where and with which limits and environment a program runs."""
+"""Parse the user, working directory, resource limits and environment of a `run` step."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ LIMITS: Final = (
     "as", "core", "cpu", "data", "fsize", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio",
     "rttime", "sigpending", "stack",
 )  # fmt: skip
-"""Of setrlimit(2), with the names that limits.conf(5) has."""
+"""The resources of setrlimit(2), under their names in limits.conf(5)."""
 UNLIMITED: Final = ("unlimited", "infinity")
 
 _NUMBER: Final = re.compile(r"(\d+)([KMGT]?)")
@@ -22,7 +22,7 @@ _VARIABLE: Final = re.compile(r"[A-Za-z_]\w*=.*", re.DOTALL)
 
 
 class Identity(TypedDict):
-    """Members of Component."""
+    """The fields of Component that set up its process."""
 
     env: tuple[tuple[str, str], ...]
     user: str
@@ -31,7 +31,7 @@ class Identity(TypedDict):
 
 
 def identity(step: Step, builder: Builder) -> Identity:
-    """Of its lines."""
+    """Return the process settings from a step's `user`, `directory`, `environment` and `limits` lines."""
     user = step.lines["user"].value if "user" in step.lines else ""
     if " " in user or ("user" in step.lines and not user.partition(":")[0]):
         builder.problems.error(step.lines["user"].where, f"user: {user!r}", "write NAME, or NAME:GROUP")
@@ -45,7 +45,7 @@ def identity(step: Step, builder: Builder) -> Identity:
 
 def _directory(item: Item | None, builder: Builder) -> str:
     if item is not None and not item.value.startswith("/"):
-        builder.problems.error(item.where, f"{item.value!r} is no absolute path", "begin it with '/'")
+        builder.problems.error(item.where, f"{item.value!r} is a relative path", "use an absolute path")
     return "/" if item is None else item.value
 
 
@@ -61,8 +61,8 @@ def _environment(items: list[Item], builder: Builder) -> tuple[tuple[str, str], 
             continue
         for word in words:
             if not _VARIABLE.fullmatch(word):
-                what = f"environment: {word!r} is no variable with its value"
-                builder.problems.error(item.where, what, "write NAME=VALUE, in quotes if it has blanks")
+                what = f"environment: {word!r} is not a variable assignment"
+                builder.problems.error(item.where, what, "write NAME=VALUE, in quotes if it contains spaces")
                 break
             name, _, found[name] = word.partition("=")
     return tuple(found.items())
@@ -75,7 +75,7 @@ def _limits(item: Item | None, builder: Builder) -> tuple[tuple[str, int, int], 
         name, _, value = word.partition("=")
         key = name.lower().removeprefix("limit")
         if key not in LIMITS:
-            builder.problems.error(item.where, f"limits: there is no {name!r}", suggest(key, LIMITS))
+            builder.problems.error(item.where, f"limits: unknown limit {name!r}", suggest(key, LIMITS))
             continue
         soft, _, hard = value.partition(":")
         try:
@@ -86,7 +86,7 @@ def _limits(item: Item | None, builder: Builder) -> tuple[tuple[str, int, int], 
 
 
 def _number(text: str) -> int:
-    """Raises ValueError."""
+    """Parse a limit such as 1024, 64M or unlimited (-1). Raise ValueError if it is invalid."""
     if text in UNLIMITED:
         return -1
     found = _NUMBER.fullmatch(text)

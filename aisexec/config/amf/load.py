@@ -1,4 +1,4 @@
-"""From amf.conf to what application failover runs with."""
+"""Find and read amf.conf, and build the AMF model from it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ OLD_PATH = "/etc/ais/amf.conf"
 
 
 def amf_path(main_file: str, environ: Mapping[str, str] = os.environ) -> str | None:
-    """Named by the environment, beside the main file, or where openais had it; None: there is none."""
+    """Return the path of amf.conf from the environment, beside the main file or in /etc/ais, or None if
+    absent.
+    """
     for variable in PATH_VARIABLES:
         if environ.get(variable):
             return environ[variable]
@@ -28,34 +30,35 @@ def amf_path(main_file: str, environ: Mapping[str, str] = os.environ) -> str | N
 
 
 def load_amf(path: str, problems: Problems) -> Block | None:
-    """The file as written."""
+    """Read and parse amf.conf. Report an error and return None if it cannot be read."""
     try:
         return parse(read_file(path), path, problems)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or str(error)
-        problems.error(Where(path), f"can't read file: {reason}", "or name another in " + PATH_VARIABLES[0])
+        problems.error(Where(path), f"can't read file: {reason}", f"fix it or set {PATH_VARIABLES[0]}")
         return None
 
 
 def check_quorum(root: Values, quorum: Quorum, problems: Problems) -> None:
-    """Whether a service runs once depends on it."""
+    """Warn about quorum settings under which services could run twice, or would never fail over."""
     section = root.one("quorum")
     if not quorum.provider:
         what = "without a quorum provider the services of amf.conf may run twice when the network fails"
         problems.warning(section.where, what, "write 'provider: corosync_votequorum' in section quorum")
     amf = root.one("amf")
     if quorum.two_node and amf.value("two_node_takeover") == "no" and not amf.value("fence"):
-        what = "with two_node nobody takes over the services of a node that does not answer"
-        write = "add a third node or a quorum device, or write fence or two_node_takeover in section amf"
+        what = "with two_node, services do not fail over from a node that stops responding"
+        write = "add a third node or a quorum device, or set fence or two_node_takeover in section amf"
         problems.warning(section.where_of("two_node"), what, write)
 
 
 def build_cluster(
     root: Block, nodes: Sequence[Node], problems: Problems, machine: Machine | None = None, here: int = 0
 ) -> Cluster:
-    """What it means in a cluster of these nodes, of which the machine is one.
+    """Build the AMF model for these nodes, where `machine` is node `here`. Return NOTHING if there are
+    errors.
 
-    Most have no amf.conf, and not this code either.
+    The parsers are imported late, because most nodes have no amf.conf.
     """
     from aisexec.config.amf.building import Builder
     from aisexec.config.amf.classes import add_cluster
@@ -64,11 +67,11 @@ def build_cluster(
     from aisexec.config.amf.services import add_service
 
     if not root.items and not root.blocks and not problems.errors:
-        what, write = "there is no service in this file", "write 'service NAME {', or remove it"
+        what, write = "this file defines no service", "write 'service NAME {', or remove the file"
         problems.warning(root.where, what, write)
     builder = Builder(nodes, problems, machine or Machine(), here)
     for item in root.items:
-        problems.error(item.where, f"{item.key!r} is in no block", "write 'service NAME {' above it")
+        problems.error(item.where, f"{item.key!r} is outside any block", "write 'service NAME {' above it")
     rest: dict[str, float] = {}
     for block in root.blocks:
         if block.word == "service":
@@ -78,6 +81,8 @@ def build_cluster(
         elif block.word == "safAmfCluster":
             rest = add_cluster(block, builder)
         else:
-            problems.error(block.where, f"{block.word!r} does not stand here", "write 'service NAME {'")
+            problems.error(
+                block.where, f"{block.word!r} is not allowed at the top level", "write 'service NAME {'"
+            )
     relate(builder)
     return NOTHING if problems.errors else builder.cluster(**rest)

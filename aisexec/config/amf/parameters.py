@@ -1,4 +1,4 @@
-"""What agents say of their parameters: those for fences, and OCF resource agents."""
+"""Read the XML metadata of fence agents and OCF resource agents."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ _ATTRIBUTE: Final = re.compile(r"""([\w-]+)\s*=\s*["']([^"']*)["']""")
 
 
 class Parameter(NamedTuple):
-    """Of one agent."""
+    """One parameter of an agent."""
 
     required: bool
     formerly: str
-    """Another name of it."""
+    """The obsolete name that the parameter replaces, or its own name."""
 
 
 def read_parameters(metadata: str) -> dict[str, Parameter]:
-    """From the XML that agents print."""
+    """Return the parameters that an agent's XML metadata declares, by name."""
     found = {}
     for attributes in _PARAMETER.findall(metadata):
         words = dict(_ATTRIBUTE.findall(attributes))
@@ -30,7 +30,7 @@ def read_parameters(metadata: str) -> dict[str, Parameter]:
 
 
 def can_be_promoted(metadata: str) -> bool:
-    """Of an OCF resource agent."""
+    """Return True if an OCF resource agent's metadata lists the action `promote`."""
     return any(
         dict(_ATTRIBUTE.findall(words)).get("name") == "promote" for words in _ACTION.findall(metadata)
     )

@@ -1,4 +1,4 @@
-"""`with = SERVICE` and `after = SERVICE`: where a service is active, and when, in view of others."""
+"""Resolve the colocation (`with = SERVICE`) and ordering (`after = SERVICE`) constraints between services."""
 
 from __future__ import annotations
 
@@ -11,18 +11,19 @@ from aisexec.config.amf.grammar import Item
 from aisexec.services.amf.model import ALL, Group
 
 MEMBERS: Final = {"with": "beside", "after": "needs"}
-"""Of Group."""
+"""The field of Group that each keyword sets."""
 
 
 def relate(builder: Builder) -> None:
-    """When all services are known: they may stand in any order."""
+    """Resolve all constraints. Call this after every service is added, since a line may name a later service.
+    """
     numbers = {group.label: group.number for group in reversed(builder.groups)}
     for key, member in MEMBERS.items():
         items = {service: item for item, service in builder.relations if item.key == key}
         others = {service: _others(item, numbers, builder) for service, item in items.items()}
         for service, item in items.items():
-            if circle := _circle(service, others):
-                what = f"{key} = {item.value} goes in a circle: {' -> '.join(circle)}"
+            if cycle := _find_cycle(service, others):
+                what = f"{key} = {item.value} forms a cycle: {' -> '.join(cycle)}"
                 builder.problems.error(item.where, what, "remove one of these lines")
                 break
         for service in items.keys() & numbers.keys():
@@ -44,8 +45,8 @@ def _others(item: Item, numbers: Mapping[str, int], builder: Builder) -> list[st
     return [name for name in dict.fromkeys(names) if name in numbers]
 
 
-def _circle(first: str, others: Mapping[str, list[str]]) -> list[str]:
-    """From this service back to it, or nothing."""
+def _find_cycle(first: str, others: Mapping[str, list[str]]) -> list[str]:
+    """Return a path of dependencies from `first` back to itself, or [] if there is no such cycle."""
     paths, seen = [[first]], set()
     while paths:
         path = paths.pop()
@@ -59,13 +60,14 @@ def _circle(first: str, others: Mapping[str, list[str]]) -> list[str]:
 
 
 def _check_nodes(group: Group, item: Item, builder: Builder) -> None:
-    """It has to have one in common with each."""
+    """Check that a service shares a node with each service it is colocated with, and has no more copies."""
     for number in group.beside:
         other = builder.groups[number]
         here, there = ({builder.units[unit].node for unit in one.units} for one in (group, other))
         if not here & there:
-            what = f"{group.label} can run nowhere: {other.label} runs on none of its nodes"
+            what = f"{group.label} cannot run on any node: it has no node in common with {other.label}"
             builder.problems.error(item.where, what, f"write nodes = {' '.join(sorted(there))}")
         if other.active != ALL and not 0 < group.active <= other.active:
-            what = f"{group.label} is to run on more nodes than {other.label}, and only where that runs"
-            builder.problems.error(item.where, what, "write as many copies")
+            what = f"{group.label} has more copies than {other.label}, but may run only where that runs"
+            write = "give both services the same number of copies"
+            builder.problems.error(item.where, what, write)

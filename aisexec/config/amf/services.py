@@ -1,4 +1,4 @@
-"""`service NAME { run = ... }`: steps in their order, on one node or on some."""
+"""Parse the `service NAME { run = ... }` syntax: ordered steps that run on one or several nodes."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from typing import Final
 
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.components import cleanup, components_of, name_of
+from aisexec.config.amf.foreign_keys import refuse
 from aisexec.config.amf.grammar import Block, Item
-from aisexec.config.amf.here import check_command, check_here
+from aisexec.config.amf.local_checks import check_command, check_on_this_node
 from aisexec.config.amf.standby import arranged, replicas
-from aisexec.config.amf.steps import ABOUT, OF_STEP, PROGRAMS, steps_of
-from aisexec.config.amf.words import refuse
+from aisexec.config.amf.steps import OPTION_KEYS, PROGRAMS, STEP_OPTIONS, steps_of
 from aisexec.services.amf.model import ALL, Component, Group, Instance, Kind, Node, Part, Redundancy, Unit
 
-OF_SERVICE: Final = ("nodes", "copies", "cleanup", "with", "after")
+SERVICE_KEYS: Final = ("nodes", "copies", "cleanup", "with", "after")
 
 
 def add_service(block: Block, builder: Builder) -> None:
-    """One group, with a unit on each of its nodes."""
+    """Add a `service` block to the builder as one service group with a unit on each of its nodes."""
     problems, name = builder.problems, block.name
     if not name or not name.isprintable() or any(letter in name for letter in " ,="):
-        problems.error(block.where, f"{name!r} is no name for a service", "write 'service web {'")
+        problems.error(block.where, f"{name!r} is not a valid service name", "write 'service web {'")
         return
     items = _items(block, builder)
     dn = f"safApp={name}"
@@ -44,8 +44,8 @@ def add_service(block: Block, builder: Builder) -> None:
     steps = list(map(list, arranged(steps)))
     has_address = any(one.kind is Kind.ADDRESS for step in steps for one in step)
     if promoted != 1 and has_address:
-        what, write = "an address is on one node", f"write it into a service of its own, 'with = {name}'"
-        problems.error(block.where, f"{name} is promoted on several nodes, and {what}", write)
+        what, write = "an address can be on only one node", f"move it to its own service with 'with = {name}'"
+        problems.error(block.where, f"{name} is promoted on several nodes, but {what}", write)
         return
     shares = copies != 1 and has_address
     if shares:
@@ -60,7 +60,7 @@ def add_service(block: Block, builder: Builder) -> None:
     if any(one.promotes for one in components):
         group = replace(group, standby=standby)
     instances = [_instance(name, dn, components, group.active)]
-    if shares:  # each copy is a service instance of its own
+    if shares:  # each copy has its own address, so it is a separate service instance
         group = replace(group, redundancy=Redundancy.N_PLUS_M, standby=0, max_active=1)
         labels = [_copy(name, number) for number in range(copies)]
         instances = [replace(_instance(label, dn, components, 1), standby=0) for label in labels]
@@ -83,16 +83,16 @@ def _copy(service: str, number: int) -> str:
 
 
 def _items(block: Block, builder: Builder) -> dict[str, Item]:
-    """Those about the service as a whole."""
+    """Return the service-level lines by key, and report nested blocks and unknown or duplicate keys."""
     for inner in block.blocks:
-        builder.problems.error(inner.where, f"{inner.word!r} does not stand in a service", "remove it")
+        builder.problems.error(inner.where, f"a service cannot contain a {inner.word!r} block", "remove it")
     found: dict[str, Item] = {}
     for item in block.items:
-        if item.key in OF_SERVICE:
+        if item.key in SERVICE_KEYS:
             if found.setdefault(item.key, item) is not item:
-                builder.problems.error(item.where, f"a second {item.key!r}", "write it once")
-        elif item.key not in (*ABOUT, *OF_STEP):
-            refuse(item, (*ABOUT, *OF_STEP, *OF_SERVICE), builder)
+                builder.problems.error(item.where, f"duplicate {item.key!r}", "write it once")
+        elif item.key not in (*STEP_OPTIONS, *OPTION_KEYS):
+            refuse(item, (*STEP_OPTIONS, *OPTION_KEYS, *SERVICE_KEYS), builder)
     return found
 
 
@@ -102,9 +102,9 @@ def _nodes(item: Item | None, builder: Builder) -> list[Node]:
     found = [builder.node(name, item.where) for name in item.value.replace(",", " ").split()]
     nodes = [node for node in found if node is not None]
     if len(set(nodes)) < len(nodes):
-        builder.problems.error(item.where, "a node stands there twice", "write each once")
+        builder.problems.error(item.where, "a node is listed twice", "list each node once")
     if not found:
-        builder.problems.error(item.where, "no nodes", "write their names, first choice first")
+        builder.problems.error(item.where, "nodes is empty", "list the node names in order of preference")
     return list(dict.fromkeys(nodes))
 
 
@@ -117,7 +117,7 @@ def _copies(item: Item | None, builder: Builder) -> int:
 def _shared(
     steps: list[list[Component]], copies: int, item: Item, service: str, builder: Builder
 ) -> list[list[Component]]:
-    """Of several addresses behind one `address =` each copy has one; nothing if there are more or less."""
+    """Give each copy of a service one address from each `address` line. Return [] if the counts differ."""
     found = []
     for step in steps:
         if step[0].kind is not Kind.ADDRESS:
@@ -126,14 +126,14 @@ def _shared(
             found.append([replace(one, instance=_copy(service, number)) for number, one in enumerate(step)])
         else:
             addresses = " ".join(one.address for one in step)
-            what = f"copies = {item.value}, and each needs an address of its own"
-            builder.problems.error(item.where, what, f"write as many: address = {addresses} ...")
+            what = f"copies = {item.value}, but each copy needs its own address"
+            builder.problems.error(item.where, what, f"list one per copy: address = {addresses} ...")
             return []
     return found
 
 
 def _components(block: Block, builder: Builder, *, is_here: bool) -> list[list[Component]]:
-    """By step, in the order in which they are started; none when they cannot be."""
+    """Return the components of each step in start order, or [] if a step is invalid."""
     steps = steps_of(block, builder)
     if not steps:
         write = "write run = COMMAND, or unit = NAME.service"
@@ -142,15 +142,15 @@ def _components(block: Block, builder: Builder, *, is_here: bool) -> list[list[C
     if not all(found):
         return []
     for step, made in zip(steps, found, strict=True) if is_here else ():
-        check_here(step, made[0], builder)
-    if sum(step.item.key in PROGRAMS for step in steps) > 1:  # else a single program is called so
+        check_on_this_node(step, made[0], builder)
+    if sum(step.item.key in PROGRAMS for step in steps) > 1:  # a lone program keeps its default name
         names = map(name_of, steps)
         found = [[replace(one, name=name) for one in made] for name, made in zip(names, found, strict=True)]
     return found
 
 
 def _named(steps: Sequence[Sequence[Component]]) -> list[Component]:
-    """One after the other, no two of the same name."""
+    """Flatten the steps into a list of components, numbering duplicate names to make them unique."""
     before: Counter[str] = Counter()
     found = []
     for one in (one for step in steps for one in step):

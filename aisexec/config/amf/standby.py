@@ -1,6 +1,6 @@
-"""`standby = all`: an agent runs on several nodes, and is promoted where the service is active.
+"""Parse `standby` and `promoted`, which run an agent on several nodes and promote it on the active one.
 
-That is one node, unless `promoted = all` says otherwise: databases like Galera have several primaries.
+With `promoted = all` several nodes are active, as multi-primary databases such as Galera need.
 """
 
 from __future__ import annotations
@@ -16,34 +16,39 @@ from aisexec.services.amf.model import Component, Kind
 EVERY: Final = ("all", "yes", "true")
 
 REPLICAS: Final = ("standby", "promoted")
-"""Lines that have an agent run on several nodes."""
+"""The keys that make an agent run on several nodes."""
 
 Steps = Sequence[Sequence[Component]]
-"""Each is started behind those before it."""
+"""The components of each step, in start order."""
 
 
 class Replicas(NamedTuple):
-    """On how many nodes an agent is promoted, and on how many it stands by beside them."""
+    """The number of nodes on which an agent is promoted, and the number on which it runs as a standby."""
 
     promoted: int = 1
     standby: int = 0
 
 
 def replicas(block: Block, nodes: int, builder: Builder) -> Replicas:
-    """Of a service that may run on so many nodes; none when there are to be none, or something is wrong."""
+    """Return the replica counts of a service that may run on `nodes` nodes. Without such lines, return the
+    default.
+    """
     items: dict[str, Item] = {}
     for item in block.items:
         if item.key in REPLICAS and items.setdefault(item.key, item) is not item:
-            what, write = f"a second {item.key!r} in a service", "write a service of its own, with = this one"
+            what, write = (
+                f"duplicate {item.key!r} in a service",
+                "move that agent to its own service and use 'with'",
+            )
             builder.problems.error(item.where, what, write)
             return Replicas()
     if not items:
         return Replicas()
     copies = next((item for item in block.items if item.key == "copies"), None)
     if copies is not None:
-        key, only = "standby", "with 'standby' one node is active"
+        key, only = "standby", "with 'standby', exactly one node is active"
         if "promoted" in items:
-            key, only = "promoted", "'promoted' says it"
+            key, only = "promoted", "'promoted' already sets the number of active nodes"
         builder.problems.error(copies.where, f"'copies' and {key!r} in one service", f"remove one: {only}")
         return Replicas()
     promoted = _number(items["promoted"], nodes, builder) if "promoted" in items else 1
@@ -55,17 +60,18 @@ def _number(item: Item, most: int, builder: Builder) -> int:
     if item.value.lower() in EVERY:
         return most
     if not item.value.isdigit() or (item.key == "promoted" and not int(item.value)):
-        what = f"{item.key}: {item.value!r} is no number of nodes"
+        what = f"{item.key}: {item.value!r} is not a valid number of nodes"
         builder.problems.error(item.where, what, f"write {item.key} = all, or a number")
         return 0
     return min(int(item.value), most)
 
 
 def arranged(steps: Steps) -> Steps:
-    """What stands above the agent runs beside it, also where it is standby; all else where it is active.
+    """Reorder the steps of a service with a promotable agent. The steps above the agent also run on standby
+    nodes.
 
-    An address comes when the agent was promoted, and goes when it was demoted: until then those that stand by
-    reach it there, and nobody writes to one that cannot be written to.
+    Addresses are added right after promotion and removed after demotion. Standbys can then reach the primary
+    until it is demoted, and clients never reach a read-only instance.
     """
     place = next((place for place, step in enumerate(steps) if step[0].promotes), None)
     if place is None:

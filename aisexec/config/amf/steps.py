@@ -1,7 +1,7 @@
-"""The steps of a service in their order, each with the lines that are about it.
+"""Group the lines of a service into ordered steps, each with its options.
 
-With one program all lines are about it, wherever they stand, and it is the last step.  With several a line is
-about the step above it, and one above the first step about all programs.
+In a service with one program, all options apply to that program, and it is the last step. With several
+programs, an option applies to the preceding step, and options before the first step apply to all programs.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from aisexec.config.amf.grammar import Block, Item
 from aisexec.config.amf.standby import REPLICAS
 
 STOP_COMMAND: Final = "stop = COMMAND"
-"""Key of such a line: `stop = 60s` may stand beside it."""
+"""The internal key of a `stop` line that holds a command. A step may have `stop = 60s` as well."""
 ENVIRONMENT: Final = "environment"
-"""May stand there more than once."""
+"""The only option that may be repeated."""
 
-ABOUT: Final[Mapping[str, Collection[str]]] = {
+STEP_OPTIONS: Final[Mapping[str, Collection[str]]] = {
     "mount": ("check", "every", "start", "stop"),
     "address": ("check", "every", "start"),
     "unit": ("check", "every", "start", "stop"),
@@ -29,65 +29,67 @@ ABOUT: Final[Mapping[str, Collection[str]]] = {
         "limits",
     ),
 }  # fmt: skip
-"""The steps that there are, and which lines may be about each."""
+"""The kinds of step, each with the options that it accepts."""
 PROGRAMS: Final = ("run", "unit", "agent")
-OF_STEP: Final = tuple(dict.fromkeys(key for keys in ABOUT.values() for key in keys if key != STOP_COMMAND))
+OPTION_KEYS: Final = tuple(
+    dict.fromkeys(key for keys in STEP_OPTIONS.values() for key in keys if key != STOP_COMMAND)
+)
 
 IN_UNIT: Final[Mapping[str, str]] = {
     STOP_COMMAND: "ExecStop", "prepare": "ExecStartPre", "user": "User", "directory": "WorkingDirectory",
     ENVIRONMENT: "Environment", "limits": "LimitNOFILE",
 }  # fmt: skip
-"""Where a unit of systemd has it."""
+"""The systemd directive to use in place of each option that a `unit` step does not accept."""
 
 
 @dataclass(slots=True)
 class Step:
-    """As written."""
+    """One step of a service with its option lines."""
 
     item: Item
-    """Says what it is."""
+    """The line that defines the step, such as `run = ...`."""
     lines: Mapping[str, Item]
-    """About it, by their keys."""
+    """The step's option lines, by key."""
 
     @property
     def environment(self) -> list[Item]:
-        """The last one of a name counts."""
+        """The step's `environment` lines. If a variable is set twice, the last value applies."""
         return [line for line in self.lines.values() if line.key == ENVIRONMENT]
 
 
 def steps_of(block: Block, builder: Builder) -> list[Step]:
-    """In the order in which they are started."""
-    steps = [item for item in block.items if item.key in ABOUT]
+    """Return the steps of a service in start order."""
+    steps = [item for item in block.items if item.key in STEP_OPTIONS]
     programs = [item for item in steps if item.key in PROGRAMS]
     if len(programs) > 1:
-        return _each_with_its_own(block, programs, builder)
-    lines = [item for item in block.items if item.key in OF_STEP]
+        return _steps_with_own_options(block, programs, builder)
+    lines = [item for item in block.items if item.key in OPTION_KEYS]
     main = (programs or steps)[-1:]
     others = [Step(item, {}) for item in steps if item not in main]
-    return others + [Step(item, _about(item, lines, builder)) for item in main]
+    return others + [Step(item, _options_for(item, lines, builder)) for item in main]
 
 
-def _each_with_its_own(block: Block, programs: Sequence[Item], builder: Builder) -> list[Step]:
+def _steps_with_own_options(block: Block, programs: Sequence[Item], builder: Builder) -> list[Step]:
     for_all: list[Item] = []
     found: list[tuple[Item, list[Item]]] = []
     for item in block.items:
-        if item.key in ABOUT:
+        if item.key in STEP_OPTIONS:
             found.append((item, []))
-        elif item.key in OF_STEP:
+        elif item.key in OPTION_KEYS:
             (found[-1][1] if found else for_all).append(item)
     for line in for_all:
-        if not any(_key(line) in ABOUT[item.key] for item in programs):
+        if not any(_key(line) in STEP_OPTIONS[item.key] for item in programs):
             _refuse(line, programs[0], builder)
     general = _by_key(for_all, builder)
     return [
-        Step(item, {**(general if item in programs else {}), **_about(item, own, builder)})
+        Step(item, {**(general if item in programs else {}), **_options_for(item, own, builder)})
         for item, own in found
     ]
 
 
-def _about(step: Item, lines: Sequence[Item], builder: Builder) -> dict[str, Item]:
+def _options_for(step: Item, lines: Sequence[Item], builder: Builder) -> dict[str, Item]:
     for line in lines:
-        if _key(line) not in ABOUT[step.key]:
+        if _key(line) not in STEP_OPTIONS[step.key]:
             _refuse(line, step, builder)
     return _by_key(lines, builder)
 
@@ -101,20 +103,20 @@ def _by_key(items: Sequence[Item], builder: Builder) -> dict[str, Item]:
     for item in items:
         key = f"{ENVIRONMENT} {item.where.line}" if item.key == ENVIRONMENT else _key(item)
         if lines.setdefault(key, item) is not item:
-            builder.problems.error(item.where, f"a second {item.key!r}", "write it once")
+            builder.problems.error(item.where, f"duplicate {item.key!r}", "write it once")
     return lines
 
 
 def _refuse(line: Item, step: Item, builder: Builder) -> None:
-    """It is not about this step."""
-    what = f"{_key(line)!r} is not about {'an' if step.key in ('address', 'agent') else 'a'} {step.key}"
-    write = "write it below a 'run'"
+    """Report an option that does not apply to this kind of step, and suggest an alternative."""
+    what = f"{_key(line)!r} does not apply to the {step.key!r} step"
+    write = "move it below a 'run' step"
     if line.key in REPLICAS:
-        write = "write it below an 'agent' that can be promoted"
+        write = "move it below an 'agent' step that can be promoted"
     elif step.key == "unit":
-        write = f"write {IN_UNIT[_key(line)]}= by 'systemctl edit {step.value}'"
+        write = f"set {IN_UNIT[_key(line)]}= with 'systemctl edit {step.value}'"
     elif step.key == "agent":
-        write = "write it as a parameter, if the agent has one"
+        write = "pass it as a parameter, if the agent has one"
         if line.key == "check":
-            write = "remove it: the agent checks by itself"
+            write = "remove it: the agent has its own monitor action"
     builder.problems.error(line.where, what, write)

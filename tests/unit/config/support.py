@@ -1,4 +1,4 @@
-"""A machine and files for the tests of the configuration."""
+"""A fake machine and configuration file builders for the configuration tests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from aisexec.config.resolver import IPAddress, numeric_address
 
 
 class Address(NamedTuple):
-    """An address of an interface of the imagined machine."""
+    """An interface address of the fake machine."""
 
     name: str
     address: IPAddress
@@ -57,7 +57,8 @@ def machine(
 
 
 def nodelist(*nodes: str) -> str:
-    """A nodelist; a node is its lines divided by blanks: "nodeid:1 ring0_addr:192.0.2.1"."""
+    """Build a nodelist. Each node is given as space-separated lines, such as "nodeid:1 ring0_addr:192.0.2.1".
+    """
     sections = "".join("node {\n" + "\n".join(node.split()) + "\n}\n" for node in nodes)
     return f"nodelist {{\n{sections}}}\n"
 
@@ -82,15 +83,15 @@ def derived(loaded: Loaded, on: Machine | None = None) -> Effective:
 
 
 OPEN = "neither encrypted nor authenticated"
-"""In the warning that every configuration without encryption gets."""
+"""Part of the warning that every configuration without encryption gets."""
 
 
 def all_messages(loaded: Loaded, on: Machine | None = None) -> list[str]:
-    """Errors and warnings as printed, without the path of the file."""
+    """Return the errors and warnings as printed, without the file's path."""
     effective(loaded, on or machine())
     return [str(p).removeprefix(loaded.path + ":") for p in loaded.problems.found]
 
 
 def messages(loaded: Loaded, on: Machine | None = None) -> list[str]:
-    """The same, without the warning about a network open to anybody."""
+    """Return all messages except the warning about missing encryption."""
     return [message for message in all_messages(loaded, on) if OPEN not in message]

@@ -1,4 +1,4 @@
-"""amf.conf: services in a few lines, and what is said of mistakes."""
+"""Parsing of amf.conf in its three syntaxes, and its error messages."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_copies_and_all_nodes(tmp_path: Path) -> None:
     assert made.units[3].components[0].terminate == ("systemctl", "stop", "b.service")
 
 
-def test_nodes_with_the_same_meaning_have_the_same_digest(tmp_path: Path) -> None:
+def test_equivalent_files_have_the_same_digest(tmp_path: Path) -> None:
     one = cluster(tmp_path, "service a {\n  run = x y\n}\n")
     other = cluster(tmp_path, "# the same\nservice a { run =   x  'y' }")
     assert one == other
@@ -80,21 +80,22 @@ def test_nodes_with_the_same_meaning_have_the_same_digest(tmp_path: Path) -> Non
         ("service a {\nnodes = alpha\n}",
          "1: service a has nothing to run; write run = COMMAND, or unit = NAME.service"),
         ("service a {\nrun = x\nadress = 192.0.2.9/24\n}",
-         "3: 'adress' is unknown here; did you mean 'address'?"),
+         "3: unknown key 'adress'; did you mean 'address'?"),
         ("service a {\nrun = x\naddress = 192.0.2.9\n}",
-         "3: 192.0.2.9 has no prefix; write 192.0.2.9/24, as the network has it"),
+         "3: 192.0.2.9 has no prefix length; add the network's prefix, as in 192.0.2.9/24"),
         ("service a {\nrun = x 'y\n}", "2: run: no closing quotation; close the quotes"),
-        ("service a {\nrun = bin/x\n}", "2: 'bin/x' is a relative path; begin it with '/'"),
+        ("service a {\nrun = bin/x\n}", "2: 'bin/x' is a relative path; use an absolute path"),
         ("service a {\nrun = x\ncheck = y\nevery = often\n}",
-         "4: every: 'often' is no time; write 500ms, 5s or 2min"),
+         "4: every: 'often' is not a duration; write 500ms, 5s or 2min"),
         ("service a {\nrun = x\n}\nservice a {\nrun = x\n}",
-         "4: a second safApp=a (the first is at {file}:1); rename it"),
+         "4: duplicate safApp=a (first defined at {file}:1); rename it"),
         ("service a {\nrun = x\n", "1: block service a is not closed; write '}'"),
-        ("run = x", "1: 'run' is in no block; write 'service NAME {' above it"),
-        ("service a {\nrun = x\ncopies = many\n}", "3: copies: 'many'; write a number from 1 on"),
+        ("run = x", "1: 'run' is outside any block; write 'service NAME {' above it"),
+        ("service a {\nrun = x\ncopies = many\n}",
+         "3: copies: invalid value 'many'; write a whole number of at least 1"),
     ],
 )  # fmt: skip
-def test_mistakes(tmp_path: Path, text: str, expected: str) -> None:
+def test_mistakes_are_reported_with_line_and_fix(tmp_path: Path, text: str, expected: str) -> None:
     assert wrong(tmp_path, text) == [expected.replace("{file}", f"{tmp_path}/amf.conf")]
 
 
@@ -105,7 +106,7 @@ def test_a_brace_or_a_hash_in_a_command_is_part_of_it() -> None:
     assert root.blocks[0].items[0].value == "awk '{ print \"#\" }' f#1 {x}"
 
 
-def test_where_the_file_is(tmp_path: Path) -> None:
+def test_path_comes_from_the_environment_or_the_main_directory(tmp_path: Path) -> None:
     main = str(tmp_path / "corosync.conf")
     assert amf_path(main, {}) is None
     assert amf_path(main, {"COROSYNC_AMF_CONFIG_FILE": "/x"}) == "/x"
@@ -113,7 +114,7 @@ def test_where_the_file_is(tmp_path: Path) -> None:
     assert amf_path(main, {}) == str(tmp_path / "amf.conf")
 
 
-def test_it_can_be_switched_off(tmp_path: Path) -> None:
+def test_disabled_mode_ignores_the_file(tmp_path: Path) -> None:
     (tmp_path / "amf.conf").write_text("broken {")
     loaded = configure(tmp_path, rest=NODES + "amf {\nmode: disabled\n}\n")
     assert derived(loaded).amf == Cluster()
@@ -196,14 +197,14 @@ WORK = """
 """
 
 
-def test_work_by_its_rank_with_attributes(tmp_path: Path) -> None:
+def test_service_instances_are_sorted_by_rank_and_keep_their_attributes(tmp_path: Path) -> None:
     text = RAID.replace("        safSg = raid {", f"{WORK}        safSg = raid {{")
     made = cluster(tmp_path, text)
     assert [made.instances[number].label for number in made.groups[0].instances] == ["big", "small"]
     (part,) = made.instances[0].parts
     assert (part.type, part.attributes) == ("A", (("colour", "red"), ("colour", "blue")))
     assert wrong(tmp_path, text) == [
-        "18: warning: saAmfSINumCSIs is 2, there are 1; remove it",
+        "18: warning: saAmfSINumCSIs is 2, but the actual number is 1; remove it",
     ]
 
 
@@ -230,7 +231,7 @@ group {
 """
 
 
-def test_groups_whose_programs_somebody_else_starts(tmp_path: Path) -> None:
+def test_group_syntax_defines_externally_started_components(tmp_path: Path) -> None:
     made = cluster(tmp_path, GROUP)
     assert (made.groups[0].active, made.groups[0].standby) == (1, 2)
     assert [unit.nodeid for unit in made.units] == [0, 0]
@@ -243,34 +244,37 @@ def test_groups_whose_programs_somebody_else_starts(tmp_path: Path) -> None:
     ("text", "old", "new", "expected"),
     [
         (GROUP, "    backup-units = 2", "    preferred-standby-units = 2",
-         "6: 'preferred-standby-units' is of a version in between; write 'backup-units'"),
-        (GROUP, "nplusm", "nway", "2: model 'nway'; write one of 2n, nplusm, noredundancy"),
+         "6: 'preferred-standby-units' belongs to an intermediate OpenAIS version and is not supported;"
+         " write 'backup-units'"),
+        (GROUP, "nplusm", "nway", "2: unknown model 'nway'; write one of 2n, nplusm, noredundancy"),
         (RAID, "ByNode = beta", "ByNode = delta",
          "34: there is no node 'delta' in the nodelist; did you mean 'beta'?"),
         (RAID, "nplusm", "nplusn", "15: saAmfSGRedundancyModel: 'nplusn'; did you mean 'nplusm'?"),
         (RAID, "saAmfSGNumPrefStandbySUs", "saAmfSGPrefStandbySUs",
-         "16: 'saAmfSGPrefStandbySUs' is unknown here; did you mean 'saAmfSGNumPrefStandbySUs'?"),
+         "16: unknown key 'saAmfSGPrefStandbySUs'; did you mean 'saAmfSGNumPrefStandbySUs'?"),
         (RAID, "        clccli_path = /opt/test\n", "",
          "16: 'testamf1' is a relative path; write clccli_path = /..."),
     ],
 )  # fmt: skip
-def test_mistakes_in_old_forms(tmp_path: Path, text: str, old: str, new: str, expected: str) -> None:
+def test_mistakes_in_openais_syntaxes_are_reported(
+    tmp_path: Path, text: str, old: str, new: str, expected: str
+) -> None:
     assert old in text
     assert expected in wrong(tmp_path, text.replace(old, new))
 
 
-def test_how_long_a_takeover_takes_is_explained(tmp_path: Path) -> None:
+def test_explain_gives_the_takeover_time(tmp_path: Path) -> None:
     (tmp_path / "amf.conf").write_text("service web { run = x }")
-    told = explain(derived(configure(tmp_path, "transport: udpu\ntoken: 1000", rest=NODES + QUORUM)))
-    assert "1 service of amf.conf:\n  web: alpha beta gamma\n" in told
-    assert "takeover:  5.630 s after a node is lost" in told  # a third node adds to the token's time-out
+    reported = explain(derived(configure(tmp_path, "transport: udpu\ntoken: 1000", rest=NODES + QUORUM)))
+    assert "1 service in amf.conf:\n  web: alpha beta gamma\n" in reported
+    assert "takeover:  5.630 s after a node is lost" in reported  # the third node raises the token timeout
 
 
 @pytest.mark.parametrize(
     ("quorum", "expected"),
     [
         ("", "may run twice when the network fails"),
-        (TWO_NODE, "nobody takes over the services of a node that does not answer"),
+        (TWO_NODE, "services do not fail over from a node that stops responding"),
         (TWO_NODE + "amf {\ntwo_node_takeover: yes\n}\n", ""),
     ],
 )
@@ -282,7 +286,7 @@ def test_warnings_about_quorum(tmp_path: Path, quorum: str, expected: str) -> No
     assert all(expected in line for line in found)
 
 
-def test_a_fence_without_services_never_runs(tmp_path: Path) -> None:
+def test_fence_without_services_gives_a_warning(tmp_path: Path) -> None:
     one = nodelist("nodeid:1 ring0_addr:192.0.2.1")
     (line,) = messages(configure(tmp_path, rest=one + "amf {\nfence: x\n}\n"))
-    assert "there are none" in line
+    assert "amf.conf defines no services" in line

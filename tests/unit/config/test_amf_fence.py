@@ -1,4 +1,4 @@
-"""What `aisexec -t` says of a fence command."""
+"""Validation of the fence command by `aisexec -t`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ METADATA = """<?xml version="1.0" ?>
 """
 
 
-def said(fence, *own, **machine):
+def warnings_for(fence, *own, **machine):
     nodes = "".join(
         f"    node {{\n        ring0_addr: 192.0.2.{place}\n        name: n{place}\n{line}    }}\n"
         for place, line in enumerate((f"        fence: {one}\n" if one else "" for one in own), start=1)
@@ -42,27 +42,27 @@ def said(fence, *own, **machine):
         ("fence_example -l admin -o reboot", "port=1"),
     ],
 )
-def test_what_works_is_no_problem(fence, own):
-    assert said(fence, own) == []
+def test_valid_fence_configuration_gives_no_warning(fence, own):
+    assert warnings_for(fence, own) == []
 
 
-def test_each_node_needs_an_outlet():
-    (text,) = said("fence_example", "plug=1", "")
-    assert "does not know the outlet of node n2" in text
+def test_node_without_fence_options_gives_a_warning():
+    (text,) = warnings_for("fence_example", "plug=1", "")
+    assert "node n2 has no fence options" in text
 
 
-def test_options_are_those_of_the_agent():
-    unknown, missing = said("fence_example", "plugs=1")
+def test_options_are_checked_against_the_agent_metadata():
+    unknown, missing = warnings_for("fence_example", "plugs=1")
     assert "has no option 'plugs' (node n1)" in unknown
     assert "needs option 'plug' (node n1)" in missing
 
 
-def test_a_command_that_is_not_there():
-    (text,) = said("power-off", "", command_problem=lambda program: f"there is no program {program}")
+def test_missing_fence_command_gives_a_warning():
+    (text,) = warnings_for("power-off", "", command_problem=lambda program: f"there is no program {program}")
     assert "there is no program power-off" in text
 
 
-def test_an_agent_is_asked_for_its_options(tmp_path):
+def test_agent_is_run_for_its_metadata(tmp_path):
     agent = tmp_path / "fence_example"
     agent.write_text('#!/bin/sh\n[ "$*" = "-o metadata" ] && echo "<parameters>"\n')
     agent.chmod(0o755)
@@ -70,5 +70,5 @@ def test_an_agent_is_asked_for_its_options(tmp_path):
     agent.write_text("#!/bin/sh\necho 'no module' >&2\nexit 1\n")
     with pytest.raises(ValueError, match="no module"):
         describe_agent(str(agent))
-    (text,) = said(str(agent), "plug=1", describe_agent=describe_agent)
-    assert "does not work here, not even to say what options it has: no module" in text
+    (text,) = warnings_for(str(agent), "plug=1", describe_agent=describe_agent)
+    assert f"cannot read the metadata of {agent}: no module" in text

@@ -1,4 +1,4 @@
-"""amf.conf: an agent that runs on several nodes, and is promoted on one."""
+"""Promotable agents in amf.conf: the options `standby` and `promoted`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ service db {
 
 
 @pytest.mark.parametrize(("written", "standby"), [("all", 2), ("1", 1), ("5", 2)])
-def test_what_runs_on_standbys_too(tmp_path: Path, written: str, standby: int) -> None:
+def test_steps_up_to_the_agent_also_run_on_standbys(tmp_path: Path, written: str, standby: int) -> None:
     made = cluster(tmp_path, DB.replace("STANDBY", written))
     assert (made.groups[0].active, made.groups[0].standby) == (1, standby)
     names = [one.name.partition(",")[0].removeprefix("safComp=") for one in made.units[0].components]
@@ -41,19 +41,19 @@ def test_promoted_on_several_nodes(tmp_path: Path, lines: str, promoted: int, st
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ("agent = ocf:heartbeat:pgsql\nstandby = some", "write standby = all, or a number"),
         ("agent = ocf:heartbeat:pgsql\nstandby = all\ncopies = 2", "remove one"),
-        ("run = x\nstandby = all", "write it below an 'agent' that can be promoted"),
+        ("run = x\nstandby = all", "move it below an 'agent' step that can be promoted"),
         ("agent = ocf:heartbeat:pgsql\npromotable = all", "write standby = all"),
         ("agent = ocf:heartbeat:galera\npromoted = 0", "write promoted = all, or a number"),
-        ("agent = ocf:heartbeat:galera\npromoted = all\ncopies = all", "'promoted' says it"),
+        ("agent = ocf:heartbeat:galera\npromoted = all\ncopies = all", "'promoted' already sets the number"),
         ("agent = ocf:heartbeat:galera\npromoted = all\naddress = 192.0.2.10/24", "'with = a'"),
-        ("run = x\npromoted = all", "write it below an 'agent' that can be promoted"),
-        ("unit = x.service\nprepare = y", "write ExecStartPre= by 'systemctl edit x.service'"),
+        ("run = x\npromoted = all", "move it below an 'agent' step that can be promoted"),
+        ("unit = x.service\nprepare = y", "set ExecStartPre= with 'systemctl edit x.service'"),
     ],
 )
-def test_what_is_wrong(tmp_path: Path, text: str, said: str) -> None:
+def test_invalid_replica_options_are_reported(tmp_path: Path, text: str, message: str) -> None:
     (found,) = wrong(tmp_path, f"service a {{\n{text}\n}}")
-    assert said in found
+    assert message in found

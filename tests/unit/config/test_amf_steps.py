@@ -1,4 +1,4 @@
-"""amf.conf: services of several steps, and commands as people bring them."""
+"""Services with several steps in amf.conf, and validation of their commands."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ service managed {
 """
 
 
-def test_nodes_of_the_first_release_have_the_same_digest(tmp_path: Path) -> None:
-    """They run services together with nodes of today, if the digest of a file that both know is the same."""
+def test_digest_is_unchanged_since_the_first_release(tmp_path: Path) -> None:
+    """Nodes of different releases share services only if they compute the same digest for a file."""
     assert cluster(tmp_path, RELEASED).digest == 13136713214870608729
 
 
@@ -49,14 +49,14 @@ def steps(tmp_path: Path, lines: str) -> dict[str, Component]:
     return {one.name.partition(",")[0].removeprefix("safComp="): one for one in unit.components}
 
 
-def test_a_single_program_comes_last_and_every_line_is_about_it(tmp_path: Path) -> None:
+def test_single_program_is_last_and_gets_all_options(tmp_path: Path) -> None:
     found = steps(tmp_path, "check = c\nrun = x\nstop = 5s\naddress = 192.0.2.9/24\naddress = 192.0.2.8/24")
     assert [*found] == ["address", "address-2", "program"]
     assert [one.check is None for one in found.values()] == [True, True, False]
     assert found["program"].times.terminate == 5.0
 
 
-def test_of_several_programs_each_has_the_lines_below_it(tmp_path: Path) -> None:
+def test_options_apply_to_the_preceding_step(tmp_path: Path) -> None:
     found = steps(
         tmp_path,
         """
@@ -82,13 +82,13 @@ def test_of_several_programs_each_has_the_lines_below_it(tmp_path: Path) -> None
     assert [one.times.instantiate for one in found.values()] == [300.0, 300.0, 30.0, 300.0]
 
 
-def test_an_address_alone_with_its_check(tmp_path: Path) -> None:
+def test_address_with_a_check_fails_over(tmp_path: Path) -> None:
     (address,) = steps(tmp_path, "address = 192.0.2.9/24\ncheck = c").values()
     assert (address.kind, address.recovery) == (Kind.ADDRESS, Recovery.COMPONENT_FAILOVER)
     assert address.check
 
 
-def test_the_name_of_a_unit_stands_without_its_quotes(tmp_path: Path) -> None:
+def test_quotes_around_a_unit_name_are_removed(tmp_path: Path) -> None:
     found = steps(tmp_path, 'unit = "postgresql@15-main.service"')
     assert found["unit"].instantiate == ("systemctl", "start", "postgresql@15-main.service")
 
@@ -99,29 +99,33 @@ def test_the_name_of_a_unit_stands_without_its_quotes(tmp_path: Path) -> None:
         ("run = x -g \u201cdaemon off;\u201d", "run: \u201c is a typographic character; write \" or '"),
         ("run = x \u2013g", "run: \u2013 is a typographic character; write '-'"),
         ("run = x\u00a0 -F",
-         "run: a character that cannot be seen is part of it: no-break space (U+00A0); write a blank"),
+         "run: contains an invisible character: no-break space (U+00A0); replace it with a space"),
         ("run = /x y > /log 2>&1 &",
-         "warning: run: > is for a shell, and there is none: the program gets it as a word;"
+         "warning: run: > is passed to the program as an argument, because no shell runs the command;"
          " remove it, or write run ="
          " /bin/sh -c 'exec /x y > /log 2>&1'"),
         ("check = x &\nrun = x",
-         "warning: check: & is for a shell, and there is none: the program gets it as a word;"
+         "warning: check: & is passed to the program as an argument, because no shell runs the command;"
          " remove it, or write check = /bin/sh -c 'exec x'"),
-        ("run = Q=mail /x", "run: 'Q=mail' is no program; write environment = Q=mail in a line of its own"),
+        ("run = Q=mail /x",
+         "run: 'Q=mail' is a variable assignment, not a program; write environment = Q=mail on its own line"),
         ("run = x $HOME/y",
-         "warning: run: nothing takes the place of $HOME: there is no shell;"
+         "warning: run: $HOME is not expanded, because no shell runs the command;"
          " write its value, or /bin/sh -c '...'"),
         ("address = 192.0.2.255/24",
-         "192.0.2.255 is the broadcast address of 192.0.2.0/24; write one that a node can have"),
+         "192.0.2.255 is the broadcast address of 192.0.2.0/24; use a host address"),
         ("address = 192.0.2.0/24",
-         "192.0.2.0 is the network 192.0.2.0/24 itself; write one that a node can have"),
+         "192.0.2.0 is the network address of 192.0.2.0/24; use a host address"),
         ("address = 192.0.2.2/24",
-         "192.0.2.2 is the address of node beta; write one that no machine has of its own"),
+         "192.0.2.2 is the address of node beta; use a virtual IP that is not assigned to any machine"),
         ("unit = a.service b.service",
-         "unit: 'a.service b.service' is no name of a unit; write one, as in unit = nginx.service"),
+         "unit: 'a.service b.service' is not a valid unit name; write a systemd unit, as in unit ="
+         " nginx.service"),
     ],
 )  # fmt: skip
-def test_what_people_bring_from_elsewhere(tmp_path: Path, lines: str, expected: str) -> None:
+def test_pasted_text_shell_syntax_and_bad_addresses_are_reported(
+    tmp_path: Path, lines: str, expected: str
+) -> None:
     assert wrong(tmp_path, f"service a {{\n{lines}\n}}") == [f"2: {expected}"]
 
 
@@ -136,22 +140,22 @@ def test_what_people_bring_from_elsewhere(tmp_path: Path, lines: str, expected: 
         "x a\u2013b it\u2019s",
     ],
 )
-def test_what_is_meant_as_it_stands(tmp_path: Path, command: str) -> None:
+def test_quoted_or_harmless_special_characters_are_accepted(tmp_path: Path, command: str) -> None:
     assert not wrong(tmp_path, f"service a {{\nrun = {command}\n}}")
 
 
-def test_an_address_is_in_one_place(tmp_path: Path) -> None:
+def test_address_cannot_be_used_twice(tmp_path: Path) -> None:
     text = "service a {\naddress = 192.0.2.9/24\n}\nservice b {\naddress = 192.0.2.9/25\n}\n"
     assert wrong(tmp_path, text) == [
-        f"5: 192.0.2.9 is taken already, at {tmp_path}/amf.conf:2; give each service an address of its own"
+        f"5: 192.0.2.9 is already used at {tmp_path}/amf.conf:2; give each service its own address"
     ]
     assert wrong(tmp_path, "service a {\nrun = x\naddress = 192.0.2.9/24\ncopies = 2\n}\n") == [
-        "4: copies = 2, and each needs an address of its own;"
-        " write as many: address = 192.0.2.9/24 ..."
+        "4: copies = 2, but each copy needs its own address;"
+        " list one per copy: address = 192.0.2.9/24 ..."
     ]
 
 
-def test_attributes_that_do_nothing_are_named(tmp_path: Path) -> None:
+def test_attributes_without_effect_give_a_warning(tmp_path: Path) -> None:
     text = """safAmfCluster = shop {
     safAmfNode = alpha {
         saAmfNodeAutoRepair = true
@@ -175,7 +179,7 @@ def test_attributes_that_do_nothing_are_named(tmp_path: Path) -> None:
     ]
 
 
-def test_who_a_program_runs_as_and_where(tmp_path: Path) -> None:
+def test_user_directory_environment_and_limits_are_parsed(tmp_path: Path) -> None:
     found = steps(
         tmp_path,
         """
@@ -202,28 +206,30 @@ def test_who_a_program_runs_as_and_where(tmp_path: Path) -> None:
     ("line", "expected"),
     [
         ("user = a b", "user: 'a b'; write NAME, or NAME:GROUP"),
-        ("directory = srv", "'srv' is no absolute path; begin it with '/'"),
-        ("environment = A", "environment: 'A' is no variable with its value;"
-         " write NAME=VALUE, in quotes if it has blanks"),
-        ("limits = files=1", "limits: there is no 'files'; did you mean 'nofile'?"),
+        ("directory = srv", "'srv' is a relative path; use an absolute path"),
+        ("environment = A", "environment: 'A' is not a variable assignment;"
+         " write NAME=VALUE, in quotes if it contains spaces"),
+        ("limits = files=1", "limits: unknown limit 'files'; did you mean 'nofile'?"),
         ("limits = nofile=many", "limits: 'nofile=many'; write nofile=1024, 64M or unlimited"),
-        ("stop = 5s\nstop = 6s", "a second 'stop'; write it once"),
+        ("stop = 5s\nstop = 6s", "duplicate 'stop'; write it once"),
     ],
 )  # fmt: skip
-def test_mistakes_in_lines_about_a_program(tmp_path: Path, line: str, expected: str) -> None:
+def test_invalid_program_options_are_reported(tmp_path: Path, line: str, expected: str) -> None:
     number = 3 + line.count("\n")
     assert wrong(tmp_path, f"service a {{\nrun = x\n{line}\n}}") == [f"{number}: {expected}"]
 
 
-def test_lines_that_are_about_another_kind_of_step(tmp_path: Path) -> None:
+def test_option_for_another_kind_of_step_is_refused(tmp_path: Path) -> None:
     text = "service a {\nunit = b.service\nuser = c\n}\n"
-    write = "write User= by 'systemctl edit b.service'"
-    assert wrong(tmp_path, text) == [f"3: 'user' is not about a unit; {write}"]
+    write = "set User= with 'systemctl edit b.service'"
+    assert wrong(tmp_path, text) == [f"3: 'user' does not apply to the 'unit' step; {write}"]
     text = "service a {\nrun = x\nrun = y\naddress = 192.0.2.9/24\nstop = 5s\n}\n"
-    assert wrong(tmp_path, text) == ["5: 'stop' is not about an address; write it below a 'run'"]
+    assert wrong(tmp_path, text) == [
+        "5: 'stop' does not apply to the 'address' step; move it below a 'run' step"
+    ]
 
 
-def test_what_is_missing_on_this_node_is_said(tmp_path: Path) -> None:
+def test_missing_user_directory_and_program_give_warnings(tmp_path: Path) -> None:
     text = "service a {\nrun = /bin/true\nuser = no-such\ndirectory = /no/such\ncheck = no-such-check\n}\n"
     (tmp_path / "amf.conf").write_text(text)
     (tmp_path / "corosync.conf").write_text(
@@ -232,10 +238,10 @@ def test_what_is_missing_on_this_node_is_said(tmp_path: Path) -> None:
     )
     loaded, _, config = read_configuration(str(tmp_path / "corosync.conf"))
     assert config is not None
-    said = [str(one).partition("amf.conf:")[2] for one in loaded.warnings]
-    assert [one for one in said if one] == [
+    message = [str(one).partition("amf.conf:")[2] for one in loaded.warnings]
+    assert [one for one in message if one] == [
         "3: warning: user: there is no user no-such on this node;"
-        " create it, with the same number on all nodes",
+        " create it, with the same id on all nodes",
         "4: warning: directory: /no/such: No such file or directory; create it",
         "5: warning: check: there is no program no-such-check on this node; install it",
     ]
@@ -244,19 +250,20 @@ def test_what_is_missing_on_this_node_is_said(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("", ": warning: there is no service in this file; write 'service NAME {', or remove it"),
+        ("", ": warning: this file defines no service; write 'service NAME {', or remove the file"),
         (
             "service a {\nrun = /bin/true\ncheck = /bin/true\nevery = 0s\n}\n",
-            ":4: warning: every: 0s is no time between two checks, which run every 10 s; write 1s or more",
+            ":4: warning: every: 0s is not a valid check interval; using the default of 10 s; write 1s or"
+            " more",
         ),
         (
             "service a {\nagent = ocf:a:b\nevery = 0\n}\n",
-            ":3: warning: every: 0 is no time between two checks, which run as often as the agent says;"
+            ":3: warning: every: 0 is not a valid check interval; using the agent's default interval;"
             " write 1s or more",
         ),
     ],
 )
-def test_what_means_nothing_is_said(tmp_path: Path, text: str, expected: str) -> None:
+def test_empty_file_and_zero_interval_give_warnings(tmp_path: Path, text: str, expected: str) -> None:
     file = tmp_path / "amf.conf"
     problems = Problems()
     root = parse(text.encode(), str(file), problems)
@@ -264,7 +271,7 @@ def test_what_means_nothing_is_said(tmp_path: Path, text: str, expected: str) ->
     assert f"{file}{expected}" in [str(one) for one in problems.warnings]
 
 
-def test_units_and_devices_that_are_not_there_are_found(tmp_path: Path) -> None:
+def test_missing_units_and_devices_are_detected(tmp_path: Path) -> None:
     for name in ("nginx.service", "postgresql@.service"):
         (tmp_path / name).touch()
     places = (str(tmp_path),)
@@ -279,7 +286,7 @@ def test_units_and_devices_that_are_not_there_are_found(tmp_path: Path) -> None:
 
 
 def test_units_that_start_at_boot_are_found(tmp_path: Path) -> None:
-    """Debian enables what it installs; clusters of PostgreSQL are wanted by postgresql.service."""
+    """Debian enables the units that it installs, and postgresql.service pulls in each PostgreSQL cluster."""
     cluster = "postgresql.service.wants/postgresql@15-main.service"
     for link in ("multi-user.target.wants/nginx.service", cluster):
         (tmp_path / link).parent.mkdir(parents=True, exist_ok=True)
@@ -293,7 +300,7 @@ def test_units_that_start_at_boot_are_found(tmp_path: Path) -> None:
     assert found("postgresql@15-main.service") == "postgresql.service"
 
 
-def test_a_file_system_in_the_words_of_fstab(tmp_path: Path) -> None:
+def test_mount_takes_the_fields_of_fstab(tmp_path: Path) -> None:
     lines = "run = x\nstart = 5s\nmount = /dev/drbd0 /srv/pg\nmount = UUID=1 /a xfs noatime 0 2"
     found = steps(tmp_path, lines)
     assert [*found] == ["mount", "mount-2", "program"]
@@ -308,15 +315,15 @@ def test_a_file_system_in_the_words_of_fstab(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
-        ("/srv/pg /dev/drbd0", "mount: /dev/drbd0 is no directory; write mount = /dev/drbd0 /srv/pg"),
-        ("/srv", "mount: '/srv'; write DEVICE DIRECTORY, and TYPE and OPTIONS where that is not enough"),
+        ("/srv/pg /dev/drbd0", "mount: /dev/drbd0 is not a directory; write mount = /dev/drbd0 /srv/pg"),
+        ("/srv", "mount: '/srv'; write mount = DEVICE DIRECTORY [TYPE [OPTIONS]]"),
     ],
 )
-def test_mistakes_in_file_systems(tmp_path: Path, line: str, expected: str) -> None:
+def test_invalid_mount_lines_are_reported(tmp_path: Path, line: str, expected: str) -> None:
     assert wrong(tmp_path, f"service a {{\nmount = {line}\n}}") == [f"2: {expected}"]
 
 
-def test_what_is_mounted_at_boot_is_found(tmp_path: Path) -> None:
+def test_fstab_entries_mounted_at_boot_are_detected(tmp_path: Path) -> None:
     table = tmp_path / "fstab"
     table.write_text("# /dev/a /a\n/dev/b /b ext4 defaults 0 0\n/dev/c  /c ext4 noatime,noauto 0 0\n\n")
     found = [mounted_at_boot(f"/dev/{one}", "/x", str(table)) for one in "abc"]
@@ -324,14 +331,14 @@ def test_what_is_mounted_at_boot_is_found(tmp_path: Path) -> None:
     assert mounted_at_boot("UUID=1", "/b", str(table))
 
 
-def test_a_cleanup_is_ended_behind_all_others(tmp_path: Path) -> None:
+def test_cleanup_is_the_first_step_so_that_it_stops_last(tmp_path: Path) -> None:
     found = steps(tmp_path, "run = x\naddress = 192.0.2.9/24\ncleanup = /sbin/drbdadm secondary r0")
     assert [*found] == ["cleanup", "address", "program"]
     assert found["cleanup"].cleanup == ("/sbin/drbdadm", "secondary", "r0")
     assert wrong(tmp_path, "service a {\nrun = x\ncleanup = a > b\n}")
 
 
-def test_each_copy_has_one_of_as_many_addresses(tmp_path: Path) -> None:
+def test_each_copy_gets_its_own_address(tmp_path: Path) -> None:
     lines = "run = x\naddress = 192.0.2.8/24 192.0.2.9/24 eth1\naddress = fd00::8/64 fd00::9/64\ncopies = 2"
     made = cluster(tmp_path, f"service a {{\n{lines}\n}}")
     assert [one.label for one in made.instances] == ["a-1", "a-2"]
@@ -346,7 +353,7 @@ def test_without_copies_all_addresses_are_on_one_node(tmp_path: Path) -> None:
     assert [*steps(tmp_path, "address = 192.0.2.8/24 192.0.2.9/24")] == ["address", "address-2"]
 
 
-def test_services_beside_and_behind_others(tmp_path: Path) -> None:
+def test_with_and_after_link_services(tmp_path: Path) -> None:
     text = "service a {\nrun = x\nwith = b\nafter = b c\n}\nservice b {\nrun = y\n}\nservice c {\nrun = z\n}"
     a, b, c = cluster(tmp_path, text).groups
     assert (a.beside, a.needs) == ((b.number,), (b.number, c.number))
@@ -356,18 +363,21 @@ def test_services_beside_and_behind_others(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("first", "second", "expected"),
     [
-        ("after = c", "", ["3: after: there is no service 'c'; there are a, b"]),
-        ("after = b", "after = a", ["3: after = b goes in a circle: a -> b -> a; remove one of these lines"]),
-        ("with = a", "", ["3: with = a goes in a circle: a -> a; remove one of these lines"]),
+        ("after = c", "", ["3: after: there is no service 'c'; valid names: a, b"]),
+        ("after = b", "after = a", ["3: after = b forms a cycle: a -> b -> a; remove one of these lines"]),
+        ("with = a", "", ["3: with = a forms a cycle: a -> a; remove one of these lines"]),
         ("with = b", "after = a", []),
         ("with = b\ncopies = all", "copies = 2",
-         ["3: a is to run on more nodes than b, and only where that runs; write as many copies"]),
+         ["3: a has more copies than b, but may run only where that runs;"
+          " give both services the same number of copies"]),
         ("with = b\ncopies = 2", "copies = all", []),
         ("with = b\nnodes = alpha", "nodes = beta gamma",
-         ["3: a can run nowhere: b runs on none of its nodes; write nodes = beta gamma"]),
+         ["3: a cannot run on any node: it has no node in common with b; write nodes = beta gamma"]),
     ],
 )  # fmt: skip
-def test_mistakes_between_services(tmp_path: Path, first: str, second: str, expected: list[str]) -> None:
+def test_invalid_constraints_are_reported(
+    tmp_path: Path, first: str, second: str, expected: list[str]
+) -> None:
     text = f"service a {{\nrun = x\n{first}\n}}\nservice b {{\nrun = y\n{second}\n}}"
     assert wrong(tmp_path, text) == expected
 
@@ -379,13 +389,13 @@ def test_mistakes_between_services(tmp_path: Path, first: str, second: str, expe
         ("ExecStart = /x", "'ExecStart' is called 'run' here; write run = /x"),
         ("mount: /dev/sdb1 /srv", "'mount: /dev/sdb1 /srv' has no '='; write mount = /dev/sdb1 /srv"),
         ("restart = always",
-         "'restart' is unknown here: what ends is started again anyway; remove it"),
+         "unknown key 'restart': a program that exits is always restarted; remove it"),
     ],
 )  # fmt: skip
-def test_words_of_others(tmp_path: Path, line: str, expected: str) -> None:
+def test_keys_of_other_systems_get_a_hint(tmp_path: Path, line: str, expected: str) -> None:
     assert wrong(tmp_path, f"service a {{\nrun = x\n{line}\n}}") == [f"3: {expected}"]
 
 
-def test_a_number_of_copies_that_nobody_has_is_refused_at_once(tmp_path: Path) -> None:
+def test_huge_number_of_copies_is_refused_quickly(tmp_path: Path) -> None:
     text = f"service a {{\nrun = x\naddress = 192.0.2.9/24\ncopies = {'9' * 40}\n}}"
     assert len(wrong(tmp_path, text)) == 1

@@ -1,4 +1,4 @@
-"""What a reload says of a changed file, and timeouts that programs change in cmap."""
+"""The change report of a reload, and Totem timeouts set through cmap."""
 
 from __future__ import annotations
 
@@ -40,28 +40,28 @@ def parsed(contents: str) -> Section:
     return root
 
 
-def told(old: str, new: str) -> list[str]:
+def reported(old: str, new: str) -> list[str]:
     return [str(change) for change in changes(parsed(old), parsed(new))]
 
 
-def test_no_change_is_none() -> None:
-    assert told(FILE, "# a comment\n" + FILE.replace("    ", "\t")) == []
+def test_comments_and_indentation_are_not_changes() -> None:
+    assert reported(FILE, "# a comment\n" + FILE.replace("    ", "\t")) == []
 
 
-def test_each_change_with_its_place_and_when_it_counts() -> None:
+def test_each_change_has_its_line_and_effect() -> None:
     new = FILE.replace("token: 1000", "token: 2000").replace("transport: udpu", "transport: udp")
-    assert told(FILE, new) == [
-        "corosync.conf:3: totem.transport: udpu -> udp: takes effect when the executive is restarted",
+    assert reported(FILE, new) == [
+        "corosync.conf:3: totem.transport: udpu -> udp: takes effect when the daemon is restarted",
         "corosync.conf:4: totem.token: 1000 -> 2000: in force now",
     ]
 
 
 def test_added_and_removed_keys() -> None:
     new = FILE.replace("    token: 1000\n", "    join: 60\n    knet_mtu: 9000\n")
-    assert told(FILE, new) == [
+    assert reported(FILE, new) == [
         "corosync.conf:4: totem.token: 1000 -> removed: in force now",
-        "corosync.conf:4: totem.join: not written -> 60: in force now",
-        "corosync.conf:5: totem.knet_mtu: not written -> 9000: has no effect",
+        "corosync.conf:4: totem.join: not set -> 60: in force now",
+        "corosync.conf:5: totem.knet_mtu: not set -> 9000: has no effect",
     ]
 
 
@@ -75,22 +75,22 @@ def test_added_and_removed_keys() -> None:
         ("interface {\nmcastport: 5407\n}", {"knet": Effect.NOW, "udpu": Effect.RESTART}),
     ],
 )
-def test_what_counts_depends_on_the_transport(line: str, effects: dict[str, Effect]) -> None:
+def test_effect_depends_on_the_transport(line: str, effects: dict[str, Effect]) -> None:
     for transport, effect in effects.items():
         old = FILE.replace("transport: udpu", f"transport: {transport}")
         (change,) = changes(parsed(old), parsed(old.replace("version: 2\n", f"version: 2\n{line}\n")))
         assert change.effect is effect
 
 
-def test_a_node_that_is_taken_away_does_not_rename_the_others() -> None:
+def test_removing_a_node_does_not_rename_the_others() -> None:
     new = FILE.replace("    node {\n        nodeid: 1\n        ring0_addr: 10.0.0.1\n    }\n", "")
-    assert told(FILE, new) == [
+    assert reported(FILE, new) == [
         "corosync.conf:8: nodelist.node[1].nodeid: 1 -> removed: in force now",
         "corosync.conf:9: nodelist.node[1].ring0_addr: 10.0.0.1 -> removed: in force now",
     ]
 
 
-def test_sections_about_something_are_told_apart() -> None:
+def test_repeated_sections_are_identified_by_their_key() -> None:
     more = "    logger_subsys {\n        subsys: TOTEM\n        debug: on\n    }\n"
     new = FILE.replace("    logger_subsys {", more + "    logger_subsys {", 1)
     assert [change.name for change in changes(parsed(FILE), parsed(new))] == [
@@ -99,12 +99,12 @@ def test_sections_about_something_are_told_apart() -> None:
     ]
 
 
-def test_a_key_that_other_programs_own() -> None:
+def test_key_of_another_program_has_no_effect() -> None:
     found = changes(parsed(FILE), parsed(FILE + "other {\n    key: 1\n}\n"))
     assert [change.effect for change in found] == [Effect.NEVER]
 
 
-def test_timeouts_from_cmap_follow_from_each_other() -> None:
+def test_dependent_timeouts_are_derived_from_cmap_values() -> None:
     found = live_totem({"totem.token": u32(2000), "totem.block_unlisted_ips": text("no")}, 4)
     assert found.settings is not None
     assert found.settings.token == 3.3
@@ -114,19 +114,19 @@ def test_timeouts_from_cmap_follow_from_each_other() -> None:
     assert not found.block_unlisted_ips
 
 
-def test_a_timeout_in_cmap_that_cannot_work_is_refused() -> None:
+def test_invalid_timeout_in_cmap_is_refused() -> None:
     found = live_totem({"totem.token": u32(20)}, 2)
     assert found.settings is None
     assert any("may not be less than (30 ms)" in problem.what for problem in found.problems)
 
 
-def test_a_value_in_cmap_of_a_wrong_type_counts_as_not_there() -> None:
+def test_cmap_value_of_the_wrong_type_is_ignored() -> None:
     found = live_totem({"totem.token": text("fast"), "totem.join": u32(70)}, 2)
     assert found.settings is not None
     assert (found.settings.token, found.settings.join) == (3.0, 0.07)
 
 
-def test_of_totem_keys_in_cmap_only_known_ones_are_read() -> None:
+def test_only_known_totem_keys_are_read_from_cmap() -> None:
     map = Icmap()
     for key in ("totem.token", "totem.tokens", "totem.join", "totem.interface.0.bindnetaddr", "other.token"):
         map.set(key, u32(70))

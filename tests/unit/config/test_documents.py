@@ -1,4 +1,4 @@
-"""Every configuration in the documents can be used as it is written, without a warning."""
+"""Every configuration example in the manual is valid and gives no warning."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ EVERYWHERE = {
     "nodelist": f"nodelist {{\n{NODES}}}\n",
     "quorum": "quorum {\nprovider: corosync_votequorum\n}\n",
 }
-"""What a page that shows one section leaves out."""
+"""Default sections, added to an example that omits them."""
 
 
 def kind(block: Block) -> str:
-    """The file that it belongs to, or nothing."""
+    """Return the name of the file that an example block belongs in, or ""."""
     words = set(re.findall(r"^(\w+) (?:.* )?\{", block.text, re.M))
     if words & COROSYNC:
         return "corosync.conf"
@@ -42,7 +42,7 @@ CONFIGURATIONS = [block for block in blocks() if kind(block)]
 
 
 def addresses_of(text: str) -> tuple[Address, ...]:
-    """Of the first node."""
+    """Return the addresses of the first node in a configuration."""
     node = re.search(r"^ *node \{(.*?)\}", text, re.M | re.S)
     assert node is not None
     found = re.findall(r"ring(\d)_addr: (\S+)", node[1])
@@ -50,7 +50,7 @@ def addresses_of(text: str) -> tuple[Address, ...]:
 
 
 @pytest.mark.parametrize("block", CONFIGURATIONS, ids=str)
-def test_it_can_be_used(block: Block, tmp_path: Path) -> None:
+def test_example_is_valid_without_warnings(block: Block, tmp_path: Path) -> None:
     text = block.text if kind(block) == "corosync.conf" else ""
     text = "".join(part for name, part in EVERYWHERE.items() if f"{name} {{" not in text) + text
     (tmp_path / "corosync.conf").write_text(text)
@@ -62,5 +62,5 @@ def test_it_can_be_used(block: Block, tmp_path: Path) -> None:
     assert all_messages(load(str(tmp_path / "corosync.conf"), {}), on) == []
 
 
-def test_there_are_some() -> None:
+def test_manual_has_examples() -> None:
     assert len(CONFIGURATIONS) > 10

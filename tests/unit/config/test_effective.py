@@ -1,4 +1,4 @@
-"""Effective values: nodes, addresses, timeouts, contradictions, as corosync derives and refuses them."""
+"""Derivation and validation of nodes, addresses, timeouts and quorum, which must match corosync's."""
 
 from __future__ import annotations
 
@@ -54,7 +54,9 @@ def test_defaults_of_two_nodes(tmp_path: Path) -> None:
         ("accelerated_window: 5", 0),
     ],
 )
-def test_visits_grow_where_nobody_has_said_how_long_they_are(tmp_path: Path, totem: str, widest: int) -> None:
+def test_token_visits_widen_unless_flow_control_is_configured(
+    tmp_path: Path, totem: str, widest: int
+) -> None:
     assert derived(configure(tmp_path, f"transport: udpu\n{totem}")).totem.widest_visit == widest
 
 
@@ -72,7 +74,9 @@ def test_visits_grow_where_nobody_has_said_how_long_they_are(tmp_path: Path, tot
         (2, "token: 4000\ntimeout {\ntoken: 2000\nmerge: 77\n}", {"token": 4000, "merge": 77}),
     ],
 )  # fmt: skip
-def test_timeouts(tmp_path: Path, nodes: int, totem: str, expected: dict[str, int]) -> None:
+def test_timeouts_follow_the_corosync_formulas(
+    tmp_path: Path, nodes: int, totem: str, expected: dict[str, int]
+) -> None:
     config = derived(configure(tmp_path, f"transport: udpu\n{totem}", nodes=nodes))
     numbers = {d.key: d.value for d in config.derived}
     assert {key: numbers[key] for key in expected} == expected
@@ -81,7 +85,7 @@ def test_timeouts(tmp_path: Path, nodes: int, totem: str, expected: dict[str, in
 def test_old_timeouts_at_the_top_level(tmp_path: Path) -> None:
     loaded = configure(tmp_path, rest="timeout {\njoin: 60\n}\n" + addresses_list(2))
     assert derived(loaded).totem.join == 0.06
-    assert "5: warning: section timeout is the old form; write its keys in section totem" in messages(loaded)
+    assert "5: warning: section timeout is obsolete; move its keys to section totem" in messages(loaded)
 
 
 @pytest.mark.parametrize(
@@ -100,8 +104,8 @@ def test_old_timeouts_at_the_top_level(tmp_path: Path) -> None:
         ("consensus: 49",
          "4: totem.consensus: the consensus timeout parameter (49 ms) may not be less than join"),
         ("token_warning: 101", "4: totem.token_warning: the token warning parameter (101%) must be between"),
-        ("netmtu: 100", "4: totem.netmtu: no frames of 100 bytes"),
-        ("netmtu: 65508", "4: totem.netmtu: no frames of 65508 bytes"),
+        ("netmtu: 100", "4: totem.netmtu: frames of 100 bytes cannot be sent"),
+        ("netmtu: 65508", "4: totem.netmtu: frames of 65508 bytes cannot be sent"),
         ("max_messages: 200", "4: warning: totem.max_messages (200) is more than 256000 / netmtu (170)"),
         ("token: 4294967295", "4: totem.consensus becomes 5153960960 ms"),
     ],
@@ -130,7 +134,7 @@ LOCAL_NODE = [
 
 
 @pytest.mark.parametrize(("hostname", "nodes", "position", "reverse"), LOCAL_NODE)
-def test_local_node(
+def test_local_node_is_found_by_name_or_address(
     tmp_path: Path, hostname: str, nodes: list[str], position: int, reverse: dict[str, str]
 ) -> None:
     listed = nodelist(*(f"nodeid:{i} {node}" for i, node in enumerate(nodes)))
@@ -139,7 +143,7 @@ def test_local_node(
     assert config.network.nodeid == (position or 100)
 
 
-def test_no_local_node_says_what_this_machine_has(tmp_path: Path) -> None:
+def test_missing_local_node_error_lists_the_local_addresses(tmp_path: Path) -> None:
     loaded = configure(tmp_path, rest=nodelist("nodeid:1 ring0_addr:192.0.2.77"))
     assert messages(loaded) == [
         "5: no valid name found for local host: no node is named 'unrelated' or has an address"
@@ -172,7 +176,7 @@ def test_slow_reverse_lookups_are_not_made_when_addresses_are_numeric(tmp_path: 
          "11: failed to parse node address 'nowhere': it cannot be resolved"),
         (["ring0_addr:2001:db8::1"], "6: an IPV6 network requires that a node ID be specified"),
         (["ring0_addr:192.0.2.1 nodeid:1", "ring0_addr:looped nodeid:2"],
-         "11: the node's address is 127.0.1.1"),
+         "11: the node's address is the loopback address 127.0.1.1"),
         (["ring0_addr:192.0.2.1 nodeid:1", "nodeid:2"], "10: a node without ring0_addr"),
         (["ring0_addr:192.0.2.1 nodeid:1", "ring0_addr:224.0.0.1 nodeid:2"],
          "11: 224.0.0.1 is not the address"),
@@ -184,7 +188,7 @@ def test_slow_reverse_lookups_are_not_made_when_addresses_are_numeric(tmp_path: 
          " (eth0 has 192.0.2.1 in the same network)"),
     ],
 )  # fmt: skip
-def test_trouble_with_nodes(tmp_path: Path, nodes: list[str], expected: str) -> None:
+def test_invalid_nodes_are_reported(tmp_path: Path, nodes: list[str], expected: str) -> None:
     loaded = configure(tmp_path, rest=nodelist(*nodes))
     found = messages(loaded)
     assert any(message.startswith(expected.format(path=loaded.path)) for message in found), found
@@ -239,8 +243,8 @@ def test_match_interface_prefers_the_exact_address() -> None:
     assert match_interface(ipaddress.ip_address("198.51.100.1"), (LO, ETH0, ETH1)) is None
 
 
-def test_group_made_from_the_name() -> None:
-    # Worked out by hand: "ab" is 97 * 2 + 98 = 292 = 0x124, 292 mod 255 = 37.
+def test_multicast_group_is_derived_from_the_cluster_name() -> None:
+    # "ab" gives 97 * 2 + 98 = 292 = 0x124, and 292 mod 255 = 37.
     assert cluster_mcast_address("ab", 4) == "239.192.1.37"
     assert cluster_mcast_address("ab", 6) == "ff15::124"
     assert cluster_mcast_address("", 4) == "239.192.0.0"
@@ -270,7 +274,7 @@ UDP = "transport: udp\n"
          {"port": 1000, "ttl": 2}),
     ],
 )  # fmt: skip
-def test_network(tmp_path: Path, totem: str, expected: dict[str, object]) -> None:
+def test_interface_settings_are_applied(tmp_path: Path, totem: str, expected: dict[str, object]) -> None:
     network = derived(configure(tmp_path, totem)).network
     assert {key: getattr(network, key) for key in expected} == expected
 
@@ -296,24 +300,25 @@ def test_network(tmp_path: Path, totem: str, expected: dict[str, object]) -> Non
          "5: warning: interface section bindnetaddr is used together with nodelist"),
         ("transport: knet\ninterface {\nmcastaddr: 239.192.1.1\n}",
          "5: warning: mcastaddr has no effect with transport knet, which is the default since corosync 3"),
-        ("transport: knet\ncrypto_cipher: chacha20\ncrypto_hash: sha256", "4: knet has no cipher chacha20"),
-        ("transport: knet\ncrypto_model: pycryptodome", "4: pycryptodome is no crypto_model of knet"),
+        ("transport: knet\ncrypto_cipher: chacha20\ncrypto_hash: sha256",
+         "4: knet does not support the cipher chacha20"),
+        ("transport: knet\ncrypto_model: pycryptodome", "4: knet does not support crypto_model pycryptodome"),
         ("link_mode: both", "3: totem.link_mode: 'both'"),
         ("interface {\nttl: 2\n}", "4: can only set ttl on multicast transport types for interface 0"),
-        ("interface {\nknet_transport: sctp\n}", "4: knet_transport sctp is not served"),
+        ("interface {\nknet_transport: sctp\n}", "4: knet_transport sctp is not supported"),
         ("interface {\nknet_ping_timeout: 500\n}",
-         "3: warning: interface 0: knet_ping_interval and knet_ping_timeout belong together"),
+         "3: warning: interface 0: knet_ping_interval and knet_ping_timeout must be set together"),
         ("transport: udpu\ncrypto_cipher: aes256", "4: crypto_cipher requires crypto_hash"),
         ("transport: udpu\nnodeid: 5", "4: warning: nodeid in totem section is deprecated and ignored"),
-        ("transport: udpu\nrrp_mode: active", "4: warning: totem.rrp_mode of an older version has no effect"),
+        ("transport: udpu\nrrp_mode: active", "4: warning: totem.rrp_mode is obsolete and has no effect"),
     ],
 )  # fmt: skip
-def test_trouble_with_the_network(tmp_path: Path, totem: str, expected: str) -> None:
+def test_invalid_network_settings_are_reported(tmp_path: Path, totem: str, expected: str) -> None:
     found = messages(configure(tmp_path, totem))
     assert any(message.startswith(expected) for message in found), found
 
 
-def test_secauth_may_be_switched_off_piece_by_piece(tmp_path: Path) -> None:
+def test_cipher_and_hash_none_override_secauth(tmp_path: Path) -> None:
     derived(configure(tmp_path, "transport: udpu\nsecauth: on\ncrypto_cipher: none\ncrypto_hash: none"))
 
 
@@ -323,7 +328,7 @@ def test_interface_that_is_down_is_a_warning(tmp_path: Path) -> None:
     assert found == ["8: warning: interface eth0 with address 192.0.2.1 is down"]
 
 
-def test_logging(tmp_path: Path) -> None:
+def test_subsystems_inherit_and_override_log_settings(tmp_path: Path) -> None:
     text = (
         "logging {\nto_stderr: no\nto_logfile: yes\nlogfile: /log/a\nsyslog_priority: err\ntimestamp: on\n"
         "fileline: on\nsyslog_facility: local3\n"
@@ -344,7 +349,7 @@ def test_logging(tmp_path: Path) -> None:
     assert (logging.timestamp, logging.fileline, logging.syslog_facility) == ("on", True, "local3")
 
 
-def test_log_file_that_cannot_be_made(tmp_path: Path) -> None:
+def test_missing_log_directory_is_an_error(tmp_path: Path) -> None:
     rest = addresses_list(2) + "logging {\nto_logfile: yes\nlogfile: /nowhere/a\n}\n"
     base = machine()
     on = type(base)(
@@ -394,18 +399,18 @@ def test_quorum_device_votes_are_counted(tmp_path: Path) -> None:
     assert (quorum.device.votes, quorum.expected_votes) == (3, 7)
 
 
-def test_quorum_device_votes_that_are_written_are_not_expected_at_first(tmp_path: Path) -> None:
-    """As in corosync: they are, once they have been seen together with those of all nodes."""
+def test_configured_device_votes_are_not_expected_initially(tmp_path: Path) -> None:
+    """As in corosync, they are expected only after they have been seen together with all nodes' votes."""
     rest = addresses_list(4) + QUORUM + "device {\nmodel: net\nvotes: 1\n}\n}\n"
     assert derived(configure(tmp_path, rest=rest)).quorum.expected_votes == 4
 
 
-def test_with_tracking_the_nodelist_counts(tmp_path: Path) -> None:
+def test_tracking_uses_the_nodelist_instead_of_expected_votes(tmp_path: Path) -> None:
     rest = addresses_list(4) + QUORUM + "expected_votes: 2\nallow_downscale: 1\n}\n"
     assert derived(configure(tmp_path, rest=rest)).quorum.expected_votes == 4
 
 
-def test_two_node_that_is_switched_off_still_waits_for_all(tmp_path: Path) -> None:
+def test_two_node_disabled_by_the_tie_breaker_still_sets_wait_for_all(tmp_path: Path) -> None:
     rest = addresses_list(2) + QUORUM + "two_node: 1\nauto_tie_breaker: 1\n}\n"
     quorum = derived(configure(tmp_path, rest=rest)).quorum
     assert (quorum.two_node, quorum.wait_for_all, quorum.tie_breaker) == (False, True, TieBreaker.LOWEST)
@@ -423,7 +428,8 @@ def test_two_node_that_is_switched_off_still_waits_for_all(tmp_path: Path) -> No
         ("expected_votes: 4\ndevice {\nmodel: net\nvotes: 3\n}", 4, "votes is too high or expected_votes",
          20),
         ("auto_tie_breaker: 1\nlast_man_standing: 1", 3, "not available in odd sized cluster", 20),
-        ("auto_tie_breaker: 1\nauto_tie_breaker_node: first", 4, "write lowest, highest or nodeids", 20),
+        ("auto_tie_breaker: 1\nauto_tie_breaker_node: first", 4,
+         "write lowest, highest or a space-separated list", 20),
         ("auto_tie_breaker: 1", 3, "warning: auto_tie_breaker is set and the cluster has an odd number", 0),
         ("auto_tie_breaker_node: 1", 3, "warning: auto_tie_breaker_node is meaningless", 0),
         ("auto_tie_breaker: 1\nauto_tie_breaker_node: 1 9", 4,
@@ -434,7 +440,9 @@ def test_two_node_that_is_switched_off_still_waits_for_all(tmp_path: Path) -> No
         ("expected_votes: 5", 3, "warning: expected_votes 5 overrides the 3 votes of the nodelist", 0),
     ],
 )  # fmt: skip
-def test_trouble_with_quorum(tmp_path: Path, section: str, nodes: int, expected: str, code: int) -> None:
+def test_contradictory_quorum_settings_are_reported(
+    tmp_path: Path, section: str, nodes: int, expected: str, code: int
+) -> None:
     loaded = configure(tmp_path, rest=addresses_list(nodes) + QUORUM + section + "\n}\n")
     found = messages(loaded)
     assert any(expected in message for message in found), found
@@ -443,19 +451,19 @@ def test_trouble_with_quorum(tmp_path: Path, section: str, nodes: int, expected:
 
 def test_unknown_provider_is_refused(tmp_path: Path) -> None:
     loaded = configure(tmp_path, rest=addresses_list(2) + "quorum {\nprovider: ykd\n}\n")
-    assert "quorum.provider: 'ykd' is not known here; write corosync_votequorum" in messages(loaded)[0]
+    assert "quorum.provider: 'ykd' is not a valid value; write corosync_votequorum" in messages(loaded)[0]
 
 
-def test_system(tmp_path: Path) -> None:
+def test_system_settings_are_applied(tmp_path: Path) -> None:
     text = "system {\nsched_rr: no\npriority: max\nipc_semaphores: sysv\nmove_to_root_cgroup: no\n}\n"
     loaded = configure(tmp_path, rest=addresses_list(2) + text)
     system = derived(loaded).system
     assert (system.sched_rr, system.priority, system.ipc_semaphores) == (False, -20, "sysv")
     assert system.state_dir == "/var/lib/corosync"
-    assert "only client libraries of this project" in messages(loaded)[0]
+    assert "only aisexec's own client libraries" in messages(loaded)[0]
 
 
-def test_errors_of_all_kinds_come_together_in_the_order_of_lines(tmp_path: Path) -> None:
+def test_all_errors_are_reported_in_line_order(tmp_path: Path) -> None:
     nodes = nodelist("nodeid:x ring0_addr:nowhere")
     rest = "logging {\ndebug: maybe\n}\n" + nodes + "uidgid {\nuid: ?\n}\n"
     loaded = configure(tmp_path, "transport: udpu\ntokken: 1\ntoken: 1", rest)
@@ -483,7 +491,7 @@ def test_path_comes_from_the_environment(tmp_path: Path) -> None:
     assert load(None, {"COROSYNC_DEFAULT_CONFIG_IFACE": "xmlconf"}).warnings
 
 
-def test_report_can_be_printed_whatever_the_file_holds(tmp_path: Path) -> None:
+def test_report_escapes_unprintable_bytes(tmp_path: Path) -> None:
     path = tmp_path / "corosync.conf"
     path.write_bytes(b"totem {\nversion: 2\ntransport: \xff\x1b[2J\n}\n")
     loaded = load(str(path), {})
@@ -527,7 +535,7 @@ def test_explain_names_the_source_of_each_number(tmp_path: Path) -> None:
     assert "6950 ms         5000 + (5 nodes - 2) * token_coefficient 650; token 5000 is from" in text
     assert f"60 ms           {path}:5" in text
     assert "8340 ms         1.2 * token" in text
-    assert "noticed after 6.950 s (token)" in text
+    assert "detected after 6.950 s (token)" in text
     assert "after at most 15.290 s (token + consensus)" in text
     assert "1  192.0.2.1    <- this node" in text
     assert "each further node adds 0.650 s to detection and 1.430 s to recovery" in text
@@ -543,7 +551,7 @@ def test_explain_names_the_source_of_each_number(tmp_path: Path) -> None:
         (["ring0_addr:192.0.2.1 nodeid:1"], False),
     ],
 )
-def test_what_a_network_that_comes_late_may_cure(tmp_path: Path, nodes: list[str], may_pass: bool) -> None:
+def test_errors_that_depend_on_the_network_may_pass(tmp_path: Path, nodes: list[str], may_pass: bool) -> None:
     loaded = configure(tmp_path, rest=nodelist(*nodes))
     effective(loaded, machine())
     assert loaded.may_pass is may_pass
@@ -554,4 +562,4 @@ def test_durable_checkpoints_need_quorum(tmp_path: Path) -> None:
     assert not messages(configure(tmp_path, rest=addresses_list(2) + durable + QUORUM + "}\n"))
     loaded = configure(tmp_path, rest=addresses_list(2) + durable)
     assert "durable checkpoints need quorum" in messages(loaded)[0]
-    assert "write quorum { provider: corosync_votequorum }" in messages(loaded)[0]
+    assert "add quorum { provider: corosync_votequorum }" in messages(loaded)[0]

@@ -1,4 +1,4 @@
-"""Files of older versions, and our own examples."""
+"""Configuration files from older versions and other tools, and the shipped examples."""
 
 from __future__ import annotations
 
@@ -226,25 +226,25 @@ def write(tmp_path: Path, text: str) -> str:
 
 
 @pytest.mark.parametrize("text", [OPENAIS, COROSYNC_1])
-def test_old_multicast_file_needs_nodes_and_is_told_of_the_transport(tmp_path: Path, text: str) -> None:
+def test_old_multicast_file_needs_a_nodelist_and_warns_about_the_transport(tmp_path: Path, text: str) -> None:
     loaded = load(write(tmp_path, text), {})
     effective(loaded, machine())
     assert [p.what.split(",")[0] for p in loaded.errors] == ["no nodes are listed"]
     assert any("mcastaddr has no effect with transport knet" in p.what for p in loaded.warnings)
-    mended = text.replace("\ttotem {", "totem {").replace("version: 2", "version: 2\n\ttransport: udp")
-    config = derived(load(write(tmp_path, mended + addresses_list(2)), {}))
+    fixed = text.replace("\ttotem {", "totem {").replace("version: 2", "version: 2\n\ttransport: udp")
+    config = derived(load(write(tmp_path, fixed + addresses_list(2)), {}))
     assert config.network.mcast_address in ("226.94.1.1", "239.255.1.1")
     assert config.network.port == 5405
 
 
-def test_old_unicast_file_names_the_nodelist_to_write(tmp_path: Path) -> None:
+def test_old_unicast_file_suggests_a_nodelist(tmp_path: Path) -> None:
     loaded = load(write(tmp_path, COROSYNC_1_UDPU), {})
     found = messages(loaded)
-    assert "write nodelist { node { ring0_addr: 192.0.2.1 nodeid: 1 } ... }" in found[0]
+    assert "add nodelist { node { ring0_addr: 192.0.2.1 nodeid: 1 } ... }" in found[0]
     assert len(loaded.errors) == 1
 
 
-def test_a_file_of_proxmox_can_be_used_as_it_is(tmp_path: Path) -> None:
+def test_proxmox_file_is_accepted(tmp_path: Path) -> None:
     on = replace(machine(), read_key=lambda path: bytes(256))
     config = derived(load(write(tmp_path, COROSYNC_3_KNET), {}), on)
     assert (config.config_version, config.cluster_name) == (7, "pve")
@@ -256,7 +256,7 @@ def test_a_file_of_proxmox_can_be_used_as_it_is(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["corosync.conf.example", "corosync.conf.example.udp"])
-def test_our_examples_can_be_used(name: str) -> None:
+def test_shipped_examples_are_valid(name: str) -> None:
     loaded = load(str(ROOT / "etc" / name), {})
     on = replace(machine("node1", (address("eth0", "192.0.2.1/24"),)), read_key=lambda path: bytes(256))
     config = effective(loaded, on)
@@ -268,7 +268,7 @@ def test_our_examples_can_be_used(name: str) -> None:
 
 
 @pytest.mark.parametrize("text", [PCS, CRM], ids=["pcs", "crm"])
-def test_files_that_tools_make_are_taken_as_they_are(tmp_path: Path, text: str) -> None:
+def test_files_from_pcs_and_crmsh_are_accepted(tmp_path: Path, text: str) -> None:
     on = replace(machine("node1"), read_key=lambda path: bytes(256))
     loaded = load(write(tmp_path, text), {})
     config = effective(loaded, on)

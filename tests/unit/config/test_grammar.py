@@ -1,4 +1,4 @@
-"""Grammar of corosync.conf: places, peculiarities, limits, and that nothing makes it raise."""
+"""The corosync.conf parser: positions, corosync's quirks, limits, and robustness against any input."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def errors(text: str | bytes) -> list[str]:
     return [str(problem) for problem in parse(data, "f")[1].found]
 
 
-def test_every_value_and_section_knows_its_place() -> None:
+def test_values_and_sections_record_their_line() -> None:
     text = "a: 1\n\n# comment\nb {\n\tc: x y # no comment: really \n  d {\n e : \n}\n}\nb {\n}\n"
     root, problems = parse(text.encode(), "corosync.conf")
     assert not problems.found
@@ -50,7 +50,7 @@ def test_every_value_and_section_knows_its_place() -> None:
     assert root.sections[0].sections[0].path == "b.d"
 
 
-def test_dos_line_ends_and_missing_last_one() -> None:
+def test_dos_line_endings_and_a_missing_final_newline_are_accepted() -> None:
     root, problems = parse(b"b {\r\n a: 1\r\n\r\n}\r\nc: 2", "f")
     assert not problems.found
     assert root.named("b")[0].items[0].text == "1"
@@ -63,13 +63,13 @@ def test_only_blanks_and_tabs_are_trimmed() -> None:
 
 
 def test_the_byte_a0_is_a_blank() -> None:
-    """As since corosync 3.1.8: some editors write it."""
+    """Some editors write this byte, and corosync accepts it from 3.1.8 on."""
     root, problems = parse(b"b\xa0{\n\xa0 a:\xa0 1 \xa0\n\xa0\n}\n", "f")
     assert not problems.found
     assert root.named("b")[0].items[0][:2] == ("a", "1")
 
 
-def test_value_keeps_colons_and_bytes_that_are_no_text() -> None:
+def test_value_keeps_colons_and_non_utf8_bytes() -> None:
     root, _ = parse(b"a: fd00::1\nb: \xff\n", "f")
     assert [item.text for item in root.items] == ["fd00::1", "\udcff"]
 
@@ -84,8 +84,8 @@ def test_value_keeps_colons_and_bytes_that_are_no_text() -> None:
         (" {\n}\n", "f:1: missing section name"),
         ("\nword\n", "f:2: 'word' is neither a section nor a value"),
         (": x\n", "f:1: missing key"),
-        ("a b: x\n", "f:1: 'a b' is not a name"),
-        ("a\u00e9 {\n}\n", "f:1: 'a\u00e9' is not a name"),
+        ("a b: x\n", "f:1: 'a b' is not a valid name"),
+        ("a\u00e9 {\n}\n", "f:1: 'a\u00e9' is not a valid name"),
         ("a: \0\n", "f:1: a NUL byte"),
         ("x" * 255 + ": 1\n", "f:1: the name xxxx"),
         ("a: " + "x" * LINE_LENGTH_MAX + "\n", f"f:1: line too long: {LINE_LENGTH_MAX + 3} bytes"),
@@ -107,7 +107,7 @@ def test_errors_are_collected_and_the_rest_is_read() -> None:
 def test_file_too_large_is_not_read() -> None:
     root, problems = parse(b"a: 1\n" * (FILE_SIZE_MAX // 5 + 1), "f")
     assert not root.items
-    assert "more than" in str(problems.found[0])
+    assert f"the limit is {FILE_SIZE_MAX}" in str(problems.found[0])
 
 
 def test_number_of_errors_is_bounded() -> None:

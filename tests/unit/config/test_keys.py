@@ -1,4 +1,4 @@
-"""The configuration as keys of cmap: a table of what corosync 3.1.7 has put there for the same file."""
+"""The cmap keys of a configuration, compared with those that corosync 3.1.7 creates for the same file."""
 
 from __future__ import annotations
 
@@ -130,7 +130,7 @@ IN_FORCE = {
 
 
 class Address(NamedTuple):
-    """Of this machine."""
+    """An interface address of the fake machine."""
 
     name: str
     flags: int
@@ -166,7 +166,7 @@ def test_keys_and_types_are_corosyncs(tmp_path: Path) -> None:
             assert in_force[f"runtime.config.totem.{name}"].number == number
 
 
-def test_a_daemons_logging_is_named_after_it(tmp_path: Path) -> None:
+def test_logging_daemon_keys_are_named_after_the_daemon(tmp_path: Path) -> None:
     daemon = """
 logging {
     logging_daemon {

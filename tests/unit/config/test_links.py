@@ -1,4 +1,4 @@
-"""Transport knet: links of the nodelist and of the interface sections together."""
+"""knet links derived from the nodelist and the interface sections."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def knet(tmp_path: Path, totem: str = "", rest: str = TWO_LINKS) -> KnetSettings
     return found.network.knet
 
 
-def test_links_have_stocks_defaults(tmp_path: Path) -> None:
+def test_links_have_the_corosync_defaults(tmp_path: Path) -> None:
     first, second = knet(tmp_path).links
     assert (first.port, second.port) == (5405, 5406)
     assert second.addresses == {1: "198.51.100.1", 2: "198.51.100.2"}
@@ -36,7 +36,7 @@ def test_links_have_stocks_defaults(tmp_path: Path) -> None:
     assert knet(tmp_path).crypto is None
 
 
-def test_interface_sections_speak_of_links(tmp_path: Path) -> None:
+def test_interface_sections_configure_links(tmp_path: Path) -> None:
     totem = (
         "link_mode: rr\nsecauth: on\ncrypto_hash: sha512\ninterface {\nlinknumber: 1\nmcastport: 5555\n"
         "knet_link_priority: 7\nknet_ping_interval: 100\nknet_ping_timeout: 300\nknet_pong_count: 4\n}"
@@ -73,35 +73,34 @@ def test_own_entry_is_found_by_the_address_of_any_link(tmp_path: Path) -> None:
          "nodes for link 1 have different IP families"),
     ],
 )  # fmt: skip
-def test_contradictions_are_named(tmp_path: Path, nodes: list[str], expected: str) -> None:
+def test_invalid_link_configurations_are_reported(tmp_path: Path, nodes: list[str], expected: str) -> None:
     assert any(expected in message for message in messages(configure(tmp_path, "", nodelist(*nodes)), ON))
 
 
 def test_links_are_explained(tmp_path: Path) -> None:
     text = explain(derived(configure(tmp_path, "", TWO_LINKS), ON))
-    assert "Transport knet, 2 links, mode passive, MTU searched every 30 s, compression none" in text
+    assert "Transport knet, 2 links, mode passive, MTU discovery every 30 s, compression none" in text
     assert "link 1: 198.51.100.1, port 5406, priority 1; a ping every 0.750 s, down after 1.500 s" in text
-    assert "failover:  when a link fails, frames take another one after at most 1.500 s" in text
+    assert "failover:  if a link fails, traffic moves to another after at most 1.500 s" in text
 
 
 @pytest.mark.parametrize(
     ("written", "number"),
     [("0", 0), ("46", 46), ("0x2e", 46), ("056", 46), ("ef", 46), ("cs6", 48), ("af41", 34), ("+7", 7)],
 )
-def test_class_of_service(tmp_path: Path, written: str, number: int) -> None:
-    """As a number in any base of C, or by its name; with every transport."""
+def test_dscp_accepts_c_numbers_and_names(tmp_path: Path, written: str, number: int) -> None:
     assert knet(tmp_path, f"ip_dscp: {written}").dscp == number
     network = derived(configure(tmp_path, f"transport: udpu\nip_dscp: {written}")).network
     assert network.dscp == number
 
 
 @pytest.mark.parametrize("written", ["64", "-1", "EF", "cs8", "af44", "08", "0x", "1 2"])
-def test_no_class_of_service(tmp_path: Path, written: str) -> None:
+def test_invalid_dscp_is_refused(tmp_path: Path, written: str) -> None:
     (found,) = messages(configure(tmp_path, f"ip_dscp: {written}"))
-    assert "is no class of service; write a number from 0 to 63, or cs6 or ef" in found
+    assert "is not a DSCP value; write a number from 0 to 63, or cs6 or ef" in found
 
 
-def test_tools_are_told_the_ports_and_the_class(tmp_path: Path) -> None:
+def test_ports_and_dscp_are_published_in_cmap(tmp_path: Path) -> None:
     loaded = configure(tmp_path, "ip_dscp: cs6\ninterface {\nlinknumber: 1\nmcastport: 5555\n}", TWO_LINKS)
     keys = configuration_keys(loaded, derived(loaded, ON))
     assert keys["totem.ip_dscp"] == u8(48)

@@ -1,4 +1,4 @@
-"""The log follows keys of cmap: what corosync understands there, and what is passed over."""
+"""Logging settings changed through cmap."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from aisexec.config.machine import Machine
 from aisexec.icmap import text, u8
 
 
-def test_the_default_and_subsystems_follow() -> None:
+def test_default_and_subsystem_settings_are_applied() -> None:
     keys = {
         "logging.to_syslog": text("no"),
         "logging.debug": text("on"),
@@ -23,7 +23,7 @@ def test_the_default_and_subsystems_follow() -> None:
     assert logging.subsystems["CPG"].logfile_priority == 7
 
 
-def test_what_is_wrong_is_passed_over_and_told() -> None:
+def test_invalid_keys_are_skipped_and_reported() -> None:
     keys = {
         "logging.nonsense": text("x"),
         "logging.timestamp": text("sometimes"),
@@ -36,16 +36,16 @@ def test_what_is_wrong_is_passed_over_and_told() -> None:
     assert logging.default.logfile_priority == 6
 
 
-def test_without_keys_it_is_the_default() -> None:
+def test_no_keys_give_the_defaults() -> None:
     logging, problems = live_logging({}, Machine())
     assert problems == []
     assert logging.default.to_stderr is True
     assert logging.subsystems == {}
 
 
-def test_a_flood_of_keys_is_cut() -> None:
-    """40,000 of them took 2.5 s, in the loop."""
+def test_number_of_keys_is_limited() -> None:
+    """Without the limit, 40,000 keys block the event loop for 2.5 s."""
     keys = {f"logging.logger_subsys.S{n}.debug": text("on") for n in range(KEYS_MAX + 1)}
     logging, problems = live_logging(keys, Machine())
     assert len(logging.subsystems) == KEYS_MAX
-    assert f"only the first {KEYS_MAX} are looked at" in problems[0].what
+    assert f"only the first {KEYS_MAX} are used" in problems[0].what

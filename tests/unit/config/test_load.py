@@ -1,4 +1,4 @@
-"""What is read, and what is no file to be read."""
+"""Only regular files are read as configuration."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from aisexec.config.load import load
 
 
 @pytest.mark.timeout(10)
-def test_nobody_waits_for_the_writer_of_a_pipe(tmp_path: Path) -> None:
+def test_fifo_is_refused_without_blocking(tmp_path: Path) -> None:
     pipe = tmp_path / "corosync.conf"
     os.mkfifo(pipe)
     loaded = load(str(pipe))
@@ -19,5 +19,5 @@ def test_nobody_waits_for_the_writer_of_a_pipe(tmp_path: Path) -> None:
     assert "can't read file: Not a regular file" in str(loaded.errors[0])
 
 
-def test_a_directory_is_told_apart(tmp_path: Path) -> None:
+def test_directory_is_reported_as_such(tmp_path: Path) -> None:
     assert "Is a directory" in str(load(str(tmp_path)).errors[0])

@@ -1,4 +1,4 @@
-"""Slips that people make in a file: each is one message, at its line, with what to write."""
+"""Each common typing mistake gives one message with its line and a suggested fix."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ ONE = nodelist("nodeid:1 ring0_addr:192.0.2.1")
          " write '}' above that line"),
         ("token = 5\n", "1: 'token = 5' is neither a section nor a value; write 'token: 5'"),
         ("a {\n\u00a0b: 1\n}\n",
-         "2: '\\xa0b' is not a name; it has a character that cannot be seen, no-break space (U+00A0):"
-         " write the line again"),
+         "2: '\\xa0b' is not a valid name; it contains an invisible character, no-break space (U+00A0):"
+         " retype the line"),
     ],
 )  # fmt: skip
-def test_a_syntax_error_is_all_that_is_said(tmp_path: Path, text: str, expected: str) -> None:
+def test_syntax_error_is_the_only_message(tmp_path: Path, text: str, expected: str) -> None:
     path = tmp_path / "corosync.conf"
     path.write_text(text, "utf-8")
     loaded = load(str(path), {})
@@ -42,22 +42,22 @@ def test_a_syntax_error_is_all_that_is_said(tmp_path: Path, text: str, expected:
 @pytest.mark.parametrize(
     ("totem", "expected"),
     [
-        ("token: 5000 # ms", "write 'token: 5000': a comment needs a line of its own"),
-        ('token: "5000", // slow', "write 'token: 5000': a comment needs a line of its own"),
-        ("token: '5000'", "write 'token: 5000': values stand without quotes"),
-        ("token: 5000;", "write 'token: 5000': a comment needs a line of its own"),
-        ("token: = 5000", "write 'token: 5000': one ':' stands between key and value"),
-        ("token: 5000\u200b", "write 'token: 5000': there is a character that cannot be seen,"
+        ("token: 5000 # ms", "write 'token: 5000': a comment must be on its own line"),
+        ('token: "5000", // slow', "write 'token: 5000': a comment must be on its own line"),
+        ("token: '5000'", "write 'token: 5000': values must not be quoted"),
+        ("token: 5000;", "write 'token: 5000': a comment must be on its own line"),
+        ("token: = 5000", "write 'token: 5000': only one ':' separates key and value"),
+        ("token: 5000\u200b", "write 'token: 5000': it contains an invisible character,"
          " zero width space (U+200B)"),
-        ("token: 5s", "write 5000: the number alone, its unit is always ms"),
-        ("token: 5000 ms", "write 5000: the number alone, its unit is always ms"),
-        ("netmtu: 1500bytes", "write 1500: the number alone, its unit is always bytes"),
-        ("secauth: OFF", "write off, in small letters"),
-        ("secauth: (off)", "write 'secauth: off': values stand without brackets"),
+        ("token: 5s", "write 5000 without a unit; the unit is always ms"),
+        ("token: 5000 ms", "write 5000 without a unit; the unit is always ms"),
+        ("netmtu: 1500bytes", "write 1500 without a unit; the unit is always bytes"),
+        ("secauth: OFF", "write off, in lower case"),
+        ("secauth: (off)", "write 'secauth: off': values must not be in brackets"),
         ("token: many", "write a number from 0 to 4294967295"),
     ],
 )  # fmt: skip
-def test_a_right_value_with_something_around_it(tmp_path: Path, totem: str, expected: str) -> None:
+def test_stray_text_around_a_value_gets_a_hint(tmp_path: Path, totem: str, expected: str) -> None:
     (found,) = messages(configure(tmp_path, f"transport: udpu\n{totem}", ONE))
     assert found.startswith("4: totem.")
     assert found.endswith(expected)
@@ -66,15 +66,15 @@ def test_a_right_value_with_something_around_it(tmp_path: Path, totem: str, expe
 @pytest.mark.parametrize(
     ("written", "why"),
     [
-        ("192.0.2.1 # first", "a comment needs a line of its own"),
-        ("192.0.2.1/24", "an address stands without its network's prefix"),
-        ("192.0.2.1:5405", "the port is 'mcastport' in section totem.interface"),
-        ("[192.0.2.1]:5405", "the port is 'mcastport' in section totem.interface"),
-        ("udp://192.0.2.1", "an address is no URL"),
-        ('"192.0.2.1"', "values stand without quotes"),
+        ("192.0.2.1 # first", "a comment must be on its own line"),
+        ("192.0.2.1/24", "an address must not have a prefix length"),
+        ("192.0.2.1:5405", "set the port with 'mcastport' in section totem.interface"),
+        ("[192.0.2.1]:5405", "set the port with 'mcastport' in section totem.interface"),
+        ("udp://192.0.2.1", "an address must not be a URL"),
+        ('"192.0.2.1"', "values must not be quoted"),
     ],
 )
-def test_a_right_address_with_something_around_it(tmp_path: Path, written: str, why: str) -> None:
+def test_stray_text_around_an_address_gets_a_hint(tmp_path: Path, written: str, why: str) -> None:
     rest = f"nodelist {{\nnode {{\nring0_addr: {written}\n}}\n}}"
     (found,) = all_messages(configure(tmp_path, rest=rest))
     assert found.startswith("7: failed to parse node address")
@@ -84,29 +84,29 @@ def test_a_right_address_with_something_around_it(tmp_path: Path, written: str, 
 @pytest.mark.parametrize(
     ("name", "expected"),
     [
-        ("web # main site", "'# main site' is part of the value; a comment needs a line of its own"),
+        ("web # main site", "'# main site' is part of the value; a comment must be on its own line"),
         ('"web"', "the quotes are part of the value; remove them, on all nodes"),
-        ("web\u00a01", "a character that cannot be seen is part of the value: no-break space (U+00A0);"
-         " write the value again"),
+        ("web\u00a01", "the value contains an invisible character: no-break space (U+00A0);"
+         " retype the value"),
     ],
 )  # fmt: skip
-def test_what_becomes_part_of_a_name_is_a_warning(tmp_path: Path, name: str, expected: str) -> None:
+def test_stray_text_in_a_name_gives_a_warning(tmp_path: Path, name: str, expected: str) -> None:
     loaded = configure(tmp_path, f"transport: udpu\ncluster_name: {name}", ONE)
     assert messages(loaded) == [f"4: warning: totem.cluster_name: {expected}"]
     assert derived(loaded).cluster_name == name
 
 
-def test_a_misspelt_key_is_the_cause_of_what_is_missing(tmp_path: Path) -> None:
+def test_missing_key_error_names_the_misspelt_key(tmp_path: Path) -> None:
     rest = nodelist("nodeid:1 ring0_addr:192.0.2.1", "nodeid:2 ring_addr:192.0.2.2")
     assert messages(configure(tmp_path, rest=rest)) == [
-        "12: a node without ring0_addr cannot be reached: it is spelt 'ring_addr';"
+        "12: a node without ring0_addr cannot be reached: the key is misspelt as 'ring_addr';"
         " write 'ring0_addr: 192.0.2.2'"
     ]
 
 
 def test_a_short_token_is_one_message(tmp_path: Path) -> None:
     (found,) = messages(configure(tmp_path, "transport: udpu\ntoken: 20"))
-    assert "(20 ms) may not be less than (30 ms); raise it (it counts milliseconds)" in found
+    assert "(20 ms) may not be less than (30 ms); raise it (the unit is milliseconds)" in found
 
 
 def test_a_consensus_that_is_too_short_is_a_warning(tmp_path: Path) -> None:
@@ -115,9 +115,9 @@ def test_a_consensus_that_is_too_short_is_a_warning(tmp_path: Path) -> None:
     assert not messages(configure(tmp_path, "transport: udpu\nconsensus: 3600"))
 
 
-def test_a_section_that_started_pacemaker_once(tmp_path: Path) -> None:
+def test_obsolete_service_section_gives_a_warning(tmp_path: Path) -> None:
     (found,) = messages(configure(tmp_path, rest=ONE + "service {\nname: pacemaker\nver: 0\n}"))
-    assert found.startswith("11: warning: section service has no effect; nothing is started by it")
+    assert found.startswith("11: warning: section service has no effect; it starts nothing")
 
 
 def test_a_byte_order_mark_is_skipped(tmp_path: Path) -> None:
@@ -128,18 +128,18 @@ def test_a_byte_order_mark_is_skipped(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])
-def test_wide_characters_are_one_line(tmp_path: Path, encoding: str) -> None:
+def test_utf16_file_gives_one_error(tmp_path: Path, encoding: str) -> None:
     path = tmp_path / "corosync.conf"
     path.write_text("# shop\ntotem {\nversion: 2\n}\n", encoding)
     (problem,) = load(str(path), {}).problems.found
     assert problem.what == "the file is in UTF-16"
 
 
-def test_line_ends_without_a_line_feed(tmp_path: Path) -> None:
+def test_bare_carriage_returns_give_one_error(tmp_path: Path) -> None:
     path = tmp_path / "corosync.conf"
     path.write_bytes(b"# shop\rtotem {\rversion: 2\r}\r")
     (problem,) = load(str(path), {}).problems.found
-    assert problem.what == "all lines end in a carriage return alone"
+    assert problem.what == "all lines end in a bare carriage return"
 
 
 @pytest.mark.parametrize(
@@ -147,12 +147,12 @@ def test_line_ends_without_a_line_feed(tmp_path: Path) -> None:
     [
         (b"\xf0" * 256, ""),
         (b"\xf0" * 255 + b"\n", ""),
-        (b"\xf0" * 256 + b"\n", "ends in a line break or blanks"),
-        (b"k" * 130 + b"\r\n", "ends in a line break or blanks"),
-        (b"0a1F" * 64 + b"\n", "is in hexadecimal"),
-        (b"\xef\xbb\xbf" + b"k" * 128, "begins with the byte order mark"),
+        (b"\xf0" * 256 + b"\n", "ends in a line break or spaces"),
+        (b"k" * 130 + b"\r\n", "ends in a line break or spaces"),
+        (b"0a1F" * 64 + b"\n", "is hexadecimal text"),
+        (b"\xef\xbb\xbf" + b"k" * 128, "begins with a byte order mark"),
     ],
 )
-def test_a_key_that_an_editor_has_saved(key: bytes, expected: str) -> None:
+def test_key_altered_by_an_editor_is_detected(key: bytes, expected: str) -> None:
     assert looks_edited(key).startswith(expected)
     assert bool(looks_edited(key)) == bool(expected)

@@ -1,4 +1,4 @@
-"""Names of nodes are looked up side by side."""
+"""Node names are resolved in parallel."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from aisexec.config import resolver
 from aisexec.config.resolver import Resolver, numeric_address
 
 
-def test_names_do_not_wait_for_each_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As with a name server that is down: each question ends only when all have been asked."""
+def test_lookups_run_concurrently(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each fake lookup returns only after all have started."""
     names = [f"node{number}" for number in range(resolver.THREADS_MAX)]
     together = threading.Barrier(len(names))
 
@@ -26,9 +26,9 @@ def test_names_do_not_wait_for_each_other(monkeypatch: pytest.MonkeyPatch) -> No
     assert [resolve(name) for name in names] == [[numeric_address(f"192.0.2.{n}")] for n in range(len(names))]
 
 
-def test_who_does_not_answer_is_unknown_after_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lookup_that_times_out_gives_no_address(monkeypatch: pytest.MonkeyPatch) -> None:
     silent = threading.Event()
-    monkeypatch.setattr(resolver, "PATIENCE", 0.1)
+    monkeypatch.setattr(resolver, "TOTAL_TIMEOUT", 0.1)
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: silent.wait(30) and [])
     resolve = Resolver()
     resolve.ahead(["one", "two"])

@@ -1,4 +1,4 @@
-"""Section rights{}: who may do something and nothing else."""
+"""Parsing of the rights section."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.unit.config.support import configure, derived, messages, nodelist
 NODES = nodelist("nodeid:1 ring0_addr:192.0.2.1")
 
 
-def test_users_and_groups(tmp_path: Path, monkeypatch) -> None:
+def test_users_groups_and_group_members_get_their_rights(tmp_path: Path, monkeypatch) -> None:
     ops = grp.struct_group(("ops", "x", 77, ["nobody", "who-has-left"]))
     monkeypatch.setattr(grp, "getgrnam", {"ops": ops}.__getitem__)
     text = "rights {\nlook: root, 1234\norder: @ops\n}\n"
@@ -22,6 +22,6 @@ def test_users_and_groups(tmp_path: Path, monkeypatch) -> None:
     assert found[Right.LOCK].uids == frozenset()
 
 
-def test_who_is_not_there(tmp_path: Path) -> None:
+def test_unknown_user_is_an_error(tmp_path: Path) -> None:
     loaded = configure(tmp_path, rest=NODES + "rights {\nlock: nobody-of-this-name\n}\n")
     assert any("the user 'nobody-of-this-name' is not known" in line for line in messages(loaded))

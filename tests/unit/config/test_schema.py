@@ -1,4 +1,4 @@
-"""The schema: types, defaults, unknown names, repeated and free sections, and the reference made of it."""
+"""The schema: types, defaults, unknown names, repeated and open sections, and the generated references."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def check(text: str) -> tuple[Values, list[str]]:
     return values, [str(problem) for problem in problems.found]
 
 
-def test_values_are_converted_and_know_their_place() -> None:
+def test_values_are_converted_and_record_their_line() -> None:
     values, found = check("totem {\nversion: 2\ntoken: +0500\n}\nlogging {\nlogfile_priority: WARNING\n}\n")
     assert not found
     totem = values.one("totem")
@@ -45,8 +45,8 @@ def test_values_are_converted_and_know_their_place() -> None:
         ("token", "4294967296", "is out of range"),
         ("token", "9" * 60, "is not a whole number"),
         ("version", "1", "is out of range; write 2"),
-        ("transport", "iba", "is not known here; write knet, udp or udpu"),
-        ("secauth", "yes", "is not known here; write on or off"),
+        ("transport", "iba", "is not a valid value; write knet, udp or udpu"),
+        ("secauth", "yes", "is not a valid value; write on or off"),
         ("config_version", "18446744073709551616", "is out of range"),
     ],
 )
@@ -77,28 +77,28 @@ def test_wrong_value_names_line_value_and_remedy(key: str, text: str, reason: st
         ("totem {\nversion: 2\ntoken {\n}\n}",
          "f:3: totem.token is a key, not a section; write 'token: value'"),
         ("totem {\nversion: 2\nzzz {\n}\n}",
-         "f:3: warning: section 'totem.zzz' is not known here; it has no effect"),
+         "f:3: warning: unknown section 'totem.zzz'; it has no effect"),
         ("zzz: 5\ntotem {\nversion: 2\n}",
          "f:1: warning: unknown key 'zzz' has no effect; remove it"),
         ("totem {\nversion: 2\n}\nnodelst {\n}", "f:4: unknown section 'nodelst'; did you mean 'nodelist'?"),
         ("totem {\nversion: 2\n}\nother {\na: 1\nb {\n}\n}",
-         "f:4: warning: section 'other' is not known here; it has no effect"),
+         "f:4: warning: unknown section 'other'; it has no effect"),
         ("totem {\n}", "f:1: totem.version is missing; write 'version: 2'"),
         ("token: 5\ntotem {\nversion: 2\n}", "f:1: unknown key 'token'; it belongs in section totem"),
         ("totem {\nversion: 2\n}\nlogging {\nlogger_subsys {\n}\n}",
          "f:5: logging.logger_subsys.subsys is missing; write 'subsys: ...'"),
         ("totem {\nversion: 2\ntoken: 1\ntoken: 2\n}",
-         "f:4: warning: totem.token is given again; the value at f:3 is not used"),
+         "f:4: warning: totem.token is set more than once; the value at f:3 is not used"),
         ("totem {\nversion: 2\n}\nevent {\ndelivery: x\n}",
-         "f:4: warning: section event has no effect; the event service of openais is not served"
-         " by this version"),
+         "f:4: warning: section event has no effect; the OpenAIS event settings are not supported;"
+         " use section evt"),
     ],
 )  # fmt: skip
-def test_names(text: str, expected: str) -> None:
+def test_unknown_misplaced_and_missing_names_are_reported(text: str, expected: str) -> None:
     assert check(text)[1] == [expected]
 
 
-def test_repeated_sections_stand_for_themselves_and_others_are_joined() -> None:
+def test_repeatable_sections_stay_separate_and_others_are_merged() -> None:
     values, found = check(
         "totem {\nversion: 2\n}\nlogging {\ndebug: on\nlogger_subsys {\nsubsys: A\n}\n}\n"
         "logging {\nto_syslog: no\nlogger_subsys {\nsubsys: B\n}\n}\n"
@@ -111,7 +111,7 @@ def test_repeated_sections_stand_for_themselves_and_others_are_joined() -> None:
     assert [node.value("nodeid") for node in values.one("nodelist").all("node")] == [1, 2]
 
 
-def test_free_sections_take_any_key() -> None:
+def test_open_sections_accept_any_key() -> None:
     values, found = check(
         "totem {\nversion: 2\n}\nquorum {\ndevice {\nmodel: net\nanything: 1\nnet {\nhost: q\n}\n}\n}\n"
         "resources {\nsystem {\nmemory_used {\nmax: 80\npoll_period: 5\n}\n}\n}\n"

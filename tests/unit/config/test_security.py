@@ -1,4 +1,4 @@
-"""What secauth, crypto_* and the key file come to; who may read the key."""
+"""Encryption settings derived from secauth and crypto_*, and checks of the key file."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ KEY = bytes(range(256))
 
 
 def keyed(authkey_file: str | None = None) -> Machine:
-    """A machine where every file is a key: its own name, many times."""
+    """Return a fake machine on which every key file contains its own path, repeated."""
     return replace(machine(), read_key=lambda path: path.encode() * 20, authkey_file=authkey_file)
 
 
@@ -45,7 +45,7 @@ def security(tmp_path: Path, totem: str, on: Machine | None = None) -> Security 
         ("", None),
     ],
 )
-def test_what_seals_frames(tmp_path: Path, totem: str, algorithm: str | None) -> None:
+def test_algorithm_follows_secauth_cipher_and_hash(tmp_path: Path, totem: str, algorithm: str | None) -> None:
     found = security(tmp_path, totem)
     assert (found.algorithm if found else None) == algorithm
 
@@ -59,7 +59,9 @@ def test_what_seals_frames(tmp_path: Path, totem: str, algorithm: str | None) ->
         (f"keyfile: /conf/authkey\nkey: {'k' * 128}", None, "/conf/authkey"),
     ],
 )
-def test_where_the_key_is_from(tmp_path: Path, totem: str, environment: str | None, path: str) -> None:
+def test_key_sources_have_the_corosync_precedence(
+    tmp_path: Path, totem: str, environment: str | None, path: str
+) -> None:
     found = security(tmp_path, f"secauth: on\n{totem}", keyed(environment))
     assert found is not None
     assert (found.key, found.key_source) == (path.encode() * 20, path)
@@ -76,7 +78,7 @@ def test_the_environment_names_the_key_file() -> None:
     assert "pycryptodome" in models
 
 
-def test_a_key_in_the_configuration(tmp_path: Path) -> None:
+def test_inline_key_is_used_with_a_warning(tmp_path: Path) -> None:
     found = security(tmp_path, f"secauth: on\nkey: {'k' * 130}", keyed("/env/authkey"))
     assert found is not None
     assert found.key == b"k" * 130
@@ -95,18 +97,18 @@ def test_a_key_in_the_configuration(tmp_path: Path) -> None:
         ("token: 2000\ncrypto_hash: sha1", "5: could not open key file /etc/corosync/authkey"),
         ("crypto_cipher: aes256\ncrypto_hash: none", "4: crypto_cipher requires crypto_hash"),
         ("secauth: on\ncrypto_hash: none", "1: crypto_cipher requires crypto_hash"),
-        ("crypto_cipher: aes512", "4: totem.crypto_cipher: 'aes512' is not known here"),
-        ("crypto_model: rot13", "4: totem.crypto_model: 'rot13' is not known here"),
+        ("crypto_cipher: aes512", "4: totem.crypto_cipher: 'aes512' is not a valid value"),
+        ("crypto_model: rot13", "4: totem.crypto_model: 'rot13' is not a valid value"),
     ],
 )
-def test_trouble(tmp_path: Path, totem: str, expected: str) -> None:
+def test_invalid_encryption_settings_are_reported(tmp_path: Path, totem: str, expected: str) -> None:
     loaded = configure(tmp_path, f"transport: udpu\n{totem}")
     found = messages(loaded)
     assert any(message.startswith(expected) for message in found), found
     assert loaded.exit_code == ExitCode.MAIN_CONFIG_READ
 
 
-def test_models(tmp_path: Path) -> None:
+def test_crypto_model_selects_the_library(tmp_path: Path) -> None:
     for model in ("openssl", "pycryptodome"):
         found = security(tmp_path, f"secauth: on\ncrypto_model: {model}")
         assert found is not None
@@ -117,12 +119,12 @@ def test_models(tmp_path: Path) -> None:
         assert found.model is None
         loaded = configure(tmp_path, f"transport: udpu\nsecauth: on\ncrypto_model: {model}")
         assert messages(loaded, keyed()) == [
-            f"5: warning: crypto_model {model} is a library of knet;"
-            " the fastest of openssl and pycryptodome is used"
+            f"5: warning: crypto_model {model} applies only to transport knet;"
+            " the faster of openssl and pycryptodome is used"
         ]
 
 
-def test_a_model_that_is_not_installed(tmp_path: Path) -> None:
+def test_uninstalled_crypto_model_is_an_error(tmp_path: Path) -> None:
     on = replace(keyed(), crypto_models=frozenset({"pycryptodome"}))
     loaded = configure(tmp_path, "transport: udpu\nsecauth: on\ncrypto_model: openssl")
     assert messages(loaded, on)[0].startswith(
@@ -130,7 +132,7 @@ def test_a_model_that_is_not_installed(tmp_path: Path) -> None:
     )
 
 
-def test_frames_get_smaller_by_what_sealing_adds(tmp_path: Path) -> None:
+def test_encryption_overhead_reduces_the_frame_size(tmp_path: Path) -> None:
     plain = derived(configure(tmp_path, "transport: udpu"))
     sealed = derived(configure(tmp_path, "transport: udpu\nsecauth: on"), keyed())
     assert (plain.totem.net_mtu, sealed.totem.net_mtu) == (1410, 1357)
@@ -138,7 +140,7 @@ def test_frames_get_smaller_by_what_sealing_adds(tmp_path: Path) -> None:
     assert smallest.totem.net_mtu > 100
 
 
-def test_a_ring_open_to_anybody_is_a_warning(tmp_path: Path) -> None:
+def test_unencrypted_cluster_gives_a_warning(tmp_path: Path) -> None:
     for transport in ("udp\ncluster_name: x", "udpu"):
         (found,) = all_messages(configure(tmp_path, f"transport: {transport}"))
         assert found.startswith("3: warning: frames are neither encrypted nor authenticated")
@@ -152,69 +154,72 @@ def test_a_ring_open_to_anybody_is_a_warning(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("word", ["off", "false", "no", "0"])
-def test_what_is_not_on_is_off(tmp_path: Path, word: str) -> None:
-    """For corosync all are; yes and true, too, which nobody means so."""
+def test_secauth_accepts_synonyms_of_off_but_not_of_on(tmp_path: Path, word: str) -> None:
+    """corosync treats yes and true as off too, which no user intends, so they are refused."""
     assert security(tmp_path, f"secauth: {word}") is None
     for wrong in ("yes", "true", "1"):
         (found,) = messages(configure(tmp_path, f"secauth: {wrong}"))
         assert "write on or off" in found
 
 
-def test_an_open_ring_of_knet_is_none_for_the_next_corosync(tmp_path: Path) -> None:
+def test_unencrypted_knet_warning_mentions_the_next_corosync(tmp_path: Path) -> None:
     (found,) = all_messages(configure(tmp_path, ""))
-    assert "the next corosync takes this file for that of an encrypted cluster" in found
+    assert "the next corosync release turns encryption on by default" in found
     (found,) = all_messages(configure(tmp_path, "secauth: off"))
-    assert "the next corosync refuses an open ring" in found
+    assert "the next corosync release refuses an unencrypted cluster" in found
 
 
 @pytest.mark.parametrize("name", ["aes-256-cbc", "aes-128-cbc", "aes256-ctr"])
-def test_names_of_the_next_corosync_mean_what_they_mean_there(tmp_path: Path, name: str) -> None:
+def test_cipher_names_of_the_next_corosync_mean_aes256(tmp_path: Path, name: str) -> None:
     loaded = configure(tmp_path, f"crypto_cipher: {name}\ncrypto_hash: sha256")
     knet = derived(loaded, keyed()).network.knet
     assert knet is not None
     assert knet.crypto is not None
     assert knet.crypto.cipher == "aes256"
-    assert f"crypto_cipher {name} means aes256, as in the next corosync" in str(loaded.warnings[0])
+    assert f"crypto_cipher {name} is treated as aes256, as in the next corosync" in str(loaded.warnings[0])
 
 
-def test_what_libcrypto_refuses_is_an_error_of_its_line(tmp_path: Path) -> None:
+def test_algorithm_refused_by_libcrypto_is_an_error(tmp_path: Path) -> None:
     strict = replace(keyed(), sealing_problem=lambda cipher, hashing: f"refuses {hashing}")
     found = messages(configure(tmp_path, "crypto_cipher: aes256\ncrypto_hash: md5"), strict)
     assert found == [
-        "3: packets cannot be sealed: refuses md5; choose another crypto_cipher or crypto_hash on all nodes,"
+        "3: packets cannot be encrypted or authenticated: refuses md5; choose another crypto_cipher or"
+        " crypto_hash on all nodes,"
         " or install OpenSSL's libcrypto"
     ]
 
 
-def test_what_this_libcrypto_can_do() -> None:
+def test_installed_libcrypto_is_probed() -> None:
     assert sealing_problem("aes256", "sha256") == sealing_problem("none", "md5") == ""
     assert "sha3" in sealing_problem("none", "sha3")
 
 
-def test_nobody_can_reach_a_ring_on_the_loopback_interface(tmp_path: Path) -> None:
+def test_loopback_cluster_gives_no_encryption_warning(tmp_path: Path) -> None:
     rest = nodelist("nodeid:1 ring0_addr:127.0.0.1", "nodeid:2 ring0_addr:127.0.0.2")
     assert not any(OPEN in message for message in all_messages(configure(tmp_path, rest=rest)))
 
 
-def test_explain_says_it(tmp_path: Path) -> None:
-    assert "Security: none, anybody on the network" in explain(derived(configure(tmp_path)))
+def test_explain_shows_the_encryption(tmp_path: Path) -> None:
+    assert "Security: none, anyone on the network" in explain(derived(configure(tmp_path)))
     config = derived(configure(tmp_path, "transport: udpu\nsecauth: on"), keyed())
     text = explain(config)
     assert "Security: aes256, key from /etc/corosync/authkey" in text
     assert "messages of 1357 bytes" in text
 
 
-def test_the_check_of_a_configuration_looks_at_the_key(
+def test_configuration_check_validates_the_key_file(
     tmp_path: Path, keyfile: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """As `aisexec -t` does on a real machine."""
     rest = nodelist("nodeid:1 ring0_addr:127.0.0.1") + f"system {{\nstate_dir: {tmp_path}\n}}\n"
     path = configure(tmp_path, f"transport: udpu\nsecauth: on\nkeyfile: {keyfile}", rest=rest).path
     assert main(["-t", "-c", path]) == 0
     assert capsys.readouterr().out == f"{path}: can be used\n"
     keyfile.chmod(0o440)
-    assert main(["-t", "-c", path]) == 0  # corosync runs with it, too
-    assert f"{path}:5: warning: key file {keyfile} is open to others (mode 0440)" in capsys.readouterr().out
+    assert main(["-t", "-c", path]) == 0  # only a warning, because corosync accepts it too
+    assert (
+        f"{path}:5: warning: key file {keyfile} is accessible to other users (mode 0440)"
+        in capsys.readouterr().out
+    )
     keyfile.chmod(0o600)
     keyfile.write_bytes(b"short")
     assert main(["-t", "-c", path]) == ExitCode.MAIN_CONFIG_READ
@@ -239,36 +244,36 @@ def refused(path: Path) -> str:
 
 
 @pytest.mark.parametrize("mode", [0o400, 0o600, 0o700])
-def test_a_key_of_ones_own(keyfile: Path, mode: int) -> None:
+def test_private_key_file_is_accepted(keyfile: Path, mode: int) -> None:
     keyfile.chmod(mode)
     assert read_key(str(keyfile)) == KEY
     assert exposure(str(keyfile)) is None
 
 
 @pytest.mark.parametrize("mode", [0o440, 0o404, 0o644, 0o420, 0o402, 0o777, 0o410])
-def test_a_key_open_to_others(keyfile: Path, mode: int) -> None:
+def test_key_file_accessible_to_others_is_reported(keyfile: Path, mode: int) -> None:
     keyfile.chmod(mode)
     assert read_key(str(keyfile)) == KEY
     what, write = exposure(str(keyfile)) or ("", "")
-    assert f"open to others (mode {mode:04o})" in what
+    assert f"accessible to other users (mode {mode:04o})" in what
     assert f"'chmod 0400 {keyfile}'" in write
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="giving a file away needs root")
-def test_a_key_of_somebody_else(keyfile: Path) -> None:
+def test_key_file_of_another_user_is_reported(keyfile: Path) -> None:
     os.chown(keyfile, 65534, 0)
     assert read_key(str(keyfile)) == KEY
     assert "belongs to user 65534, who could change it" in (exposure(str(keyfile)) or [""])[0]
 
 
 @pytest.mark.parametrize("size", [KEY_SIZE_MIN, 1000, KEY_SIZE_MAX])
-def test_sizes(keyfile: Path, size: int) -> None:
+def test_key_sizes_within_the_limits_are_read(keyfile: Path, size: int) -> None:
     keyfile.chmod(0o600)
     keyfile.write_bytes(bytes(size))
     assert len(read_key(str(keyfile))) == size
 
 
-def test_too_short_and_too_long(keyfile: Path) -> None:
+def test_short_key_is_refused_and_long_key_is_truncated(keyfile: Path) -> None:
     keyfile.chmod(0o600)
     keyfile.write_bytes(bytes(KEY_SIZE_MIN - 1))
     assert "could only read 1016 bits of minimum 1024 bits" in refused(keyfile)
@@ -287,7 +292,9 @@ def test_too_short_and_too_long(keyfile: Path) -> None:
         (lambda path: path.symlink_to("nowhere"), "No such file"),
     ],
 )
-def test_no_file(tmp_path: Path, make: Callable[[Path], None], says: str) -> None:
+def test_missing_or_irregular_key_file_is_refused(
+    tmp_path: Path, make: Callable[[Path], None], says: str
+) -> None:
     path = tmp_path / "authkey"
     make(path)
     assert says in refused(path)

@@ -1,4 +1,4 @@
-"""Who may connect: uidgid sections and uidgid.d."""
+"""Admitted users and groups from uidgid sections and uidgid.d."""
 
 from __future__ import annotations
 
@@ -54,14 +54,14 @@ def test_file_that_cannot_be_read_is_a_warning(tmp_path: Path) -> None:
     ]
 
 
-def test_what_editors_and_packages_leave_is_passed_over(tmp_path: Path) -> None:
+def test_backup_files_are_skipped(tmp_path: Path) -> None:
     directory = tmp_path / "uidgid.d"
     directory.mkdir()
     for name in ("app~", ".app.swp", "#app#", "app.dpkg-old", "app.rpmsave"):
         (directory / name).write_bytes(b"uidgid {\nuid: 4711\n\0")
     loaded = configure(tmp_path)
     assert len(messages(loaded)) == 5
-    assert all("warning: an editor or a package has left this" in message for message in messages(loaded))
+    assert all("warning: backup file of an editor or package" in message for message in messages(loaded))
     assert derived(loaded).uids == frozenset()
 
 

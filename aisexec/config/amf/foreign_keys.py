@@ -1,4 +1,4 @@
-"""What others call the lines of a service: Pacemaker, keepalived, systemd, compose files."""
+"""Suggest the amf.conf key for a key taken from Pacemaker, keepalived, systemd or a compose file."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 from aisexec.config.amf.building import Builder
 from aisexec.config.amf.grammar import Item
 
-ELSEWHERE: Final[Mapping[str, str]] = {
+FOREIGN_NAMES: Final[Mapping[str, str]] = {
     "address": "ip ipaddr ipaddress vip virtual_ip virtual_ipaddress virtualip addr",
     "agent": "ocf primitive resource",
     "after": "requires require depends depends_on dependency needs order",
@@ -28,28 +28,28 @@ ELSEWHERE: Final[Mapping[str, str]] = {
     "unit": "systemd systemd_unit",
     "with": "colocation together beside same_node",
 }
-"""By our word."""
-MEANT: Final = {word: key for key, words in ELSEWHERE.items() for word in words.split()}
+"""The names that other systems use, keyed by the amf.conf key."""
+OWN_KEY: Final = {word: key for key, words in FOREIGN_NAMES.items() for word in words.split()}
 
 NEEDLESS: Final[Mapping[str, str]] = {
-    "restart": "what ends is started again anyway",
-    "enabled": "to keep a service from running say 'aisexec-amf lock NAME'",
-    "type": "'run' and 'unit' say what it is",
-    "name": "it stands behind 'service'",
+    "restart": "a program that exits is always restarted",
+    "enabled": "to keep a service stopped, run 'aisexec-amf lock NAME'",
+    "type": "the key of the step, such as 'run' or 'unit', gives its type",
+    "name": "the name follows the word 'service'",
 }
 
 
 def refuse(item: Item, known: Collection[str], builder: Builder) -> None:
-    """A line that means nothing in a service."""
+    """Report an unknown line in a service, with the most helpful hint available."""
     key, colon, value = item.key.partition(":")
-    meant = MEANT.get(key.strip().lower(), key.strip())
+    meant = OWN_KEY.get(key.strip().lower(), key.strip())
     if colon and not item.value and meant in known:
         builder.problems.error(item.where, f"{item.key!r} has no '='", f"write {meant} = {value.strip()}")
-    elif item.key.lower() in MEANT:
+    elif item.key.lower() in OWN_KEY:
         write = f"write {meant} = {item.value}"
         builder.problems.error(item.where, f"{item.key!r} is called {meant!r} here", write)
     elif item.key.lower() in NEEDLESS:
         why = NEEDLESS[item.key.lower()]
-        builder.problems.error(item.where, f"{item.key!r} is unknown here: {why}", "remove it")
+        builder.problems.error(item.where, f"unknown key {item.key!r}: {why}", "remove it")
     else:
         builder.unknown(item, known)

@@ -1,4 +1,4 @@
-"""What a service needs of this node and does not find: the file may be right all the same."""
+"""Warn about programs, units, users and devices that a service needs but this node lacks."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from aisexec.config.amf.steps import Step
 from aisexec.services.amf.model import Component, Kind
 
 
-def check_here(step: Step, component: Component, builder: Builder) -> None:
-    """Warnings; other nodes may have it."""
+def check_on_this_node(step: Step, component: Component, builder: Builder) -> None:
+    """Check a step against this machine. Problems are only warnings, because other nodes may be complete."""
     machine = builder.machine
     commands = (
         (step.item, component.instantiate),
@@ -23,41 +23,41 @@ def check_here(step: Step, component: Component, builder: Builder) -> None:
     if component.kind is Kind.AGENT and not machine.command_problem(component.instantiate[0]):
         _check_parameters(step.item, component, builder)
     if component.mount[0] and (line := machine.mounted_at_boot(*component.mount[:2])):
-        what = f"/etc/fstab has it mounted when this node boots, whoever has the service: {line}"
-        _warn(step.item, what, "write noauto there", builder)
+        what = f"/etc/fstab mounts it at boot, even if the service runs on another node: {line}"
+        _warn(step.item, what, "add the option noauto to that line", builder)
     if component.mount[0]:
         _warn(step.item, machine.device_problem(component.mount[0]), "set it up", builder)
     if step.item.key == "unit":
         _warn(step.item, machine.unit_problem(component.instantiate[-1]), "install it", builder)
     if step.item.key == "unit" and (unit := machine.started_at_boot(component.instantiate[-1])):
-        what = f"{unit} is started when this node boots, whoever has the service"
+        what = f"{unit} starts at boot, even if the service runs on another node"
         _warn(step.item, what, f"systemctl disable {unit}", builder)
     if component.user:
         problem = machine.account_problem(component.user)
-        _warn(step.lines["user"], problem, "create it, with the same number on all nodes", builder)
+        _warn(step.lines["user"], problem, "create it, with the same id on all nodes", builder)
     if "directory" in step.lines:
         problem = machine.directory_problem(component.directory)
         _warn(step.lines["directory"], problem and f"{component.directory}: {problem}", "create it", builder)
 
 
 def check_command(item: Item, command: tuple[str, ...], builder: Builder) -> None:
-    """Of the service as a whole."""
+    """Warn if the program of a service-level command, such as `cleanup`, is missing on this node."""
     if command:
         _warn(item, builder.machine.command_problem(command[0]), "install it", builder)
 
 
 def _check_parameters(item: Item, component: Component, builder: Builder) -> None:
-    """Other versions of an agent have others."""
+    """Check an OCF agent's parameters against its metadata. They can differ between versions of the agent."""
     program = component.instantiate[0]
     try:
         metadata = builder.machine.describe_resource(program)
         known = read_parameters(metadata)
     except ValueError as error:
-        what = f"{program} does not even say what parameters it has: {error}"
-        _warn(item, what, f"see what '{program} meta-data' wants", builder)
+        what = f"cannot read the metadata of {program}: {error}"
+        _warn(item, what, f"run '{program} meta-data' to see why", builder)
         return
     if component.promotes and known and not can_be_promoted(metadata):
-        write = "write copies = all in place of 'standby' and 'promoted'"
+        write = "write copies = all instead of 'standby' and 'promoted'"
         _warn(item, f"{program} cannot be promoted", write, builder)
     given = {name.removeprefix("OCF_RESKEY_") for name, _ in component.env}
     agent = component.instantiate[0].rpartition("/")[2]

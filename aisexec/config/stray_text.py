@@ -1,4 +1,5 @@
-"""Values that are right but have something around them: comments, quotes, brackets, unseen characters."""
+"""Recognise valid values wrapped in stray text: trailing comments, quotes, brackets or invisible characters.
+"""
 
 from __future__ import annotations
 
@@ -7,40 +8,40 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 LAYERS_MAX = 3
-"""Things around a value that are looked under: quotes, a comment behind them, a comma."""
+"""Maximum layers of stray text removed from a value, such as quotes, then a comment, then a comma."""
 
 LENGTH_MAX = 256
-"""Characters of a value that is looked into; longer ones are no slip of the pen."""
+"""Values longer than this are not examined, because they are unlikely to be typing mistakes."""
 
 _QUOTES = "\"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb"
-_COMMENT = "a comment needs a line of its own"
+_COMMENT = "a comment must be on its own line"
 _AROUND = (
     (re.compile(r"(.*?)[ \t]*(?:#|//|;).*"), _COMMENT),
-    (re.compile(rf"[{_QUOTES}](.*?)[{_QUOTES}]"), "values stand without quotes"),
-    (re.compile(r"[\[<({](.*?)[\]>)}]"), "values stand without brackets"),
-    (re.compile(r"(.*?)[ \t]*[,.]"), "nothing stands behind a value"),
-    (re.compile(r"[=:][ \t]*(.*)"), "one ':' stands between key and value"),
+    (re.compile(rf"[{_QUOTES}](.*?)[{_QUOTES}]"), "values must not be quoted"),
+    (re.compile(r"[\[<({](.*?)[\]>)}]"), "values must not be in brackets"),
+    (re.compile(r"(.*?)[ \t]*[,.]"), "no punctuation may follow a value"),
+    (re.compile(r"[=:][ \t]*(.*)"), "only one ':' separates key and value"),
 )
 _AROUND_ADDRESS = (
-    (re.compile(r"(.*?)/[0-9]{1,3}"), "an address stands without its network's prefix"),
-    (re.compile(r"(.*?):[0-9]{1,5}"), "the port is 'mcastport' in section totem.interface"),
-    (re.compile(r"[a-z]+://(.*?)/?"), "an address is no URL"),
+    (re.compile(r"(.*?)/[0-9]{1,3}"), "an address must not have a prefix length"),
+    (re.compile(r"(.*?):[0-9]{1,5}"), "set the port with 'mcastport' in section totem.interface"),
+    (re.compile(r"[a-z]+://(.*?)/?"), "an address must not be a URL"),
 )
 _TRAILING_COMMENT = re.compile(r"[ \t](#.*)")
 
 
 class Inner(NamedTuple):
-    """What is right in a value, and why the rest is wrong."""
+    """The valid part of a value, and why the rest is wrong."""
 
     text: str
     why: str
 
 
 def hidden(text: str) -> str:
-    """Name and code of the first character that cannot be seen or told from a blank; empty without one."""
+    """Return the name and code point of the first invisible or space-like character in the text, or ""."""
     if text.isascii() and text.isprintable():
         return ""
-    import unicodedata  # a megabyte, for what is seldom there
+    import unicodedata  # imported late because it takes a megabyte and is rarely needed
 
     for char in text:
         if char not in " \t" and unicodedata.category(char) in ("Zs", "Zl", "Zp", "Cf", "Cc"):
@@ -49,7 +50,7 @@ def hidden(text: str) -> str:
 
 
 def inner(text: str, fits: Callable[[str], bool], *, address: bool = False) -> Inner | None:
-    """The value inside of one that does not fit; None when there is none."""
+    """Strip stray text from a value until `fits` accepts it. Return None if that never happens."""
     found = [Inner(text, "")] if len(text) <= LENGTH_MAX else []
     for _ in range(LAYERS_MAX):
         found = [deeper for each in found for deeper in _without(each, address)]
@@ -62,20 +63,20 @@ def inner(text: str, fits: Callable[[str], bool], *, address: bool = False) -> I
 def _without(value: Inner, address: bool) -> Iterator[Inner]:
     if name := hidden(value.text):
         seen = "".join(char if not hidden(char) else " " for char in value.text).strip(" \t")
-        yield Inner(seen, value.why or f"there is a character that cannot be seen, {name}")
+        yield Inner(seen, value.why or f"it contains an invisible character, {name}")
     for pattern, why in _AROUND + (_AROUND_ADDRESS if address else ()):
         match = pattern.fullmatch(value.text)
         if match is not None and match[1]:
             yield Inner(match[1], value.why or why)
 
 
-def taken_along(text: str) -> tuple[str, str] | None:
-    """What has become part of a free text and was hardly meant to, and what to do."""
+def stray_text_in(text: str) -> tuple[str, str] | None:
+    """Return (problem, fix) if a free-text value includes a comment, quotes or an invisible character."""
     comment = _TRAILING_COMMENT.search(text)
     if comment is not None:
         return f"{comment[1]!r} is part of the value", _COMMENT
     if len(text) > 1 and text[0] in _QUOTES and text[-1] in _QUOTES:
         return "the quotes are part of the value", "remove them, on all nodes"
     if name := hidden(text):
-        return f"a character that cannot be seen is part of the value: {name}", "write the value again"
+        return f"the value contains an invisible character: {name}", "retype the value"
     return None
