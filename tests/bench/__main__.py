@@ -1,9 +1,9 @@
-"""aisexec beside stock corosync: the same client, the same nodes, in turn.
+"""Compare aisexec with stock corosync, using the same client and nodes in alternating rounds.
 
     make bench        or: python -m tests.bench [--quick] [--only PART...] [--named TEXT] [--beside CHECKOUT]
 
-Needs root, and Debian's corosync and libcpg-dev.  Writes bench.json, bench.md and bench.svg.  The exit
-status is 1 when a message was lost, doubled, changed or out of order, or a ring did not form.
+Needs root, and Debian's corosync and libcpg-dev. Writes bench.json, bench.md and bench.svg. The exit status
+is 1 if a message was lost, duplicated, corrupted or reordered, or a ring did not form.
 """
 
 from __future__ import annotations
@@ -24,20 +24,26 @@ DIRECTORY = ROOT / "build" / "bench"
 
 
 def parse(argv: Sequence[str] | None) -> tuple[Effort, Path]:
-    """The command line."""
+    """Parse the command line and return the effort and the output directory."""
     parser = argparse.ArgumentParser(
         "tests.bench", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--quick", action="store_true", help="one short round, about two minutes")
-    parser.add_argument("--rounds", type=int, help="rounds of everything")
-    parser.add_argument("--seconds", type=float, help="of each run")
+    parser.add_argument("--rounds", type=int, help="number of rounds")
+    parser.add_argument("--seconds", type=float, help="duration of each run")
     parser.add_argument("--warmup", type=float, help="seconds before each run that are not measured")
-    parser.add_argument("--nodes", type=int, nargs="+", help="ring sizes of the curve")
+    parser.add_argument("--nodes", type=int, nargs="+", help="ring sizes for the scaling curve")
     parser.add_argument("--curve-rounds", type=int, help="rounds of the curve")
     parser.add_argument("--only", type=Part, choices=list(Part), nargs="+", help="only these parts")
-    parser.add_argument("--named", help="only runs with this in their name, as in `one at a time, 64`")
-    parser.add_argument("--transport", choices=["udpu", "udp", "knet"], help="of both, default udpu")
-    parser.add_argument("--beside", type=Path, help="another checkout with its .venv: its aisexec takes part")
+    parser.add_argument(
+        "--named", help="only runs whose name contains this text, such as `one at a time, 64`"
+    )
+    parser.add_argument(
+        "--transport", choices=["udpu", "udp", "knet"], help="transport for both daemons (default: udpu)"
+    )
+    parser.add_argument(
+        "--beside", type=Path, help="also measure the aisexec of another checkout, which needs its own .venv"
+    )
     parser.add_argument("--output", type=Path, default=DIRECTORY, help="directory for the results")
     arguments = parser.parse_args(argv)
     if arguments.beside and not python_of(arguments.beside).exists():
@@ -59,11 +65,11 @@ def parse(argv: Sequence[str] | None) -> tuple[Effort, Path]:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """`make bench`."""
+    """Run the benchmark, write the reports and return the exit status."""
     effort, directory = parse(argv)
-    lacking = missing("sa")
-    if lacking:
-        print(lacking, file=sys.stderr)
+    unavailable = missing("sa")
+    if unavailable:
+        print(unavailable, file=sys.stderr)
         return 1
     described = {**report.machine(), "transport": effort.transport}
     bench = Bench(effort)

@@ -1,4 +1,4 @@
-"""The picture: throughput, CPU, latency, and the curve over ring sizes."""
+"""Draw the benchmark's charts: throughput, CPU, latency and scaling with the ring size."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ PERCENTILES = {"p50": "p50", "p99": "p99", "p999": "p99.9"}
 
 
 def picture(measured: Measured) -> str:
-    """All of it as one SVG."""
+    """Return all charts as one SVG document."""
     both = (STOCK, OURS)
     throughput = [
         over_sizes(measured, ring, part, "megabytes") for part in (Part.KNET, Part.ONE) for ring in both
@@ -19,11 +19,11 @@ def picture(measured: Measured) -> str:
     single, curve = points(Part.LATENCY)[0], points(Part.CURVE)[0]
     places = [(ring, where) for ring in both for where in ("self", "remote")]
     charts = [
-        Chart("Throughput, one sender", "bytes of a message", "MB/s", throughput),
+        Chart("Throughput, one sender", "message size in bytes", "MB/s", throughput),
         Chart(
-            "CPU of all executives, one sender",
-            "bytes of a message",
-            "seconds for a million messages",
+            "CPU of all daemons, one sender",
+            "message size in bytes",
+            "seconds per million messages",
             [over_sizes(measured, ring, Part.ONE, "cpu") for ring in both],
         ),
         Chart(
@@ -45,7 +45,7 @@ def picture(measured: Measured) -> str:
 
 
 def drawn(name: str, spreads: dict[float, Spread | None]) -> Line:
-    """A line through the medians, with the extremes; zeros have no place on a logarithmic axis."""
+    """Return a line through the medians with their ranges, skipping zeros, which a log axis cannot show."""
     known = {x: spread for x, spread in spreads.items() if spread is not None and spread.least > 0}
     return Line(
         name,
@@ -55,7 +55,7 @@ def drawn(name: str, spreads: dict[float, Spread | None]) -> Line:
 
 
 def over_sizes(measured: Measured, ring: str, part: Part, figure: str) -> Line:
-    """By bytes of a message."""
+    """Return the line of a figure over the message size."""
     spreads = {
         float(point.size): measured.spread(ring, NODES, part, point.name, figure) for point in points(part)
     }
@@ -63,14 +63,14 @@ def over_sizes(measured: Measured, ring: str, part: Part, figure: str) -> Line:
 
 
 def over_nodes(measured: Measured, ring: str, point: str) -> Line:
-    """By nodes of a ring."""
+    """Return the line of the message rate over the number of nodes."""
     sizes = sorted({record.nodes for record in measured.records if record.part == Part.CURVE})
     spreads = {float(nodes): measured.spread(ring, nodes, Part.CURVE, point, "rate") for nodes in sizes}
     return drawn(ring, spreads)
 
 
 def percentiles(measured: Measured, ring: str, point: str, where: str) -> Line:
-    """Of latency, `self` or `remote`."""
+    """Return the line of the latency percentiles at `where`, which is "self" or "remote"."""
     spreads = {
         float(x): measured.spread(ring, NODES, Part.LATENCY, point, f"{where}_{figure}")
         for x, figure in enumerate(PERCENTILES, start=1)

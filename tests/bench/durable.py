@@ -1,7 +1,7 @@
-"""Durable writes beside etcd: three nodes each, clients in Python, the same disk, in turn.
+"""Compare durable writes with etcd: three nodes each, Python clients, the same disk, in alternating rounds.
 
-Needs root and etcd (Debian's package etcd-server; AISEXEC_ETCD names another program).  Each client is a
-process that writes 100 bytes to a key of its own, and again when that is answered.  This module is also the
+Needs root and etcd (Debian's etcd-server, or the program named in AISEXEC_ETCD). Each client process writes
+100 bytes to its own key and waits for the acknowledgement before the next write. This module is also the
 client: python -m tests.bench.durable KIND NUMBER SECONDS [ADDRESS]
 """
 
@@ -34,23 +34,23 @@ CLIENTS = (1, 16)
 SIZE = 100
 NODES = 3
 PORT, PEER_PORT = 2379, 2380
-PATIENCE = 60.0
+TIMEOUT = 60.0
 NICE = ("nice", "-n", str(CLIENT_NICE))
-"""For all but our executives, which take real-time priority by themselves."""
+"""Command prefix for all processes except the aisexec daemons, which use real-time priority."""
 CONFIGURATION = "ckpt {\n    durable: bench\n}\n"
 
 Command = Callable[[int, Sequence[str]], list[str]]
-"""As it has to be run on a node."""
+"""Wraps a command so that it runs on the given node."""
 
 
 def etcd_program() -> str | None:
-    """None when there is none."""
+    """Return the path of etcd, or None if it is not installed."""
     return os.environ.get("AISEXEC_ETCD") or shutil.which("etcd")
 
 
 @contextlib.contextmanager
 def etcd(directory: Path) -> Iterator[Command]:
-    """A cluster of it, as it is by default."""
+    """Run a three-node etcd cluster with default settings."""
     program = etcd_program()
     if program is None:
         raise BenchError("etcd is missing: install etcd-server")
@@ -82,13 +82,13 @@ def etcd(directory: Path) -> Iterator[Command]:
             command = on(1, _client(ETCD, 0, 0.0))
             return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True).returncode == 0
 
-        wait_until(answers, PATIENCE, "etcd answers", 0.5)
+        wait_until(answers, TIMEOUT, "etcd answers", 0.5)
         yield on
 
 
 @contextlib.contextmanager
 def aisexec(directory: Path) -> Iterator[Command]:
-    """A ring of ours."""
+    """Run a three-node aisexec cluster with a durable checkpoint."""
     settings = Settings(totem={"token": 1000, "token_coefficient": 0}, extra=CONFIGURATION)
     with Cluster("a" * NODES, directory, settings) as cluster:
         cluster.start()
@@ -99,25 +99,25 @@ CLUSTERS = {ETCD: etcd, OURS: aisexec}
 
 
 def point(clients: int) -> str:
-    """Name of what is measured."""
+    """Return the name of the measurement with this many clients."""
     return f"durable writes, {clients} client{'s' if clients > 1 else ''}"
 
 
 def measure(on: Command, kind: str, clients: int, seconds: float) -> dict[str, float]:
-    """Writes a second, and the median latency in milliseconds."""
+    """Return the writes per second and the median latency in milliseconds."""
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     processes = [
         subprocess.Popen(on(number % NODES + 1, _client(kind, number, seconds)), **pipes)
         for number in range(clients)
     ]
     for process in processes:
-        process.stdout.readline()  # it has written something
+        process.stdout.readline()  # its first write has succeeded
     for process in processes:
         process.stdin.write("\n")
         process.stdin.flush()
     latencies: list[float] = []
     for process in processes:
-        output, _ = process.communicate(timeout=PATIENCE + seconds)
+        output, _ = process.communicate(timeout=TIMEOUT + seconds)
         if process.returncode:
             raise BenchError(f"a client of {kind} ended with status {process.returncode}")
         latencies += json.loads(output)
@@ -128,11 +128,11 @@ def _client(kind: str, number: int, seconds: float) -> list[str]:
     return [*NICE, sys.executable, "-m", "tests.bench.durable", kind, str(number), str(seconds)]
 
 
-# In a process of its own.
+# The client process.
 
 
 def client(kind: str, number: int, seconds: float, address: str = "") -> list[float]:
-    """Latencies of what is written in this time, from when all clients are there."""
+    """Wait for the start signal, write for `seconds`, and return the latency of each write."""
     key, found = f"client{number}", []
     with contextlib.ExitStack() as stack:
         write = _etcd_writer(address, key) if kind == ETCD else _own_writer(stack, key)
@@ -150,7 +150,7 @@ def client(kind: str, number: int, seconds: float, address: str = "") -> list[fl
 
 
 def _own_writer(stack: contextlib.ExitStack, key: str) -> Callable[[bytes], object]:
-    handle = stack.enter_context(ckpt.Handle(retry_for=PATIENCE))
+    handle = stack.enter_context(ckpt.Handle(retry_for=TIMEOUT))
     mapping = stack.enter_context(handle.mapping("bench"))
     return lambda data: mapping.__setitem__(key, data)
 
@@ -161,13 +161,13 @@ def _etcd_writer(address: str, key: str) -> Callable[[bytes], object]:
 
 
 def encoded(data: bytes) -> str:
-    """As etcd's gateway has keys and values."""
+    """Encode a key or value in base64, as etcd's JSON gateway requires."""
     return base64.b64encode(data).decode()
 
 
 def etcd_gateway(address: str) -> Callable[..., dict[str, Any]]:
-    """Calls by JSON, over one connection."""
-    connection = http.client.HTTPConnection(address, PORT, timeout=PATIENCE)
+    """Return a function that calls etcd's JSON gateway over one persistent connection."""
+    connection = http.client.HTTPConnection(address, PORT, timeout=TIMEOUT)
 
     def call(path: str, **words: object) -> dict[str, Any]:
         connection.request("POST", f"/v3/{path}", json.dumps(words))

@@ -1,8 +1,8 @@
-"""Calls of the AIS services beside OpenAIS: the same program, linked to either library, in turn.
+"""Compare the AIS services with OpenAIS, using the same client linked against each library in turn.
 
     python -m tests.bench.openais PREFIX [--nodes N] [--transport udp|udpu] [--rounds N] [--beside CHECKOUT]
 
-PREFIX: where corosync 1.4 and OpenAIS 1.1 are installed.  Needs root.
+PREFIX is where corosync 1.4 and OpenAIS 1.1 are installed. Needs root.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ SIZES = {
     "evs": ("5000", "20000", "200000"),
 }
 SECONDS, WARMUP = "0.25", "0.05"
-PATIENCE = 40.0
+TIMEOUT = 40.0
 SERVICES = "openaisserviceenablestable:corosync_parser"
 CONFIGURATION = """\
 compatibility: none
@@ -62,7 +62,7 @@ Run = Callable[[list[str]], str]
 
 
 def client_of(installed: Path, directory: Path) -> Path:
-    """Our program for OpenAIS's libraries."""
+    """Compile the benchmark client against OpenAIS's libraries and return its path."""
     program = directory / "calls"
     headers = [f"-I{installed}/include/{place}" for place in ("openais", "corosync", ".")]
     libraries = [f"-L{installed}/lib", "-levs", "-lcoroipcc"]
@@ -75,7 +75,7 @@ def client_of(installed: Path, directory: Path) -> Path:
 
 @contextlib.contextmanager
 def openais(installed: Path, nodes: int, transport: str, directory: Path) -> Iterator[Run]:
-    """A ring of OpenAIS."""
+    """Run an OpenAIS cluster."""
     with contextlib.ExitStack() as stack:
         network = stack.enter_context(Network(prefix(), "10.78.0"))
         hosts = [network.add_host(nodeid) for nodeid in range(1, nodes + 1)]
@@ -92,7 +92,7 @@ def openais(installed: Path, nodes: int, transport: str, directory: Path) -> Ite
                     directory=place,
                 )
             )
-            # It keeps the ring id there.
+            # Each node needs its own directory for the ring id.
             state = "mount -t tmpfs none /var/lib/corosync && exec"
             command = ["unshare", "--mount", "sh", "-c", f"{state} {installed}/sbin/corosync -f"]
             environment = {
@@ -110,7 +110,7 @@ def openais(installed: Path, nodes: int, transport: str, directory: Path) -> Ite
             return shown.stdout.count("status=joined") == nodes
 
         for host in hosts:
-            wait_until(lambda host=host: formed(host), PATIENCE, f"{nodes} members at {host.name}", 0.5)
+            wait_until(lambda host=host: formed(host), TIMEOUT, f"{nodes} members at {host.name}", 0.5)
         yield lambda arguments: subprocess.run(
             hosts[0].enter(arguments), env=libraries, stdout=subprocess.PIPE, text=True, check=True
         ).stdout
@@ -118,7 +118,7 @@ def openais(installed: Path, nodes: int, transport: str, directory: Path) -> Ite
 
 @contextlib.contextmanager
 def aisexec(checkout: Path | None, nodes: int, transport: str, directory: Path) -> Iterator[Run]:
-    """A ring of ours."""
+    """Run an aisexec cluster."""
     settings = Settings(transport, {"token": 1000, "token_coefficient": 0}, checkout=checkout)
     with Cluster("a" * nodes, directory, settings) as cluster:
         cluster.start()
@@ -134,7 +134,7 @@ def main() -> None:
     parser.add_argument("--transport", choices=["udp", "udpu"], default="udpu")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--services", nargs="+", choices=list(SIZES), default=list(SIZES))
-    parser.add_argument("--beside", type=Path, help="another checkout, whose aisexec takes part")
+    parser.add_argument("--beside", type=Path, help="also measure the aisexec of another checkout")
     options = parser.parse_args()
     rates: dict[tuple[str, ...], dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     with tempfile.TemporaryDirectory() as name, contextlib.ExitStack() as stack:
@@ -154,7 +154,7 @@ def main() -> None:
                         found = json.loads(line)
                         what = (service, found["call"], f"{found['ahead']} ahead", f"{found['size']} bytes")
                         rates[what][label].append(found["calls"] / found["seconds"])
-    print("calls a second, medians; by those of OpenAIS")
+    print("median calls per second; in brackets the ratio to OpenAIS")
     for what, of in rates.items():
         medians = {label: statistics.median(values) for label, values in of.items()}
         cells = [f"{label} {rate:.0f} ({rate / medians['OpenAIS']:.2f})" for label, rate in medians.items()]

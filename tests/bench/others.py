@@ -1,8 +1,8 @@
-"""Queues and locks beside Redis, NATS JetStream and etcd: three nodes each, clients in Python, in turn.
+"""Compare queues and locks with Redis, NATS JetStream and etcd: three nodes each, with Python clients.
 
-Needs root, Debian's redis-server, nats-server and etcd-server, and `pip install redis nats-py`; who is
-missing is left out.  All is kept in memory, but for what etcd writes to its disk.  This module is also the
-client: python -m tests.bench.others ROLE KIND NUMBER SECONDS [ADDRESS]
+Needs root, Debian's redis-server, nats-server and etcd-server, and `pip install redis nats-py`. A system that
+is not installed is skipped. All data stays in memory, except that etcd writes to disk. This module is also
+the client: python -m tests.bench.others ROLE KIND NUMBER SECONDS [ADDRESS]
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from tests.bench.durable import (
     NICE,
     NODES,
     OURS,
-    PATIENCE,
+    TIMEOUT,
     Command,
     aisexec,
     encoded,
@@ -44,23 +44,23 @@ SENDERS = LOCKERS = (1, 16)
 SIZE = 100
 QUEUE = "bench"
 BATCH = 100
-"""Messages that a reader takes at a time, at most."""
+"""Maximum number of messages that a reader fetches at once."""
 REDIS_PORT, NATS_PORT, NATS_PEER_PORT = 6379, 4222, 6222
 ANSWER_TIME = 5.0
-"""Seconds: NATS does not answer before its nodes have chosen a leader."""
+"""Request timeout in seconds. NATS does not respond until it has elected a leader."""
 LEASE = 10
-"""Seconds."""
+"""Expiry of a Redis lock in seconds."""
 UNITS = {
-    "rate": "a second",
+    "rate": "per second",
     "age": "ms from sending to reading",
-    "slowest": "slowest sender, of an equal share",
+    "slowest": "slowest sender, relative to the mean",
 }
 
 Servers = Callable[[int, Host, Path, Sequence[Host]], list[str]]
 
 
 def program(name: str) -> str | None:
-    """AISEXEC_REDIS_SERVER and the like name another one."""
+    """Return the path of a server program, or None. Variables such as AISEXEC_REDIS_SERVER override it."""
     variable = f"AISEXEC_{name.upper().replace('-', '_')}"
     return os.environ.get(variable) or shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin")
 
@@ -81,7 +81,7 @@ def _nats(number: int, host: Host, place: Path, hosts: Sequence[Host]) -> list[s
 
 @contextlib.contextmanager
 def servers(kind: str, command: Servers, directory: Path) -> Iterator[Command]:
-    """One on each node."""
+    """Run one server on each of three nodes."""
     with contextlib.ExitStack() as stack:
         network = stack.enter_context(Network(prefix(), "10.79.0"))
         hosts = [network.add_host(number) for number in range(1, NODES + 1)]
@@ -95,19 +95,19 @@ def servers(kind: str, command: Servers, directory: Path) -> Iterator[Command]:
             stack.callback(process.kill)
 
         def on(number: int, words: Sequence[str]) -> list[str]:
-            # Redis takes changes on its primary alone.
+            # Redis accepts writes only on its primary.
             return hosts[number - 1].enter([*words, hosts[0 if kind == REDIS else number - 1].address])
 
         def answers() -> bool:
             words = on(1, _client("send", kind, 0, 0.0))
             return subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True).returncode == 0
 
-        wait_until(answers, PATIENCE, f"{kind} answers", 0.5)
+        wait_until(answers, TIMEOUT, f"{kind} answers", 0.5)
         yield on
 
 
 def clusters() -> Iterator[tuple[str, Callable[[Path], contextlib.AbstractContextManager[Command]]]]:
-    """Of those that are here."""
+    """Yield the name and cluster factory of each installed system."""
     yield OURS, aisexec
     for kind, command, module in ((REDIS, _redis, "redis"), (NATS, _nats, "nats")):
         if program(f"{kind}-server") and importlib.util.find_spec(module):
@@ -117,7 +117,7 @@ def clusters() -> Iterator[tuple[str, Callable[[Path], contextlib.AbstractContex
 
 
 def measure(on: Command, kind: str, seconds: float) -> Iterator[tuple[str, dict[str, float]]]:
-    """What is measured, and its figures."""
+    """Run the queue and lock measurements, and yield the name and figures of each."""
     for senders in SENDERS if kind != ETCD else ():
         sent = [("send", number, number % (NODES - 1) + 1) for number in range(senders)]
         read, *counts = _together(on, kind, seconds, [("read", 0, NODES), *sent])
@@ -139,7 +139,7 @@ def measure(on: Command, kind: str, seconds: float) -> Iterator[tuple[str, dict[
 def _together(
     on: Command, kind: str, seconds: float, roles: Sequence[tuple[str, int, int]]
 ) -> list[dict[str, float]]:
-    """Clients that begin when all are there.  roles: with a number and a node for each."""
+    """Run one client per (role, number, node) in `roles`, start them together, and return their figures."""
     pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     processes = [
         subprocess.Popen(on(node, _client(role, kind, number, seconds)), **pipes)
@@ -152,7 +152,7 @@ def _together(
         process.stdin.flush()
     found = []
     for process in processes:
-        output, _ = process.communicate(timeout=PATIENCE + seconds)
+        output, _ = process.communicate(timeout=TIMEOUT + seconds)
         if process.returncode:
             raise BenchError(f"a client of {kind} ended with status {process.returncode}")
         found.append(json.loads(output))
@@ -163,11 +163,11 @@ def _client(role: str, kind: str, number: int, seconds: float) -> list[str]:
     return [*NICE, sys.executable, "-m", "tests.bench.others", role, kind, str(number), str(seconds)]
 
 
-# In a process of its own.
+# The client process.
 
 
 def send(act: Callable[[bytes], object], seconds: float) -> dict[str, float]:
-    """The next one when the last one is there."""
+    """Send timestamped messages one at a time for `seconds`, and return their count."""
     count, end = 0, time.monotonic() + seconds
     while (now := time.monotonic()) < end:
         act(f"{now:.6f}".encode().ljust(SIZE))
@@ -176,7 +176,7 @@ def send(act: Callable[[bytes], object], seconds: float) -> dict[str, float]:
 
 
 def read(act: Callable[[], Sequence[bytes]], seconds: float) -> dict[str, float]:
-    """age: milliseconds from sending to reading, of the last thousand."""
+    """Read for `seconds`. Return the count and the median age in milliseconds of the last 1000 messages."""
     count, ages, end = 0, [0.0], time.monotonic() + seconds
     while (now := time.monotonic()) < end:
         messages = act()
@@ -186,7 +186,7 @@ def read(act: Callable[[], Sequence[bytes]], seconds: float) -> dict[str, float]
 
 
 def lock(act: Callable[[], object], seconds: float) -> dict[str, float]:
-    """Taken and given back."""
+    """Lock and unlock repeatedly for `seconds`, and return the count."""
     count, end = 0, time.monotonic() + seconds
     while time.monotonic() < end:
         act()
@@ -272,7 +272,7 @@ def _of_nats(role: str, _: str, address: str, stack: contextlib.ExitStack) -> Ca
 
 def _of_etcd(_: str, name: str, address: str, __: contextlib.ExitStack) -> Callable[..., object]:
     call = etcd_gateway(address)
-    lease = call("lease/grant", TTL=int(PATIENCE))["ID"]
+    lease = call("lease/grant", TTL=int(TIMEOUT))["ID"]
     lock_name = encoded(name.encode())
     return lambda: call("lock/unlock", key=call("lock/lock", name=lock_name, lease=lease)["key"])
 
@@ -282,7 +282,7 @@ ROLES: dict[str, Callable[..., dict[str, float]]] = {"send": send, "read": read,
 
 
 def client(role: str, kind: str, number: int, seconds: float, address: str = "") -> dict[str, float]:
-    """Figures from when all clients are there."""
+    """Connect, wait for the start signal, run the role and return its figures."""
     with contextlib.ExitStack() as stack:
         act = CLIENTS[kind](role, f"lock{number}", address, stack)
         print(flush=True)

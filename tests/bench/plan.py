@@ -1,4 +1,4 @@
-"""What is measured, and what has to come out."""
+"""The measurements of the benchmark and their goals."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from tools.bench.command import SIZES
 from tools.bench.wire import Mode, Senders
 
 STOCK, OURS, BEFORE = "corosync", "aisexec", "before"
-"""BEFORE is the aisexec of another checkout."""
+"""Names of the daemons under test. BEFORE is the aisexec of another checkout."""
 SEALED = {BEFORE: "before-secauth", OURS: "aisexec-secauth"}
-"""The same with `secauth: on`."""
+"""Names of the aisexec variants with `secauth: on`."""
 
 NODES = 3
 SENDER = 2
-"""Not node 1, which as the ring's representative is a little nearer to the token."""
+"""The sending node. Node 1 would have a slight advantage as the ring's representative."""
 OTHERS = (1, 3)
 ALL_SIZES = (64, 8000)
 LATENCY_SIZES = (64, 8000)
@@ -25,25 +25,25 @@ SECAUTH_SIZES = (64, 8000)
 BUSY_SIZES = (64, 320, 1600, 8000, 200_000)
 BUSY_PROGRAMS = 2
 LOST_PERCENT = 1
-"""Of all datagrams in a lossy network."""
+"""Percentage of datagrams dropped in the lossy network."""
 CURVE = (2, 4, 8, 16)
 CURVE_SIZES = (64, 8000)
 IDLE_INTERVAL = 0.02
 """Seconds between messages, long enough for the token to be held."""
 LINK_SIZE = 8000
 LINK_BITS = 100_000_000
-"""Bits a second of the limited link, in each direction of each node."""
+"""Bits per second of the rate-limited link, per node and direction."""
 HALF = 0.5
-"""Share of stock's throughput that `half load` offers to both."""
+"""The share of corosync's throughput that the `half load` runs offer to both daemons."""
 
 IDLE = "processor of an idle node, token 3000 ms"
 MEMORY = "resident memory"
 FAILOVER = "failover"
-"""Names of points that are not runs of the clients."""
+"""Names of the measurements that do not involve a client run."""
 
 
 class Part(StrEnum):
-    """What can be asked for alone; KNET is the transport of most clusters, with aes256 and sha256."""
+    """A part of the benchmark that --only can select. KNET uses aes256 and sha256, as most clusters do."""
 
     KNET = "knet"
     ONE = "one"
@@ -62,9 +62,9 @@ class Part(StrEnum):
 
 
 class Point(NamedTuple):
-    """One run of the clients.
+    """The parameters of one client run.
 
-    interval: seconds between messages; None with Mode.RATE: half of stock's throughput.
+    `interval` is the seconds between messages. With Mode.RATE, None means half of corosync's throughput.
     """
 
     part: Part
@@ -75,7 +75,7 @@ class Point(NamedTuple):
 
     @property
     def name(self) -> str:
-        """`throughput, one sender, 64 bytes` and the like; the same in every round."""
+        """The run's name, such as `throughput, one sending, 64 bytes`. It is the same in every round."""
         match self.mode:
             case Mode.FLOOD:
                 kind = f"throughput, {self.senders.name.lower()} sending"
@@ -87,12 +87,12 @@ class Point(NamedTuple):
 
 
 def flood(part: Part, size: int, senders: Senders = Senders.ONE) -> Point:
-    """As much as possible."""
+    """Return a run that sends as fast as possible."""
     return Point(part, Mode.FLOOD, size, senders)
 
 
 def points(part: Part) -> list[Point]:
-    """Of one ring; FAILOVER, IDLE and MEMORY are not runs of the clients."""
+    """Return the client runs of a part. Parts such as FAILOVER, IDLE and MEMORY have none."""
     match part:
         case Part.KNET:
             return [
@@ -128,10 +128,10 @@ def points(part: Part) -> list[Point]:
 
 @dataclass(frozen=True)
 class Effort:
-    """How long and how often.
+    """What to measure, for how long and how often.
 
-    seconds, warmup: of each run; rounds: of everything; curve: how many nodes, and how often.
-    named: only runs with this in their name; beside: checkout of BEFORE.
+    `seconds` and `warmup` apply to each run. `curve` lists the ring sizes of the scaling curve. `named`
+    selects runs by a substring of their name. `beside` is the checkout that provides BEFORE.
     """
 
     seconds: float = 3.0
@@ -146,32 +146,32 @@ class Effort:
 
     @property
     def kinds(self) -> tuple[str, ...]:
-        """In the order in which they take turns."""
+        """The daemons under test, in the order in which they take turns."""
         return (STOCK, OURS) if self.beside is None else (STOCK, BEFORE, OURS)
 
     def points(self, part: Part) -> list[Point]:
-        """Those that are wanted."""
+        """Return the selected runs of a part."""
         return [point for point in points(part) if part in self.parts and self.named in point.name]
 
     def wants(self, part: Part) -> bool:
-        """Is there anything to do for it?"""
+        """Return True if anything in this part is selected."""
         return bool(self.points(part)) or (
             part in self.parts and not points(part) and self.named in part.value
         )
 
 
 QUICK = Effort(seconds=0.8, warmup=0.2, rounds=1, curve=(2, 4), curve_rounds=1)
-"""About two minutes: to see whether everything works; its figures are noise."""
+"""A two-minute smoke test. Its figures are too noisy to use."""
 
 
 class Goal(NamedTuple):
-    """What a ratio has to be at least or at most."""
+    """A lower or upper bound for a ratio."""
 
     ratio: float
     at_least: bool = True
 
     def reached(self, ratio: float) -> bool:
-        """Rounded as printed."""
+        """Return True if the ratio meets the goal after rounding to the two printed decimals."""
         return round(ratio, 2) >= self.ratio if self.at_least else round(ratio, 2) <= self.ratio
 
     def __str__(self) -> str:
@@ -179,7 +179,7 @@ class Goal(NamedTuple):
 
 
 def throughput_goal(point: Point) -> Goal:
-    """Messages a second, ours to stock's."""
+    """Return the goal for aisexec's message rate relative to corosync's."""
     if point.senders == Senders.ALL:
         return Goal(2.0 if point.size < 1600 else 2.5)
     if point.part == Part.BUSY:
@@ -188,14 +188,14 @@ def throughput_goal(point: Point) -> Goal:
 
 
 def knet_goal(point: Point, where: str) -> Goal:
-    """On encrypted knet: messages a second, or the median of a latency at `self` or at another node."""
+    """Return the goal on encrypted knet, for the message rate or for the median latency at `where`."""
     if point.mode == Mode.FLOOD:
         return Goal(4.0 if point.size < 1600 else 5.0)
     return Goal(0.6 if where == "self" else 0.9, at_least=False)
 
 
 def latency_goal(point: Point, where: str, figure: str) -> Goal:
-    """Microseconds, ours to stock's; where: `self` or another node."""
+    """Return the goal for aisexec's latency relative to corosync's. `where` is "self" or another node."""
     if figure == "p99":
         return Goal(0.5 if point.mode == Mode.RATE else 1.2, at_least=False)
     if point.interval == 0.0:
@@ -204,19 +204,19 @@ def latency_goal(point: Point, where: str, figure: str) -> Goal:
 
 
 def curve_goal(point: Point, nodes: int) -> Goal | None:
-    """Messages a second of a large ring, ours to stock's."""
+    """Return the goal for the relative message rate of a large ring, or None for other runs."""
     return Goal(2.5) if nodes >= 8 and point.size == 64 else None
 
 
 CPU_GOAL = Goal(0.25, at_least=False)
 IDLE_GOAL = Goal(0.3, at_least=False)
-"""Percent of one processor, not a ratio; so is the next one, in megabytes."""
+"""Absolute goals, not ratios: IDLE_GOAL is in percent of one core, and MEMORY_GOAL in megabytes."""
 MEMORY_GOAL = Goal(45.0, at_least=False)
 SEALED_GOAL = Goal(0.7)
 SEALED_LATENCY_GOAL = Goal(1.3, at_least=False)
 CURVE_GOAL = Goal(1.0)
 LINK_GOAL = Goal(0.92)
-"""Payload to the link's bits."""
+"""The share of the link's bit rate that carries payload."""
 DURABLE_RATE_GOAL = Goal(2.0)
 DURABLE_LATENCY_GOAL = Goal(0.5, at_least=False)
-"""To those of etcd."""
+"""The durable goals are ratios to etcd."""

@@ -1,4 +1,4 @@
-"""What came out, as Markdown, JSON and a picture."""
+"""Write the benchmark results as Markdown, JSON and SVG."""
 
 from __future__ import annotations
 
@@ -20,21 +20,21 @@ from tools.bench.figures import Spread
 
 
 def number(value: float) -> str:
-    """Three digits that matter, thousands with a separator."""
+    """Format a number with three significant digits, or as an integer with separators from 100 on."""
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
 
 
 def cell(spread: Spread) -> str:
-    """Median, and in brackets the extremes."""
+    """Format a median, followed by the range in brackets."""
     if len(spread.values) == 1:
         return number(spread.median)
     return f"{number(spread.median)} ({number(spread.least)}-{number(spread.most)})"
 
 
 def markdown(measured: Measured, machine: Mapping[str, object]) -> str:
-    """Tables to print and to keep."""
+    """Return the Markdown report."""
     lines = [
-        "# aisexec beside stock corosync",
+        "# aisexec compared with stock corosync",
         "",
         *(f"* {key}: {value}" for key, value in machine.items()),
         "",
@@ -47,17 +47,17 @@ def markdown(measured: Measured, machine: Mapping[str, object]) -> str:
         lines += [f"## Transport {machine.get('transport')}, not encrypted", "", *table(STOCK, OURS, found)]
         lines += ["", *_shares(measured), ""]
     if sealed := list(sealed_rows(measured)):
-        lines += ["## Encrypted beside not encrypted", "", *table("secauth: off", "secauth: on", sealed), ""]
+        lines += ["## With and without encryption", "", *table("secauth: off", "secauth: on", sealed), ""]
     if found := list(durable_rows(measured)):
-        lines += ["## Durable writes beside etcd", "", *table(durable.ETCD, OURS, found), ""]
+        lines += ["## Durable writes compared with etcd", "", *table(durable.ETCD, OURS, found), ""]
     if found := list(_others(measured)):
-        lines += ["## Queues and locks beside others", "", *found, ""]
+        lines += ["## Queues and locks compared with other systems", "", *found, ""]
     lines += ["## Problems", "", *(f"* {problem}" for problem in measured.problems or ["none"])]
     return "\n".join(lines) + "\n"
 
 
 def table(base: str, ours: str, found: Sequence[Row]) -> Iterator[str]:
-    """With columns for the other checkout, if it took part."""
+    """Yield a Markdown table, with extra columns if another checkout was measured."""
     compared = any(row.before for row in found)
     heads = ["", "unit", base, ours, "ratio", "goal", "reached"]
     heads += [BEFORE, f"{OURS}/{BEFORE}"] if compared else []
@@ -72,12 +72,12 @@ def table(base: str, ours: str, found: Sequence[Row]) -> Iterator[str]:
 
 
 def times(ratio: float | None) -> str:
-    """A ratio, where there is one."""
+    """Format a ratio, or return "" if there is none."""
     return "" if ratio is None else f"{ratio:.2f}"
 
 
 def stored(base: str, ours: str, row: Row) -> dict[str, object]:
-    """A row for programs."""
+    """Return a row as a JSON object."""
     return {
         "name": row.name,
         "unit": row.unit,
@@ -92,7 +92,7 @@ def stored(base: str, ours: str, row: Row) -> dict[str, object]:
 
 
 def _others(measured: Measured) -> Iterator[str]:
-    """A column for each that took part."""
+    """Yield the table of queues and locks, with a column for each system measured."""
     records = [record for record in measured.records if record.part is Part.OTHERS]
     kinds = list(dict.fromkeys(record.ring for record in records))
     if not kinds:
@@ -108,10 +108,11 @@ def _others(measured: Measured) -> Iterator[str]:
 
 
 def _shares(measured: Measured) -> Iterator[str]:
-    """Who used the cores: what neither did is the kernel's work outside of processes, or somebody else."""
-    yield "## Who used the machine"
+    """Yield the table of CPU shares. "Everything else" is kernel work outside processes, and other programs.
+    """
+    yield "## CPU usage"
     yield ""
-    yield "Percent of all cores: executives / clients / everything else / idle."
+    yield "Percent of all cores: daemons / clients / everything else / idle."
     yield ""
     yield "| | corosync | aisexec |"
     yield "|---|---|---|"
@@ -134,7 +135,7 @@ def _share(measured: Measured, ring: str, part: Part, point: str) -> str:
 
 
 def machine() -> dict[str, object]:
-    """What it was measured on."""
+    """Return a description of the machine and the software versions."""
     cpu = next(
         (
             line.partition(":")[2].strip()
@@ -155,7 +156,7 @@ def machine() -> dict[str, object]:
 
 
 def write(directory: Path, measured: Measured, effort: Effort, described: Mapping[str, object]) -> str:
-    """bench.json, bench.md and bench.svg; returns the Markdown."""
+    """Write bench.json, bench.md and bench.svg, and return the Markdown."""
     directory.mkdir(parents=True, exist_ok=True)
     everything = {
         "machine": dict(described),

@@ -1,4 +1,4 @@
-"""A ring in namespaces with a client on every node, and what can be measured on it."""
+"""Run a cluster in network namespaces with a client on every node, and take measurements on it."""
 
 from __future__ import annotations
 
@@ -32,22 +32,21 @@ SUBNET = "10.79.0"
 VICTIM = 3
 TOKEN = 1000
 TOKEN_OF_MANY = 3000
-"""Milliseconds: where many nodes share few cores, a token is not lost for being late."""
+"""Token timeout in milliseconds for large rings, whose nodes share few cores and may be scheduled late."""
 FAILOVER_TIMEOUT = 30.0
 CALM = 5.0
-"""Seconds after which a new ring has nothing left to do."""
+"""Seconds after which a new ring counts as idle."""
 CLIENT_NICE = -20
-"""What else runs on the machine shall not starve the clients; the executives run with real-time priority."""
+"""Nice value that keeps other processes from starving the clients. The daemons have real-time priority."""
 
 _serial = itertools.count()
 
 
 class Ring:
-    """`nodes` executives of a kind (see `plan`), formed, with a client each; a context manager.
+    """A context manager that runs `nodes` daemons of one kind (see `plan`), each with a client.
 
-    encrypted: as `secauth: on` has it, which is aes256 with sha256 on knet.
-    limited: every link carries plan.LINK_BITS; token: its time-out in milliseconds; checkout: whose aisexec
-    it is, when not ours.
+    `encrypted` sets `secauth: on`. `limited` caps every link at plan.LINK_BITS. `token` is the token timeout
+    in milliseconds. `checkout` selects another checkout's aisexec.
     """
 
     def __init__(
@@ -84,7 +83,7 @@ class Ring:
 
     def _join(self) -> None:
         # One binary for all rings.
-        program = ["setsid", "nice", "-n", str(CLIENT_NICE), *client_command("c", GROUP, CLIENTS)]
+        program = ["setsid", "nice", "-n", str(CLIENT_NICE), *client_command(GROUP, CLIENTS)]
         for nodeid, node in self._cluster.nodes.items():
             self._members[nodeid] = Member(node.popen(program, stdin=subprocess.PIPE))
         for member in self._members.values():
@@ -102,17 +101,17 @@ class Ring:
         self.close()
 
     def close(self) -> None:
-        """End everything."""
+        """Stop all processes and remove the network."""
         self._cluster.close()
 
     def pids(self) -> list[int]:
-        """Of the executives."""
+        """Return the process ids of the daemons."""
         return [node.pid for node in self._cluster.nodes.values()]
 
     def measure(
         self, point: Point, seconds: float, warmup: float, interval: float
     ) -> tuple[Figures, list[str]]:
-        """One run: its figures, and which promises were not kept; BenchError."""
+        """Do one run and return its figures and delivery errors. Raise BenchError on failure."""
         pids = self.pids()
         began = time.monotonic()
         executives, machine = cpu_of(pids), busy_seconds()
@@ -132,14 +131,14 @@ class Ring:
         return figures, result.problems()
 
     def lose(self, percent: int) -> None:
-        """From now on, at every node, at random."""
+        """Make every node drop this percentage of datagrams at random."""
         for node in self._cluster.nodes.values():
             faults = Faults(node.host, {})
             faults.drop_percent = percent
             faults.apply()
 
     def idle(self, seconds: float) -> float:
-        """Percent of one processor that an executive needs while nobody wants anything of it."""
+        """Return the CPU usage of an idle daemon in percent of one core."""
         time.sleep(CALM)
         pids = self.pids()
         began, before = time.monotonic(), cpu_of(pids)
@@ -147,11 +146,11 @@ class Ring:
         return 100 * (cpu_of(pids) - before) / (time.monotonic() - began) / len(pids)
 
     def resident(self) -> float:
-        """Megabytes of the largest executive, without the shared memory of clients."""
+        """Return the resident megabytes of the largest daemon, excluding memory shared with clients."""
         return max(process.resident_bytes(pid) for pid in self.pids()) / 1e6
 
     def failover(self) -> float:
-        """Seconds from SIGKILL of an executive to the last survivor's new configuration; ends the node."""
+        """Kill one daemon and return the seconds until the last survivor sees the new membership."""
         survivors = {nodeid: member for nodeid, member in self._members.items() if nodeid != VICTIM}
         marks = {nodeid: member.mark() for nodeid, member in survivors.items()}
         killed = time.monotonic()
@@ -168,7 +167,8 @@ class Ring:
 
 
 def figures_of(result: Result) -> Figures:
-    """Of a run: rates of a flood, else latencies at the sender, at each other node, and at the slowest."""
+    """Return a flood's rates, or else the latencies at the sender, at each other node and at the slowest one.
+    """
     if result.mode == Mode.FLOOD:
         return {"rate": result.rate, "megabytes": result.megabytes}
     figures: Figures = {"offered_rate": result.rate, "behind": result.behind}
@@ -183,7 +183,7 @@ def figures_of(result: Result) -> Figures:
 
 
 def make_key(directory: Path) -> Path:
-    """A key file for all nodes."""
+    """Create a key file for all nodes and return its path."""
     key = directory / "authkey"
     key.write_bytes(os.urandom(256))
     key.chmod(0o400)
@@ -191,25 +191,26 @@ def make_key(directory: Path) -> Path:
 
 
 def prefer(pid: int) -> None:
-    """Where the kernel groups processes by session (sched(7), autogroup), the nice value counts there."""
+    """Set the nice value of the process's autogroup, which is what counts if autogrouping is on (sched(7)).
+    """
     path = Path(f"/proc/{pid}/autogroup")
     if path.exists():
         path.write_text(str(CLIENT_NICE))
 
 
 def limit(host: str) -> None:
-    """What the host sends waits for a link of plan.LINK_BITS."""
+    """Limit the host's outgoing traffic to plan.LINK_BITS."""
     shape = ["rate", str(LINK_BITS), "burst", "32kb", "latency", "50ms"]
     command("ip", "netns", "exec", host, "tc", "qdisc", "add", "dev", "eth0", "root", "tbf", *shape)
 
 
 def cpu_of(pids: list[int]) -> float:
-    """User and system seconds so far."""
+    """Return the total CPU seconds that the processes have used."""
     return sum(sum(cpu_seconds(pid)) for pid in pids)
 
 
 def busy_seconds() -> float:
-    """Of all cores of the machine so far: user, nice, system, irq, softirq (proc(5))."""
+    """Return the non-idle seconds of all cores since boot, from /proc/stat."""
     user, nice, system, _idle, _iowait, irq, softirq = map(
         int, Path("/proc/stat").read_text().split("\n", 1)[0].split()[1:8]
     )

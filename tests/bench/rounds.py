@@ -1,4 +1,4 @@
-"""The rounds: all kinds in turn, A B A B, so that what disturbs the machine disturbs both."""
+"""Run the benchmark in rounds. The daemons alternate (A B A B), so that machine noise affects both alike."""
 
 from __future__ import annotations
 
@@ -32,19 +32,19 @@ from tools.bench.figures import BenchError, Spread
 from tools.bench.wire import Mode
 
 ATTEMPTS = 2
-"""To form a ring."""
+"""Number of attempts to form a ring."""
 THREE_NODES = (Part.ONE, Part.ALL, Part.LATENCY, Part.MEMORY, Part.FAILOVER)
 """Parts that share a ring."""
 DEFAULT_TOKEN = 3000
 IDLE_SECONDS = 20.0
-"""A node that does nothing uses a clock tick now and then."""
+"""Duration of the idle measurement. It is long because an idle node rarely uses a clock tick."""
 QUIET = ("share", "p90", "p999", "longest")
-"""Figures that are only stored."""
+"""Figures that are stored but not shown in the progress output."""
 
 
 @dataclass(frozen=True)
 class Record:
-    """What one run measured, by the name of its point."""
+    """The figures of one run."""
 
     round: int
     ring: str
@@ -57,13 +57,13 @@ class Record:
 
 @dataclass
 class Measured:
-    """All of it, and everything that went wrong."""
+    """All records of the benchmark, and all problems that occurred."""
 
     records: list[Record] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
 
     def spread(self, ring: str, nodes: int, part: Part, point: str, figure: str) -> Spread | None:
-        """A figure of all rounds; None when there is none."""
+        """Return a figure's values over all rounds, or None if it was not measured."""
         key = (ring, nodes, part, point)
         found = [
             record.figures[figure]
@@ -73,24 +73,24 @@ class Measured:
         return Spread(tuple(found)) if found else None
 
 
-def say(text: str) -> None:
-    """Progress."""
+def progress(text: str) -> None:
+    """Print a progress line."""
     print(text, file=sys.stderr, flush=True)
 
 
 class Bench:
-    """Runs the rounds of an effort."""
+    """Runs the rounds that an Effort describes."""
 
     def __init__(self, effort: Effort, make_ring: Callable[..., Ring] = Ring) -> None:
         self._effort = effort
         self._make_ring = make_ring
         self._round = 0
         self._halves: dict[int, float] = {}
-        """Interval of half load in this round, by size."""
+        """The send interval for half load in this round, by message size."""
         self.measured = Measured()
 
     def run(self) -> Measured:
-        """All rounds; what fails is told in `problems`."""
+        """Run all rounds and return the results. Failures are recorded in `problems`."""
         for number in range(1, self._effort.rounds + 1):
             self._round = number
             self._halves = {}
@@ -133,7 +133,7 @@ class Bench:
         limited: bool = False,
         token: int | None = None,
     ) -> None:
-        """A ring of its own, if any of the parts is wanted; what fails is noted, and the bench goes on."""
+        """Run `body` on a new ring if any of the parts is selected. Record a failure and carry on."""
         if not any(map(self._effort.wants, parts)):
             return
         setup = {
@@ -169,9 +169,9 @@ class Bench:
             self._keep(ring, Part.FAILOVER, FAILOVER, 0, {"seconds": ring.failover()})
 
     def _durable(self) -> None:
-        """Beside etcd, without which there is nothing to compare with."""
+        """Measure durable writes on etcd and aisexec. Skip both if etcd is not installed."""
         if durable.etcd_program() is None:
-            say("etcd is missing, so durable writes are left out: install etcd-server")
+            progress("etcd is missing, so durable writes are left out: install etcd-server")
             return
         for kind, cluster in durable.CLUSTERS.items():
             try:
@@ -183,7 +183,7 @@ class Bench:
                 self._problem(f"{kind}, durable writes: {error}")
 
     def _others(self) -> None:
-        """Beside those that are here."""
+        """Measure queues and locks on each installed system."""
         for kind, cluster in others.clusters():
             try:
                 with tempfile.TemporaryDirectory(prefix="aisexec-bench-") as name, cluster(Path(name)) as on:
@@ -211,11 +211,11 @@ class Bench:
         ring.lose(0)
 
     def _problem(self, text: str) -> None:
-        say(f"PROBLEM: {text}")
+        progress(f"PROBLEM: {text}")
         self.measured.problems.append(f"round {self._round}: {text}")
 
     def _find_half_load(self, ring: Ring) -> None:
-        """Half of what stock has done in the rounds so far, of which all get the same."""
+        """Set the half-load intervals, for all daemons, from corosync's median throughput so far."""
         sizes = [point.size for point in self._effort.points(Part.LATENCY) if point.mode == Mode.RATE]
         for size in sizes:
             point = flood(Part.ONE, size)
@@ -246,4 +246,4 @@ class Bench:
     def _note(self, kind: str, nodes: int, part: Part, name: str, size: int, figures: Figures) -> None:
         self.measured.records.append(Record(self._round, kind, nodes, part, name, size, figures))
         shown = ", ".join(f"{key} {value:.4g}" for key, value in figures.items() if not key.endswith(QUIET))
-        say(f"round {self._round}  {kind} x{nodes}  {name}: {shown}")
+        progress(f"round {self._round}  {kind} x{nodes}  {name}: {shown}")

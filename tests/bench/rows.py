@@ -1,4 +1,4 @@
-"""Ours beside stock's and an older one of ours, figure by figure, with what has to come out."""
+"""Build the report's rows, which compare aisexec with corosync, another checkout and the goal."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ from tools.bench.wire import Mode
 
 PERCENTILES = {"p50": "median", "p99": "p99"}
 PLACES = {"self": "sender", "remote": "slowest other", **{f"node{node}": f"node {node}" for node in OTHERS}}
-"""Where a latency is taken, by the beginning of the figure's name."""
+"""The label of each place where latency is measured, keyed by the prefix of the figure's name."""
 
 CIRCUMSTANCES = {
     Part.BUSY: f", beside {BUSY_PROGRAMS} busy programs",
@@ -54,12 +54,12 @@ UNITS = {"rate": "msg/s", "megabytes": "MB/s"}
 
 
 def figure_of(point: Point) -> str:
-    """What tells most of a throughput."""
+    """Return the throughput figure to report: the message rate, or megabytes for large messages."""
     return "rate" if point.size < 40_000 else "megabytes"
 
 
 class Row(NamedTuple):
-    """A figure of ours beside that of `base`, which is stock unless the table says otherwise."""
+    """One figure of aisexec compared with `base`, which is corosync unless the table says otherwise."""
 
     name: str
     unit: str
@@ -67,30 +67,30 @@ class Row(NamedTuple):
     ours: Spread
     goal: Goal | None = None
     before: Spread | None = None
-    """Of the other checkout."""
+    """The figure of the other checkout, if it was measured."""
     fixed_ratio: float | None = None
-    """Where the goal is not about the ratio of the medians."""
+    """The value to compare with the goal, if that is not the ratio of the medians."""
 
     @property
     def ratio(self) -> float | None:
-        """Ours to that of `base`."""
+        """The ratio of aisexec to `base`."""
         return ratio(self.ours, self.base) if self.fixed_ratio is None else self.fixed_ratio
 
     @property
     def change(self) -> float | None:
-        """Ours to that of the other checkout."""
+        """The ratio of this checkout to the other one."""
         return None if self.before is None else ratio(self.ours, self.before)
 
     @property
     def verdict(self) -> str:
-        """yes, no, or nothing when nothing is asked."""
+        """Whether the goal is met: "yes", "no", or "" if there is no goal."""
         if self.goal is None or self.ratio is None:
             return ""
         return "yes" if self.goal.reached(self.ratio) else "no"
 
 
 def knet_rows(measured: Measured) -> Iterator[Row]:
-    """Of both on encrypted knet."""
+    """Yield the rows for encrypted knet."""
     for point in points(Part.KNET):
         places = (
             {figure_of(point): ("", "")}
@@ -103,7 +103,7 @@ def knet_rows(measured: Measured) -> Iterator[Row]:
 
 
 def rows(measured: Measured) -> Iterator[Row]:
-    """Of everything else that was measured with both."""
+    """Yield the rows for all unencrypted comparisons with corosync."""
     for part in (Part.ONE, Part.ALL, Part.BUSY, Part.LOSSY):
         yield from _throughput(measured, part)
     yield from _latency(measured)
@@ -151,7 +151,7 @@ def _latency(measured: Measured) -> Iterator[Row]:
 
 
 def sealed_rows(measured: Measured) -> Iterator[Row]:
-    """`secauth: on` beside off, ours and then the other checkout's."""
+    """Yield the rows that compare `secauth: on` with off, for this checkout and then the other."""
     for kind in (OURS, BEFORE):
         prefix = "" if kind == OURS else f"{kind}: "
         for point in points(Part.SECAUTH):
@@ -172,7 +172,7 @@ def sealed_rows(measured: Measured) -> Iterator[Row]:
 
 
 def durable_rows(measured: Measured) -> Iterator[Row]:
-    """Ours beside etcd."""
+    """Yield the rows that compare durable writes with etcd."""
     for clients in durable.CLIENTS:
         for figure, unit, goal in (
             ("rate", "writes/s", DURABLE_RATE_GOAL),

@@ -1,4 +1,4 @@
-"""What sealing and opening a frame costs, by algorithm, library, size and frames in a batch:
+"""Measure the cost of encrypting and decrypting a frame, by algorithm, library, frame size and batch size.
 
     python -m tests.bench.sealing [--seconds 0.2] [--batches 1 16] [--sizes 64 1400 8000]
 """
@@ -26,12 +26,12 @@ CASES: Final = (
     ("sha256", "pycryptodome"),
 )
 ROUND: Final = 10
-"""Batches between two looks at the clock; few, since memory that is used again costs less."""
+"""Batches between two clock reads. The number is small so that memory is reused, which is cheaper."""
 MEMBERS: Final = {1: "192.0.2.1", 2: "192.0.2.2"}
 
 
 class Pair:
-    """Two nodes that have proven themselves to each other, without a network."""
+    """Two nodes that have completed the handshake, connected without a network."""
 
     def __init__(self, algorithm: str, model: str) -> None:
         security = Security(algorithm, bytes(range(256)), "a benchmark", model)
@@ -51,7 +51,9 @@ class Pair:
         self.nodes[nodeid].batches.open([(datagram, "")])
 
     def measure(self, size: int, count: int, seconds: float) -> tuple[float, float]:
-        """Microseconds for sealing and for opening a frame, of processor time: others disturb it least."""
+        """Return the CPU microseconds to encrypt and to decrypt one frame. CPU time is least affected by
+        other load.
+        """
         batch = [os.urandom(size)] * count
         seal, open_ = self.nodes[1].batches.seal, self.nodes[2].batches.open
         sealing = opening = 0.0
@@ -76,7 +78,7 @@ def main(argv: Sequence[str] | None = None) -> None:
     parser.add_argument("--batches", type=int, nargs="+", default=[1, 16], help="frames in a batch")
     parser.add_argument("--sizes", type=int, nargs="+", default=[64, 1400, 8000], help="bytes of a frame")
     arguments = parser.parse_args(argv)
-    print(f"microseconds a frame, sealing / opening; a sealed one has {OVERHEAD} bytes more")
+    print(f"microseconds per frame, encrypt / decrypt; encryption adds {OVERHEAD} bytes")
     cases = [(size, count) for size in arguments.sizes for count in arguments.batches]
     print(" " * 24 + "".join(f"{f'{size} B x {count}':>16}" for size, count in cases))
     for algorithm, model in CASES:

@@ -1,4 +1,4 @@
-"""Line charts as SVG: only what a benchmark needs."""
+"""Minimal SVG line charts for the benchmark report."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Scale = Callable[[float], float]
 
 @dataclass(frozen=True)
 class Line:
-    """One line: points (x, y), each with the least and the most of y."""
+    """A line of (x, y) points, each with an optional (minimum, maximum) range of y."""
 
     name: str
     points: Sequence[tuple[float, float]]
@@ -28,7 +28,8 @@ class Line:
 
 @dataclass(frozen=True)
 class Chart:
-    """Lines over logarithmic x; y is logarithmic with `log_y`, else it begins at 0."""
+    """A chart with a logarithmic x axis. The y axis is logarithmic with `log_y`, and otherwise starts at 0.
+    """
 
     title: str
     x_label: str
@@ -36,11 +37,11 @@ class Chart:
     lines: Sequence[Line]
     log_y: bool = True
     labels: Sequence[str] = ()
-    """Names of x = 1, 2, ... where it is not a number; x is linear then."""
+    """Labels for x = 1, 2, ... on a categorical axis, which is then linear."""
 
 
 def short(value: float) -> str:
-    """A number for an axis: 40000 as 40k."""
+    """Format an axis number, such as 40000 as 40k."""
     for divisor, unit in ((1e6, "M"), (1e3, "k")):
         if value >= divisor:
             return f"{value / divisor:g}{unit}"
@@ -48,7 +49,7 @@ def short(value: float) -> str:
 
 
 def decades(least: float, most: float) -> list[float]:
-    """1, 2 and 5 times powers of ten, from the last one below `least` to the first one above `most`."""
+    """Return logarithmic ticks (1, 2 and 5 times a power of ten) that enclose the range."""
     first, last = math.floor(math.log10(least)), math.ceil(math.log10(most))
     ticks = [step * 10.0**power for power in range(first, last + 1) for step in (1, 2, 5)]
     below = max(tick for tick in ticks if tick <= least * 1.0001)
@@ -56,19 +57,19 @@ def decades(least: float, most: float) -> list[float]:
     kept = [tick for tick in ticks if below <= tick <= above]
     if len(kept) <= 9:
         return kept
-    # Over many decades only the powers of ten have room.
+    # Over many decades there is room only for the powers of ten.
     return [tick for tick in kept if math.log10(tick).is_integer() or tick in (below, above)]
 
 
 def steps(most: float) -> list[float]:
-    """0 to at least `most`, about five round steps."""
+    """Return about five round linear ticks from 0 to at least `most`."""
     power = 10.0 ** math.floor(math.log10(most / 5)) if most > 0 else 1.0
     step = next(power * factor for factor in (1, 2, 5, 10) if power * factor * 5 >= most) if most > 0 else 1.0
     return [step * number for number in range(math.ceil(most / step - 1e-9) + 1)]
 
 
 def scale(ticks: Sequence[float], start: float, end: float, *, log: bool) -> Scale:
-    """From values to places."""
+    """Return a function that maps values to coordinates."""
     change: Scale = math.log10 if log else float
     low, high = change(ticks[0]), change(ticks[-1])
     span = high - low or 1.0
@@ -76,7 +77,7 @@ def scale(ticks: Sequence[float], start: float, end: float, *, log: bool) -> Sca
 
 
 def text(x: float, y: float, what: str, *, anchor: str = "middle", size: int = 11, turn: int = 0) -> str:
-    """A text element."""
+    """Return an SVG text element."""
     rotation = f' transform="rotate({turn} {x:.1f} {y:.1f})"' if turn else ""
     place = f'x="{x:.1f}" y="{y:.1f}" text-anchor="{anchor}" font-size="{size}"'
     return f"<text {place}{rotation}>{escape(what)}</text>"
@@ -103,7 +104,7 @@ def _line(line: Line, colour: str, x: Scale, y: Scale) -> Iterable[str]:
 
 
 def panel(chart: Chart) -> str:
-    """One chart, WIDTH by HEIGHT, as group elements; a chart without points says so."""
+    """Return the SVG elements of one chart. A chart without data shows "not measured"."""
     parts = [text(WIDTH / 2, 20, chart.title, size=13)]
     numbers = sorted({a for line in chart.lines for a, _ in line.points})
     values = _values(chart)
@@ -134,7 +135,7 @@ def panel(chart: Chart) -> str:
 
 
 def document(title: str, charts: Sequence[Chart]) -> str:
-    """All charts in one picture."""
+    """Return an SVG document with all charts."""
     rows = math.ceil(len(charts) / COLUMNS)
     width, height = WIDTH * COLUMNS, TITLE_HEIGHT + HEIGHT * rows
     groups = [

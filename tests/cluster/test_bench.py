@@ -1,4 +1,4 @@
-"""The benchmark against real rings: both clients, the command, the profiler, and what it finds wrong."""
+"""The benchmark client, command and profiler on real clusters."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ pytestmark = pytest.mark.alone
 SECONDS = 0.3
 
 
-def member(node: Node, kind: str, group: str, *, preferred: bool = False) -> Member:
-    """preferred: to everything else that runs on the machine."""
-    command = client_command(kind, group, CLIENTS)
+def member(node: Node, group: str, *, preferred: bool = False) -> Member:
+    """Start a client on a node. `preferred` gives it priority over other processes."""
+    command = client_command(group, CLIENTS)
     if preferred:
         command = ["setsid", "nice", "-n", str(ring.CLIENT_NICE), *command]
     started = Member(node.popen(command, stdin=subprocess.PIPE))
@@ -40,11 +40,10 @@ def member(node: Node, kind: str, group: str, *, preferred: bool = False) -> Mem
 
 
 @pytest.mark.parametrize("mode", list(Mode))
-def test_c_and_python_agree(mode: Mode, rings: Rings) -> None:
-    """Either leads, both send, and what they report of the same run is the same."""
+def test_all_members_report_the_same_run(mode: Mode, rings: Rings) -> None:
     need("aaa")
     cluster = rings.get("aaa", "udpu")
-    members = [member(cluster[nodeid], kind, "agree") for nodeid, kind in ((1, "c"), (2, "python"), (3, "c"))]
+    members = [member(cluster[nodeid], "agree") for nodeid in (1, 2, 3)]
     for each in members:
         each.wait_members(3)
     for leader in members[:2]:
@@ -59,10 +58,10 @@ def test_c_and_python_agree(mode: Mode, rings: Rings) -> None:
         each.quit()
 
 
-def test_a_member_that_leaves_ends_the_run(rings: Rings) -> None:
+def test_run_fails_when_a_member_leaves(rings: Rings) -> None:
     need("aaa")
     cluster = rings.get("aaa", "udpu")
-    leader, other = member(cluster[1], "c", "leaves"), member(cluster[2], "python", "leaves")
+    leader, other = member(cluster[1], "leaves"), member(cluster[2], "leaves")
     leader.wait_members(2)
     since = leader.mark()
     leader.command("run flood 64 30 0 0 one")
@@ -78,10 +77,10 @@ def tokens(node: Node) -> int:
 
 
 @pytest.mark.parametrize("transport", ["udpu", variant("udp")])
-def test_the_token_stays_for_who_sends_one_message_after_the_other(transport: str, rings: Rings) -> None:
+def test_token_is_held_for_a_client_that_sends_back_to_back(transport: str, rings: Rings) -> None:
     need("aaa")
     cluster = rings.get("aaa", transport)
-    asking = member(cluster[2], "c", "stays", preferred=True)
+    asking = member(cluster[2], "stays", preferred=True)
 
     def several_at_a_visit() -> bool:
         before = tokens(cluster[2])
@@ -92,7 +91,7 @@ def test_the_token_stays_for_who_sends_one_message_after_the_other(transport: st
     wait_until(several_at_a_visit, PATIENCE, "more messages than visits of the token")
 
 
-def test_the_command(rings: Rings, tmp_path: Path) -> None:
+def test_cpg_benchmark_and_profile_print_results(rings: Rings, tmp_path: Path) -> None:
     need("aaa")
     node = rings.get("aaa", "udpu")[2]
     folded = tmp_path / "folded"
@@ -110,13 +109,12 @@ def test_the_command(rings: Rings, tmp_path: Path) -> None:
     assert "gevent.hub:Hub.run;" in folded.read_text()
 
 
-@pytest.mark.parametrize("client", ["c", variant("python")])
 @pytest.mark.parametrize("service", ["ckpt", "evt", "evs", "msg"])
-def test_calls_of_ais_services(service: str, client: str, rings: Rings) -> None:
+def test_calls_of_ais_services(service: str, rings: Rings) -> None:
     need("aaa")
     output = rings.get("aaa", "udpu")[2].run(
         [
-            *(sys.executable, "-m", "tools.bench", service, "--json", "--size", "320", "--client", client),
+            *(sys.executable, "-m", "tools.bench", service, "--json", "--size", "320"),
             *("--seconds", str(SECONDS), "--warmup", "0"),
         ]
     )
@@ -127,13 +125,13 @@ def test_calls_of_ais_services(service: str, client: str, rings: Rings) -> None:
         assert 0 < result["p50"] <= result["p99"] <= result["longest"]
 
 
-def test_a_lock_goes_from_node_to_node(rings: Rings) -> None:
+def test_lock_handover_is_measured_with_a_listening_peer(rings: Rings) -> None:
     need("aaa")
     cluster = rings.get("aaa", "udpu")
     command = [sys.executable, "-m", "tools.bench", "lck"]
     other = cluster[2].popen([*command, "--listen"], stdout=subprocess.PIPE)
     assert other.stdout is not None
-    assert "takes part" in other.stdout.readline()
+    assert "listening" in other.stdout.readline()
 
     def calls() -> list[str]:
         output = cluster[1].run([*command, "--json", "--seconds", str(SECONDS), "--warmup", "0"])
@@ -145,10 +143,10 @@ def test_a_lock_goes_from_node_to_node(rings: Rings) -> None:
 
 
 @pytest.mark.more
-def test_a_round_of_both(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """One point of `make bench`, with its tables."""
+def test_one_round_measures_both_daemons(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Run a small part of `make bench` and write its reports."""
     need("sa")
-    # Half of the time until the loss of a node is noticed.
+    # Halve the time needed to detect the node failure.
     monkeypatch.setattr(ring, "TOKEN", 500)
     effort = Effort(SECONDS, 0.0, rounds=1, parts=frozenset({Part.ALL, Part.FAILOVER}))
     measured = Bench(effort).run()

@@ -1,1 +1,1 @@
-"""Measuring a cluster executive from a program's side: the command `aisexec-bench`."""
+"""aisexec-bench: measure the daemon's throughput and latency from a client's side."""

@@ -1,4 +1,4 @@
-"""`python -m tools.bench`, for a checkout that is not installed."""
+"""Run aisexec-bench from a checkout with `python -m tools.bench`."""
 
 import sys
 

@@ -1,4 +1,5 @@
-"""Compiles the C clients where they are used: they need a compiler, the one for CPG the header of libcpg."""
+"""Compile the C benchmark clients on first use. They need a C compiler, and the CPG client needs libcpg-dev.
+"""
 
 from __future__ import annotations
 
@@ -6,9 +7,8 @@ import hashlib
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from libais import linking
@@ -26,18 +26,18 @@ CPG_PACKAGES = f"{PACKAGES} libcpg-dev"
 
 
 def cache_directory() -> Path:
-    """Where compiled clients are kept for this user."""
+    """Return this user's cache directory for the compiled clients."""
     base = os.environ.get("XDG_CACHE_HOME")
     return (Path(base) if base else Path.home() / ".cache") / "aisexec"
 
 
 def c_client(directory: Path | None = None) -> Path:
-    """The client for CPG, see `compiled`."""
+    """Return the path of the CPG client, compiling it if necessary."""
     return compiled("client", SOURCES, LIBRARIES, CPG_PACKAGES, directory)
 
 
 def ais_client() -> Path:
-    """The client for the AIS services, linked to our own library; see `compiled`."""
+    """Return the path of the AIS services client, which links against libais, compiling it if necessary."""
     try:
         return compiled("calls", AIS_SOURCES, [*linking.cflags(), *linking.libs()], PACKAGES)
     except FileNotFoundError as error:
@@ -47,10 +47,9 @@ def ais_client() -> Path:
 def compiled(
     name: str, sources: Path, arguments: Sequence[str], packages: str, directory: Path | None = None
 ) -> Path:
-    """A program, compiled unless the same source was compiled before; BenchError says what is missing.
+    """Compile a program unless it is cached, and return its path. Raise BenchError on failure.
 
-    packages: the command that installs what it needs.
-    directory: where to keep it, `cache_directory` by default.
+    `packages` is the install command to suggest on failure. `directory` defaults to `cache_directory()`.
     """
     digest = hashlib.sha256(repr((FLAGS, arguments)).encode())
     for path in sorted(sources.iterdir()):
@@ -62,7 +61,7 @@ def compiled(
         return program
     compiler = next(filter(None, map(shutil.which, COMPILERS)), None)
     if compiler is None:
-        raise BenchError(f"the C client cannot be compiled, there is no compiler; as root: {packages}")
+        raise BenchError(f"the benchmark client needs a C compiler; install one as root: {packages}")
     try:
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         with tempfile.TemporaryDirectory(dir=directory) as work:
@@ -71,34 +70,17 @@ def compiled(
             command = [compiler, *FLAGS, "-o", str(built), *files, *arguments]
             done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
             if done.returncode:
-                said = done.stderr.strip()
-                raise BenchError(f"the C client cannot be compiled; as root: {packages}\n{said}")
+                output = done.stderr.strip()
+                raise BenchError(
+                    "cannot compile the benchmark client; install its dependencies as root:"
+                    f" {packages}\n{output}"
+                )
             built.replace(program)
     except OSError as error:
-        raise BenchError(f"the C client cannot be compiled in {directory}: {error.strerror}") from None
+        raise BenchError(f"cannot compile the benchmark client in {directory}: {error.strerror}") from None
     return program
 
 
-def client_command(kind: str, group: str, directory: Path | None = None) -> list[str]:
-    """The command line of a client; kind: c, python, or auto for C where it can be had."""
-    program = where_possible(kind, lambda: c_client(directory))
-    return [str(program), group] if program else [sys.executable, "-m", f"{__package__}.python_client", group]
-
-
-def ais_command(kind: str, service: str) -> list[str]:
-    """How the command line that calls an AIS service begins; kind as in `client_command`."""
-    program = where_possible(kind, ais_client)
-    return [*([str(program)] if program else [sys.executable, "-m", f"{__package__}.python_calls"]), service]
-
-
-def where_possible(kind: str, compile_it: Callable[[], Path]) -> Path | None:
-    """The C program; None when Python's is wanted, or has to do."""
-    if kind == "python":
-        return None
-    try:
-        return compile_it()
-    except BenchError as error:
-        if kind == "c":
-            raise
-        print(f"aisexec-bench: {error}\nUsing the Python client, which is slower.", file=sys.stderr)
-        return None
+def client_command(group: str, directory: Path | None = None) -> list[str]:
+    """Return the command line of a CPG client that joins `group`."""
+    return [str(c_client(directory)), group]

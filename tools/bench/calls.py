@@ -1,4 +1,4 @@
-"""Calls of the AIS services: how many a second, and how long each takes."""
+"""Measure the rate and latency of calls to the AIS services."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from libais import evs, msg
 
-from .build import ais_command
+from .build import ais_client
 from .executives import running
 from .figures import BenchError
 from .screen import Screen
@@ -19,7 +19,7 @@ COLUMNS = ("call", "bytes", "calls/s", "MB/s", "CPU us/call", "p50 us", "p99 us"
 
 
 class Sizes(NamedTuple):
-    """Bytes that calls of a service carry."""
+    """The default payload sizes and the maximum payload size of a service's calls, in bytes."""
 
     usual: tuple[int, ...]
     largest: int
@@ -36,14 +36,12 @@ SERVICES = MappingProxyType(
 )
 
 
-def measure_calls(
-    service: str, sizes: Sequence[int], seconds: float, warmup: float, client: str, screen: Screen
-) -> None:
-    """A line for each kind of call and size; BenchError."""
+def measure_calls(service: str, sizes: Sequence[int], seconds: float, warmup: float, screen: Screen) -> None:
+    """Run the benchmark and print a row per call and size. Raise BenchError on failure."""
     here = running()
-    # With several, as in network namespaces, nobody can say which one serves us.
+    # With several daemons, as in network namespaces, it is unknown which one serves this client.
     executive = here[0] if len(here) == 1 else None
-    command = [*ais_command(client, service), str(seconds), str(warmup), *map(str, sizes)]
+    command = [str(ais_client()), service, str(seconds), str(warmup), *map(str, sizes)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         before = sum(executive.cpu()) if executive else 0.0
@@ -55,22 +53,20 @@ def measure_calls(
             show(result, after - before if executive else None, screen)
             before = after
     if process.returncode:
-        raise BenchError(f"the client ended with status {process.returncode}")
+        raise BenchError(f"the client exited with status {process.returncode}")
 
 
-def take_part(service: str, client: str, screen: Screen) -> None:
-    """In what another node measures, until this is interrupted; BenchError."""
-    if client == "python":
-        raise BenchError(f"only the C client can take part in what others measure of {service}")
-    with subprocess.Popen(ais_command("c", service), stdout=subprocess.PIPE, text=True) as process:
-        screen.say("this node takes part; interrupt to leave")
+def listen_for_peer(service: str, screen: Screen) -> None:
+    """Act as the peer of another node's benchmark until interrupted. Raise BenchError if the client exits."""
+    with subprocess.Popen([ais_client(), service], stdout=subprocess.PIPE, text=True) as process:
+        screen.print_text("listening on this node; press Ctrl-C to stop")
         assert process.stdout is not None
-        said = process.stdout.read()
-    raise BenchError(json.loads(said)["error"] if said else "the executive has ended")
+        output = process.stdout.read()
+    raise BenchError(json.loads(output)["error"] if output else "the daemon has exited")
 
 
 def show(result: dict[str, float], cpu: float | None, screen: Screen) -> None:
-    """One line; cpu: seconds that the executive took meanwhile."""
+    """Print one result row. `cpu` is the daemon's CPU time during the run, in seconds."""
     rate = result["calls"] / result["seconds"] if result["seconds"] else 0.0
     per_call = "-" if cpu is None or not result["calls"] else f"{cpu * 1e6 / result['calls']:.1f}"
     latencies = (f"{result[name]:.0f}" for name in ("p50", "p99", "p999", "longest"))

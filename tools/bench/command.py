@@ -1,4 +1,4 @@
-"""The command `aisexec-bench`: how fast is the executive of this machine, and where does its time go."""
+"""aisexec-bench: measure the local daemon's throughput and latency, and profile its CPU time."""
 
 from __future__ import annotations
 
@@ -12,90 +12,112 @@ from pathlib import Path
 from typing import Any
 
 from .build import client_command
-from .calls import SERVICES, Sizes, measure_calls, take_part
+from .calls import SERVICES, Sizes, listen_for_peer, measure_calls
 from .executives import Executive, choose, running
 from .figures import BenchError, Result
 from .member import Member
 from .profiling import Profile
 from .screen import Screen
-from .wire import HEAD, SIZE_MAX, Mode, Senders
+from .wire import HEAD_SIZE, SIZE_MAX, Mode, Senders
 
 SIZES = (64, 320, 1600, 8000, 40_000, 200_000, 1_000_000)
 LATENCY_SIZE = 64
 GROUP = "aisexec-bench"
 
-DESCRIPTION = """\
-Measures the executive that runs on this machine. cpg, for aisexec and corosync: throughput by size of
-message, then the latency of single messages. Every byte, every number and the order are checked. Start
-`aisexec-bench cpg --listen` on other nodes first to have them take part and check that all of them
-delivered the same in the same order. The other services, for aisexec: how many calls a second, by size, and
-how long each takes; with `aisexec-bench lck --listen` on another node also how long a lock takes from there
-and back."""
+DESCRIPTION = (
+    "Benchmark the daemon on this machine. cpg works with aisexec and corosync: it measures throughput by"
+    " message size and then latency, and checks the content and order of every message. Start"
+    " `aisexec-bench cpg --listen` on other nodes first to include them. The other services need aisexec;"
+    " for them it measures calls per second and latency. With `aisexec-bench lck --listen` on another node,"
+    " lck also measures lock handover."
+)
 
-EPILOG = """\
-Exit status: 0; 1 when a message was lost, doubled, changed or out of order, or it could not be measured;
-2 wrong command line."""
+EPILOG = (
+    "Exit status: 0 on success; 1 if a message was lost, duplicated, corrupted or reordered, or the"
+    " benchmark could not run; 2 on a usage error."
+)
 
 
 def process(text: str) -> str:
-    """A process id, or auto."""
+    """Validate the argument of --profile, which is a process id or "auto"."""
     if text != "auto" and not text.isdecimal():
         raise argparse.ArgumentTypeError(f"{text!r} is neither a process id nor auto")
     return text
 
 
 def build_parser() -> argparse.ArgumentParser:
-    """All options."""
+    """Return the parser for the command line."""
     parser = argparse.ArgumentParser("aisexec-bench", description=DESCRIPTION, epilog=EPILOG)
     add = parser.add_argument
-    add("service", nargs="?", choices=["cpg", *SERVICES], help="what to measure; without it only --profile")
-    add("--size", type=int, nargs="+", metavar="BYTES", help="of messages")
-    add("--seconds", type=float, default=2.0, help="of each run, %(default)g")
-    add("--warmup", type=float, default=0.5, help="seconds before each run not measured, %(default)g")
+    add(
+        "service",
+        nargs="?",
+        choices=["cpg", *SERVICES],
+        help="service to measure; omit it to run only --profile",
+    )
+    add("--size", type=int, nargs="+", metavar="BYTES", help="message sizes to measure")
+    add("--seconds", type=float, default=2.0, help="duration of each run (default: %(default)g)")
+    add("--warmup", type=float, default=0.5, help="unmeasured seconds before each run (default: %(default)g)")
     only_cpg = parser.add_argument_group("only for cpg").add_argument
     only_cpg("--all", action="store_true", help="all members send, not only this one")
-    only_cpg("--rate", type=float, help="also latency at this many messages a second")
-    only_cpg("--members", type=int, default=1, help="wait until so many are in the group, this one included")
-    add("--listen", action="store_true", help="cpg, lck: take part in what others measure, until interrupted")
-    only_cpg("--group", default=GROUP, help="name of the group, %(default)s")
-    add("--client", choices=["auto", "c", "python"], default="auto", help="%(default)s: C where possible")
-    add("--json", action="store_true", help="print a JSON object a line instead of tables")
+    only_cpg("--rate", type=float, help="also measure latency at this many messages per second")
+    only_cpg(
+        "--members",
+        type=int,
+        default=1,
+        help="wait until the group has this many members, including this one",
+    )
+    add(
+        "--listen",
+        action="store_true",
+        help="cpg, lck: take part in another node's benchmark until interrupted",
+    )
+    only_cpg("--group", default=GROUP, help="group name (default: %(default)s)")
+    add(
+        "--client",
+        choices=["auto", "c", "python"],
+        default="auto",
+        help="ignored; the C client is always used",
+    )
+    add("--json", action="store_true", help="print one line of JSON per result instead of tables")
     add(
         "--profile",
         type=process,
         nargs="?",
         const="auto",
         metavar="PID",
-        help="show where the executive's time goes meanwhile, or for --seconds; PID where several run",
+        help="profile the daemon during the benchmark, or for --seconds; give PID if several daemons run",
     )
     add("--folded", type=Path, metavar="FILE", help="with --profile: write stacks for flame graph tools")
     return parser
 
 
 def parse(argv: Sequence[str] | None) -> argparse.Namespace:
-    """The command line, with sizes that suit the service; ends the program when it is wrong."""
+    """Parse the command line and fill in the service's default sizes. Exit with status 2 on a usage error."""
     parser = build_parser()
     arguments = parser.parse_args(argv)
     if not arguments.service and not arguments.profile:
-        parser.error(f"say what to do: cpg, {', '.join(SERVICES)}, --profile, or both")
-    least, sizes = HEAD.size, Sizes(SIZES, SIZE_MAX)
+        parser.error(f"specify a service (cpg, {', '.join(SERVICES)}), --profile, or both")
+    least, sizes = HEAD_SIZE, Sizes(SIZES, SIZE_MAX)
     if arguments.service in SERVICES:
         sizes = SERVICES[arguments.service]
         least = min(1, sizes.largest)
         if arguments.all or arguments.rate or arguments.members > 1:
-            parser.error(f"--all, --rate and --members are not for {arguments.service}")
+            parser.error(f"--all, --rate and --members do not apply to {arguments.service}")
         if arguments.listen and arguments.service != "lck":
-            parser.error(f"--listen is not for {arguments.service}")
+            parser.error(f"--listen does not apply to {arguments.service}")
         if arguments.size and not sizes.largest:
-            parser.error(f"--size is not for {arguments.service}")
+            parser.error(f"--size does not apply to {arguments.service}")
     arguments.size = arguments.size or sizes.usual
     if not all(least <= size <= sizes.largest for size in arguments.size):
-        parser.error(f"--size is from {least} to {sizes.largest} bytes")
+        parser.error(f"--size must be between {least} and {sizes.largest} bytes")
+    if arguments.client == "python":
+        print("aisexec-bench: --client python is ignored; using the C client", file=sys.stderr)
     return arguments
 
 
 class Session:
-    """A client of ours and the runs it leads."""
+    """Starts benchmark runs through the local client and prints their results."""
 
     def __init__(self, member: Member, screen: Screen, seconds: float, warmup: float) -> None:
         self._member = member
@@ -103,13 +125,13 @@ class Session:
         self._seconds = seconds
         self._warmup = warmup
         here = running()
-        # With several, as in network namespaces, nobody can say which one serves us.
+        # With several daemons, as in network namespaces, it is unknown which one serves this client.
         self._executive: Executive | None = here[0] if len(here) == 1 else None
-        self.sound = True
-        """No promise was broken so far."""
+        self.error_free = True
+        """False once a run has detected a delivery error."""
 
     def throughput(self, size: int, senders: Senders) -> None:
-        """One line of the table."""
+        """Measure the throughput for one message size and print its row."""
         before = self._cpu()
         result = self._run(Mode.FLOOD, size, 0.0, senders)
         cpu = self._cpu() - before
@@ -126,11 +148,11 @@ class Session:
         self._record(result, executive_cpu=cpu if self._executive else None)
 
     def latency(self, mode: Mode, size: int, interval: float) -> None:
-        """A line for each member whose clock is ours."""
+        """Measure latency and print a row for each member that shares this machine's clock."""
         result = self._run(mode, size, interval, Senders.ONE)
         own = self._member.node
         if result.behind:
-            self._screen.say(f"{result.behind} messages could not be sent in time")
+            self._screen.print_text(f"{result.behind} messages could not be sent in time")
         rate = "one by one" if mode == Mode.PING else f"{1 / interval:.0f}/s"
         for node in (own, *result.same_clock(own)):
             latency = result.latency(node)
@@ -153,7 +175,7 @@ class Session:
             mode, size, self._seconds, warmup=self._warmup, interval=interval, senders=senders
         )
         for problem in result.problems():
-            self.sound = False
+            self.error_free = False
             print(f"PROBLEM: {size} bytes, {mode.name.lower()}: {problem}", file=sys.stderr)
         return result
 
@@ -173,10 +195,10 @@ class Session:
 
 
 @contextlib.contextmanager
-def joined(group: str, client: str) -> Iterator[Member]:
-    """A client of this machine in the group."""
+def joined(group: str) -> Iterator[Member]:
+    """Start a local client, wait until it has joined the group, and stop it on exit."""
     process = subprocess.Popen(
-        client_command(client, group), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1
+        client_command(group), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1
     )
     member = Member(process)
     try:
@@ -187,33 +209,26 @@ def joined(group: str, client: str) -> Iterator[Member]:
 
 
 def listen(member: Member, screen: Screen) -> None:
-    """Until the executive ends."""
-    screen.say(f"node {member.node} takes part; interrupt to leave")
+    """Stay in the group until interrupted. Raise BenchError if the daemon exits."""
+    screen.print_text(f"listening on node {member.node}; press Ctrl-C to stop")
     member.process.wait()
-    raise BenchError("the executive has ended")
+    raise BenchError("the daemon has exited")
 
 
 def measure(arguments: argparse.Namespace, screen: Screen) -> bool:
-    """All runs; were all promises kept?"""
+    """Run all measurements, and return True if no delivery error was detected."""
     if arguments.service in SERVICES:
         if arguments.listen:
-            take_part(arguments.service, arguments.client, screen)
-        measure_calls(
-            arguments.service,
-            arguments.size,
-            arguments.seconds,
-            arguments.warmup,
-            arguments.client,
-            screen,
-        )
+            listen_for_peer(arguments.service, screen)
+        measure_calls(arguments.service, arguments.size, arguments.seconds, arguments.warmup, screen)
         return True
-    with joined(arguments.group, arguments.client) as member:
+    with joined(arguments.group) as member:
         if arguments.listen:
             listen(member, screen)
         if len(member.members()) < arguments.members:
             member.wait_members(arguments.members)
         nodes = ", ".join(str(node) for node, _ in member.members())
-        screen.say(f"this is node {member.node}; members of the group are on nodes {nodes}")
+        screen.print_text(f"this is node {member.node}; members of the group are on nodes {nodes}")
         session = Session(member, screen, arguments.seconds, arguments.warmup)
         for size in arguments.size:
             session.throughput(size, Senders.ALL if arguments.all else Senders.ONE)
@@ -221,32 +236,34 @@ def measure(arguments: argparse.Namespace, screen: Screen) -> bool:
         session.latency(Mode.PING, smallest, 0.0)
         if arguments.rate:
             session.latency(Mode.RATE, smallest, 1 / arguments.rate)
-        return session.sound
+        return session.error_free
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """The exit status; BenchError."""
+    """Run the benchmark and the profiler as requested, and return the exit status. Raise BenchError on
+    failure.
+    """
     screen = Screen(as_json=arguments.json)
     if not arguments.profile:
         return 0 if measure(arguments, screen) else 1
     profile = Profile(choose(arguments.profile))
     profile.start()
     try:
-        sound = not arguments.service or measure(arguments, screen)
+        error_free = not arguments.service or measure(arguments, screen)
         if not arguments.service:
             time.sleep(arguments.seconds)
         text = profile.finish()
     finally:
         profile.abandon()
-    screen.say(f"\n{text}")
+    screen.print_text(f"\n{text}")
     screen.record(profile=text.splitlines())
     if arguments.folded:
         profile.save(arguments.folded)
-    return 0 if sound else 1
+    return 0 if error_free else 1
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """The command."""
+    """Run aisexec-bench and return its exit status."""
     arguments = parse(argv)
     try:
         return run(arguments)

@@ -1,8 +1,8 @@
-"""Reading a run's result: rates, latencies, and whether the ring kept its promises."""
+"""The results of a benchmark run: rates, latencies and delivery errors."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from statistics import median
 from typing import Any
@@ -13,12 +13,12 @@ NANOSECONDS = 1e9
 
 
 class BenchError(Exception):
-    """It could not be measured; the text says why and what to do."""
+    """The benchmark could not run. The message says why and what to do."""
 
 
 @dataclass(frozen=True)
 class MemberReport:
-    """What the member `pid` on node `node` saw."""
+    """The report of the member with process id `pid` on node `node`."""
 
     node: int
     pid: int
@@ -26,14 +26,14 @@ class MemberReport:
 
     @property
     def rate(self) -> float:
-        """Messages a second, from the end of the warm-up to the last delivery."""
+        """Messages per second, from the end of the warm-up to the last delivery."""
         seen = self.seen
         return seen.window_messages * NANOSECONDS / seen.window_time if seen.window_time else 0.0
 
 
 @dataclass(frozen=True)
 class Result:
-    """A run, as all its members saw it."""
+    """The reports of all members for one run."""
 
     mode: Mode
     senders: Senders
@@ -42,48 +42,48 @@ class Result:
 
     @property
     def messages(self) -> int:
-        """Delivered to each member in the whole run, warm-up and end included."""
+        """The number of messages delivered to each member in the whole run, including the warm-up."""
         return max(member.seen.messages for member in self.members)
 
     @property
     def rate(self) -> float:
-        """Messages a second at the slowest member."""
+        """Messages per second at the slowest member."""
         return min(member.rate for member in self.members)
 
     @property
     def megabytes(self) -> float:
-        """Millions of bytes of messages a second at the slowest member."""
+        """Payload megabytes (10^6 bytes) per second at the slowest member."""
         return self.rate * self.size / 1e6
 
     @property
     def client_cpu(self) -> float:
-        """CPU seconds of all members."""
+        """The total CPU seconds of all members."""
         return sum(member.seen.cpu for member in self.members) / NANOSECONDS
 
     @property
     def behind(self) -> int:
-        """Messages that a rate asked for and that were not sent."""
+        """The number of messages that were due in rate mode but not sent."""
         return sum(member.seen.behind for member in self.members)
 
     def member(self, node: int) -> MemberReport:
-        """The one on this node; KeyError."""
+        """Return the report of the member on a node. Raise KeyError if there is none."""
         for member in self.members:
             if member.node == node:
                 return member
         raise KeyError(node)
 
     def latency(self, node: int) -> dict[str, float]:
-        """Microseconds from a send to its delivery at `node`, by percentile."""
+        """Return the send-to-delivery latency at `node` in microseconds, by percentile."""
         seen = self.member(node).seen
         return {name: getattr(seen, name) / 1000 for name in ("p50", "p90", "p99", "p999", "longest")}
 
     def same_clock(self, node: int) -> list[int]:
-        """The other nodes whose latencies mean something next to those of `node`."""
+        """Return the other nodes that share `node`'s clock, so that their latencies are meaningful."""
         boot = self.member(node).seen.boot
         return [m.node for m in self.members if m.node != node and m.seen.boot == boot]
 
     def problems(self) -> list[str]:
-        """Every promise of the ring that was not kept; empty when all is well."""
+        """Return a description of each delivery error in the run."""
         found = []
         for member in self.members:
             for name in ("lost", "duplicated", "corrupt"):
@@ -97,7 +97,7 @@ class Result:
 
 
 def parse_result(event: Mapping[str, Any]) -> Result:
-    """Of the client's line `result`; BenchError when it is not one."""
+    """Parse the client's `result` event. Raise BenchError if it is malformed."""
     try:
         members = tuple(
             MemberReport(
@@ -111,36 +111,28 @@ def parse_result(event: Mapping[str, Any]) -> Result:
         raise BenchError(f"the client's result is not understood ({error!r}): {event}") from None
 
 
-def percentile(samples: Sequence[int], thousandths: int) -> int:
-    """The smallest sample that so many of a thousand do not exceed (nearest rank); 0 without samples."""
-    if not samples:
-        return 0
-    ordered = sorted(samples)
-    return ordered[max(0, (len(ordered) * thousandths + 999) // 1000 - 1)]
-
-
 @dataclass(frozen=True)
 class Spread:
-    """One figure, of several rounds."""
+    """The values of one figure over several rounds."""
 
     values: tuple[float, ...]
 
     @property
     def median(self) -> float:
-        """The middle."""
+        """The median of all rounds."""
         return median(self.values)
 
     @property
     def least(self) -> float:
-        """Of all rounds."""
+        """The minimum of all rounds."""
         return min(self.values)
 
     @property
     def most(self) -> float:
-        """Of all rounds."""
+        """The maximum of all rounds."""
         return max(self.values)
 
 
 def ratio(one: Spread, other: Spread) -> float | None:
-    """Median of `one` to that of `other`; None when there is nothing to divide by."""
+    """Return the ratio of the two medians, or None if the divisor is zero."""
     return one.median / other.median if other.median else None

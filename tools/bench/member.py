@@ -1,4 +1,4 @@
-"""A client process that is a member of the benchmark's group, C or Python: commands in, JSON lines out."""
+"""Control a benchmark client process, which reads commands and prints JSON events."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from .figures import BenchError, Result, parse_result
 from .wire import Mode, Senders
 
 SLACK = 60.0
-"""Seconds beyond the time of sending: for what is still under way, and the reports."""
+"""Extra seconds allowed after sending, for messages in flight and for the reports."""
 END_TIMEOUT = 10.0
 
 
 class Member:
-    """Owns the process, which was started with pipes and text mode."""
+    """Owns a client process that was started with text-mode pipes."""
 
     def __init__(self, process: subprocess.Popen[str]) -> None:
         self.process = process
@@ -27,13 +27,13 @@ class Member:
         self._changed = threading.Condition()
         self._ended = False
         self.node = 0
-        """Known after `wait_ready`."""
+        """The client's node id, set by `wait_ready`."""
         self.pid = 0
         threading.Thread(target=self._read, daemon=True).start()
 
     def _read(self) -> None:
         assert self.process.stdout is not None
-        # The pipe is closed under us when the process is done away with.
+        # The pipe may be closed during the read when the process is killed.
         with contextlib.suppress(ValueError, OSError):
             for line in self.process.stdout:
                 with self._changed:
@@ -45,14 +45,15 @@ class Member:
             self._changed.notify_all()
 
     def mark(self) -> int:
-        """Where the next event will be."""
+        """Return the index of the next event, for use as `since` in `wait`."""
         with self._changed:
             return len(self._events)
 
     def wait(
         self, wanted: Callable[[dict[str, Any]], bool], what: str, timeout: float, since: int = 0
     ) -> dict[str, Any]:
-        """The first event from `since` on; BenchError when the client says `error`, ends, or is too slow."""
+        """Return the first wanted event from index `since` on. Raise BenchError on an error, exit or timeout.
+        """
         deadline = time.monotonic() + timeout
         position = since
         with self._changed:
@@ -64,17 +65,17 @@ class Member:
                         raise BenchError(f"client on node {self.node or '?'}: {event.get('text')}")
                 position = len(self._events)
                 if self._ended:
-                    raise BenchError(f"the client on node {self.node or '?'} has ended; waited for {what}")
+                    raise BenchError(f"the client on node {self.node or '?'} exited while waiting for {what}")
                 if not self._changed.wait(max(0.0, deadline - time.monotonic())):
                     raise BenchError(f"the client on node {self.node or '?'}: no {what} in {timeout:g} s")
 
     def wait_ready(self, timeout: float = SLACK) -> None:
-        """Until it has joined."""
+        """Wait until the client has joined the group."""
         event = self.wait(lambda event: event.get("event") == "ready", "join", timeout)
         self.node, self.pid = event["node"], event["pid"]
 
     def wait_members(self, count: int, timeout: float = SLACK) -> list[tuple[int, int]]:
-        """Until that many are in the group; node and process id of each."""
+        """Wait until the group has `count` members, and return the (node id, pid) of each."""
         event = self.wait(
             lambda event: event.get("event") == "members" and len(event["members"]) == count,
             f"group of {count} members",
@@ -83,19 +84,19 @@ class Member:
         return [(node, pid) for node, pid in event["members"]]
 
     def members(self) -> list[tuple[int, int]]:
-        """The group as it was told last."""
+        """Return the (node id, pid) of each member in the latest membership event."""
         with self._changed:
             changes = [event for event in self._events if event.get("event") == "members"]
         return [(node, pid) for node, pid in changes[-1]["members"]] if changes else []
 
     def command(self, line: str) -> None:
-        """One line of input."""
+        """Send one command line to the client."""
         assert self.process.stdin is not None
         try:
             self.process.stdin.write(f"{line}\n")
             self.process.stdin.flush()
         except OSError:
-            raise BenchError(f"the client on node {self.node or '?'} has ended") from None
+            raise BenchError(f"the client on node {self.node or '?'} has exited") from None
 
     def run(
         self,
@@ -107,7 +108,9 @@ class Member:
         interval: float = 0.0,
         senders: Senders = Senders.ONE,
     ) -> Result:
-        """Measure: all members take part. Times in seconds; BenchError."""
+        """Start a run on all members and return its result. Times are in seconds. Raise BenchError on
+        failure.
+        """
         since = self.mark()
         self.command(
             f"run {mode.name.lower()} {size} {seconds:.6f} {warmup:.6f} {interval * 1e6:.6f} "
@@ -119,7 +122,7 @@ class Member:
         return parse_result(event)
 
     def quit(self) -> None:
-        """Let it leave; kill it when it does not."""
+        """Ask the client to exit, and kill it if it does not."""
         with contextlib.suppress(BenchError):
             self.command("quit")
         try:

@@ -1,4 +1,4 @@
-"""Where an executive's time goes: its own sampling profiler and, where it is installed, perf(1)."""
+"""Profile a daemon with its built-in sampling profiler and, if it is installed, with perf(1)."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ from .executives import Executive
 from .figures import BenchError
 
 FILE_NAME = "profile.folded"
-"""What the executive writes, in its state directory."""
-ROOM_PARTS = 2
-"""Parts of a module's name that make a room: aisexec.totem, ipc.server.server."""
+"""The file in its state directory to which the daemon writes the samples."""
+PACKAGE_PARTS = 2
+"""The number of leading name parts that identify a package, as in aisexec.totem."""
 SHOWN = 25
-PATIENCE = 10.0
+TIMEOUT = 10.0
 POLL = 0.05
 PERF_FREQUENCY = 499
 OURS = ("aisexec.", "aisexec_ipc.", "libais.")
 
 Stack = tuple[str, ...]
-"""Frames `module:function`, outermost first."""
+"""A call stack of `module:function` frames, outermost first."""
 
 
 def parse_folded(text: str) -> Counter[Stack]:
-    """The lines `outer;inner COUNT`; BenchError with the line that is not one."""
+    """Parse folded stacks (`outer;inner COUNT` lines). Raise BenchError for a malformed line."""
     stacks: Counter[Stack] = Counter()
     for number, line in enumerate(text.splitlines(), start=1):
         stack, _, count = line.rpartition(" ")
@@ -41,22 +41,24 @@ def parse_folded(text: str) -> Counter[Stack]:
     return stacks
 
 
-def room(frame: str) -> str:
-    """`aisexec.totem` of `aisexec.totem.ring:Ring.receive`."""
-    return ".".join(frame.partition(":")[0].split(".")[:ROOM_PARTS])
+def package_of(frame: str) -> str:
+    """Return a frame's package: `aisexec.totem` for `aisexec.totem.ring:Ring.receive`."""
+    return ".".join(frame.partition(":")[0].split(".")[:PACKAGE_PARTS])
 
 
-def by_room(stacks: Counter[Stack]) -> Counter[str]:
-    """Samples of the innermost room of ours: what it calls elsewhere is its cost."""
-    rooms: Counter[str] = Counter()
+def by_package(stacks: Counter[Stack]) -> Counter[str]:
+    """Count samples by the innermost aisexec package on the stack, which is charged for the libraries it
+    calls.
+    """
+    packages: Counter[str] = Counter()
     for stack, count in stacks.items():
         inner = next((frame for frame in reversed(stack) if frame.startswith(OURS)), stack[-1])
-        rooms[room(inner)] += count
-    return rooms
+        packages[package_of(inner)] += count
+    return packages
 
 
 def by_function(stacks: Counter[Stack]) -> tuple[Counter[str], Counter[str]]:
-    """Samples in each function itself, and in it or below it."""
+    """Return the samples per function as (self, inclusive) counts."""
     own: Counter[str] = Counter()
     total: Counter[str] = Counter()
     for stack, count in stacks.items():
@@ -67,21 +69,21 @@ def by_function(stacks: Counter[Stack]) -> tuple[Counter[str], Counter[str]]:
 
 
 def summary(stacks: Counter[Stack]) -> list[str]:
-    """Tables to print."""
+    """Return the lines of the profile tables, by package and by function."""
     samples = sum(stacks.values())
     if not samples:
-        return ["No samples: the executive used no CPU time."]
-    lines = [f"{samples} samples", "", "by room"]
-    lines += [f"{count / samples:7.1%}  {name}" for name, count in by_room(stacks).most_common()]
+        return ["No samples: the daemon used no CPU time."]
+    lines = [f"{samples} samples", "", "by package"]
+    lines += [f"{count / samples:7.1%}  {name}" for name, count in by_package(stacks).most_common()]
     own, total = by_function(stacks)
-    lines += ["", "  in it  with what it calls"]
+    lines += ["", "   self   total  function"]
     for name, count in own.most_common(SHOWN):
         lines.append(f"{count / samples:7.1%} {total[name] / samples:7.1%}  {name}")
     return lines
 
 
 class Profile:
-    """Watches one executive from `start` to `finish`."""
+    """Profiles one daemon between `start` and `finish`."""
 
     def __init__(self, executive: Executive) -> None:
         self._executive = executive
@@ -92,22 +94,22 @@ class Profile:
         self._began = 0.0
         self._cpu = (0.0, 0.0)
         self.folded = ""
-        """Stacks for flame graph tools, after `finish`."""
+        """The folded stacks for flame graph tools, set by `finish`."""
 
     def start(self) -> None:
-        """Begin; BenchError when the executive cannot be watched."""
+        """Start profiling. Raise BenchError if the daemon cannot be profiled."""
         executive = self._executive
         self._samples = executive.kind == "aisexec" and executive.catches(signal.SIGUSR1)
         if shutil.which("perf"):
             self._start_perf()
         elif not self._samples:
-            raise BenchError("only aisexec profiles itself; for corosync install perf (linux-perf)")
+            raise BenchError("profiling corosync requires perf; install linux-perf")
         try:
             if self._samples:
                 self._folded.unlink(missing_ok=True)
                 os.kill(executive.pid, signal.SIGUSR1)
         except OSError as error:
-            raise BenchError(f"executive {executive.pid} cannot be profiled: {error.strerror}") from None
+            raise BenchError(f"cannot profile process {executive.pid}: {error.strerror}") from None
         self._began = time.monotonic()
         self._cpu = executive.cpu()
 
@@ -122,7 +124,7 @@ class Profile:
         )
 
     def abandon(self) -> None:
-        """End without a text, if it has not ended."""
+        """Stop profiling without a report, if it is still running."""
         with contextlib.suppress(OSError):
             if self._samples:
                 os.kill(self._executive.pid, signal.SIGUSR1)
@@ -130,7 +132,7 @@ class Profile:
         self._end_perf()
 
     def finish(self) -> str:
-        """End; the text to print."""
+        """Stop profiling and return the report."""
         elapsed = time.monotonic() - self._began
         user, system = (
             after - before for after, before in zip(self._executive.cpu(), self._cpu, strict=True)
@@ -142,29 +144,29 @@ class Profile:
         ]
         if self._samples:
             self.folded = self._take_folded()
-            lines += ["", "Python; what is called in C and in the kernel counts for the caller"]
+            lines += ["", "Python profile (time in C and in the kernel is charged to the caller)"]
             lines += summary(parse_folded(self.folded))
         lines += self._perf_report()
         return "\n".join(lines)
 
     def _take_folded(self) -> str:
         if self._folded.exists():
-            raise BenchError("somebody else was profiling this executive; try again")
+            raise BenchError("the daemon was already being profiled; try again")
         os.kill(self._executive.pid, signal.SIGUSR1)
         self._samples = False
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + TIMEOUT
         while time.monotonic() < end:
             with contextlib.suppress(FileNotFoundError):
                 return self._folded.read_text()
             time.sleep(POLL)
-        raise BenchError(f"the executive wrote no {FILE_NAME} into its state directory: see its log")
+        raise BenchError(f"the daemon did not write {FILE_NAME} to its state directory; see its log")
 
     def _end_perf(self) -> None:
         if self._perf is None or self._perf.returncode is not None:
             return
         self._perf.send_signal(signal.SIGINT)
         try:
-            self._perf.wait(PATIENCE)
+            self._perf.wait(TIMEOUT)
         except subprocess.TimeoutExpired:
             self._perf.kill()
             self._perf.wait()
@@ -188,5 +190,5 @@ class Profile:
         yield from shown or ["    no samples: no CPU time was used, or kernel.perf_event_paranoid forbids it"]
 
     def save(self, path: Path) -> None:
-        """The stacks, for flame graph tools."""
+        """Write the folded stacks to a file for flame graph tools."""
         path.write_text(self.folded)

@@ -1,4 +1,4 @@
-"""The benchmark's arithmetic, its tables and pictures, and that both clients speak alike."""
+"""The benchmark's calculations, reports, charts, profiler output and command line."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.bench.rounds import Bench, Measured, Record
 from tests.bench.rows import knet_rows, rows, sealed_rows
 from tests.bench.svg import Chart, Line, decades, document, panel, short, steps
 from tools.bench import wire
-from tools.bench.build import SOURCES
+from tools.bench.build import SOURCES, c_client
 from tools.bench.command import parse
 from tools.bench.executives import kind_of
 from tools.bench.figures import (
@@ -29,12 +29,10 @@ from tools.bench.figures import (
     Result,
     Spread,
     parse_result,
-    percentile,
     ratio,
 )
-from tools.bench.profiling import by_function, by_room, parse_folded, summary
-from tools.bench.python_client import parse_run
-from tools.bench.wire import Head, Kind, Mode, Plan, Report, Senders
+from tools.bench.profiling import by_function, by_package, parse_folded, summary
+from tools.bench.wire import Mode, Report, Senders
 
 SECOND = 1_000_000_000
 GOOD = Report(messages=1500, window_messages=1000, window_time=2 * SECOND, digest=7, cpu=SECOND // 2)
@@ -46,7 +44,7 @@ def result(*reports: Report, mode: Mode = Mode.FLOOD) -> Result:
 
 
 class TestFigures:
-    def test_the_slowest_member_counts(self) -> None:
+    def test_rate_is_that_of_the_slowest_member(self) -> None:
         found = result(GOOD, GOOD._replace(window_time=4 * SECOND))
         assert found.rate == 250
         assert found.megabytes == 2.0
@@ -54,7 +52,7 @@ class TestFigures:
         assert found.problems() == []
 
     @pytest.mark.parametrize(
-        ("harm", "told"),
+        ("damage", "expected"),
         [
             ({"lost": 2}, "node 2: 2 messages lost"),
             ({"duplicated": 1}, "node 2: 1 messages duplicated"),
@@ -64,11 +62,11 @@ class TestFigures:
             ({"window_messages": 0}, "fewer than two"),
         ],
     )
-    def test_broken_promises_are_told(self, harm: dict[str, int], told: str) -> None:
-        (problem,) = result(GOOD, GOOD._replace(**harm)).problems()
-        assert told in problem
+    def test_delivery_errors_are_reported(self, damage: dict[str, int], expected: str) -> None:
+        (problem,) = result(GOOD, GOOD._replace(**damage)).problems()
+        assert expected in problem
 
-    def test_only_the_same_clock_counts(self) -> None:
+    def test_same_clock_lists_only_members_with_the_same_boot_id(self) -> None:
         found = result(GOOD._replace(boot=1), GOOD._replace(boot=1), GOOD._replace(boot=2))
         assert found.same_clock(2) == [1]
 
@@ -78,7 +76,7 @@ class TestFigures:
         assert figures["self_p50"] == 6
         assert (figures["node1_p50"], figures["node3_p50"], figures["remote_p50"]) == (3, 9, 9)
 
-    def test_what_the_client_prints(self) -> None:
+    def test_client_result_is_parsed(self) -> None:
         event = {
             "event": "result",
             "mode": "flood",
@@ -91,18 +89,9 @@ class TestFigures:
         assert found.member(1).seen == GOOD
 
     @pytest.mark.parametrize("event", [{}, {"mode": "x", "senders": "one", "size": 1, "members": []}])
-    def test_anything_else_is_refused(self, event: dict[str, object]) -> None:
+    def test_malformed_result_is_refused(self, event: dict[str, object]) -> None:
         with pytest.raises(BenchError, match="not understood"):
             parse_result(event)
-
-    @given(st.lists(st.integers(0, 10**9), min_size=1), st.integers(0, 1000))
-    def test_percentile_is_the_nearest_rank(self, samples: list[int], thousandths: int) -> None:
-        value, share = percentile(samples, thousandths), thousandths / 1000
-        not_above = sum(sample <= value for sample in samples)
-        below = sum(sample < value for sample in samples)
-        assert value in samples
-        assert not_above >= share * len(samples) - 1e-6
-        assert below <= share * len(samples) + 1e-6
 
     def test_ratio_of_medians(self) -> None:
         assert ratio(Spread((1, 9, 4)), Spread((2, 2, 100))) == 2
@@ -110,51 +99,13 @@ class TestFigures:
 
 
 class TestWire:
-    @given(st.integers(1, 4), st.integers(0, 2**32 - 1), st.integers(0, 2**64 - 1), st.integers(0, 2**64 - 1))
-    def test_head_comes_back(self, kind: int, run: int, number: int, time: int) -> None:
-        head = Head(kind, run, wire.HEAD.size, number, time)
-        assert wire.unpack_head(wire.pack_head(head)) == head
-
-    @given(st.integers(0, 31), st.integers(1, 255))
-    def test_a_harmed_head_is_found(self, place: int, change: int) -> None:
-        message = bytearray(wire.pack_head(Head(Kind.DATA, 7, wire.HEAD.size, 3, 10**15)))
-        message[place] ^= change
-        assert wire.unpack_head(bytes(message)) is None
-
-    def test_a_cut_message_is_found(self) -> None:
-        message = wire.pack_head(Head(Kind.DATA, 7, 100, 3, 0)) + bytes(67)
-        assert wire.unpack_head(message) is None
-
-    def test_digest_tells_orders_apart(self) -> None:
-        deliveries = [(1, 0), (2, 0), (1, 1)]
-        one = other = 0
-        for delivery in deliveries:
-            one = wire.next_digest(one, *delivery)
-        for delivery in (deliveries[1], deliveries[0], deliveries[2]):
-            other = wire.next_digest(other, *delivery)
-        assert one != other
-
     def test_reports_have_the_same_fields_in_c(self) -> None:
         text = (SOURCES / "wire.h").read_text()
         block = text[text.index("#define REPORT_FIELDS") : text.index("struct report {")]
         assert tuple(re.findall(r"FIELD\((\w+)\)", block)) == Report._fields
 
-    def test_numbers_are_the_same_in_c(self) -> None:
-        text = (SOURCES / "wire.h").read_text() + (SOURCES / "pattern.c").read_text()
-        assert f"BENCH_MAGIC 0x{wire.MAGIC:x}u" in text
-        assert f"BENCH_SIZE_MAX {wire.SIZE_MAX}u" in text
-        assert f"BENCH_MULTIPLIER 0x{wire.MULTIPLIER:x}u" in text
-        assert f"PLACES {wire.PLACES}\n" in text
-
-    def test_command_of_a_run(self) -> None:
-        plan = parse_run(["run", "rate", "64", "2", "0.5", "100", "all"])
-        assert plan == Plan(Mode.RATE, Senders.ALL, 64, SECOND // 2, 2 * SECOND, 100_000)
-
-    @pytest.mark.parametrize(
-        "line", ["", "run", "run x 64 1 0 0 one", "run ping 1 1 0 0 one", "run ping 64 nan 0 0 one"]
-    )
-    def test_other_commands_are_refused(self, line: str) -> None:
-        assert parse_run(line.split()) is None
+    def test_size_limit_matches_the_c_header(self) -> None:
+        assert f"BENCH_SIZE_MAX {wire.SIZE_MAX}u" in (SOURCES / "wire.h").read_text()
 
 
 NO_RUNS = (Part.DURABLE, Part.OTHERS, Part.FAILOVER, Part.IDLE, Part.MEMORY)
@@ -162,7 +113,7 @@ NO_RUNS = (Part.DURABLE, Part.OTHERS, Part.FAILOVER, Part.IDLE, Part.MEMORY)
 
 @pytest.fixture(autouse=True, scope="module")
 def no_others() -> Iterator[None]:
-    """Clusters of them, and ours beside them, are real."""
+    """Skip the comparisons with other systems, which would start real clusters."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(durable, "etcd_program", lambda: None)
         patch.setattr(others, "clusters", lambda: iter(()))
@@ -170,7 +121,7 @@ def no_others() -> Iterator[None]:
 
 
 class FakeRing:
-    """Measures nothing: twice the rate for ours."""
+    """A Ring that returns fixed figures, with twice the rate for aisexec."""
 
     def __init__(self, kind: str, nodes: int, directory: Path, **more: object) -> None:
         if more["limited"]:
@@ -222,7 +173,7 @@ class TestRounds:
         half = {r.figures["interval"] for r in measured.records if "half load" in r.point}
         assert half == {1 / 500}
 
-    def test_what_went_wrong_is_told(self, measured: Measured) -> None:
+    def test_failures_are_recorded_as_problems(self, measured: Measured) -> None:
         assert any("does not form" in problem for problem in measured.problems)
         assert any("1 messages lost" in problem for problem in measured.problems)
 
@@ -242,7 +193,7 @@ class TestRounds:
         assert found["throughput, one sending, 64 bytes"].verdict == "no"
         assert found["latency, one at a time, 64 bytes, slowest other, median"].verdict == "no"
 
-    def test_another_checkout_takes_part(self) -> None:
+    def test_another_checkout_is_compared(self) -> None:
         effort = plan.Effort(rounds=1, parts=frozenset({Part.ONE, Part.SECAUTH}), beside=Path("there"))
         measured = Bench(effort, FakeRing).run()  # type: ignore[arg-type]
         assert list(dict.fromkeys(r.ring for r in measured.records if r.part == Part.ONE)) == [
@@ -256,7 +207,7 @@ class TestRounds:
         assert found["before: throughput, one sending, 64 bytes"].ratio == 1
         assert "aisexec/before" in report.markdown(measured, {})
 
-    def test_one_run_alone(self) -> None:
+    def test_named_selects_a_single_run(self) -> None:
         effort = plan.Effort(rounds=1, named="half load, 64")
         measured = Bench(effort, FakeRing).run()  # type: ignore[arg-type]
         assert [(r.ring, r.point.split(",")[0]) for r in measured.records] == [
@@ -270,7 +221,7 @@ class TestRounds:
         names = [point.name for point in points(part)]
         assert len(set(names)) == len(names) > 0
 
-    def test_goals(self) -> None:
+    def test_goals_compare_the_rounded_ratio(self) -> None:
         assert Goal(2.0).reached(1.996)
         assert not Goal(2.0).reached(1.99)
         assert Goal(1.2, at_least=False).reached(1.2)
@@ -278,7 +229,7 @@ class TestRounds:
 
 
 class TestReport:
-    def test_three_files(self, measured: Measured, tmp_path: Path) -> None:
+    def test_markdown_json_and_svg_are_written(self, measured: Measured, tmp_path: Path) -> None:
         text = report.write(tmp_path, measured, plan.QUICK, {"machine": "a test"})
         assert (tmp_path / "bench.md").read_text() == text
         columns = {line.count("|") for line in text.splitlines() if line.startswith("| throughput, all")}
@@ -289,12 +240,12 @@ class TestReport:
         assert Record(**stored["records"][0]) == measured.records[0]
         ElementTree.parse(tmp_path / "bench.svg")
 
-    def test_a_picture_of_nothing(self) -> None:
+    def test_empty_charts_say_not_measured(self) -> None:
         assert picture(Measured()).count("not measured") == 4
 
 
 class TestSvg:
-    def test_points_lie_inside(self) -> None:
+    def test_points_lie_inside_the_chart(self) -> None:
         line = Line("a <line>", [(64, 2.0), (1000, 80.0)], [(1.5, 3.0), (70.0, 95.0)])
         root = ElementTree.fromstring(document("t", [Chart("c", "x", "y", [line])]))
         circles = [element for element in root.iter() if element.tag.endswith("circle")]
@@ -303,7 +254,7 @@ class TestSvg:
         assert 320 > low > high > 0
         assert any(element.text == "a <line>" for element in root.iter())
 
-    def test_zero_has_no_place_on_a_logarithmic_axis(self) -> None:
+    def test_zero_on_a_logarithmic_axis_is_not_drawn(self) -> None:
         assert "not measured" in panel(Chart("c", "x", "y", [Line("a", [(1, 0.0)])]))
 
     @given(st.floats(1e-3, 1e9), st.floats(1, 1e6))
@@ -330,22 +281,22 @@ gevent.hub:Hub.run 1
 
 
 class TestProfile:
-    def test_rooms_own_what_they_call(self) -> None:
-        assert by_room(parse_folded(FOLDED)) == {"aisexec.totem": 6, "aisexec.loop": 3, "gevent.hub": 1}
+    def test_library_calls_are_charged_to_the_calling_package(self) -> None:
+        assert by_package(parse_folded(FOLDED)) == {"aisexec.totem": 6, "aisexec.loop": 3, "gevent.hub": 1}
 
-    def test_functions(self) -> None:
+    def test_functions_have_self_and_total_counts(self) -> None:
         own, total = by_function(parse_folded(FOLDED))
         assert own["aisexec.loop.driver:Driver._turn"] == 0
         assert total["aisexec.loop.driver:Driver._turn"] == 9
         assert total["gevent.hub:Hub.run"] == 10
 
-    def test_summary(self) -> None:
+    def test_summary_shows_percentages(self) -> None:
         lines = [line.split() for line in summary(parse_folded(FOLDED))]
         assert ["60.0%", "60.0%", "aisexec.totem.ring:Ring.receive"] in lines
         assert "No samples" in summary(parse_folded(""))[0]
 
     @pytest.mark.parametrize("text", ["a;b", "a;b x", " 3"])
-    def test_anything_else_is_refused(self, text: str) -> None:
+    def test_malformed_stack_line_is_refused(self, text: str) -> None:
         with pytest.raises(BenchError, match=":1 "):
             parse_folded(text)
 
@@ -362,15 +313,15 @@ class TestProfile:
         ("", ""),
     ],
 )
-def test_executives_are_known_by_their_command(command: str, kind: str) -> None:
+def test_daemons_are_recognised_by_their_command_line(command: str, kind: str) -> None:
     assert kind_of(command.split(" "), "/usr/sbin/corosync") == kind
 
 
-def test_ours_is_called_corosync_in_lists_of_processes() -> None:
+def test_aisexec_is_recognised_under_the_process_name_corosync() -> None:
     assert kind_of(["corosync", "-m", "aisexec.main"], "/usr/bin/python3.11") == "aisexec"
 
 
-def test_command_line() -> None:
+def test_command_line_has_defaults_and_rejects_invalid_combinations() -> None:
     assert parse(["cpg", "--profile"]).profile == "auto"
     assert parse(["--profile", "12"]).profile == "12"
     assert parse(["ckpt", "--size", "8"]).size == [8]
@@ -378,3 +329,15 @@ def test_command_line() -> None:
     for wrong in ("cpg --size 8", "--profile cpg", "quorum", "", "ckpt --listen", "evt --size 65537"):
         with pytest.raises(SystemExit):
             parse(wrong.split())
+
+
+def test_python_client_option_is_accepted_with_a_notice(capsys: pytest.CaptureFixture[str]) -> None:
+    assert parse(["cpg", "--client", "python"]).service == "cpg"
+    [notice] = capsys.readouterr().err.splitlines()
+    assert notice.endswith("using the C client")
+
+
+def test_missing_compiler_error_says_what_to_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(BenchError, match="apt-get install gcc libc6-dev libcpg-dev"):
+        c_client(tmp_path)

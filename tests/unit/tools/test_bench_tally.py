@@ -1,23 +1,25 @@
-"""What the C client counts is what the Python client counts, and harm is found by both."""
+"""The C benchmark client detects lost, duplicated, corrupt and reordered messages, and measures latency."""
 
 from __future__ import annotations
 
 import ctypes
 import shutil
+import struct
 import subprocess
 from typing import NamedTuple
 
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tools.bench import wire
 from tools.bench.build import FLAGS, SOURCES
-from tools.bench.python_client import Tally
-from tools.bench.wire import HEAD, MEMBERS_MAX, Head, Kind, Mode, Plan, Report, Senders
+from tools.bench.wire import HEAD_SIZE, Mode, Report, Senders
 
+HEAD = struct.Struct("=IHHIIQQ")
+PLAN = struct.Struct("=4I3Q")
+MEMBERS_MAX = 128
+SIZE = 320
 MEMBERS = [(1, 10), (2, 20), (300, 7)]
-WARMUP = 50
 BEGAN = 1000
 
 
@@ -48,26 +50,13 @@ class CTally(ctypes.Structure):
 
 
 class Arrival(NamedTuple):
-    """A DATA: whose, its number, how long after the one before, how late, and whether a byte is wrong."""
+    """A DATA message: its sender, number, gap to the previous one, latency, and whether it is corrupt."""
 
     sender: int
     number: int
     pause: int
     latency: int
-    harmed: bool
-
-
-ARRIVALS = st.lists(
-    st.builds(
-        Arrival,
-        st.integers(0, len(MEMBERS) - 1),
-        st.integers(0, 12),
-        st.integers(0, 30),
-        st.integers(0, 900),
-        st.booleans(),
-    ),
-    max_size=60,
-)
+    corrupt: bool
 
 
 @pytest.fixture(scope="module")
@@ -79,28 +68,32 @@ def library(tmp_path_factory: pytest.TempPathFactory) -> ctypes.CDLL:
     subprocess.run(["gcc", *FLAGS, "-Werror", "-shared", "-fPIC", "-o", path, *sources], check=True)
     library = ctypes.CDLL(str(path))
     library.tally_origin.restype = ctypes.c_void_p
+    library.pattern_of.restype = ctypes.c_void_p
     library.pattern_make()
     return library
 
 
-def message_of(arrival: Arrival, size: int, now: int) -> tuple[Head, bytes]:
-    head = Head(Kind.DATA, 5, size, arrival.number, now - arrival.latency)
-    body = bytearray(wire.content(MEMBERS[arrival.sender][0], arrival.number, size - HEAD.size))
-    if arrival.harmed and body:
+def message_of(library: ctypes.CDLL, arrival: Arrival, now: int) -> bytes:
+    address = library.pattern_of(MEMBERS[arrival.sender][0], ctypes.c_uint64(arrival.number))
+    body = bytearray(ctypes.string_at(address, SIZE - HEAD_SIZE))
+    if arrival.corrupt:
         body[arrival.number % len(body)] ^= 1
-    return head, wire.pack_head(head) + bytes(body)
+    return HEAD.pack(0, 0, 0, 0, SIZE, arrival.number, now - arrival.latency) + body
 
 
-def count_in_c(library: ctypes.CDLL, plan: Plan, arrivals: list[Arrival]) -> Report:
+def count(library: ctypes.CDLL, arrivals: list[Arrival], mode: Mode = Mode.PING, warmup: int = 0) -> Report:
+    """Feed the arrivals to a tally, end the three senders at 10, 11 and 12 messages, and return the report.
+    """
     tally = CTally()
-    library.tally_begin(ctypes.byref(tally), wire.pack_plan(plan), ctypes.c_uint64(BEGAN))
+    plan = PLAN.pack(mode, Senders.ALL, SIZE, 0, warmup, 10_000, 0)
+    library.tally_begin(ctypes.byref(tally), plan, ctypes.c_uint64(BEGAN))
     tally.count = len(MEMBERS)
     for index, (nodeid, pid) in enumerate(MEMBERS):
         tally.origins[index] = Origin(nodeid, pid, 0, 1, 0)
     now = BEGAN
     for arrival in arrivals:
         now += arrival.pause
-        _, message = message_of(arrival, plan.size, now)
+        message = message_of(library, arrival, now)
         origin = library.tally_origin(ctypes.byref(tally), *MEMBERS[arrival.sender])
         library.tally_data(ctypes.byref(tally), ctypes.c_void_p(origin), message, ctypes.c_uint64(now))
     for index, sender in enumerate(MEMBERS):
@@ -112,38 +105,27 @@ def count_in_c(library: ctypes.CDLL, plan: Plan, arrivals: list[Arrival]) -> Rep
     return Report(*tally.report)
 
 
-def count_in_python(plan: Plan, arrivals: list[Arrival]) -> Report:
-    tally = Tally(plan, MEMBERS, MEMBERS[0], BEGAN)
-    now = BEGAN
-    for arrival in arrivals:
-        now += arrival.pause
-        head, message = message_of(arrival, plan.size, now)
-        tally.data(MEMBERS[arrival.sender], head, message, now)
-    ends = [tally.end(sender, 10 + index) for index, sender in enumerate(MEMBERS)]
-    assert ends == [False, False, True]
-    return tally.report()
-
-
-@given(ARRIVALS, st.sampled_from(Mode), st.sampled_from([HEAD.size, HEAD.size + 1, 320, 5000]))
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=200, deadline=None)
-def test_both_count_alike(library: ctypes.CDLL, arrivals: list[Arrival], mode: Mode, size: int) -> None:
-    plan = Plan(mode, Senders.ALL, size, WARMUP, 10_000, 0)
-    assert count_in_c(library, plan, arrivals) == count_in_python(plan, arrivals)
-
-
-def test_every_harm_is_counted(library: ctypes.CDLL) -> None:
-    """From the first sender 0, 1 harmed, 1 again, 4 and then the end after 10; from the others nothing."""
+def test_lost_duplicated_and_corrupt_messages_are_counted(library: ctypes.CDLL) -> None:
     numbers = ((0, False), (1, True), (1, False), (4, False))
-    arrivals = [Arrival(0, number, 1, 5, harmed) for number, harmed in numbers]
-    plan = Plan(Mode.PING, Senders.ALL, 320, 0, 10_000, 0)
-    report = count_in_c(library, plan, arrivals)
+    report = count(library, [Arrival(0, number, 1, 5, corrupt) for number, corrupt in numbers])
     assert (report.messages, report.corrupt, report.duplicated) == (4, 1, 1)
     assert report.lost == 2 + 5 + 11 + 12
     assert (report.samples, report.p50, report.longest) == (4, 5, 5)
 
 
-@pytest.mark.parametrize("place", [0, 1, 4091, 4092, 4093, 10**6])
-def test_the_pattern_is_the_same(library: ctypes.CDLL, place: int) -> None:
-    library.pattern_of.restype = ctypes.c_void_p
-    address = library.pattern_of(ctypes.c_uint32(place), ctypes.c_uint64(place))
-    assert ctypes.string_at(address, wire.SIZE_MAX) == wire.content(place, place, wire.SIZE_MAX)
+def test_digest_depends_on_the_delivery_order(library: ctypes.CDLL) -> None:
+    first, second = Arrival(0, 0, 1, 5, False), Arrival(1, 0, 1, 5, False)
+    assert count(library, [first, second]).digest != count(library, [second, first]).digest
+
+
+def test_warmup_is_excluded_and_a_flood_has_no_latency_samples(library: ctypes.CDLL) -> None:
+    report = count(library, [Arrival(0, number, 20, 5, False) for number in range(6)], Mode.FLOOD, warmup=50)
+    assert (report.messages, report.window_messages, report.window_time, report.samples) == (6, 3, 60, 0)
+
+
+@given(st.lists(st.integers(0, 900), min_size=1, max_size=60))
+@settings(deadline=None)
+def test_percentiles_are_the_nearest_rank(library: ctypes.CDLL, latencies: list[int]) -> None:
+    report = count(library, [Arrival(0, number, 1, each, False) for number, each in enumerate(latencies)])
+    for value, percent in ((report.p50, 50), (report.p90, 90), (report.p99, 99), (report.longest, 100)):
+        assert value == sorted(latencies)[-(-len(latencies) * percent // 100) - 1]

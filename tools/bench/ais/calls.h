@@ -1,4 +1,4 @@
-/* What is measured of a service: some kinds of calls, each as often as possible. */
+/* The interface of a service benchmark: a list of calls, each repeated as fast as possible. */
 #ifndef BENCH_CALLS_H
 #define BENCH_CALLS_H
 
@@ -7,27 +7,27 @@
 #define AHEAD_MAX 256
 
 struct call {
-	const char *name; /* NULL ends an array of them */
-	unsigned ahead; /* how many may be under way at once, AHEAD_MAX at most */
-	/* Begins one with so many bytes; 0: the executive asks to wait. */
+	const char *name; /* NULL terminates an array of calls */
+	unsigned ahead; /* maximum number in flight, up to AHEAD_MAX */
+	/* Starts one call with `size` bytes. Returns 0 if it must be retried later. */
 	int (*begin)(size_t size);
-	/* Waits for the end of the oldest; NULL: begin() has done so. */
+	/* Waits for the oldest call to complete. NULL if begin() is synchronous. */
 	void (*await)(void);
 };
 
 struct service {
 	const char *name;
 	void (*open)(size_t largest);
-	const struct call *calls; /* after open() */
-	void (*listen)(void); /* takes part in what another node measures; or NULL */
+	const struct call *calls; /* valid after open() */
+	void (*listen)(void); /* acts as the peer of another node's benchmark; may be NULL */
 };
 
 extern const struct service ckpt_service, evt_service, evs_service, lck_service, msg_service;
 
-/* Ends the program with an event `error` unless the result is SA_AIS_OK. */
+/* Prints a JSON error and exits unless the result is SA_AIS_OK. */
 void need(const char *what, int result);
 
-/* Content for all messages. */
+/* The payload of all messages. */
 extern char bench_data[];
 #define BENCH_DATA_MAX (8 * 1024 * 1024)
 

@@ -1,4 +1,4 @@
-/* Extended virtual synchrony: messages sent, and delivered to the same program. */
+/* EVS benchmark: multicast messages and wait for their delivery to this process. */
 #include "calls.h"
 
 #include <poll.h>

@@ -1,4 +1,4 @@
-/* Events: published, and delivered to the same program. */
+/* Event benchmark: publish events and wait for their delivery to this process. */
 #include "calls.h"
 
 #include <poll.h>

@@ -1,4 +1,4 @@
-/* Locks: taken and released, and handed over between nodes. */
+/* Lock benchmark: uncontended lock and unlock, and handover between two nodes. */
 #include "calls.h"
 
 #include <signal.h>
@@ -9,7 +9,7 @@
 
 #include <saLck.h>
 
-/* What nodes hand over to each other.  Who takes part has it whenever nobody else wants it. */
+/* The lock that is handed between nodes. The listening node holds it whenever no other node wants it. */
 #define SHARED "aisexec-bench"
 
 static SaLckHandleT handle;
@@ -37,7 +37,7 @@ static void initialize(SaLckLockWaiterCallbackT waiter)
 	shared = resource(SHARED);
 }
 
-/* 0: somebody else has it, or the executive asks to wait. */
+/* Returns 0 if another client holds the lock or the daemon answers TRY_AGAIN. */
 static int take(SaLckResourceHandleT from, SaLckLockFlagsT flags)
 {
 	SaLckLockStatusT status;
@@ -63,7 +63,10 @@ static int lock_own(size_t size)
 
 static int lock_shared(size_t size)
 {
-	/* Through the same handle it would mostly have it again before the other node has asked. */
+	/*
+	 * Alternate handles: with one handle, we would usually relock before the other node's request
+	 * arrives.
+	 */
 	SaLckResourceHandleT before = shared;
 
 	(void)size;
@@ -72,7 +75,7 @@ static int lock_shared(size_t size)
 	return take(shared, 0);
 }
 
-/* The second is there when somebody takes part. */
+/* The second call is filled in if another node is listening. */
 static struct call calls[] = { { "lock and unlock", 1, lock_own, give_back }, {}, {} };
 
 static void open_locks(size_t largest)
@@ -104,10 +107,10 @@ static void hand_over(SaLckWaiterSignalT signal, SaLckLockIdT lock, SaLckLockMod
 
 static void listen_to_others(void)
 {
-	prctl(PR_SET_PDEATHSIG, SIGTERM); /* nothing else would end it with the command */
+	prctl(PR_SET_PDEATHSIG, SIGTERM); /* exit when aisexec-bench exits */
 	initialize(hand_over);
 	if (!take(shared, SA_LCK_LOCK_NO_QUEUE)) {
-		printf("{\"error\": \"another node takes part already: one is enough\"}\n");
+		printf("{\"error\": \"another node is already listening; only one is needed\"}\n");
 		return;
 	}
 	need("saLckDispatch", saLckDispatch(handle, SA_DISPATCH_BLOCKING));

@@ -1,10 +1,10 @@
 /*
- * Calls services of the executive as fast as it answers:
+ * Calls a service of the daemon as fast as it responds:
  *
  *     aisexec-bench-calls ckpt|evt|evs|lck|msg SECONDS WARMUP SIZE...
- *     aisexec-bench-calls lck            takes part in what another node measures, until it is ended
+ *     aisexec-bench-calls lck            act as the peer of another node's benchmark until killed
  *
- * Output: a JSON object for each kind of call and size, with latencies in microseconds; or {"error": text}.
+ * Output: one JSON object per call and size, with latencies in microseconds, or {"error": text}.
  */
 #define _GNU_SOURCE
 #include "calls.h"
@@ -16,7 +16,7 @@
 #include <string.h>
 #include <time.h>
 
-/* Later ones are not sampled: a run with that many has no need of them. */
+/* Maximum number of latency samples. Later calls are not sampled. */
 #define SAMPLES_MAX 4000000u
 #define SECOND 1000000000u
 
@@ -56,7 +56,7 @@ static int compare(const void *left, const void *right)
 	return (a > b) - (a < b);
 }
 
-/* Microseconds that so many thousandths of the samples did not exceed. */
+/* Returns the latency in microseconds that `share` thousandths of the samples do not exceed. */
 static double percentile(unsigned share)
 {
 	size_t rank = (sample_count * share + 999) / 1000;
@@ -74,7 +74,7 @@ static void report(const struct call *call, size_t size, unsigned long done, uin
 	fflush(stdout);
 }
 
-/* Calls that begin after the warm-up and before the end count, until the last of them has ended. */
+/* Measures the calls that start between the warm-up and the deadline, until the last one completes. */
 static void measure(const struct call *call, size_t size, uint64_t warmup, uint64_t duration)
 {
 	uint64_t began[AHEAD_MAX], from = now() + warmup, until = from + duration, last = from;

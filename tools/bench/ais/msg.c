@@ -1,4 +1,4 @@
-/* Messages: sent to a queue, and read from it by the same program. */
+/* Queue benchmark: send messages to a queue and read them back in this process. */
 #include "calls.h"
 
 #include <stdio.h>
@@ -6,7 +6,7 @@
 
 #include <saMsg.h>
 
-/* Room for so many of the largest: those that were read count until all nodes know it. */
+/* Queue capacity in messages of the largest size. A read message occupies space until all nodes know it. */
 #define WAITING 64
 
 static SaMsgHandleT handle;

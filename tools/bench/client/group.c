@@ -18,11 +18,11 @@ static const char *explain(cs_error_t error)
 {
 	switch (error) {
 	case CS_ERR_LIBRARY:
-		return "no executive runs on this machine, or it has ended";
+		return "the daemon is not running on this machine";
 	case CS_ERR_ACCESS:
-		return "not allowed: be root, or named in uidgid{} of corosync.conf";
+		return "permission denied: run as root, or add the user to uidgid{} in corosync.conf";
 	case CS_ERR_TRY_AGAIN:
-		return "the executive is not ready";
+		return "the daemon is not ready";
 	default:
 		return "see cs_error_t in corosync/corotypes.h";
 	}

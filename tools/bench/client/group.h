@@ -1,4 +1,4 @@
-/* libcpg, with what a benchmark needs of it. */
+/* A thin wrapper around the parts of libcpg that the benchmark uses. */
 #ifndef BENCH_GROUP_H
 #define BENCH_GROUP_H
 
@@ -9,13 +9,13 @@
 typedef void (*group_deliver_fn)(uint32_t nodeid, uint32_t pid, const void *message, size_t size);
 typedef void (*group_change_fn)(const struct cpg_address *members, size_t count);
 
-/* Connects and joins; ends the program with an explanation when that does not work. */
+/* Connects and joins the group. Prints an error and exits on failure. */
 void group_join(const char *name, group_deliver_fn deliver, group_change_fn change);
 int group_fd(void);
 uint32_t group_nodeid(void);
-/* Delivers all there is; ends the program when the executive is gone. */
+/* Dispatches all pending events. Exits if the daemon is gone. */
 void group_dispatch(void);
-/* Fills in magic and check.  True when it was taken, false when it is to be tried again. */
+/* Fills in magic and check, and multicasts the message. Returns false if it must be retried. */
 int group_send(struct head *head, const void *body);
 void group_leave(void);
 

@@ -1,13 +1,13 @@
 /*
- * A member of a benchmark's group:   aisexec-bench-client GROUP
+ * A member of the benchmark's group:   aisexec-bench-client GROUP
  *
- * All members are alike.  Whoever reads a command from its standard input
+ * All members are equal. A member that reads the command
  *
  *     run flood|ping|rate SIZE SECONDS WARMUP INTERVAL_US one|all
  *
- * multicasts it, all take part, and in the end each multicasts what it has seen; the one that was asked
- * prints it.  `quit`, or the end of the input, ends this member.  Output: a JSON object a line, with the
- * key `event`: ready, members, started, result, error.
+ * from standard input multicasts it. All members then run it and multicast a report, and the initiator prints
+ * the reports. `quit` or the end of input stops the member. The output is one JSON object per line, whose key
+ * `event` is ready, members, started, result or error.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -27,7 +27,7 @@
 
 #define SECOND 1000000000u
 #define LINE_MAX_BYTES 256
-/* Deliveries after which sending has its turn, though there may be more to deliver. */
+/* Send after this many deliveries, even if more are pending. */
 #define DELIVERIES_A_TURN 16
 
 enum state { IDLE, RUNNING, REPORTING };
@@ -39,8 +39,8 @@ static size_t member_count;
 
 static enum state state;
 static uint32_t run;
-static int mine; /* the run is one that we were asked for */
-static int asked; /* and our RUN is not delivered yet */
+static int mine; /* this member initiated the current run */
+static int asked; /* our RUN was sent but is not delivered yet */
 static struct plan plan;
 static struct tally tally;
 static struct report reports[BENCH_MEMBERS_MAX];
@@ -60,7 +60,7 @@ static uint64_t cpu(void)
 	       (usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) * 1000u;
 }
 
-/* Programs that were started after the same boot have the same CLOCK_MONOTONIC. */
+/* Hashes the boot id. Processes with the same value share CLOCK_MONOTONIC. */
 static uint64_t boot_number(void)
 {
 	char text[64] = "";
@@ -203,7 +203,7 @@ static void deliver(uint32_t nodeid, uint32_t pid, const void *message, size_t s
 		if (state == IDLE)
 			begin_run(head, nodeid, pid);
 		else if (ours)
-			print_error("another run is under way in this group");
+			print_error("another run is in progress in this group");
 		return;
 	}
 	origin = state == IDLE ? NULL : tally_origin(&tally, nodeid, pid);
@@ -264,7 +264,7 @@ static int ask(const char *line)
 	    !(interval >= 0 && interval < 1e9))
 		return 0;
 	if (asked || mine) {
-		print_error("the run before has not ended");
+		print_error("the previous run has not finished");
 		return 1;
 	}
 	wanted.mode = word(mode, mode_names, 3);
@@ -279,7 +279,7 @@ static int ask(const char *line)
 	return 1;
 }
 
-/* False at the end. */
+/* Reads and runs commands from standard input. Returns false when the member should exit. */
 static int read_commands(void)
 {
 	static char line[LINE_MAX_BYTES];
@@ -312,7 +312,7 @@ int main(int count, char **arguments)
 		return 2;
 	}
 	setvbuf(stdout, NULL, _IOLBF, 0);
-	/* The kernel may not delay our timers to save wake-ups. */
+	/* Keep the kernel from delaying our timers to save wake-ups. */
 	prctl(PR_SET_TIMERSLACK, 1);
 	pattern_make();
 	my_pid = getpid();

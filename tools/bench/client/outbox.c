@@ -9,12 +9,12 @@
 #include "pattern.h"
 
 #define MILLISECOND 1000000u
-/* Messages between two looks at what has arrived. */
+/* Messages sent between two checks for deliveries. */
 #define BURST 16
-/* Sent and not yet delivered: enough to keep every buffer on the way full, without growing queues. */
+/* Limits on undelivered messages: enough to keep all buffers full without growing the queues. */
 #define AHEAD_BYTES (8 * 1024 * 1024)
 #define AHEAD_MESSAGES 20000
-/* RUN, END, REPORT, and a second RUN that the user was quick with. */
+/* Room for RUN, END, REPORT and an early second RUN. */
 #define CONTROLS_MAX 4
 
 static struct {
@@ -116,7 +116,7 @@ static int has_room(void)
 	return ahead < AHEAD_MESSAGES && ahead * plan.size < AHEAD_BYTES;
 }
 
-/* When a rate is asked for, the time is the planned one: what had to wait for its turn counts as late. */
+/* In rate mode the timestamp is the scheduled time, so that a delayed send counts as latency. */
 static int send_data(uint64_t now)
 {
 	struct head head = { .kind = KIND_DATA,

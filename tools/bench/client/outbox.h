@@ -1,4 +1,4 @@
-/* What this member has to send in a run, and when it may. */
+/* Schedules the messages that this member sends during a run. */
 #ifndef BENCH_OUTBOX_H
 #define BENCH_OUTBOX_H
 
@@ -7,16 +7,16 @@
 #define OUTBOX_WAIT_FOREVER UINT64_MAX
 
 void outbox_begin(uint32_t nodeid, uint32_t run, const struct plan *plan, uint64_t now);
-/* A DATA of ours has come back. */
+/* Records that one of our own DATA messages was delivered. */
 void outbox_delivered(uint64_t now);
-/* Sends this as soon as it can, behind what waits already: RUN, END, REPORT. */
+/* Queues a RUN, END or REPORT message, to be sent as soon as possible. */
 void outbox_control(const struct head *head, const void *body);
 /*
- * Sends what may be sent now, a burst at most.  Returns for how long there is nothing to do here but
- * wait for deliveries, in nanoseconds; 0 when there is more.
+ * Sends at most one burst of due messages. Returns the nanoseconds until the next one is due, or 0 if more
+ * can be sent now.
  */
 uint64_t outbox_pump(void);
-/* No further DATA, and no END. */
+/* Stops sending DATA, without sending END. */
 void outbox_stop(void);
 uint64_t outbox_try_again(void);
 uint64_t outbox_behind(void);

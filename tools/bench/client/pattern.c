@@ -2,7 +2,7 @@
 
 #include "wire.h"
 
-/* A prime, so that the places of consecutive messages differ for long. */
+/* A prime, so that the offsets of consecutive messages rarely repeat. */
 #define PLACES 4093
 #define WORDS ((BENCH_SIZE_MAX + PLACES + 7) / 8)
 

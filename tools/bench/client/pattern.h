@@ -1,6 +1,6 @@
 /*
- * The content of messages: pieces of one long pattern, at a place that follows from sender and number.
- * A receiver compares every byte, which costs less than any checksum and misses nothing.
+ * Each payload is a slice of one long pattern, at an offset derived from the sender and the message number.
+ * Receivers compare every byte, which is cheaper than a checksum and misses nothing.
  */
 #ifndef BENCH_PATTERN_H
 #define BENCH_PATTERN_H

@@ -5,7 +5,7 @@
 
 #include "pattern.h"
 
-/* Later ones are not sampled: a run with that many has no need of them. */
+/* Maximum number of latency samples. Later messages are not sampled. */
 #define SAMPLES_MAX 4000000u
 
 static uint32_t samples[SAMPLES_MAX];
@@ -13,7 +13,7 @@ static uint32_t samples[SAMPLES_MAX];
 void tally_begin(struct tally *tally, const struct plan *plan, uint64_t now)
 {
 	memset(tally, 0, sizeof *tally);
-	/* Of a flood they would only tell how long our own queues are. */
+	/* In a flood, latency would only measure the length of our own queues. */
 	tally->timed = plan->mode != MODE_FLOOD;
 	tally->window_from = now + plan->warmup;
 }
@@ -81,7 +81,7 @@ static int ascending(const void *one, const void *other)
 	return (a > b) - (a < b);
 }
 
-/* Nearest rank: the smallest sample that `thousandth` of 1000 do not exceed. */
+/* Returns the smallest sample that `thousandth` per mille of the samples do not exceed (nearest rank). */
 static uint64_t percentile(size_t count, unsigned int thousandth)
 {
 	size_t rank = (count * thousandth + 999) / 1000;

@@ -1,4 +1,4 @@
-/* What has arrived in a run: is it complete, unharmed and in order, how much, how late. */
+/* Counts the messages of a run, checks their completeness, content and order, and samples their latency. */
 #ifndef BENCH_TALLY_H
 #define BENCH_TALLY_H
 
@@ -9,7 +9,7 @@
 struct origin {
 	uint32_t nodeid;
 	uint32_t pid;
-	uint64_t next; /* number expected */
+	uint64_t next; /* the next message number expected */
 	int sends;
 	int ended;
 };
@@ -17,14 +17,14 @@ struct origin {
 struct tally {
 	struct origin origins[BENCH_MEMBERS_MAX];
 	size_t count;
-	int timed; /* are latencies taken? */
+	int timed; /* true if latencies are sampled */
 	uint64_t window_from, window_first, window_last;
-	struct report report; /* percentiles only after tally_finish */
+	struct report report; /* the percentiles are valid after tally_finish() */
 };
 
-/* The origins are the caller's to fill in, then. */
+/* Resets the tally. The caller then fills in the origins. */
 void tally_begin(struct tally *tally, const struct plan *plan, uint64_t now);
-/* NULL when the sender takes no part. */
+/* Returns NULL if the sender is not part of this run. */
 struct origin *tally_origin(struct tally *tally, uint32_t nodeid, uint32_t pid);
 void tally_data(struct tally *tally, struct origin *origin, const struct head *head, uint64_t now);
 void tally_end(struct tally *tally, struct origin *origin, uint64_t sent);

@@ -1,6 +1,6 @@
 /*
- * What the members of a benchmark's group send each other.  Numbers are in the byte order of the
- * machine, times in nanoseconds of CLOCK_MONOTONIC; python_client.py speaks the same.
+ * The messages that members of the benchmark's group exchange. Numbers are in host byte order, and times are
+ * nanoseconds of CLOCK_MONOTONIC.
  */
 #ifndef BENCH_WIRE_H
 #define BENCH_WIRE_H
@@ -12,27 +12,27 @@
 #define BENCH_MEMBERS_MAX 128
 
 enum kind {
-	KIND_RUN = 1, /* + struct plan: begin, all of you */
-	KIND_DATA = 2, /* + bytes of the pattern, up to the size */
-	KIND_END = 3, /* number: how many DATA this sender has sent */
-	KIND_REPORT = 4, /* + struct report: what this member has seen of the run */
+	KIND_RUN = 1, /* followed by struct plan; starts a run on all members */
+	KIND_DATA = 2, /* followed by pattern bytes, up to the size */
+	KIND_END = 3, /* `number` is the count of DATA that the sender has sent */
+	KIND_REPORT = 4, /* followed by struct report with the sender's results */
 };
 
-/* Begins every message. */
+/* The header of every message. */
 struct head {
 	uint32_t magic;
 	uint16_t kind;
-	uint16_t check; /* head_check() of the rest */
+	uint16_t check; /* head_check() of the other fields */
 	uint32_t run;
 	uint32_t size; /* of the whole message */
 	uint64_t number; /* DATA: from 0, per sender and run */
-	uint64_t time; /* when it was sent, or by the plan should have been */
+	uint64_t time; /* the actual send time, or the scheduled one in MODE_RATE */
 };
 
 enum mode {
-	MODE_FLOOD = 0, /* as much as flow control takes */
-	MODE_PING = 1, /* the next one `interval` after the delivery of the one before */
-	MODE_RATE = 2, /* one each `interval` */
+	MODE_FLOOD = 0, /* as fast as flow control allows */
+	MODE_PING = 1, /* each message `interval` after the previous one is delivered */
+	MODE_RATE = 2, /* one message every `interval` */
 };
 
 enum senders {
@@ -46,16 +46,18 @@ struct plan {
 	uint32_t size;
 	uint32_t unused;
 	uint64_t warmup; /* not measured */
-	uint64_t duration; /* of sending, right after it */
+	uint64_t duration; /* sending time after the warm-up */
 	uint64_t interval;
 };
 
 /*
- * messages: DATA delivered in the whole run; window_*: those after the warm-up, without the first, and
- * the time from first to last, so that what a slow member delivers late counts as late; lost, duplicated: numbers skipped and seen again; corrupt: DATA or
- * heads that are not what was sent; digest: of senders and numbers in their order; cpu: this program's;
- * try_again: refusals; behind: of MODE_RATE, due and not sent; boot: equal where clocks are the same;
- * samples and following: latency of DATA after the warm-up, not of a flood.
+ * messages: DATA delivered in the whole run.
+ * window_*: the count after the warm-up, excluding the first, and the time from the first to the last.
+ * lost, duplicated: message numbers skipped and repeated. corrupt: altered payloads or headers.
+ * digest: a hash of senders and numbers in delivery order. cpu: this process's CPU time.
+ * try_again: refused sends. behind: messages due but not sent in MODE_RATE.
+ * boot: equal on members that share a clock.
+ * samples and the rest: latency of DATA after the warm-up, except in a flood.
  */
 #define REPORT_FIELDS(FIELD)                                                                        \
 	FIELD(messages) FIELD(window_messages) FIELD(window_time) FIELD(elapsed) FIELD(lost)        \
