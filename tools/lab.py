@@ -1,9 +1,8 @@
-"""A small network on this machine: a switch and hosts, each in a network namespace of its own.
+"""A small virtual network on this machine: a switch and hosts, each in its own network namespace.
 
-The switch's namespace has a bridge; a cable (veth pair) leads from each of its ports to `eth0` of a
-host.  With several links there is a bridge for each, and the hosts have `eth1` and so on, too.  Needs to
-be root, or root of a user namespace (`unshare -Urnm`) with a /run of its own.
-Names begin with a prefix that the maker chooses, so that several networks can be there at once.
+The switch is a bridge, and a veth pair connects each port to `eth0` of a host. Each further link has its own
+bridge and uses `eth1` and so on. The caller must be root, or root in a user namespace (`unshare -Urnm`) with
+a private /run. Namespace names start with a prefix, so that several networks can exist at once.
 """
 
 from __future__ import annotations
@@ -16,11 +15,11 @@ from types import TracebackType
 
 MTU = 1500
 COMMAND_TIMEOUT = 20.0
-"""Seconds for one call of ip or nft."""
+"""Timeout in seconds for one call of ip or nft."""
 
 
 def command(*arguments: str, stdin: str | None = None) -> str:
-    """Run it and return what it printed; RuntimeError with its error output when it fails."""
+    """Run a command and return its output. Raise RuntimeError with its error output if it fails."""
     done = subprocess.run(
         arguments, input=stdin, capture_output=True, text=True, timeout=COMMAND_TIMEOUT, check=False
     )
@@ -38,44 +37,46 @@ class Namespace:
         self.ip("link", "set", "lo", "up")
 
     def ip(self, *arguments: str) -> str:
-        """ip(8) inside."""
+        """Run ip(8) in the namespace and return its output."""
         return command("ip", "-n", self.name, *arguments)
 
     def enter(
         self, arguments: Sequence[str], *, private_run: bool = False, run: Path | None = None
     ) -> list[str]:
-        """The command line that runs `arguments` inside; the process dies with the calling thread.
+        """Return a command line that runs `arguments` in the namespace. The process dies with the calling
+        thread.
 
-        private_run: with an empty /run, where daemons keep their pid files.  run: with this directory there.
+        `private_run` gives it an empty /run, where daemons keep their pid files. `run` is mounted on /run
+        instead.
         """
         head = ["setpriv", "--pdeathsig", "KILL", "nsenter", f"--net=/run/netns/{self.name}"]
         if private_run or run is not None:
-            # exec "$@": the process keeps its id, so that signals reach it.
+            # With exec the process keeps its pid, so that signals reach it.
             script = 'mount $0 /run && exec "$@"'
             head += ["unshare", "--mount", "sh", "-c", script, f"--bind {run}" if run else "-t tmpfs none"]
         return [*head, *arguments]
 
     def delete(self) -> None:
-        """Gone, as soon as the last process inside has ended."""
+        """Delete the namespace. The kernel frees it when its last process exits."""
         with contextlib.suppress(RuntimeError):
             command("ip", "netns", "delete", self.name)
 
 
 class Host(Namespace):
-    """A machine at the switch."""
+    """A namespace that is connected to the switch."""
 
     def __init__(self, name: str, addresses: Sequence[str]) -> None:
-        """addresses: of eth0, eth1 and so on."""
+        """`addresses` are the addresses of eth0, eth1 and so on."""
         super().__init__(name)
         self.addresses = addresses
         self.address = addresses[0]
 
 
 class Network:
-    """The switch and its hosts; a context manager that takes everything down.
+    """A switch and its hosts. As a context manager, it removes them on exit.
 
-    prefix: begins the names of its namespaces; subnet: the first three parts of its addresses, of which
-    the third grows by one with each of the links.
+    `prefix` starts the namespace names. `subnet` gives the first three octets of link 0, and each further
+    link adds one to the third octet.
     """
 
     def __init__(self, prefix: str, subnet: str = "10.77.0", links: int = 1) -> None:
@@ -84,14 +85,14 @@ class Network:
         self.subnets = [f"{head}.{int(third) + link}" for link in range(links)]
         self.hosts: dict[int, Host] = {}
         self.switch = Namespace(f"{prefix}-switch")
-        # A bridge that learns who listens to which group, without a router that asks, forgets them.
+        # Disable multicast snooping: without an IGMP querier, the bridge would forget group memberships.
         for link in range(links):
             bridge = f"switch{link}"
             self.switch.ip("link", "add", bridge, "type", "bridge", "mcast_snooping", "0", "stp_state", "0")
             self.switch.ip("link", "set", bridge, "up")
 
     def add_host(self, number: int) -> Host:
-        """Host `number` (1 to 254) with the address of that number on each link."""
+        """Add host `number` (1 to 254), whose address on each link ends in that number."""
         host = Host(f"{self.prefix}-{number}", [f"{subnet}.{number}" for subnet in self.subnets])
         self.hosts[number] = host
         for link, address in enumerate(host.addresses):
@@ -103,15 +104,15 @@ class Network:
         return host
 
     def unplug(self, number: int, link: int = 0) -> None:
-        """Take the cable out of the switch; the host's interface stays up, as behind a failed switch."""
+        """Disconnect a host at the switch. Its interface stays up, as it would with a failed switch."""
         self.switch.ip("link", "set", f"port{number}.{link}", "nomaster")
 
     def plug_in(self, number: int, link: int = 0) -> None:
-        """And back."""
+        """Reconnect a host that was unplugged."""
         self.switch.ip("link", "set", f"port{number}.{link}", "master", f"switch{link}")
 
     def close(self) -> None:
-        """Remove the namespaces; processes inside should have ended."""
+        """Remove the namespaces. Their processes should have exited by now."""
         for host in self.hosts.values():
             host.delete()
         self.switch.delete()

@@ -1,4 +1,4 @@
-"""What happens again and again is told once: where it happened last, how often, and since when."""
+"""Collapse a repeating event into its last occurrence, with a count and the time of the first."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple, TypeVar
 
 GAP: Final = 3600.0
-"""Seconds without it, after which it is something new."""
+"""After this many seconds without a repeat, an event starts a new series."""
 
 OFTEN: Final = 3
-"""Times from which on it is one line."""
+"""A series is collapsed once it has this many events."""
 
 DAY: Final = 86400.0
 
@@ -19,24 +19,28 @@ T = TypeVar("T")
 
 
 class Times(NamedTuple):
-    """How often something has happened."""
+    """How often an event has occurred, and since when."""
 
     number: int
     since: float
-    """Seconds since 1970."""
+    """Unix time of the first occurrence."""
 
     def words(self, now: float) -> str:
-        """Behind its text; empty for what has happened once."""
+        """Return the suffix ", N times since ...", or "" for a single occurrence."""
         if self.number == 1:
             return ""
         form = "%H:%M" if now - self.since < DAY else "%Y-%m-%d %H:%M"
         return f", {self.number} times since {time.strftime(form, time.localtime(self.since))}"
 
 
-def told_once(
+def collapse_repeats(
     items: Iterable[T], text: Callable[[T], str], clock: Callable[[T], float]
 ) -> list[tuple[T, Times]]:
-    """items: in the order of time.  text: it is the same again if only numbers differ; empty: never."""
+    """Collapse repeats in the chronologically ordered `items`.
+
+    Two items are repeats if their `text` differs only in numbers. Items with an empty text are never
+    collapsed.
+    """
     found: list[list[T]] = []
     runs: dict[str, list[T]] = {}
     for item in items:
@@ -48,9 +52,9 @@ def told_once(
             if kind:
                 runs[kind] = run
         run.append(item)
-    told = []
+    collapsed = []
     for run in found:
         often = len(run) >= OFTEN
         once = [(item, Times(1, clock(item))) for item in run]
-        told += [(run[-1], Times(len(run), clock(run[0])))] if often else once
-    return sorted(told, key=lambda one: clock(one[0]))
+        collapsed += [(run[-1], Times(len(run), clock(run[0])))] if often else once
+    return sorted(collapsed, key=lambda one: clock(one[0]))

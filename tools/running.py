@@ -1,4 +1,4 @@
-"""Whether the executive that runs is as new as this command: it may not have been restarted since."""
+"""Detect a daemon that is older than this command because it was not restarted after an upgrade."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from libais.errors import CsException, NotExistError
 
 KEY: Final = "runtime.aisexec.version"
 FIRST: Final = "0.1.0"
-"""Has no such key."""
+"""The only release that does not publish KEY."""
 
 
 def advice(installed: str) -> str:
-    """What to add to a failure when it is older; else empty.  installed: this command's version."""
+    """Return a hint to append to an error if the daemon is older than version `installed`, otherwise ""."""
     try:
         with cmap.Handle() as map:
             running = str(map.get(KEY))
@@ -23,8 +23,8 @@ def advice(installed: str) -> str:
     if _numbers(running) >= _numbers(installed):
         return ""
     return (
-        f"\nThe executive that runs is too old: version {running}, this command is {installed}."
-        " `systemctl restart corosync` starts the new one."
+        f"\nThe running daemon is too old: version {running}, this command is {installed}. Run `systemctl"
+        " restart corosync` to start the new version."
     )
 
 

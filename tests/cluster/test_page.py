@@ -17,7 +17,7 @@ from tests.harness.config_file import Settings
 
 URL = "http://127.0.0.1:9674/"
 SOON = 2.0
-"""Seconds until the page has what the executive knows."""
+"""Seconds allowed for a change in the daemon to appear on the page."""
 UGLY = '<img src=x onerror="document.title=1">\n"quoted"'
 HOLD = """
 import sys, threading
@@ -50,18 +50,18 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 @pytest.mark.timeout(240)
-def test_everything_is_on_the_page_soon(cluster: Cluster, tmp_path: Path) -> None:
+def test_page_shows_cluster_changes_promptly(cluster: Cluster, tmp_path: Path) -> None:
     node = cluster[1]
     command = [sys.executable, "-m", "tools.exporter.command", "--state-dir", tmp_path]
     exporter = node.popen(command)
     assert exporter.stdout is not None
     exporter.stdout.readline()
     with Browser(node, URL) as page:
-        page.wait_for("all is well", 20)
+        page.wait_for("healthy", 20)
         page.wait_for("web\tnode2\tactive", 20)
 
         node.popen([sys.executable, "-c", HOLD, UGLY], stdin=subprocess.PIPE)
-        page.wait_for("locks that somebody waits for")
+        page.wait_for("locks with waiters")
         page.wait_for(UGLY.replace("\n", r"\n"))
         assert page.run("document.images.length") == 0
         for width in (400, 1400):
@@ -81,18 +81,18 @@ def test_everything_is_on_the_page_soon(cluster: Cluster, tmp_path: Path) -> Non
 
         cluster[3].kill()
         cluster.wait_formed((1, 2))
-        page.wait_for("node3 left: ", SOON)
+        page.wait_for("node3 lost: ", SOON)
         page.wait_for("missing: node3", SOON)
-        page.wait_for("It is dead, stands still, or is cut off", SOON)
+        page.wait_for("The node has crashed, hangs, or cannot be reached", SOON)
         cluster.network.plug_in(3, link=1)
         cluster.start()
         page.wait_for("node3 joined", SOON)
 
-        # By keyboard.
+        # Open an entry with the keyboard.
         page.run("document.querySelector('details:not([open]) summary').focus()")
         shown = page.run("document.querySelectorAll('details[open]').length")
         page.do("Input.dispatchKeyEvent", type="keyDown", key="Enter", windowsVirtualKeyCode=13, text="\r")
         assert page.run("document.querySelectorAll('details[open]').length") == shown + 1
 
         node.stop()
-        page.wait_for("there is no executive on this machine", SOON)
+        page.wait_for("the daemon is not running on this node", SOON)

@@ -1,4 +1,4 @@
-"""What aisexec-exporter costs beside a node with very many clients and groups."""
+"""The cost of aisexec-exporter on a node with very many clients and groups."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.alone, pytest.mark.more, pytest.mark.timeout(300)]
 CLIENTS, GROUPS = 1000, 5000
 RING_SIZE = 16384
 SCRAPE_MAX = 0.05
-"""Seconds, the median."""
+"""Limit for the median scrape time in seconds."""
 TIMES_QUIET = 5
 SCRAPE = """
 import sys, time, urllib.request as web
@@ -33,7 +33,7 @@ print(sorted(times)[20], max(times), clients.split()[1])
 """
 
 
-def test_a_scrape_is_short_and_holds_up_nobody(tmp_path: Path) -> None:
+def test_scrape_is_fast_and_does_not_delay_clients(tmp_path: Path) -> None:
     need("aa")
     with Cluster("aa", tmp_path, Settings(transport="knet", system={"sched_rr": False})) as cluster:
         cluster.start()

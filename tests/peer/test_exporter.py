@@ -1,4 +1,4 @@
-"""aisexec-exporter beside stock corosync and beside aisexec, in one ring."""
+"""aisexec-exporter on a corosync node and on an aisexec node of one ring."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ READ = "import sys, urllib.request as web; print(web.urlopen(sys.argv[1], timeou
 
 
 def metrics(node: Node) -> dict[str, dict[str, float]]:
-    """By name and by the values of the labels in their names' order."""
+    """Scrape a node and return {metric name: {label values, sorted by label name: value}}."""
     text = node.run([sys.executable, "-c", READ, f"http://127.0.0.1:{PORT}/metrics"])
     return {
         family.name.removeprefix("aisexec_"): {
@@ -29,7 +29,7 @@ def metrics(node: Node) -> dict[str, dict[str, float]]:
 
 
 @pytest.mark.parametrize("kind", [variant("stock"), "aisexec"])
-def test_what_the_executive_knows_is_there(rings, kind: str) -> None:
+def test_metrics_follow_the_state_of_the_daemon(rings, kind: str) -> None:
     need("as")
     cluster = rings.get("as", "knet")
     [node], [other] = cluster.of_kind(kind), cluster.of_kind("aisexec" if kind == "stock" else "stock")
@@ -43,16 +43,16 @@ def test_what_the_executive_knows_is_there(rings, kind: str) -> None:
     assert found["node_joined"] == {"node1 1": 1, "node2 2": 1}
     assert found["link_up"] == {f"0 node{other.nodeid} {other.nodeid}": 1}
     assert found["totem_tokens"]["rx"] > 0
-    # What stock does not know is left out.
+    # Metrics that corosync lacks are omitted.
     assert ("cpg_groups" in found) == (kind == "aisexec")
     other.kill()
     wait_until(lambda: metrics(node)["node_joined"][f"node{other.nodeid} {other.nodeid}"] == 0, 20, "it left")
     assert metrics(node)["quorate"] == {"": 0}
     node.stop()
-    wait_until(lambda: metrics(node)["up"] == {"": 0}, 10, "it says that there is no executive")
+    wait_until(lambda: metrics(node)["up"] == {"": 0}, 10, "it reports the daemon as down")
 
 
-def test_another_address_is_served_with_a_warning(rings) -> None:
+def test_public_address_is_served_with_a_warning(rings) -> None:
     need("as")
     node = rings.get("as", "knet")[1]
     command = [sys.executable, "-m", "tools.exporter.command", "--state-dir", node.directory]
@@ -61,5 +61,5 @@ def test_another_address_is_served_with_a_warning(rings) -> None:
     url = f"http://{node.host.address}:9674/"
     assert exporter.stdout.readline() == f"aisexec-exporter: {url}\n"
     warning = exporter.stdout.readline()
-    assert warning.startswith(f"aisexec-exporter: {url} can be read by everybody who reaches it")
+    assert warning.startswith(f"aisexec-exporter: {url} has no authentication")
     assert "--certificate" in warning

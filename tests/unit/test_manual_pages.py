@@ -40,7 +40,7 @@ def test_page_is_well_formed(page: Path) -> None:
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_page_has_its_parts(page: Path) -> None:
+def test_page_has_the_standard_sections(page: Path) -> None:
     text = page.read_text(encoding="utf-8").replace("\\-", "-")
     name, section = page.name.rsplit(".", 1)
     assert re.match(rf"('.*\n)?\.TH {re.escape(name.upper())} {section} ", text)

@@ -1,4 +1,4 @@
-"""docs/operating/statistics.md lists every key that an executive counts under, and no other."""
+"""docs/operating/statistics.md lists exactly the statistics keys that the daemon has."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ from tests.harness.simulated import FAST
 PAGE = Path(__file__).parents[2] / "docs" / "operating" / "statistics.md"
 
 MEANS = ("mtt_rx_token", "avg_token_workload", "avg_backlog_calc")
-"""Not there before the second token."""
+"""Keys that exist only after the second token has arrived."""
 
 
 def families(prefix: str, stats: Any) -> Iterator[tuple[str, int]]:
-    """As aisexec.diagnostics.counters.flatten, with a word for what depends on what happens."""
+    """Replace aisexec.diagnostics.counters.flatten, yielding placeholders for the dynamic parts of keys."""
     for field in fields(stats):
         value = getattr(stats, field.name)
         if isinstance(value, Counter):
@@ -42,7 +42,7 @@ def families(prefix: str, stats: Any) -> Iterator[tuple[str, int]]:
 
 
 def spelled_out(key: str) -> Iterator[str]:
-    """As a shell does it: {tx,rx}_bytes are two."""
+    """Expand braces as a shell does: {tx,rx}_bytes gives two keys."""
     braces = re.search(r"{(.*?)}", key)
     if braces is None:
         yield key
@@ -51,7 +51,7 @@ def spelled_out(key: str) -> Iterator[str]:
         yield from spelled_out(key[: braces.start()] + word + key[braces.end() :])
 
 
-def test_table_of_all_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_table_lists_exactly_the_existing_keys(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("aisexec.loop.driver.flatten", families)
     settings = KnetSettings(1, (LinkSettings(0, {1: "192.0.2.1", 2: "192.0.2.2"}, 5405),))
     transport: Any = create_transport(settings, lambda priority, text: None)

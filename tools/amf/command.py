@@ -1,4 +1,4 @@
-"""Application failover at a glance: what runs where, and why; and orders.
+"""Show and control the cluster's highly available services.
 
 aisexec-amf
 aisexec-amf move web beta
@@ -19,36 +19,41 @@ from libais import amf_admin
 from libais.amf_admin import Entity, Operation, RefusedError, Row
 from libais.errors import CsException, InvalidParamError, NotExistError, TryAgainError
 
-from ..repeated import told_once
+from ..repeated import collapse_repeats
 from ..running import advice
 from ..tables import print_table
-from .orders import ORDERS, is_done, named, places_of
+from .admin_commands import ADMIN_COMMANDS, is_done, named, places_of
 from .status import ago, as_json, as_text, health, name_of_cluster, role_of
 
 OK, FAILED, USAGE, UNAVAILABLE, TEMPORARY = 0, 1, 64, 69, 75
-"""Exit statuses; the last three are of sysexits.h."""
+"""Exit statuses. The last three come from sysexits.h."""
 
-CONNECT_PATIENCE = 5.0
-"""Seconds to wait for an executive that starts, and for something that is under way."""
+CONNECT_TIMEOUT = 5.0
+"""Seconds to retry while the daemon is starting or answers TRY_AGAIN."""
 
-ORDER_TIMEOUT = 60.0
-"""Seconds for an order to be carried out, unless told otherwise."""
+COMMAND_TIMEOUT = 60.0
+"""Default for --timeout: seconds to wait for an administrative command to complete."""
 
-LOOK_AGAIN = 0.1
-"""Seconds between two looks whether it is."""
+POLL_INTERVAL = 0.1
+"""Seconds between checks whether an administrative command has completed."""
 
 REFRESH = 1.0
-"""Seconds between two pictures of status --watch."""
+"""Refresh interval of `status --watch`, in seconds."""
 
 EPILOG = """\
-An ENTITY is a service, a node, `cluster`, a service on a node (web/alpha), or the long name of anything.
+ENTITY is a service, a node, `cluster`, a service on one node (web/alpha), or a distinguished name.
 
-exit status: 0 done, or all is well; status: 1 degraded, 2 a service runs nowhere; others: 1 refused, not
-done in time or unknown; 64 wrong usage, 69 no cluster, 75 something else is under way"""
+exit status:
+  0   success; for status: all services are healthy
+  1   refused, timed out or unknown entity; for status: degraded
+  2   status only: a service is not active on any reachable node
+  64  usage error
+  69  cannot connect to the daemon
+  75  the cluster is busy; try again"""
 
 
 class Parser(argparse.ArgumentParser):
-    """Its exit status for a wrong command line is none of those of status."""
+    """An argument parser that exits with 64 on a usage error, because 2 means that a service is down."""
 
     def error(self, message: str) -> NoReturn:
         self.print_usage(sys.stderr)
@@ -56,7 +61,7 @@ class Parser(argparse.ArgumentParser):
 
 
 def build_parser() -> argparse.ArgumentParser:
-    """All options."""
+    """Return the parser for the command line."""
     parser = Parser("aisexec-amf", description=__doc__, epilog=EPILOG)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     commands = parser.add_subparsers(dest="action", metavar="ACTION")
@@ -67,30 +72,36 @@ def build_parser() -> argparse.ArgumentParser:
             command.add_argument(argument, metavar=argument.upper(), nargs=nargs or None)
         return command
 
-    status = add("status", "what runs where (the default)", entity="?")
-    status.add_argument("--json", action="store_true", help="for programs")
-    status.add_argument("--watch", action="store_true", help="again every second")
-    add("why", "why it runs here, or does not run", entity="")
-    add("what-if", "who takes over if these nodes die, and after how long", node="+")
-    add("history", "the last changes, with reason and node", entity="?")
-    add("show", "all that is known of it", entity="")
-    add("check", "say what is wrong in an amf.conf, line by line", file="")
-    add("import", "write an amf.conf from a configuration of Pacemaker or keepalived", file="")
-    for name, order in ORDERS.items():
-        arguments = {"entity": ""} if order.entity else {}
-        command = add(name, order.text, **arguments, **({"node": "?"} if order.node else {}))
-        if order.switch:
+    status = add("status", "show which services run on which nodes (default)", entity="?")
+    status.add_argument("--json", action="store_true", help="print the status as JSON")
+    status.add_argument("--watch", action="store_true", help="refresh every second")
+    add("why", "explain why a service runs where it does, or why it is not running", entity="")
+    add("what-if", "show where services would fail over if these nodes failed, and how soon", node="+")
+    add("history", "list recent service events with their node and reason", entity="?")
+    add("show", "show the detailed state of an entity", entity="")
+    add("check", "validate an amf.conf and print each problem with its line", file="")
+    add("import", "convert a Pacemaker or keepalived configuration to an amf.conf", file="")
+    for name, admin in ADMIN_COMMANDS.items():
+        arguments = {"entity": ""} if admin.entity else {}
+        command = add(name, admin.text, **arguments, **({"node": "?"} if admin.node else {}))
+        if admin.switch:
             command.add_argument("switch", choices=("on", "off"))
-            command.add_argument("node", metavar="NODE", nargs="?", help="else all")
-        command.add_argument("--no-wait", action="store_true", help="do not wait until it is done")
+            command.add_argument("node", metavar="NODE", nargs="?", help="node name (default: all nodes)")
         command.add_argument(
-            "--timeout", type=float, default=ORDER_TIMEOUT, metavar="S", help="seconds to wait (60)"
+            "--no-wait", action="store_true", help="return without waiting for the command to complete"
+        )
+        command.add_argument(
+            "--timeout",
+            type=float,
+            default=COMMAND_TIMEOUT,
+            metavar="S",
+            help="seconds to wait for completion (default: 60)",
         )
     return parser
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command."""
+    """Run aisexec-amf and return its exit status."""
     words = list(sys.argv[1:] if arguments is None else arguments)
     if not words or (words[0].startswith("-") and words[0] not in ("-h", "--help")):
         words.insert(0, "status")
@@ -102,15 +113,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
             from .importing.command import main as import_file
 
             return import_file(parsed.file)
-        with amf_admin.Handle(retry_for=CONNECT_PATIENCE) as amf:
-            return HANDLERS.get(parsed.action, give_order)(amf, parsed)
+        with amf_admin.Handle(retry_for=CONNECT_TIMEOUT) as amf:
+            return HANDLERS.get(parsed.action, run_admin_command)(amf, parsed)
     except NotExistError as error:
-        named = error.what if " " in error.what else f"there is no {parsed.entity!r}"
-        return fail(f"{named}; `aisexec-amf` lists what there is")
+        named = error.what if " " in error.what else f"{parsed.entity!r} does not exist"
+        return fail(f"{named}; run `aisexec-amf` to list services and nodes")
     except (RefusedError, InvalidParamError) as error:
         return fail(error.what)
     except TryAgainError:
-        return fail("something else is under way, or the nodes are not in step: try again", TEMPORARY)
+        return fail(
+            "another operation is in progress, or the nodes are still synchronising; try again", TEMPORARY
+        )
     except CsException as error:
         return fail(str(error), UNAVAILABLE)
     except KeyboardInterrupt:
@@ -121,16 +134,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def fail(text: str, status: int = FAILED) -> int:
-    """Say why."""
+    """Print an error message and return the exit status."""
     print(f"aisexec-amf: {text}{advice(VERSION)}", file=sys.stderr)
     return status
 
 
-# What there is.
+# Queries.
 
 
 def status(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
-    """Exit status by how the services are."""
+    """Print the status table and return the health of the services as the exit status."""
     cluster = name_of_cluster()
     while True:
         rows = amf.entities()
@@ -140,22 +153,24 @@ def status(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
         if not parsed.watch:
             print(text)
             return state
-        # To the upper left corner, and nothing below.
+        # Clear the screen first.
         print(f"\x1b[H\x1b[J{text}" if sys.stdout.isatty() else text, flush=True)
         time.sleep(REFRESH)
 
 
 def with_assignments(rows: Sequence[Row], shown: Sequence[Row]) -> list[Row]:
-    """A service that is only standby where one looks is active elsewhere."""
+    """Return the shown rows plus all assignments of their services, which may be active on other nodes."""
     services = {row.name for row in shown if row.entity is Entity.INSTANCE}
     return [row for row in rows if row in shown or (row.entity is Entity.ASSIGNMENT and row.name in services)]
 
 
 def of_entity(rows: Sequence[Row], entity: str) -> list[Row]:
-    """What concerns a service, a node or one on the other, and all nodes.  Raises NotExistError."""
+    """Return the rows that concern an entity, plus the cluster and node rows. Raise NotExistError if it is
+    unknown.
+    """
     own = named(rows, entity)
     if not own:
-        raise NotExistError(f"there is no {entity!r}")
+        raise NotExistError(f"{entity!r} does not exist")
     if own[0].entity is Entity.CLUSTER:
         return list(rows)
     places = places_of(rows, own)
@@ -175,18 +190,18 @@ def of_entity(rows: Sequence[Row], entity: str) -> list[Row]:
 
 
 def why(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
-    """Lines of the executive."""
+    """Print the daemon's explanation of an entity's placement."""
     print(amf.why(parsed.entity))
     return OK
 
 
 def what_if(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
-    """A row for each service that would move."""
+    """Print a row for each service that would move if the given nodes failed."""
     known = {row.label: row.nodeid for row in amf.entities() if row.entity is Entity.NODE}
     known |= {str(nodeid): nodeid for nodeid in known.values()}
     unknown = [node for node in parsed.node if node not in known]
     if unknown:
-        return fail(f"there is no node {unknown[0]}; there are {', '.join(dict.fromkeys(known))}")
+        return fail(f"unknown node {unknown[0]}; known nodes: {', '.join(dict.fromkeys(known))}")
     rows = amf.what_if([known[node] for node in parsed.node])
     table = [(row.label, row.of, row.note, f"{row.after / 1000:.1f} s" if row.nodeid else "") for row in rows]
     print_table(("SERVICE", "FROM", "TO", "AFTER AT MOST"), table)
@@ -196,9 +211,11 @@ def what_if(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
 
 
 def history(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
-    """The newest last, as in a log."""
+    """Print recent service events, oldest first, with repeats collapsed."""
     changes, now = reversed(amf.history(parsed.entity or "")), time.time()
-    told = told_once(changes, lambda row: f"{row.label} {row.of} {row.note}", lambda row: row.since / 1e9)
+    collapsed = collapse_repeats(
+        changes, lambda row: f"{row.label} {row.of} {row.note}", lambda row: row.since / 1e9
+    )
     rows = [
         (
             time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(row.since / 1e9)),
@@ -206,14 +223,14 @@ def history(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
             row.of,
             row.note + times.words(now),
         )
-        for row, times in told
+        for row, times in collapsed
     ]
     print_table(("TIME", "SERVICE", "NODE", "WHAT"), rows)
     return OK
 
 
 def show(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
-    """It and what belongs to it, with long names and states."""
+    """Print the distinguished names and states of an entity and its children."""
     rows, now = of_entity(amf.entities(components=True), parsed.entity), time.time()
     for row in rows:
         if row.entity in (Entity.CLUSTER, Entity.NODE) and parsed.entity not in (row.name, row.label):
@@ -225,7 +242,7 @@ def show(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
 
 
 def states(row: Row, now: float) -> Iterator[tuple[str, str]]:
-    """Those that it has."""
+    """Yield (label, value) for each state that applies to the row."""
     if row.admin:
         yield "admin", words(amf_admin.Admin(row.admin))
     if row.operational:
@@ -241,18 +258,18 @@ def states(row: Row, now: float) -> Iterator[tuple[str, str]]:
 
 
 def words(state: IntEnum) -> str:
-    """LOCKED_INSTANTIATION as people write it."""
+    """Format a state for display: LOCKED_INSTANTIATION becomes "locked instantiation"."""
     return state.name.lower().replace("_", " ")
 
 
 def check(file: str) -> int:
-    """As aisexec -t, for a file that is not in its place yet; nodes are those of corosync.conf."""
+    """Validate an amf.conf at any path against the nodes of corosync.conf, as `aisexec -t` does."""
     from aisexec.config import effective, load, this_machine
 
     path = os.path.abspath(file)
     loaded = load(environ={**os.environ, "COROSYNC_AMF_CONFIG_FILE": path})
     if not loaded.readable:
-        return fail(f"{loaded.path}, which names the nodes, cannot be used: {loaded.errors[0]}")
+        return fail(f"cannot load the node list from {loaded.path}: {loaded.errors[0]}")
     effective(loaded, this_machine(()))
     found = [problem for problem in loaded.problems.found if problem.where.file == path]
     for problem in found:
@@ -260,28 +277,31 @@ def check(file: str) -> int:
     return OK if all(problem.warning for problem in found) else FAILED
 
 
-# Orders.
+# Administrative commands.
 
 
-def give_order(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
-    """And wait until it is carried out."""
-    order = ORDERS[parsed.action]
-    entity = parsed.entity if order.entity else parsed.node or "cluster"
-    node = parsed.node or "" if order.node else ""
-    operation = order.operation
-    if order.switch and parsed.switch == "off":
+def run_admin_command(amf: amf_admin.Handle, parsed: argparse.Namespace) -> int:
+    """Send an administrative command and, without --no-wait, wait until it has completed."""
+    admin = ADMIN_COMMANDS[parsed.action]
+    entity = parsed.entity if admin.entity else parsed.node or "cluster"
+    node = parsed.node or "" if admin.node else ""
+    operation = admin.operation
+    if admin.switch and parsed.switch == "off":
         operation = Operation.MAINTENANCE_OFF
     before = amf.entities()
     if not amf.order(operation, entity, node):
-        print(f"{entity}: nothing to do, it is so already")
+        print(f"{entity}: already in the requested state, nothing to do")
         return OK
     if parsed.no_wait:
         return OK
     until = time.monotonic() + parsed.timeout
     while not is_done(operation, before, amf.entities(), entity, node):
         if time.monotonic() >= until:
-            return fail(f"ordered, but not done after {parsed.timeout:g} s: aisexec-amf why {entity}")
-        time.sleep(LOOK_AGAIN)
+            return fail(
+                f"command accepted, but not complete after {parsed.timeout:g} s (--timeout); see"
+                f" `aisexec-amf why {entity}`"
+            )
+        time.sleep(POLL_INTERVAL)
     return OK
 
 

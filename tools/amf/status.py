@@ -1,4 +1,4 @@
-"""The state of all services on one screen, or as JSON."""
+"""Format the state of all services as a table or as JSON."""
 
 from __future__ import annotations
 
@@ -12,26 +12,24 @@ from libais.errors import CsException
 FINE, DEGRADED, DOWN = 0, 1, 2
 """Exit statuses of `aisexec-amf status`."""
 
-WORDS = ("all is well", "degraded", "a service runs nowhere")
-
-VERBS: Mapping[int, str] = {Presence.INSTANTIATING: "starting", Presence.TERMINATING: "ending"}
-"""What is under way."""
+WORDS = ("healthy", "degraded", "a service is not running")
+VERBS: Mapping[int, str] = {Presence.INSTANTIATING: "starting", Presence.TERMINATING: "stopping"}
 
 NAMED_MAX = 3
-"""Services in the headline."""
+"""Maximum number of services or nodes named in the headline."""
 
 HEAD = ("SERVICE", "NODE", "ROLE", "SINCE", "NOTE")
 
 UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
 
-NOT_THERE = "not there"
-"""The note of a node that is lost, or has not come yet."""
+ABSENT_NOTE = "not there"
+"""The note that the daemon puts on a node that is lost or has not joined yet."""
 
 FAILED_PRESENCE = (Presence.INSTANTIATION_FAILED, Presence.TERMINATION_FAILED)
 
 
 def name_of_cluster() -> str:
-    """Of corosync.conf."""
+    """Return totem.cluster_name, or "cluster" if it cannot be read."""
     try:
         with cmap.Handle() as keys:
             return str(keys.get("totem.cluster_name").plain)
@@ -40,7 +38,7 @@ def name_of_cluster() -> str:
 
 
 def health(rows: Sequence[Row]) -> int:
-    """FINE, DEGRADED or DOWN.  What an operator has locked is as it should be."""
+    """Return FINE, DEGRADED or DOWN for the cluster. Services that an operator has locked count as FINE."""
     lost = _lost(rows)
     active = {
         row.name for row in rows if row.role == HaState.ACTIVE and row.confirmed and row.nodeid not in lost
@@ -50,29 +48,45 @@ def health(rows: Sequence[Row]) -> int:
         return FINE
     if any(row.name not in active and row.admin == Admin.UNLOCKED for row in services):
         return DOWN
-    ill = any(row.operational == Operational.DISABLED for row in rows)
-    open_ends = any(row.entity is Entity.ASSIGNMENT and not row.confirmed for row in rows)
-    return DEGRADED if ill or open_ends or any(map(_has_failed, rows)) else FINE
+    disabled = any(row.operational == Operational.DISABLED for row in rows)
+    unconfirmed = any(row.entity is Entity.ASSIGNMENT and not row.confirmed for row in rows)
+    return DEGRADED if disabled or unconfirmed or any(map(_has_failed, rows)) else FINE
 
 
-def ill(rows: Sequence[Row], state: int) -> list[str]:
-    """Services that are DOWN, or DEGRADED, by their short names."""
+def services_in_state(rows: Sequence[Row], state: int) -> list[str]:
+    """Return the short names of the services whose health is `state`."""
     states = states_of(rows)
     return [row.label for row in rows if row.entity is Entity.INSTANCE and states[row.name] == state]
 
 
-def in_words(rows: Sequence[Row], state: int) -> str:
-    """What is the matter, if anything, with the names of the services that it is about."""
-    names = ill(rows, state)
+def health_summary(rows: Sequence[Row], state: int) -> str:
+    """Return a one-line health summary that names the affected services."""
+    names = services_in_state(rows, state)
     if state == FINE or not names:
         return WORDS[state]
-    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-    what = ": degraded" if state == DEGRADED else " run nowhere" if len(names) > 1 else " runs nowhere"
-    return f"{', '.join(names[:NAMED_MAX])}{more}{what}"
+    if state == DEGRADED:
+        return f"{abbreviate(names)}: degraded"
+    if not _lacks_quorum(rows):
+        return f"{abbreviate(names)}: not running"
+    lost = _lost(rows)
+    absent = [row.label for row in rows if row.entity is Entity.NODE and row.nodeid in lost]
+    return (
+        f"{abbreviate(names)}: stopped on this node; state on {abbreviate(absent) or 'other nodes'} unknown"
+    )
+
+
+def abbreviate(names: Sequence[str]) -> str:
+    """Join the first NAMED_MAX names and count the rest, as in "a, b, c and 2 more"."""
+    more = len(names) - NAMED_MAX
+    return ", ".join(names[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
+
+
+def _lacks_quorum(rows: Sequence[Row]) -> bool:
+    return any(row.entity is Entity.CLUSTER and row.operational != Operational.ENABLED for row in rows)
 
 
 def states_of(rows: Sequence[Row]) -> dict[str, int]:
-    """FINE, DEGRADED or DOWN of each service, by its name."""
+    """Return FINE, DEGRADED or DOWN for each service, keyed by its distinguished name."""
     lost, places = _lost(rows), _places(rows)
     locked = any(row.entity is Entity.CLUSTER and row.admin > Admin.UNLOCKED for row in rows)
 
@@ -88,8 +102,8 @@ def states_of(rows: Sequence[Row]) -> dict[str, int]:
 
 
 def _lost(rows: Sequence[Row]) -> set[int]:
-    """Nodes whose programs may run for a while yet, and then do so elsewhere."""
-    return {row.nodeid for row in rows if row.entity is Entity.NODE and row.note == NOT_THERE}
+    """Return the ids of absent nodes. Their services may keep running for a while before they fail over."""
+    return {row.nodeid for row in rows if row.entity is Entity.NODE and row.note == ABSENT_NOTE}
 
 
 def _has_failed(row: Row) -> bool:
@@ -99,13 +113,13 @@ def _has_failed(row: Row) -> bool:
 
 
 def as_text(cluster: str, rows: Sequence[Row], now: float, state: int) -> str:
-    """now: seconds since 1970.  state: see health()."""
+    """Format the status table. `now` is a Unix time, and `state` is the result of health()."""
     nodes = [row for row in rows if row.entity is Entity.NODE]
     if not nodes:
-        return f"{cluster}: there is no amf.conf, or no service in it"
-    there = sum(row.operational == Operational.ENABLED for row in nodes)
-    decides = any(row.entity is Entity.CLUSTER and row.operational == Operational.ENABLED for row in rows)
-    head = f"{cluster}: {'quorate' if decides else 'no quorum'}, {there} of {len(nodes)} nodes"
+        return f"{cluster}: no services are configured (amf.conf is missing or defines none)"
+    present = sum(row.operational == Operational.ENABLED for row in nodes)
+    quorate = any(row.entity is Entity.CLUSTER and row.operational == Operational.ENABLED for row in rows)
+    head = f"{cluster}: {'quorate' if quorate else 'no quorum'}, {present} of {len(nodes)} nodes"
     notes = [
         f"{row.label}: {row.note}" for row in rows if row.note and row.entity in (Entity.CLUSTER, Entity.NODE)
     ]
@@ -115,11 +129,11 @@ def as_text(cluster: str, rows: Sequence[Row], now: float, state: int) -> str:
         "  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip()
         for line in table
     ]
-    return "\n".join([f"{head:<54}  {in_words(rows, state)}", *notes, *lines])
+    return "\n".join([f"{head:<54}  {health_summary(rows, state)}", *notes, *lines])
 
 
 def service_rows(rows: Sequence[Row], now: float) -> Iterator[tuple[str, str, str, str, str]]:
-    """In the order of HEAD, what is in trouble first; a service's name is in its first row."""
+    """Yield table rows matching HEAD, unhealthy services first. Only a service's first row has its name."""
     labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}
     lost = _lost(rows)
     services = (row for row in rows if row.entity is Entity.INSTANCE)
@@ -134,11 +148,12 @@ def service_rows(rows: Sequence[Row], now: float) -> Iterator[tuple[str, str, st
         if name:
             admin = max([service.admin, *(row.admin for row in rows if row.entity is Entity.CLUSTER)])
             locked = Admin(admin).name.lower().replace("_", " ") if admin > Admin.UNLOCKED else ""
-            yield name, "", locked or "nowhere", "", "" if locked else f"aisexec-amf why {name}"
+            role = locked or ("unknown" if _lacks_quorum(rows) else "nowhere")
+            yield name, "", role, "", "" if locked else f"aisexec-amf why {name}"
 
 
 def awaited(rows: Sequence[Row]) -> dict[tuple[str, int], Row]:
-    """The component that a unit waits for, by the unit's name and its node."""
+    """Return the components that are starting or stopping, keyed by (unit name, node id)."""
     found = (row for row in rows if row.entity is Entity.COMPONENT and row.presence in VERBS)
     return {(row.of, row.nodeid): row for row in found}
 
@@ -150,24 +165,24 @@ def _waits(component: Row | None, now: float) -> str:
 
 
 def _places(rows: Sequence[Row]) -> dict[str, list[Row]]:
-    """For each service, by its name: where it is assigned, the active one first, and where it has failed."""
-    given: dict[str, list[Row]] = {row.name: [] for row in rows if row.entity is Entity.INSTANCE}
+    """Map each service's name to its assignments, the active one first, followed by its failed units."""
+    assigned: dict[str, list[Row]] = {row.name: [] for row in rows if row.entity is Entity.INSTANCE}
     failed: dict[str, list[Row]] = {}
     for row in rows:
-        if row.entity is Entity.ASSIGNMENT and row.name in given:
-            given[row.name].append(row)
+        if row.entity is Entity.ASSIGNMENT and row.name in assigned:
+            assigned[row.name].append(row)
         elif _has_failed(row):
             failed.setdefault(row.of, []).append(row)
     for service in (row for row in rows if row.entity is Entity.INSTANCE):
-        own = given[service.name]
+        own = assigned[service.name]
         used = {row.nodeid for row in own}
         own.sort(key=lambda row: row.role)
         own += [row for row in failed.get(service.of, ()) if row.nodeid not in used]
-    return given
+    return assigned
 
 
 def role_of(row: Row, lost: Collection[int] = ()) -> str:
-    """One word.  lost: nodes that are."""
+    """Return the text of the ROLE column for a row. `lost` holds the ids of absent nodes."""
     if row.entity is Entity.UNIT:
         return "failed"
     if row.nodeid in lost:
@@ -179,7 +194,7 @@ def role_of(row: Row, lost: Collection[int] = ()) -> str:
 
 
 def ago(seconds: float) -> str:
-    """The two largest units: 3 d 4 h."""
+    """Format a duration with its two largest units, such as "3 d 4 h"."""
     left = max(0, int(seconds))
     parts: list[str] = []
     for length, unit in UNITS:
@@ -192,7 +207,7 @@ def ago(seconds: float) -> str:
 
 
 def as_json(cluster: str, rows: Sequence[Row], state: int) -> str:
-    """Names as in the list; times are seconds since 1970."""
+    """Format the status as JSON, with Unix times."""
     labels = {row.nodeid: row.label for row in rows if row.entity is Entity.NODE}
     lost, places = _lost(rows), _places(rows)
     services = [

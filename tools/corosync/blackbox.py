@@ -1,7 +1,7 @@
-"""The command `corosync-blackbox`: prints the flight recording, the last log records down to trace.
+"""corosync-blackbox: print the flight recording, which holds the latest log records including trace level.
 
-It asks the executive to write its recording, as corosync's script does, and prints the file.  When no
-executive runs, it prints what the last one left behind.
+Like corosync's script, it asks the daemon to dump its recording and prints the file. If no daemon is running,
+it prints the recording that the last one left.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ STATE_DIR = "system.state_dir"
 DEFAULT_STATE_DIR = "/var/lib/corosync"
 NEWEST = "fdata"
 FILE_SIZE_MAX = 300 * 1024 * 1024
-"""Bytes read of a file: corosync's recording has 8 MB."""
+"""Maximum bytes read from a file. corosync's recording has 8 MB."""
 
-PATIENCE = 5.0
-"""Seconds to wait for the executive's answer."""
+TIMEOUT = 5.0
+"""Seconds to wait for the daemon to respond, and to write its dump."""
 
 PRIORITIES = ("emerg", "alert", "crit", "error", "warning", "notice", "info", "debug", "trace")
 
@@ -38,31 +38,34 @@ SUBSYSTEMS = {
     1: "QUORUM", 2: "SYNC", 4: "CMAP", 5: "CPG", 7: "VOTEQ", 8: "MAIN", 9: "QB", 12: "SERV",
     13: "MON", 14: "WD", 15: "TOTEM", 1 << 31: "QB",
 }  # fmt: skip
-"""By the tags of corosync 3.1.7's records, as Debian builds it."""
+"""Subsystem names by the record tags of Debian's build of corosync 3.1.7."""
 
-DESCRIPTION = """\
-Print the executive's flight recording: its last log records, down to the priority trace, whatever the
-log files take. Without --file the executive is asked to write it; if none runs, what the last one left
-behind is printed."""
+DESCRIPTION = (
+    "Print the daemon's flight recording: its latest log records, including trace level, whatever the log"
+    " settings. Without --file, the running daemon is asked to dump it. If no daemon is running, the"
+    " recording of the last one is printed."
+)
 
 
 class Parser(argparse.ArgumentParser):
-    """Ends with the status of all commands on a wrong command line."""
+    """An argument parser that exits with status 1 on a usage error, like the other corosync tools."""
 
     def error(self, message: str) -> None:  # type: ignore[override]
         raise Failure(f"{self.prog}: {message}")
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command; returns its exit status."""
+    """Run corosync-blackbox and return its exit status."""
     return console.run(command, arguments)
 
 
 def command(arguments: list[str]) -> int:
-    """Raises Failure."""
+    """Print the recording and return the exit status. Raise Failure if there is none."""
     parser = Parser("corosync-blackbox", description=DESCRIPTION)
-    parser.add_argument("--file", metavar="FILE", help="a recording, or the ring of an executive that died")
-    parser.add_argument("--json", action="store_true", help="one JSON document")
+    parser.add_argument(
+        "--file", metavar="FILE", help="read this dump, or the shared-memory ring of a crashed daemon"
+    )
+    parser.add_argument("--json", action="store_true", help="print the records as one JSON document")
     options = parser.parse_args(arguments)
     path = options.file or _fresh_recording()
     recording = read(path)
@@ -72,19 +75,19 @@ def command(arguments: list[str]) -> int:
         for line in as_text(recording):
             print(line)
     for problem in recording.problems:
-        console.complain(f"{path} is damaged: {problem}")
+        console.print_error(f"{path} is damaged: {problem}")
     return EXIT_FAILURE if recording.problems else EXIT_SUCCESS
 
 
 def read(path: str) -> Recording:
-    """What is in a file.  Raises Failure."""
+    """Read and parse a recording. Raise Failure if the file is unreadable or not a recording."""
     try:
         with open(path, "rb") as file:
             return read_recording(file.read(FILE_SIZE_MAX))
     except OSError as error:
         raise Failure(f"Cannot read {path}: {error.strerror}") from None
     except BlackboxError as error:
-        raise Failure(f"{path} is no flight recording: {error}") from None
+        raise Failure(f"{path} is not a flight recording: {error}") from None
 
 
 def _fresh_recording() -> str:
@@ -92,22 +95,22 @@ def _fresh_recording() -> str:
         with _map() as handle:
             return _dumped(handle)
     except (LibraryError, TryAgainError) as error:
-        path = left_behind(_configured_state_dir())
+        path = last_recording(_configured_state_dir())
         if path is None:
-            text = f"No executive answers, and there is no recording of an earlier one ({error})"
+            text = f"The daemon is not responding, and there is no recording of an earlier run ({error})"
             raise Failure(text) from None
-        console.complain(f"No executive answers. This is the recording that the last one left: {path}")
+        console.print_error(f"The daemon is not responding. Showing the recording of its last run: {path}")
         return path
     except CsException as error:
-        raise Failure(f"Cannot have the flight recording written: {error}") from None
+        raise Failure(f"Cannot request a dump of the flight recording: {error}") from None
 
 
 def _map() -> cmap.Handle:
-    """Of an executive that runs; one that looks for the other nodes is waited for."""
+    """Connect to cmap, waiting for a daemon that is still forming its first membership."""
     try:
-        return cmap.Handle(connect_timeout=PATIENCE)
+        return cmap.Handle(connect_timeout=TIMEOUT)
     except TryAgainError:
-        return cmap.Handle(connect_timeout=PATIENCE, retry_for=PATIENCE)
+        return cmap.Handle(connect_timeout=TIMEOUT, retry_for=TIMEOUT)
 
 
 def _dumped(handle: cmap.Handle) -> str:
@@ -117,16 +120,16 @@ def _dumped(handle: cmap.Handle) -> str:
         state_dir = DEFAULT_STATE_DIR
     path = os.path.join(state_dir, NEWEST)
     before = _identity(path)
-    # A value that is not the present one: only changes trigger.
+    # Only a changed value triggers a dump.
     value = str(time.time_ns())
     handle.set_string(DUMP_STATE, value)
     handle.set_string(DUMP_FLIGHT_DATA, value)
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while _identity(path) == before:
         if time.monotonic() > deadline:
             raise Failure(
-                f"The executive has written no new recording to {state_dir} in {PATIENCE:.0f} s. Its log says"
-                " why, unless the machine is busy: logging.blackbox may be off, or the disk full."
+                f"The daemon wrote no new recording to {state_dir} within {TIMEOUT:.0f} s. Check its log:"
+                " logging.blackbox may be off, the disk full, or the machine overloaded."
             )
         time.sleep(0.05)
     return os.path.realpath(path)
@@ -144,8 +147,8 @@ def _configured_state_dir() -> str:
     return str(load().values.one("system").value("state_dir"))
 
 
-def left_behind(state_dir: str, run_dir: str = "/dev/shm") -> str | None:
-    """The ring of an executive that died, else the newest dump; None when there is neither."""
+def last_recording(state_dir: str, run_dir: str = "/dev/shm") -> str | None:
+    """Return the path of a crashed daemon's ring, otherwise that of the newest dump, otherwise None."""
     for path in (ring_path(state_dir, run_dir), os.path.join(state_dir, NEWEST)):
         if os.path.exists(path):
             return path
@@ -153,19 +156,19 @@ def left_behind(state_dir: str, run_dir: str = "/dev/shm") -> str | None:
 
 
 def priority_name(priority: int) -> str:
-    """As in the log."""
+    """Return the name that the log uses for a priority."""
     return PRIORITIES[min(priority, len(PRIORITIES) - 1)]
 
 
 def subsystem(record: Record, recording: Recording) -> str:
-    """Of ours the record says it, of corosync's the number it gives the subsystem."""
+    """Return a record's subsystem. aisexec stores it in the function field, and corosync as a numeric tag."""
     if recording.trailer is not None:
         return record.function
     return SUBSYSTEMS.get(record.tags, "")
 
 
 def as_text(recording: Recording) -> Iterator[str]:
-    """A line each, as in the log."""
+    """Yield each record in the log's format, followed by the crash report if there is one."""
     for record in recording.records:
         when = time.strftime("%b %d %H:%M:%S", time.localtime(record.seconds))
         tag = subsystem(record, recording)[:6]
@@ -176,7 +179,7 @@ def as_text(recording: Recording) -> Iterator[str]:
         )
     if recording.crash:
         yield ""
-        yield "The process crashed. This is what it was doing:"
+        yield "The process crashed. Traceback:"
         yield from (_printable(line) for line in recording.crash.splitlines())
 
 
@@ -187,7 +190,7 @@ def _printable(text: str) -> str:
 
 
 def as_json(path: str, recording: Recording) -> dict[str, object]:
-    """The document of --json."""
+    """Return the JSON document for --json."""
     trailer = recording.trailer
     return {
         "file": path,

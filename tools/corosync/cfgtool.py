@@ -1,4 +1,4 @@
-"""The command `corosync-cfgtool`: links and nodes, reload, log files, shutdown."""
+"""corosync-cfgtool: show links and nodes, reload the configuration, reopen log files, or stop a daemon."""
 
 from __future__ import annotations
 
@@ -11,25 +11,25 @@ from libais import cfg, cmap
 from libais.errors import CsError, CsException, strerror
 
 from . import console
-from .console import EXIT_FAILURE, EXIT_SUCCESS, Failure, complain
+from .console import EXIT_FAILURE, EXIT_SUCCESS, Failure, print_error
 from .stock_options import LongOptions, UsageError, number
 
 HELP = """\
 usage: corosync-cfgtool [-i LINK] [-b] -s | -n | -R | -L | -k NODEID | -a NODEID | -H [--force] [--json]
 
-  -s, --status           print the links and which nodes are connected by them
-  -b, --brief            with -s: one character for each node, by node id: n this node, else a digit,
-                         1 enabled + 2 connected
-  -i, --if LINK          accepted, without effect
-  -n, --nodes            print the nodes that can be reached, and by which links
-  -R, --reload           have all nodes read corosync.conf again
-  -L, --reopen           have this node open its log files anew
-  -k, --kill NODEID      end the executive of a node
+  -s, --status           print the links and their state towards each node
+  -b, --brief            with -s: one character per node, in node id order: n for this node,
+                         otherwise a digit (1 if enabled, plus 2 if connected)
+  -i, --if LINK          accepted but ignored
+  -n, --nodes            print the reachable nodes and their links
+  -R, --reload           reload corosync.conf on all nodes
+  -L, --reopen           reopen the log files on this node
+  -k, --kill NODEID      kill the daemon of a node
   -a, --address NODEID   print the addresses of a node
-  -H, --shutdown         end the executive of this node, unless a program objects
-      --force            with -H: whatever programs say
+  -H, --shutdown         shut down the daemon on this node, unless a client objects
+      --force            with -H: shut down even if a client objects
       --json             print JSON
-  -h, --help             print this
+  -h, --help             print this help
 """
 
 KILL_REASON = "Killed by corosync-cfgtool"
@@ -51,12 +51,12 @@ LONG: Mapping[str, str] = {
     "--json": "",
     "--help": "h",
 }
-"""Long options and the letters that are the same."""
+"""The short option that each long option stands for."""
 WITH_ARGUMENT = ("--if", "--kill", "--address")
 
 
 class Action(Enum):
-    """What to do."""
+    """The action selected on the command line."""
 
     USAGE = auto()
     LINKS = auto()
@@ -80,7 +80,7 @@ ACTIONS = {
 
 
 class CommandLine:
-    """The options; of several actions the last one counts."""
+    """The parsed options. If several actions are given, the last one wins."""
 
     action: Action = Action.USAGE
     brief: bool = False
@@ -90,7 +90,7 @@ class CommandLine:
 
 
 def parse(arguments: list[str]) -> CommandLine:
-    """Failure at the first option that is wrong."""
+    """Parse the command line. Raise Failure at the first invalid option."""
     line = CommandLine()
     long = {word: word in WITH_ARGUMENT for word in LONG}
     try:
@@ -111,7 +111,7 @@ def parse(arguments: list[str]) -> CommandLine:
 
 
 def connect() -> cfg.Handle:
-    """A handle; the error is told as a number."""
+    """Connect to the cfg service. As in corosync, a failure is reported by its error number."""
     try:
         return cfg.Handle()
     except CsException as error:
@@ -119,7 +119,7 @@ def connect() -> cfg.Handle:
 
 
 def connect_by_name() -> cfg.Handle:
-    """The same for reload and reopen, where the error is told by its name."""
+    """Connect to the cfg service for -R and -L, for which corosync reports a failure by its error name."""
     try:
         return cfg.Handle()
     except CsException as error:
@@ -129,15 +129,15 @@ def connect_by_name() -> cfg.Handle:
 
 
 def signed(nodeid: int) -> int:
-    """As printf(3) writes a large node id with %d, which stock's tool does here and there."""
+    """Reinterpret a node id as signed, because corosync's tool prints it with %d in some messages."""
     return nodeid - 2**32 if nodeid >= 2**31 else nodeid
 
 
-# --- status ----------------------------------------------------------------------------------------
+# Link and node status.
 
 
 class Cluster(NamedTuple):
-    """What the map says: node ids in order, the transport and that of each link."""
+    """The local node id, the sorted node ids, the transport, and the IP protocol of each link."""
 
     local: int
     transport: str
@@ -146,7 +146,7 @@ class Cluster(NamedTuple):
 
 
 def read_cluster(handle: cfg.Handle) -> Cluster:
-    """Failure when something is not there."""
+    """Read the nodes and transports from cmap. Raise Failure if they are unavailable."""
     try:
         keys = cmap.Handle()
     except CsException as error:
@@ -167,7 +167,7 @@ def read_cluster(handle: cfg.Handle) -> Cluster:
 
 
 def string(keys: cmap.Handle, key: str) -> str | None:
-    """A string, or None."""
+    """Return the value of a string key, or None if it cannot be read."""
     try:
         return keys.get_string(key)
     except CsException:
@@ -175,7 +175,7 @@ def string(keys: cmap.Handle, key: str) -> str | None:
 
 
 def node_ids(keys: cmap.Handle) -> list[int]:
-    """Those of the nodelist that have one."""
+    """Return the node ids in the nodelist."""
     found = []
     prefix = "nodelist.node."
     with keys.iteration(prefix) as entries:
@@ -187,13 +187,13 @@ def node_ids(keys: cmap.Handle) -> list[int]:
 
 
 def link_transports(keys: cmap.Handle, transport: str) -> list[str]:
-    """Of each link: udp or sctp with knet; nothing with the others, which are what they are."""
+    """Return each link's knet_transport. The default is "udp" with knet, and "" with the other transports."""
     usual = "" if transport in ("udp", "udpu") else "udp"
     return [string(keys, f"totem.interface.{n}.knet_transport") or usual for n in range(LINKS_MAX)]
 
 
 class LinkOfNode(NamedTuple):
-    """How a node is reached by a link."""
+    """The state of one link to one node."""
 
     nodeid: int
     local: bool
@@ -202,19 +202,19 @@ class LinkOfNode(NamedTuple):
 
     @property
     def digit(self) -> str:
-        """For the brief form."""
+        """The state as the single character that -b prints."""
         return "n" if self.local else str(self.enabled | self.connected << 1)
 
     @property
     def word(self) -> str:
-        """For the long form."""
+        """The state as the word that -s prints."""
         if self.local:
             return "localhost"
         return "connected" if self.connected else "disconnected"
 
 
 class Link(NamedTuple):
-    """A link of this node, and all nodes in the order of their ids."""
+    """A local link with its state towards every node, in node id order."""
 
     link: int
     transport: str
@@ -222,8 +222,8 @@ class Link(NamedTuple):
     nodes: Sequence[LinkOfNode] = ()
 
 
-def links_do(handle: cfg.Handle, line: CommandLine) -> int:
-    """The links of this node."""
+def show_links(handle: cfg.Handle, line: CommandLine) -> int:
+    """Print the status of this node's links (-s)."""
     cluster = read_cluster(handle)
     links = read_links(handle, cluster)
     if line.json:
@@ -248,19 +248,21 @@ def links_do(handle: cfg.Handle, line: CommandLine) -> int:
 
 
 def read_links(handle: cfg.Handle, cluster: Cluster) -> list[Link]:
-    """The links that are enabled, seen from the node with the highest id: to itself a node has but one."""
+    """Return the enabled links. They are taken from the highest remote node, as the local node lists only
+    one.
+    """
     statuses: list[cfg.NodeStatus | None] = []
     for nodeid in cluster.nodeids:
         try:
             statuses.append(handle.node_status_get(nodeid))
         except CsException as error:
-            complain(
+            print_error(
                 f"Could not get the node status for nodeid {signed(nodeid)}, the error is: {int(error.code)}"
             )
             statuses.append(None)
     others = [at for at, nodeid in enumerate(cluster.nodeids) if nodeid != cluster.local]
     witness = statuses[others[-1] if others else 0]
-    # A node that is not in the nodelist takes itself for the first, as in stock's tool.
+    # As in corosync's tool, a node that is not in the nodelist takes the first entry for itself.
     local = cluster.nodeids.index(cluster.local) if cluster.local in cluster.nodeids else 0
     return [
         Link(
@@ -275,15 +277,15 @@ def read_links(handle: cfg.Handle, cluster: Cluster) -> list[Link]:
 
 
 def link_of_node(status: cfg.NodeStatus | None, number: int, local: bool) -> LinkOfNode:
-    """A node whose status is not known is node 0, and not connected."""
+    """Return a link's state towards a node. An unknown status is shown as node 0, disconnected."""
     if status is None:
         return LinkOfNode(0, local, False, False)
     link = status.links[number]
     return LinkOfNode(status.nodeid, local, link.enabled, link.connected)
 
 
-def nodes_do(handle: cfg.Handle, line: CommandLine) -> int:
-    """The other nodes that can be reached."""
+def show_nodes(handle: cfg.Handle, line: CommandLine) -> int:
+    """Print the reachable remote nodes and their links (-n)."""
     cluster = read_cluster(handle)
     reached = []
     for nodeid in cluster.nodeids:
@@ -313,50 +315,50 @@ def nodes_do(handle: cfg.Handle, line: CommandLine) -> int:
 
 
 def node_line(node: cfg.NodeStatus, knet: bool) -> str:
-    """A node."""
+    """Format a node's line for -n."""
     text = f"nodeid: {node.nodeid} reachable"
     text += " remote" if node.remote else ""
     text += " external" if node.external else ""
-    if knet and node.onwire_max:  # else the executive's knet is too old to tell
+    if knet and node.onwire_max:  # 0 if the daemon's knet is too old to report versions
         versions = f"{node.onwire_min}, {node.onwire_max}, {node.onwire_version}"
         text += f"   onwire (min/max/cur): {versions}"
     return text
 
 
 def link_line(link: cfg.LinkStatus, transport: str, knet: bool) -> str:
-    """A link to it."""
+    """Format a link's line for -n."""
     text = f"   LINK: {link.link} {transport} ({link.source}{'->' if knet else ''}{link.destination}) enabled"
     text += " connected" if link.connected else ""
     text += " dynconnected" if link.dynconnected else ""
     return f"{text} mtu: {link.mtu}"
 
 
-# --- the rest --------------------------------------------------------------------------------------
+# Administrative actions.
 
 
 def outcome(line: CommandLine, error: CsException | None = None, found: Sequence[str] = ()) -> None:
-    """With --json: what came of it."""
+    """Print the result of an action if --json was given."""
     if line.json:
         name = None if error is None else strerror(error.code)
-        told = {"reasons": list(found)} if found else {}
-        console.print_json({"done": error is None and not found, "error": name, **told})
+        reported = {"reasons": list(found)} if found else {}
+        console.print_json({"done": error is None and not found, "error": name, **reported})
 
 
-def say(line: CommandLine, text: str) -> None:
-    """Without --json: a line."""
+def print_text(line: CommandLine, text: str) -> None:
+    """Print a line unless --json was given."""
     if not line.json:
         print(text)
 
 
 def _reasons(handle: cfg.Handle) -> list[str]:
-    from .reload_report import reasons  # reads configurations: more to import than all the rest
+    from .reload_report import reasons  # imported late because it loads the whole configuration package
 
-    return reasons(handle.executive_pid, _unsolved())
+    return reasons(handle.executive_pid, _unapplied())
 
 
-def reload_do(line: CommandLine) -> int:
-    """The error's number is the exit status."""
-    say(line, "Reloading corosync.conf...")
+def reload_config(line: CommandLine) -> int:
+    """Reload the configuration on all nodes (-R). On failure, the exit status is the error number."""
+    print_text(line, "Reloading corosync.conf...")
     with connect_by_name() as handle:
         try:
             handle.reload_config()
@@ -365,17 +367,17 @@ def reload_do(line: CommandLine) -> int:
             outcome(line, error, found)
             text = f"Could not reload configuration. Error {strerror(error.code)}"
             raise Failure("\n".join([text, *found]), int(error.code)) from None
-    say(line, "Done")
-    unsolved = _unsolved()
-    outcome(line, found=unsolved)
-    if unsolved:
-        say(line, f"ERROR from reload: {unsolved[0]} - see syslog for more information")
+    print_text(line, "Done")
+    unapplied = _unapplied()
+    outcome(line, found=unapplied)
+    if unapplied:
+        print_text(line, f"ERROR from reload: {unapplied[0]} - see syslog for more information")
         raise Failure("corosync.conf might not match the running system", EXIT_FAILURE)
     return EXIT_SUCCESS
 
 
-def _unsolved() -> list[str]:
-    """What this node could not take over, although the file is right."""
+def _unapplied() -> list[str]:
+    """Return the daemon's message about a valid change that it could not apply, if there is one."""
     try:
         with cmap.Handle() as keys:
             text = string(keys, "config.reload_error_message")
@@ -384,8 +386,8 @@ def _unsolved() -> list[str]:
     return [text] if text else []
 
 
-def reopen_do(line: CommandLine) -> int:
-    """Silent when it is done; the error's number is the exit status."""
+def reopen_logs(line: CommandLine) -> int:
+    """Reopen the log files (-L). On failure, the exit status is the error number."""
     with connect_by_name() as handle:
         try:
             handle.reopen_log_files()
@@ -397,23 +399,23 @@ def reopen_do(line: CommandLine) -> int:
     return EXIT_SUCCESS
 
 
-def shutdown_do(line: CommandLine) -> int:
-    """Succeeds whatever comes of it, as stock's tool does."""
+def shut_down(line: CommandLine) -> int:
+    """Shut down the local daemon (-H). As in corosync's tool, the exit status is 0 even if that fails."""
     flags = cfg.ShutdownFlag.REGARDLESS if line.force else cfg.ShutdownFlag.REQUEST
     with connect() as handle:
-        say(line, "Shutting down corosync")
+        print_text(line, "Shutting down corosync")
         try:
-            console.patient(lambda: handle.try_shutdown(flags), SHUTDOWN_TRIES - 1)
+            console.with_retries(lambda: handle.try_shutdown(flags), SHUTDOWN_TRIES - 1)
         except CsException as error:
-            complain(f"Could not shutdown (error = {int(error.code)})")
+            print_error(f"Could not shutdown (error = {int(error.code)})")
             outcome(line, error)
         else:
             outcome(line)
     return EXIT_SUCCESS
 
 
-def addresses_do(line: CommandLine) -> int:
-    """In one line."""
+def show_addresses(line: CommandLine) -> int:
+    """Print a node's addresses on one line (-a)."""
     with connect() as handle:
         try:
             addresses = handle.get_node_addrs_text(line.nodeid)
@@ -426,9 +428,9 @@ def addresses_do(line: CommandLine) -> int:
     return EXIT_SUCCESS
 
 
-def kill_do(line: CommandLine) -> int:
-    """Of any node in the ring, this one included."""
-    say(line, f"Killing node {line.nodeid}")
+def kill_node(line: CommandLine) -> int:
+    """Kill the daemon of any node in the ring, including this one (-k)."""
+    print_text(line, f"Killing node {line.nodeid}")
     with connect() as handle:
         try:
             handle.kill_node(line.nodeid, KILL_REASON)
@@ -440,29 +442,29 @@ def kill_do(line: CommandLine) -> int:
 
 
 def command(arguments: list[str]) -> int:
-    """All of it."""
+    """Parse the arguments, run the selected action and return the exit status."""
     line = parse(arguments)
     match line.action:
         case Action.LINKS | Action.NODES:
             with connect() as handle:
-                return (links_do if line.action == Action.LINKS else nodes_do)(handle, line)
+                return (show_links if line.action == Action.LINKS else show_nodes)(handle, line)
         case Action.RELOAD:
-            return reload_do(line)
+            return reload_config(line)
         case Action.REOPEN:
-            return reopen_do(line)
+            return reopen_logs(line)
         case Action.SHUTDOWN:
-            return shutdown_do(line)
+            return shut_down(line)
         case Action.ADDRESSES:
-            return addresses_do(line)
+            return show_addresses(line)
         case Action.KILL:
-            return kill_do(line)
+            return kill_node(line)
         case Action.USAGE:
             print(HELP, end="")
             return EXIT_SUCCESS
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command; returns the exit status."""
+    """Run corosync-cfgtool and return its exit status."""
     return console.run(command, arguments)
 
 

@@ -1,4 +1,4 @@
-"""The command `corosync-cmapctl`: reads, writes and watches the executive's map of keys and values."""
+"""corosync-cmapctl: read, write and watch the keys of the daemon's configuration and statistics maps."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from libais import cmap
 from libais.errors import CsException, InvalidParamError, strerror
 
 from . import console
-from .console import EXIT_FAILURE, EXIT_SUCCESS, Failure, complain
+from .console import EXIT_FAILURE, EXIT_SUCCESS, Failure, print_error
 from .stock_options import Options, UsageError
 
 HELP = """\
@@ -24,27 +24,27 @@ Without an action: print all keys, or those that begin with an ARGUMENT.
 
   -g KEY ...          print these keys
   -s KEY TYPE VALUE   set a key; TYPE is i8, u8, i16, u16, i32, u32, i64, u64, flt, dbl, str, or bin,
-                      where VALUE names a file, - being standard input
+                      for which VALUE names a file (- for standard input)
   -d KEY ...          delete these keys
-  -D PREFIX ...       delete all keys that begin so
-  -t KEY ...          print changes of these keys, until a line q is typed
-  -T PREFIX ...       print changes of all keys that begin so
-  -p FILE             do what the lines of a file say:
-                      KEY TYPE VALUE sets, ^KEY deletes, ^^PREFIX deletes all that begin so
-  -C WHAT             set statistics to zero: knet, ipc, totem, schedmiss or all
+  -D PREFIX ...       delete all keys with these prefixes
+  -t KEY ...          print changes of these keys, until q is entered
+  -T PREFIX ...       print changes of all keys with these prefixes
+  -p FILE             run the commands in a file, one per line:
+                      KEY TYPE VALUE sets, ^KEY deletes, ^^PREFIX deletes by prefix
+  -C WHAT             reset statistics: knet, ipc, totem, schedmiss or all
 
-  -m MAP              icmap (the same as default): configuration and state; stats: counters
+  -m MAP              icmap or default (configuration and state), or stats (statistics)
   -b                  print binary values too
   -q                  print values only
   --json              print JSON
-  -h, --help          print this
+  -h, --help          print this help
 """
 
 TRY_AGAIN_MAX = 10
 CLEARED = ("knet", "totem", "ipc", "schedmiss", "all")
 MAPS = {"icmap": cmap.Map.ICMAP, "default": cmap.Map.ICMAP, "stats": cmap.Map.STATS}
 LINE_SIZE = 1023
-"""Bytes of a line of a file of settings; what is longer counts as further lines."""
+"""Maximum line length in a file for -p. As in corosync, the excess is read as a further line."""
 FINISHED = "q"
 
 TYPES = {
@@ -70,7 +70,7 @@ EVENTS = {
 
 
 class Action(Enum):
-    """What to do."""
+    """The action selected on the command line."""
 
     HELP = auto()
     PRINT_PREFIX = auto()
@@ -84,7 +84,7 @@ class Action(Enum):
 
 
 class CommandLine:
-    """The options, checked in the order in which they come."""
+    """The parsed options. They are validated in command-line order, as in corosync."""
 
     def __init__(self, arguments: list[str]) -> None:
         self.action = Action.PRINT_PREFIX
@@ -147,7 +147,7 @@ class CommandLine:
 
 
 class Printer:
-    """Keys and values as text, a line each, or collected for one JSON document."""
+    """Prints keys as lines of text, or collects them for one JSON document."""
 
     def __init__(self, handle: cmap.Handle, line: CommandLine) -> None:
         self._handle = handle
@@ -155,14 +155,14 @@ class Printer:
         self._document: dict[str, object] = {}
 
     def print(self, entry: cmap.Entry) -> None:
-        """A key as it is now; when it cannot be read any more that is said instead."""
+        """Print a key's current value, or an error if it can no longer be read."""
         if entry.type == cmap.ValueType.BINARY and not (self._line.show_binary or self._line.json):
             print(self.text(entry.key, entry.type, None))
             return
         try:
             value = self._get(entry)
         except CsException as error:
-            complain(f"Can't get value of {entry.key}. Error {strerror(error.code)}")
+            print_error(f"Can't get value of {entry.key}. Error {strerror(error.code)}")
             return
         if self._line.json:
             self._document[entry.key] = described(value)
@@ -170,20 +170,20 @@ class Printer:
             print(self.text(entry.key, entry.type, value))
 
     def _get(self, entry: cmap.Entry) -> cmap.Value:
-        value = console.patient(lambda: self._handle.get(entry.key), TRY_AGAIN_MAX)
+        value = console.with_retries(lambda: self._handle.get(entry.key), TRY_AGAIN_MAX)
         if value.type != entry.type:
             raise InvalidParamError(f"{entry.key}: its type has changed")
         return value
 
     def finish(self) -> None:
-        """The document, when that is what was asked for."""
+        """Print the collected JSON document if --json was given."""
         if self._line.json:
             console.print_json(self._document)
 
     def text(self, key: str, kind: cmap.ValueType, value: cmap.Value | None) -> str:
-        """One line; a binary value is shown on request only."""
+        """Format a key as one line. A binary value is included only with -b."""
         if kind == cmap.ValueType.BINARY:
-            # Also when quiet.
+            # corosync prints "bin)" even with -q.
             shown = f" = {console.escaped(value.raw)}" if value and self._line.show_binary else ""
             return f"{'' if self._line.quiet else f'{key} ('}bin){shown}"
         assert value is not None
@@ -191,7 +191,7 @@ class Printer:
 
 
 def plain_text(value: cmap.Value) -> str:
-    """As printf(3) writes it."""
+    """Format a value as printf(3) would."""
     if not isinstance(value.plain, float):
         return str(value.plain)
     if math.isnan(value.plain):
@@ -200,7 +200,7 @@ def plain_text(value: cmap.Value) -> str:
 
 
 def described(value: cmap.Value) -> dict[str, object]:
-    """For JSON; binary values in hexadecimal, and what JSON has no number for as text."""
+    """Return a value for JSON, with binary data in hexadecimal and non-finite floats as text."""
     plain: object = value.plain
     if isinstance(plain, bytes):
         plain = plain.hex()
@@ -210,7 +210,7 @@ def described(value: cmap.Value) -> dict[str, object]:
 
 
 def iteration(handle: cmap.Handle, prefix: str) -> cmap.Iteration:
-    """A walk over keys."""
+    """Start iterating over the keys with a prefix. Raise Failure if the daemon refuses."""
     try:
         return handle.iteration(prefix)
     except CsException as error:
@@ -218,7 +218,7 @@ def iteration(handle: cmap.Handle, prefix: str) -> cmap.Iteration:
 
 
 def entries(handle: cmap.Handle, prefix: str) -> Iterator[cmap.Entry]:
-    """The keys with a prefix; ends silently when the executive does."""
+    """Yield the keys with a prefix, stopping silently if the daemon exits."""
     walk = iteration(handle, prefix)
     with contextlib.suppress(CsException):
         yield from walk
@@ -226,7 +226,7 @@ def entries(handle: cmap.Handle, prefix: str) -> Iterator[cmap.Entry]:
 
 
 def print_prefixes(handle: cmap.Handle, line: CommandLine) -> int:
-    """Everything, or what has the prefixes; fails when none of them has anything."""
+    """Print the keys with the given prefixes, or all keys. Fail if no prefix matches anything."""
     printer = Printer(handle, line)
     empty = 0
     for prefix in line.operands or [""]:
@@ -240,7 +240,7 @@ def print_prefixes(handle: cmap.Handle, line: CommandLine) -> int:
 
 
 def print_keys(handle: cmap.Handle, line: CommandLine) -> int:
-    """Keys by their names; ends at the first that is not there."""
+    """Print the named keys (-g), stopping at the first missing one."""
     printer = Printer(handle, line)
     for key in line.operands:
         try:
@@ -253,7 +253,7 @@ def print_keys(handle: cmap.Handle, line: CommandLine) -> int:
 
 
 def delete_keys(handle: cmap.Handle, line: CommandLine) -> int:
-    """Ends at the first that cannot be deleted."""
+    """Delete the named keys (-d), stopping at the first failure."""
     for key in line.operands:
         try:
             handle.delete(key)
@@ -263,28 +263,28 @@ def delete_keys(handle: cmap.Handle, line: CommandLine) -> int:
 
 
 def delete_reporting(handle: cmap.Handle, key: str) -> None:
-    """Delete a key, or say why not and go on."""
+    """Delete a key. On failure, print an error and return."""
     try:
         handle.delete(key)
     except CsException as error:
-        complain(f"Can't delete key {key}. Error {strerror(error.code)}")
+        print_error(f"Can't delete key {key}. Error {strerror(error.code)}")
 
 
 def delete_prefixes(handle: cmap.Handle, line: CommandLine) -> int:
-    """All keys with these prefixes."""
+    """Delete all keys with the given prefixes (-D)."""
     for prefix in line.operands:
         delete_prefix(handle, prefix)
     return EXIT_SUCCESS
 
 
 def delete_prefix(handle: cmap.Handle, prefix: str) -> None:
-    """All keys with a prefix."""
+    """Delete all keys with one prefix."""
     for entry in entries(handle, prefix):
         delete_reporting(handle, entry.key)
 
 
 def set_operands(handle: cmap.Handle, line: CommandLine) -> int:
-    """A key, a type and a value; what comes after them does not matter."""
+    """Set a key from the operands KEY TYPE VALUE (-s). Further operands are ignored."""
     if len(line.operands) < 3:
         raise Failure("At least 3 parameters are expected for set")
     set_key(handle, *line.operands[:3])
@@ -292,7 +292,7 @@ def set_operands(handle: cmap.Handle, line: CommandLine) -> int:
 
 
 def set_key(handle: cmap.Handle, key: str, type_name: str, text: str) -> None:
-    """Set a key to a value given as text, or for binary as the name of a file."""
+    """Set a key from text. For the type bin, the text names a file."""
     if type_name not in TYPES:
         raise Failure(f"Unknown type {type_name}")
     kind = TYPES[type_name]
@@ -303,13 +303,13 @@ def set_key(handle: cmap.Handle, key: str, type_name: str, text: str) -> None:
         try:
             handle.set(key, value, kind)
         except UnicodeEncodeError:
-            raise InvalidParamError(f"{key}: no text") from None
+            raise InvalidParamError(f"{key}: not valid text") from None
     except CsException as error:
         raise Failure(f"Failed to set key {key}. Error {strerror(error.code)}") from None
 
 
 def parsed(type_name: str, text: str) -> cmap.Plain:
-    """The value a text gives for a type."""
+    """Convert command-line text to a value of the given type. Raise Failure if it is invalid."""
     kind = TYPES[type_name]
     if kind == cmap.ValueType.STRING:
         return text
@@ -328,13 +328,13 @@ def parsed(type_name: str, text: str) -> cmap.Plain:
 
 
 def fits(number: int, type_name: str) -> bool:
-    """Is the number in the range of an integer type?"""
+    """Return True if the number is in the range of the integer type."""
     bits = int(type_name[1:])
     return -(1 << bits - 1) <= number < 1 << bits - 1 if type_name[0] == "i" else 0 <= number < 1 << bits
 
 
 def file_contents(name: str) -> bytes:
-    """The bytes of a file, `-` being standard input."""
+    """Return the contents of a file, or of standard input for `-`."""
     if name == "-":
         return sys.stdin.buffer.read()
     try:
@@ -347,7 +347,8 @@ def file_contents(name: str) -> bytes:
 
 
 def load(handle: cmap.Handle, line: CommandLine) -> int:
-    """Do what the lines of a file say; one that cannot be opened is complained about, no more."""
+    """Run the commands in a file (-p). As in corosync, an unreadable file prints an error but is no failure.
+    """
     try:
         with open(line.file, "rb") as file:
             while part := file.readline(LINE_SIZE):
@@ -355,12 +356,14 @@ def load(handle: cmap.Handle, line: CommandLine) -> int:
     except IsADirectoryError:
         pass
     except OSError as error:
-        complain(f"Couldn't open file.: {error.strerror}")
+        print_error(f"Couldn't open file.: {error.strerror}")
     return EXIT_SUCCESS
 
 
 def load_line(handle: cmap.Handle, text: str) -> None:
-    """A line `key type value`, `^key` or `^^prefix`; blanks separate, a tab does so only in front."""
+    """Run one line: `key type value`, `^key` or `^^prefix`. Only spaces separate words; leading tabs are
+    skipped.
+    """
     text = text.lstrip(" \t")
     if text.startswith(("#", "\n")):
         return
@@ -376,7 +379,7 @@ def load_line(handle: cmap.Handle, text: str) -> None:
 
 
 def track(handle: cmap.Handle, line: CommandLine) -> int:
-    """Print changes as they come, until there is a line that begins with q or no more input."""
+    """Print key changes (-t, -T) until the user enters q or standard input ends."""
     printer = Printer(handle, line)
 
     def report(_: cmap.Handle, change: cmap.Notification) -> None:
@@ -403,7 +406,7 @@ def track(handle: cmap.Handle, line: CommandLine) -> int:
 
 
 def watch(handle: cmap.Handle) -> None:
-    """Dispatch until the user or the executive has ended it."""
+    """Dispatch notifications until the user quits or the daemon exits."""
     poll = select.poll()
     poll.register(handle.fileno(), select.POLLIN)
     poll.register(sys.stdin.fileno(), select.POLLIN)
@@ -422,14 +425,14 @@ def watch(handle: cmap.Handle) -> None:
             try:
                 handle.dispatch()
             except CsException as error:
-                complain(f"Dispatch error {strerror(error.code)}")
+                print_error(f"Dispatch error {strerror(error.code)}")
                 return
         if ended:
             return
 
 
 def clear_stats(handle: cmap.Handle, line: CommandLine) -> int:
-    """Set counters to zero; what the executive answers does not matter, as in stock's tool."""
+    """Reset statistics (-C). As in corosync's tool, errors are ignored."""
     with contextlib.suppress(CsException):
         handle.set_uint32(f"stats.clear.{line.cleared}", 1)
     return EXIT_SUCCESS
@@ -448,15 +451,15 @@ ACTIONS: dict[Action, Callable[[cmap.Handle, CommandLine], int]] = {
 
 
 def connect(map: cmap.Map) -> cmap.Handle:
-    """A handle, after some patience with an executive that starts."""
+    """Connect to a map, retrying while the daemon is starting."""
     try:
-        return console.patient(lambda: cmap.Handle(map), TRY_AGAIN_MAX)
+        return console.with_retries(lambda: cmap.Handle(map), TRY_AGAIN_MAX)
     except CsException as error:
         raise Failure(f"Failed to initialize the cmap API. Error {strerror(error.code)}") from None
 
 
 def command(arguments: list[str]) -> int:
-    """All of it."""
+    """Parse the arguments, run the selected action and return the exit status."""
     line = CommandLine(arguments)
     if line.action == Action.HELP:
         print(HELP, end="")
@@ -466,7 +469,7 @@ def command(arguments: list[str]) -> int:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command; returns the exit status."""
+    """Run corosync-cmapctl and return its exit status."""
     return console.run(command, arguments)
 
 

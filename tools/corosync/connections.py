@@ -1,4 +1,4 @@
-"""Handles of several services that are opened and closed together."""
+"""A base class for objects that hold handles to several services."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from aisexec_ipc.annotations import Self
 
 
 class Connections:
-    """A context manager; whoever derives from it has opened its handles in `_stack`."""
+    """A context manager that closes the handles that a subclass has opened in `_stack`."""
 
     _stack: ExitStack
 
@@ -22,5 +22,5 @@ class Connections:
         self.close()
 
     def close(self) -> None:
-        """Disconnect."""
+        """Close all handles."""
         self._stack.close()

@@ -1,4 +1,4 @@
-"""What the administrators' commands have in common."""
+"""Error reporting, output and number parsing shared by the administration commands."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ EXIT_FAILURE = 1
 
 
 class Failure(Exception):
-    """Ends a command: the text goes to standard error, the status to the shell."""
+    """Aborts a command with a message on standard error and an exit status."""
 
     def __init__(self, text: str, status: int = EXIT_FAILURE) -> None:
         super().__init__(text)
@@ -29,40 +29,41 @@ class Failure(Exception):
 
 
 def run(command: Callable[[list[str]], int], arguments: list[str] | None = None) -> int:
-    """Run a command with the arguments of this process, or these; returns its exit status."""
+    """Run a command with `arguments`, or with sys.argv, and return its exit status."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
-            # Names and values are bytes of somebody else's choice.
+            # Names and values can contain arbitrary bytes.
             stream.reconfigure(encoding="utf-8", errors="surrogateescape")
     if arguments is None:
-        # As commands in C end, without a trace: by ^C, and when nobody reads any more.
+        # Exit without a traceback on Ctrl-C and on a closed pipe, as C programs do.
         signal.signal(signal.SIGINT, signal.SIG_DFL)
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     try:
         return command(sys.argv[1:] if arguments is None else arguments)
     except Failure as failure:
-        complain(str(failure))
+        print_error(str(failure))
         return failure.status
 
 
-def complain(text: str) -> None:
-    """A line to standard error."""
-    # What was written before comes first where both go to the same place.
+def print_error(text: str) -> None:
+    """Print a line to standard error."""
+    # Keep the order of the output when both streams go to the same place.
     sys.stdout.flush()
     print(text, file=sys.stderr)
 
 
 def print_json(value: object) -> None:
-    """One document; bytes that are no text come as surrogate escapes, \\udc80 to \\udcff."""
+    """Print one JSON document. Bytes that are not valid UTF-8 appear as surrogate escapes."""
     import json
 
     print(json.dumps(value, indent=2))
 
 
 def escaped(data: bytes) -> str:
-    """Printable ASCII as it is, the backslash doubled, everything else as hexadecimal number.
+    """Escape bytes as corosync's tools do: printable ASCII stays, a backslash is doubled, the rest becomes
+    hex.
 
-    Stock's tools print a byte above 127 as a negative number of 32 bits, and so does this.
+    As in corosync, a byte above 127 is sign-extended to 32 bits.
     """
     return "".join(_escaped_byte(byte) for byte in data)
 
@@ -75,8 +76,8 @@ def _escaped_byte(byte: int) -> str:
     return f"\\x{byte:02X}" if byte < 0x80 else f"\\x{byte | 0xFFFFFF00:08X}"
 
 
-def patient(call: Callable[[], T], retries: int) -> T:
-    """Repeat a call each second while the executive says TRY_AGAIN, at most `retries` times."""
+def with_retries(call: Callable[[], T], retries: int) -> T:
+    """Call `call`, retrying once a second up to `retries` times while the daemon answers TRY_AGAIN."""
     for _ in range(retries):
         try:
             return call()
@@ -86,21 +87,23 @@ def patient(call: Callable[[], T], retries: int) -> T:
 
 
 def scan_signed(text: str) -> int | None:
-    """The 64-bit number a text begins with, as sscanf(3) reads it: clamped; None when there is none."""
+    """Parse a leading signed 64-bit number with sscanf(3), which clamps it. Return None if there is none."""
     import ctypes
 
     return _scan(text, b"%lld", ctypes.c_longlong())
 
 
 def scan_unsigned(text: str) -> int | None:
-    """The same without sign: -1 is the largest number."""
+    """Parse a leading unsigned 64-bit number with sscanf(3), for which -1 is the maximum. Return None if
+    absent.
+    """
     import ctypes
 
     return _scan(text, b"%llu", ctypes.c_ulonglong())
 
 
 def scan_float(text: str, *, single: bool) -> float | None:
-    """The floating-point number a text begins with, of single or double precision."""
+    """Parse a leading floating-point number with sscanf(3). Return None if there is none."""
     import ctypes
 
     return _scan(text, b"%f", ctypes.c_float()) if single else _scan(text, b"%lf", ctypes.c_double())

@@ -1,4 +1,4 @@
-"""The command `corosync-cpgtool`: the groups of the cluster and who is in them."""
+"""corosync-cpgtool: list the cluster's process groups and their members."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from .stock_options import Options, UsageError
 HELP = """\
 usage: corosync-cpgtool [-d DELIMITER] [-e] [-n] [--json] [-h]
 
-  -d DELIMITER   one line for each member, with this character between group, process id and node id
-  -e             print names as they are; otherwise \\xNN stands for what is not printable
+  -d DELIMITER   print one line per member: group, process id and node id, separated by this character
+  -e             do not escape unprintable characters in names as \\xNN
   -n             print the names of the groups only
   --json         print JSON
-  -h, --help     print this
+  -h, --help     print this help
 """
 
 
 @dataclass
 class CommandLine:
-    """The options; delimiter is one byte, or nothing."""
+    """The parsed options. `delimiter` is one byte or empty."""
 
     delimiter: str = ""
     escape: bool = True
@@ -37,7 +37,7 @@ class CommandLine:
 
 
 def parse(arguments: list[str]) -> CommandLine:
-    """Failure at the first option that is wrong; what follows -h does not count."""
+    """Parse the command line, ignoring anything after -h. Raise Failure at the first invalid option."""
     line = CommandLine()
     try:
         for name, argument in Options(sys.argv[0], arguments, "hd:ne", {"--help": False, "--json": False}):
@@ -59,12 +59,12 @@ def parse(arguments: list[str]) -> CommandLine:
 
 
 def shown(group: str, escape: bool) -> str:
-    """A group's name."""
+    """Return a group name for display, escaped if `escape` is set."""
     return console.escaped(group.encode("utf-8", "surrogateescape")) if escape else group
 
 
 def addresses(handle: cfg.Handle, nodeid: int) -> list[str]:
-    """Of a node; none when they are not known."""
+    """Return a node's addresses, or [] if they are unknown."""
     try:
         return [str(address) for address in handle.get_node_addrs(nodeid)]
     except CsException:
@@ -72,7 +72,7 @@ def addresses(handle: cfg.Handle, nodeid: int) -> list[str]:
 
 
 def iteration(handle: cpg.Handle, kind: cpg.IterationType) -> cpg.Iteration:
-    """A walk over the groups."""
+    """Start iterating over the groups. Raise Failure if the daemon refuses."""
     try:
         return handle.iteration(kind)
     except CsException as error:
@@ -80,19 +80,19 @@ def iteration(handle: cpg.Handle, kind: cpg.IterationType) -> cpg.Iteration:
 
 
 def print_names(handle: cpg.Handle, line: CommandLine) -> None:
-    """The groups: one a line, or all in one line with the delimiter behind each."""
+    """Print the group names, one per line, or on one line with the delimiter after each."""
     end = line.delimiter or "\n"
     try:
         for entry in iteration(handle, cpg.IterationType.NAME_ONLY):
             print(shown(entry.group, line.escape), end=end)
     except CsException:
-        pass  # what came so far is all there is, as in stock's tool
+        pass  # like corosync's tool, keep the partial output and report nothing
     if line.delimiter:
         print()
 
 
 def print_members(entries: Iterable[cpg.GroupEntry], nodes: cfg.Handle, line: CommandLine) -> None:
-    """Under each group its members."""
+    """Print each group name followed by its members."""
     print(f"Group Name\t{'PID':>10}\t{'Node ID':>10}")
     group = ""
     for entry in entries:
@@ -103,14 +103,14 @@ def print_members(entries: Iterable[cpg.GroupEntry], nodes: cfg.Handle, line: Co
 
 
 def print_table(entries: Iterable[cpg.GroupEntry], line: CommandLine) -> None:
-    """A line for each member."""
+    """Print one delimited line per member."""
     print(line.delimiter.join(("GRP_NAME", "PID", "NODEID")))
     for entry in entries:
         print(line.delimiter.join((shown(entry.group, line.escape), str(entry.pid), str(entry.nodeid))))
 
 
 def print_json(entries: Iterable[cpg.GroupEntry], nodes: cfg.Handle) -> None:
-    """The groups, each with its members."""
+    """Print the groups and their members as JSON."""
     groups: dict[str, list[dict[str, object]]] = {}
     for entry in entries:
         member = {"nodeid": entry.nodeid, "pid": entry.pid, "addresses": addresses(nodes, entry.nodeid)}
@@ -119,7 +119,7 @@ def print_json(entries: Iterable[cpg.GroupEntry], nodes: cfg.Handle) -> None:
 
 
 def print_full(handle: cpg.Handle, nodes: cfg.Handle, line: CommandLine) -> None:
-    """All groups with all members, in one of three forms."""
+    """Print all groups and members in the format that the options select."""
     entries = iteration(handle, cpg.IterationType.ALL)
     try:
         if line.json:
@@ -133,7 +133,7 @@ def print_full(handle: cpg.Handle, nodes: cfg.Handle, line: CommandLine) -> None
 
 
 def command(arguments: list[str]) -> int:
-    """All of it."""
+    """Parse the arguments, print the groups and return the exit status."""
     line = parse(arguments)
     if line.help:
         print(HELP, end="")
@@ -161,7 +161,7 @@ def command(arguments: list[str]) -> int:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command; returns the exit status."""
+    """Run corosync-cpgtool and return its exit status."""
     return console.run(command, arguments)
 
 

@@ -1,4 +1,4 @@
-"""Quorum in words, to the byte as the stock corosync-quorumtool prints it, and as JSON."""
+"""Format the quorum status exactly as corosync's corosync-quorumtool does, or as JSON."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FLAG_WORDS = (
 def status_text(
     status: Status, session: Session, *, hexadecimal: bool, parsable: bool, order: str
 ) -> str:
-    """The output of -s, and of -m for each change."""
+    """Return the output of -s, which -m also prints after each change."""
     ring_id = f"{status.ring_id.seq:x}"
     if session.votequorum is not None:
         ring_id = f"{status.ring_id.nodeid:x}.{ring_id}"
@@ -46,7 +46,7 @@ def status_text(
 
 
 def votes_lines(info: Info) -> list[str]:
-    """The paragraph about votes."""
+    """Return the lines of the "Votequorum information" section."""
     blocked = " " if info.flags & InfoFlag.QUORATE else "Activity blocked"
     flags = "".join(f"{word} " for flag, word in FLAG_WORDS if info.flags & flag)
     return [
@@ -64,7 +64,7 @@ def votes_lines(info: Info) -> list[str]:
 def nodes_text(
     nodes: Sequence[Member], session: Session, *, hexadecimal: bool, parsable: bool, order: str
 ) -> str:
-    """The output of -l: a table of the members."""
+    """Return the membership table, which is the output of -l."""
     voting = session.votequorum is not None
     device = any(node.qdevice & InfoFlag.QDEVICE_REGISTERED for node in nodes)
     lines = []
@@ -96,7 +96,7 @@ def _device_line(nodes: Sequence[Member], local_nodeid: int, hexadecimal: bool) 
     casts = bool(flags & InfoFlag.QDEVICE_CAST_VOTE)
     nodeid = _hex(QDEVICE_NODEID) if hexadecimal else str(QDEVICE_NODEID)
     line = f"{_padded([nodeid, str(votes if casts else 0)])}{'':11}{name}"
-    # A device that gives no vote here has its votes shown behind its name, not in the column that adds up.
+    # A device that casts no vote shows its votes after its name, so that the column still adds up.
     return line if casts else f"{line} (votes {votes})"
 
 
@@ -109,7 +109,7 @@ def _ordered(nodes: Sequence[Member], order: str) -> list[Member]:
 
 
 def _signed(nodeid: int) -> int:
-    """The stock tool compares node ids as signed numbers."""
+    """Reinterpret a node id as signed, which is how corosync's tool sorts them."""
     return nodeid - (1 << 32) if nodeid >> 31 else nodeid
 
 
@@ -125,7 +125,7 @@ def _qdevice_word(flags: InfoFlag) -> str:
 
 
 def _extra_info(info: bytes) -> str:
-    """As the tool of corosync's main branch shows it."""
+    """Format a quorum device's extra information as the tool in corosync's main branch does."""
     text = info[:-1].decode("ascii", "replace")
     if info.endswith(b"\0") and text.isascii() and (text.isprintable() or not text):
         return text
@@ -144,11 +144,11 @@ def _joined(lines: Sequence[str]) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-# --- JSON ------------------------------------------------------------------------------------------
+# JSON output.
 
 
 def json_status(status: Status, session: Session) -> dict[str, object]:
-    """The answer to -s --json."""
+    """Return the JSON document for -s."""
     ring_id = status.ring_id
     return {
         "date": time.strftime("%Y-%m-%dT%H:%M:%S%z"),
@@ -173,7 +173,7 @@ def _json_votes(info: Info) -> dict[str, object]:
 
 
 def json_nodes(status: Status, session: Session) -> list[dict[str, object]]:
-    """The members, as the answer to -l --json has them."""
+    """Return the list of members for the JSON output of -s and -l."""
     return [_json_node(node, session) for node in status.nodes]
 
 

@@ -1,4 +1,4 @@
-"""What the executive says about quorum, gathered for corosync-quorumtool and aisexec-top."""
+"""Read the quorum state from the daemon for corosync-quorumtool."""
 
 from __future__ import annotations
 
@@ -12,15 +12,12 @@ from libais.errors import BadHandleError, CsException, NotExistError, strerror
 from .connections import Connections
 
 NODE_NAME_MAX = 254
-"""Bytes of a node's name that are shown."""
+"""Node names are truncated to this many bytes for display."""
 PROVIDER = "corosync_votequorum"
 
 
 class ToolError(Exception):
-    """The command failed; the text says it as the stock tool does.
-
-    `cause` is what the library said, where it said something.
-    """
+    """A failure with the message that corosync's tool prints. `cause` is the library error, if any."""
 
     def __init__(self, text: str, cause: CsException | None = None) -> None:
         super().__init__(text)
@@ -28,14 +25,15 @@ class ToolError(Exception):
 
 
 def failed(what: str, error: CsException) -> ToolError:
-    """A ToolError in the words of the stock tools: what failed, and the name of the error."""
+    """Return a ToolError in corosync's format: what failed, then the name of the error."""
     return ToolError(f"{what}: {strerror(error.code)}", error)
 
 
 class Member:
-    """A node of the membership; info is None without votequorum, or when the executive knew nothing.
+    """A member of the ring.
 
-    name: what the stock tool shows, a name or address, or several.
+    `info` is None without votequorum, or if the daemon does not know the node. `name` is the text to display:
+    one or several names or addresses.
     """
 
     def __init__(self, nodeid: int, info: votequorum.Info | None = None, name: str = "") -> None:
@@ -43,11 +41,11 @@ class Member:
         self.info = info
         self.name = name
         self.extra_info = b""
-        """What its quorum device has to say, on executives that know of such."""
+        """Extra information from the node's quorum device, if the daemon supports it."""
 
     @property
     def qdevice(self) -> votequorum.InfoFlag:
-        """The flags that speak of its quorum device."""
+        """The node's flags that concern its quorum device."""
         mask = (
             votequorum.InfoFlag.QDEVICE_REGISTERED
             | votequorum.InfoFlag.QDEVICE_ALIVE
@@ -58,7 +56,7 @@ class Member:
 
 
 class Status:
-    """Quorum and membership at one moment.  ring_id.nodeid is 0 where nobody tells it (no votequorum)."""
+    """A snapshot of quorum and membership. Without votequorum, ring_id.nodeid is 0."""
 
     def __init__(
         self,
@@ -76,14 +74,14 @@ class Status:
 
 
 class Session(Connections):
-    """Connections to all the services that have to do with quorum; a context manager.
+    """A context manager with connections to the cmap, quorum, cfg and votequorum services.
 
-    complain: is given what the stock tool prints to standard error and goes on.
-    Raises ToolError when a service is not there.
+    `print_error` receives the messages of non-fatal errors. The constructor raises ToolError if a service is
+    unavailable.
     """
 
-    def __init__(self, complain: Callable[[str], object], *, retry_for: float = 0.0) -> None:
-        self.complain = complain
+    def __init__(self, print_error: Callable[[str], object], *, retry_for: float = 0.0) -> None:
+        self.print_error = print_error
         self.votequorum: votequorum.Handle | None = None
         self.local_nodeid = 0
         self._ring_nodeid = 0
@@ -112,12 +110,12 @@ class Session(Connections):
 
     @property
     def configured(self) -> bool:
-        """Is any quorum provider configured?"""
+        """True if a quorum provider is configured."""
         return self.quorum.quorum_type != quorum.QuorumType.FREE
 
     @property
     def uses_votequorum(self) -> bool:
-        """Is it votequorum?"""
+        """True if the quorum provider is votequorum."""
         return self.provider == PROVIDER
 
     def _read_provider(self) -> str | None:
@@ -128,7 +126,7 @@ class Session(Connections):
         except CsException:
             return None
 
-    # --- tracking ------------------------------------------------------------------------------
+    # Tracking.
 
     def _on_quorum(self, _: quorum.Handle, change: quorum.QuorumChange) -> None:
         self._views.append(change)
@@ -137,7 +135,7 @@ class Session(Connections):
         self._ring_nodeid = change.ring_id.nodeid
 
     def view(self) -> quorum.QuorumChange:
-        """The membership as it is now; raises ToolError."""
+        """Return the current membership. Raise ToolError on failure."""
         try:
             self.quorum.trackstart(quorum.Track.CURRENT)
         except CsException as error:
@@ -145,7 +143,7 @@ class Session(Connections):
         return self.next_view()
 
     def next_view(self) -> quorum.QuorumChange:
-        """The next membership that the quorum service tells; waits for it.  Raises ToolError."""
+        """Wait for the next membership notification and return it. Raise ToolError on failure."""
         try:
             while not self._views:
                 self.quorum.dispatch(quorum.Dispatch.ONE)
@@ -154,7 +152,7 @@ class Session(Connections):
         return self._views.pop(0)
 
     def track(self, flags: quorum.Track) -> None:
-        """Begin to follow changes of quorum; raises ToolError."""
+        """Start tracking quorum and votequorum changes. Raise ToolError on failure."""
         try:
             self.quorum.trackstart(flags)
         except CsException as error:
@@ -162,10 +160,12 @@ class Session(Connections):
         self.track_votes(flags)
 
     def track_votes(self, flags: quorum.Track) -> None:
-        """Begin to follow the ring's representative, which only votequorum tells; raises ToolError."""
+        """Start tracking votequorum, the only source of the ring's representative. Raise ToolError on
+        failure.
+        """
         try:
             if self.votequorum is None:
-                # Without a provider the stock tool asks a service that it is not connected to.
+                # Without a provider, corosync's tool calls votequorum unconnected and fails like this.
                 if self.provider is None:
                     raise BadHandleError("votequorum_trackstart")
                 return
@@ -175,7 +175,7 @@ class Session(Connections):
         self.follow_ring()
 
     def follow_ring(self) -> None:
-        """Take in what votequorum has told by now; raises ToolError."""
+        """Process the pending votequorum notifications. Raise ToolError on failure."""
         # A ring is announced before its quorum is known, so this never has to wait.
         try:
             if self.votequorum is not None:
@@ -183,12 +183,11 @@ class Session(Connections):
         except CsException as error:
             raise failed("Unable to dispatch votequorum status", error) from None
 
-    # --- questions -----------------------------------------------------------------------------
+    # Queries.
 
     def status(self, view: quorum.QuorumChange, quorate: bool | None = None) -> Status:
-        """Everything about the membership `view`, its nodes in the order told; names are left empty.
-
-        Raises ToolError.
+        """Return the status for the membership `view`, with its nodes in their original order and without
+        names.
         """
         ring_id = quorum.RingId(self._ring_nodeid, view.ring_id.seq)
         status = Status(view.quorate if quorate is None else quorate, ring_id, list(view.members))
@@ -198,15 +197,15 @@ class Session(Connections):
         return status
 
     def info(self, handle: votequorum.Handle) -> votequorum.Info | None:
-        """What votequorum says of this node; None, and a complaint, when it says nothing."""
+        """Return this node's votequorum information, or print an error and return None."""
         try:
             return handle.getinfo(self.local_nodeid)
         except CsException as error:
-            self.complain(f"Unable to get node info: {strerror(error.code)}")
+            self.print_error(f"Unable to get node info: {strerror(error.code)}")
             return None
 
     def members(self, view: quorum.QuorumChange) -> list[Member]:
-        """The nodes of a membership, with what votequorum knows of them."""
+        """Return the members of a view with their votequorum information."""
         found = [Member(nodeid, self._member_info(nodeid)) for nodeid in view.members]
         for node in found:
             flags = node.info.flags if node.info is not None else 0
@@ -224,7 +223,7 @@ class Session(Connections):
             return None
 
     def names(self) -> dict[int, str]:
-        """Names of the nodes in the configuration's nodelist, by node id; "" for one without."""
+        """Return the node names in the nodelist by node id, with "" for a node that has no name."""
         found: dict[int, str] = {}
         nodes = self.cmap.mapping("nodelist.node.")
         for key in list(nodes):
@@ -235,15 +234,15 @@ class Session(Connections):
         return found
 
     def addresses(self, nodeid: int) -> list[str]:
-        """Addresses of a node, one a link; empty, and a complaint, when there are none."""
+        """Return a node's address on each link, or print an error and return []."""
         try:
             return list(self.cfg.get_node_addrs_text(nodeid))
         except CsException as error:
-            self.complain(f"Unable to get node address for nodeid {nodeid}: {strerror(error.code)}")
+            self.print_error(f"Unable to get node address for nodeid {nodeid}: {strerror(error.code)}")
             return []
 
     def label(self, nodeid: int, names: dict[int, str], *, numeric: bool, every: bool) -> str:
-        """How the stock tool calls a node: its name or (numeric) address; `every`: one for each link."""
+        """Return a node's display name. `numeric` selects addresses, and `every` gives one entry per link."""
         addresses = self.addresses(nodeid)
         if not addresses:
             return ""
@@ -254,7 +253,7 @@ class Session(Connections):
         return ", ".join(host_name(address, numeric) for address in shown)
 
     def number(self, key: str, default: int = 0) -> int:
-        """A whole number of cmap, `default` where the key is missing."""
+        """Return an integer from cmap, or `default` if the key is missing."""
         try:
             value = self.cmap.get(key).plain
         except NotExistError:
@@ -262,7 +261,7 @@ class Session(Connections):
         return value if isinstance(value, int) else default
 
     def text(self, key: str, default: str = "") -> str:
-        """A string of cmap, `default` where the key is missing."""
+        """Return a string from cmap, or `default` if the key is missing."""
         try:
             return self.cmap.get_string(key)
         except CsException:
@@ -270,13 +269,13 @@ class Session(Connections):
 
 
 def shorten(name: str) -> str:
-    """A name as long as the stock tool shows it."""
+    """Truncate a name to NODE_NAME_MAX bytes, as corosync's tool does."""
     encoded = name.encode("utf-8", "surrogateescape")
     return encoded[:NODE_NAME_MAX].decode("utf-8", "surrogateescape")
 
 
 def host_name(address: str, numeric: bool) -> str:
-    """The host name of an address, or the address where there is none."""
+    """Return the host name of an address, or the address itself if it has none or `numeric` is set."""
     try:
         return socket.getnameinfo((address, 0), socket.NI_NUMERICHOST if numeric else 0)[0]
     except OSError:

@@ -1,6 +1,6 @@
-"""corosync-quorumtool: shows and sets quorum.  Options, output and exit status are those of corosync 3.1.
+"""corosync-quorumtool: show and set quorum, with the options, output and exit statuses of corosync 3.1.
 
-Beyond them: --json, and --what-if, which says what becomes of quorum when nodes go.
+It adds --json, and --what-if, which predicts quorum after the loss of given nodes.
 """
 
 from __future__ import annotations
@@ -27,30 +27,30 @@ USAGE = f"""\
 usage: {PROGRAM} [-s | -l | -m | -v VOTES [-n NODEID] | -e EXPECTED | -f | --what-if NODES]
                            [-a] [-i] [-H] [-p] [-o a|n|i] [--json]
 
-  -s             print the state of quorum and the members (as without any option)
-  -l             print the members only
-  -m             print the state of quorum now and after every change
+  -s             print the quorum status and the members (default)
+  -l             print only the members
+  -m             print the quorum status now and after every change
   -v VOTES       set the votes of a node *
-  -n NODEID      with -v: of that node instead of this one
-  -e EXPECTED    set the votes that are expected in the cluster *
-  -f             take the quorum device away, DANGEROUS *
+  -n NODEID      with -v: the node to change (default: this node)
+  -e EXPECTED    set the cluster's expected votes *
+  -f             forcibly unregister the quorum device, DANGEROUS *
   --what-if NODES
-                 say what becomes of quorum if these nodes go: names or ids with commas between *
-  -a             all addresses of a node, not just the first
-  -i             addresses instead of names
-  -H             node ids in hexadecimal
-  -p             the same columns whether there is a quorum device or not, for scripts
-  -o a|n|i       members in the order of addresses, names or ids
-  --json         print JSON, with -m one line for each change
-  -h             print this
+                 predict quorum if these nodes leave (comma-separated names or ids) *
+  -a             show all addresses of each node, not just the first
+  -i             show addresses instead of names
+  -H             show node ids in hexadecimal
+  -p             for scripts: print the same columns with or without a quorum device
+  -o a|n|i       sort the members by address, name or id
+  --json         print JSON; with -m, one line per change
+  -h             print this help
   -V             print the version
 
-  * needs votequorum as quorum provider
+  * requires the quorum provider votequorum
 """
 
 
 class Action(Enum):
-    """What to do; the last one named on the command line."""
+    """The action selected on the command line. The last one given wins."""
 
     SHOW_STATUS = "s"
     SHOW_NODES = "l"
@@ -62,7 +62,7 @@ class Action(Enum):
 
 
 class Request:
-    """A command line, understood."""
+    """The parsed command line."""
 
     action: Action = Action.SHOW_STATUS
     votes: int = 0
@@ -77,7 +77,7 @@ class Request:
 
 
 class Finished(Exception):
-    """The command line asked for something that needs no executive, or is wrong."""
+    """Raised during parsing for a usage error, or for an option such as -h that needs no daemon."""
 
     def __init__(self, status: int, text: str = "", error: str = "") -> None:
         super().__init__(error)
@@ -87,38 +87,38 @@ class Finished(Exception):
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the command; the exit status of corosync-quorumtool(8)."""
+    """Run corosync-quorumtool and return its exit status."""
     return console.run(command, arguments)
 
 
 def command(arguments: Sequence[str]) -> int:
-    """The same for given arguments."""
+    """Parse the arguments, run the selected action and return the exit status."""
     try:
-        request = understand(arguments)
+        request = parse_arguments(arguments)
     except Finished as end:
         sys.stdout.write(end.text)
         if end.error:
             print(end.error, file=sys.stderr)
         return end.status
     try:
-        with Session(console.complain) as session:
+        with Session(console.print_error) as session:
             return Tool(session, request).run()
     except ToolError as error:
         return _fail(error, request)
 
 
 def _fail(error: ToolError, request: Request) -> int:
-    console.complain(str(error))
+    console.print_error(str(error))
     if request.json:
         code = error.cause.code if error.cause else CsError.INVALID_PARAM
         detail = error.cause.what if error.cause else ""
-        told = {"code": int(code), "name": strerror(code), "text": str(error), "detail": detail}
-        _write_json({"error": told})
+        reported = {"code": int(code), "name": strerror(code), "text": str(error), "detail": detail}
+        _write_json({"error": reported})
     return EXIT_FAILURE
 
 
-def understand(arguments: Sequence[str]) -> Request:
-    """Take a command line apart, in the stock tool's order; raises Finished."""
+def parse_arguments(arguments: Sequence[str]) -> Request:
+    """Parse the command line in the order that corosync's tool does. Raise Finished to exit early."""
     request = Request()
     letters = "VHaslpmfe:v:hin:o:"
     try:
@@ -177,7 +177,7 @@ def _number(text: str, least: int, most: int, complaint: str) -> int:
 
 
 def package_version() -> str:
-    """Our version, as the package says."""
+    """Return the version of the installed aisexec package, or "0" if it is not installed."""
     from importlib.metadata import PackageNotFoundError, version
 
     try:
@@ -187,14 +187,14 @@ def package_version() -> str:
 
 
 class Tool:
-    """One run with a connection."""
+    """Carries out one request over an open session."""
 
     def __init__(self, session: Session, request: Request) -> None:
         self.session = session
         self.request = request
 
     def run(self) -> int:
-        """Do what was asked for; the exit status.  Raises ToolError."""
+        """Run the requested action and return the exit status. Raise ToolError on failure."""
         actions = {
             Action.SHOW_STATUS: self.show_status,
             Action.SHOW_NODES: self.show_nodes,
@@ -206,10 +206,10 @@ class Tool:
         }
         return actions[self.request.action]()
 
-    # --- showing -------------------------------------------------------------------------------
+    # Status output.
 
     def show_status(self) -> int:
-        """-s: 0 quorate, 2 not quorate."""
+        """Print the quorum status (-s). Return 0 if quorate and 2 if not."""
         try:
             quorate = self.session.quorum.getquorate()
         except CsException as error:
@@ -218,8 +218,8 @@ class Tool:
         try:
             self.session.quorum.trackstop()
         except CsException as error:
-            self.session.complain(f"Unable to stop quorum status tracking: {strerror(error.code)}")
-        # With --json a node without a provider is worth an answer; stock's tool fails on it.
+            self.session.print_error(f"Unable to stop quorum status tracking: {strerror(error.code)}")
+        # corosync's tool fails without a provider. With --json, report the status anyway.
         if self.session.configured or not self.request.json:
             self.session.track_votes(quorum.Track.CURRENT)
         status = self.session.status(view, quorate)
@@ -252,7 +252,7 @@ class Tool:
             )
 
     def show_nodes(self) -> int:
-        """-l: the members."""
+        """Print the members (-l)."""
         view = self.session.view()
         nodes = self.session.members(view)
         status = Status(view.quorate, view.ring_id, list(view.members), nodes=nodes)
@@ -272,7 +272,7 @@ class Tool:
         return 0
 
     def monitor(self) -> int:
-        """-m: the status, now and after every change, until the executive goes."""
+        """Print the status now and after every change until the daemon exits (-m)."""
         if not self.session.configured:
             if not self.request.json:
                 print("\nQuorum is not configured - cannot monitor", flush=True)
@@ -285,10 +285,10 @@ class Tool:
             if not self.request.json:
                 print(flush=True)
 
-    # --- setting -------------------------------------------------------------------------------
+    # Changing votes.
 
     def set_votes(self) -> int:
-        """-v: votes of a node, of this one unless -n says another."""
+        """Set the votes of the node given with -n, or of this node (-v)."""
         handle = self.session.votequorum
         if handle is None:
             raise ToolError("You cannot change node votes, corosync is not using votequorum")
@@ -300,7 +300,7 @@ class Tool:
         return self._done(nodeid=nodeid, votes=self.request.votes)
 
     def set_expected(self) -> int:
-        """-e: expected votes of the cluster."""
+        """Set the cluster's expected votes (-e)."""
         handle = self.session.votequorum
         if handle is None:
             raise ToolError("You cannot change expected votes, corosync is not using votequorum")
@@ -311,7 +311,7 @@ class Tool:
         return self._done(expected_votes=self.request.votes)
 
     def unregister_qdevice(self) -> int:
-        """-f: take this node's quorum device away."""
+        """Unregister this node's quorum device (-f)."""
         handle = self.session.votequorum
         if handle is None:
             raise ToolError("You cannot unregister quorum device, corosync is not using votequorum")
@@ -332,10 +332,12 @@ class Tool:
             _write_json({"done": what})
         return 0
 
-    # --- what if -------------------------------------------------------------------------------
+    # Prediction.
 
     def what_if(self) -> int:
-        """--what-if: 0 if those who are left have quorum for certain, else 2."""
+        """Print the --what-if prediction. Return 0 if the remaining nodes are certain to be quorate,
+        otherwise 2.
+        """
         if self.session.votequorum is None:
             raise ToolError("You cannot ask what happens to quorum, corosync is not using votequorum")
         from .what_if import UnknownNodeError, consider

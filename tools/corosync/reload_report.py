@@ -1,4 +1,4 @@
-"""Why the executive of this node did not take over its configuration file: its answer is just a number."""
+"""Explain why a reload failed. The daemon's reply is only an error number."""
 
 from __future__ import annotations
 
@@ -10,25 +10,27 @@ REASONS_MAX = 20
 STOCK = "corosync"
 
 
-def reasons(executive: int, told: list[str]) -> list[str]:
-    """A line `file:line: what; what to write` for each error in the file that the process has read.
+def reasons(executive: int, reported: list[str]) -> list[str]:
+    """Return a `file:line: problem; fix` line for each error in the file that process `executive` uses.
 
-    Nothing for stock's executive, which has a grammar of its own.  told: what the executive itself says, for
-    a right file that this machine or another node cannot follow.
+    If the file is valid, return `reported`, the daemon's own explanation. For corosync, whose parser differs,
+    return [].
     """
     if _is_stock(executive):
         return []
     loaded = load(_path(executive))
     if not loaded.errors:
-        log = "can be used as such: the log says on which node it cannot, and why"
-        return told or [f"{loaded.path} {log}"]
+        log = "is valid in itself; the log says which node cannot use it, and why"
+        return reported or [f"{loaded.path} {log}"]
     found = [str(problem) for problem in loaded.errors]
     more = len(found) - REASONS_MAX
     return found[:REASONS_MAX] + ([f"{more} more: aisexec -t -c {loaded.path}"] if more > 0 else [])
 
 
 def _is_stock(executive: int) -> bool:
-    """By the program that runs: lists of processes call ours corosync, too."""
+    """Return True if the process is corosync. Check its executable, because aisexec has the same process
+    name.
+    """
     try:
         return (Path("/proc") / str(executive) / "exe").readlink().name.startswith(STOCK)
     except OSError:
@@ -36,7 +38,7 @@ def _is_stock(executive: int) -> bool:
 
 
 def _path(executive: int) -> str | None:
-    """What its command line names, None when that leaves it at what is usual."""
+    """Return the file given to the process with -c, or None if it uses the default."""
     words = _read(executive, "cmdline").split("\0")
     place = words.index("-c") + 1 if "-c" in words else len(words)
     return words[place] if place < len(words) else None

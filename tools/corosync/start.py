@@ -1,7 +1,7 @@
-"""How the commands start that scripts call in loops.
+"""Fast entry points for the commands that scripts call in loops.
 
-Importing what they need makes no garbage, and to look for some, meanwhile and at the end, takes a fifth of
-their time.
+Their imports create no garbage, yet garbage collection during the imports and at exit would take a fifth of
+the run time. So it is disabled while importing, and the imported objects are frozen.
 """
 
 from __future__ import annotations
@@ -10,32 +10,32 @@ import gc
 
 
 def cfgtool() -> int:
-    """corosync-cfgtool."""
+    """Run corosync-cfgtool."""
     gc.disable()
     from .cfgtool import main
 
-    _go_on()
+    _resume_gc()
     return main()
 
 
 def cmapctl() -> int:
-    """corosync-cmapctl."""
+    """Run corosync-cmapctl."""
     gc.disable()
     from .cmapctl import main
 
-    _go_on()
+    _resume_gc()
     return main()
 
 
 def quorumtool() -> int:
-    """corosync-quorumtool."""
+    """Run corosync-quorumtool."""
     gc.disable()
     from .quorumtool import main
 
-    _go_on()
+    _resume_gc()
     return main()
 
 
-def _go_on() -> None:
+def _resume_gc() -> None:
     gc.freeze()
     gc.enable()

@@ -1,4 +1,4 @@
-"""Command lines as the stock tools read them: getopt(3) of glibc, and numbers by strtoll(3)."""
+"""Parse command lines as corosync's tools do, following glibc's getopt(3) and strtoll(3)."""
 
 from __future__ import annotations
 
@@ -8,23 +8,21 @@ from aisexec_ipc.structure import NamedTuple
 
 
 class Option(NamedTuple):
-    """One option with its argument; name is the letter, or for a long option its name with the dashes."""
+    """A parsed option and its argument. `name` is a letter, or a long name including its dashes."""
 
     name: str
     argument: str | None
 
 
 class UsageError(Exception):
-    """The command line is wrong; the text is what getopt(3) prints."""
+    """An invalid command line. The message is the one that getopt(3) prints."""
 
 
 class Options(Iterator[Option]):
-    """The options one by one, so that those in front of a mistake are acted on, as stock does.
+    """Yields options one at a time, so that those before a mistake take effect, as in corosync's tools.
 
-    letters: as for getopt(3), a colon behind those with an argument.
-    long: names of long options, "--json", and whether they take an argument; stock has none.
-    When the walk is over, `operands` holds what is no option, wherever it stood.
-    Raises UsageError.
+    `letters` has the format of getopt(3). `long` maps long options, such as "--json", to whether they take an
+    argument. After the iteration, `operands` holds all other words. An invalid option raises UsageError.
     """
 
     def __init__(
@@ -54,7 +52,7 @@ class Options(Iterator[Option]):
         return self._short_option()
 
     def _spelled_out(self, word: str) -> str:
-        """For a subclass that takes shortened long options."""
+        """Expand an abbreviated long option. Only LongOptions accepts abbreviations."""
         return word
 
     def _short_option(self) -> Option:
@@ -85,7 +83,7 @@ class Options(Iterator[Option]):
 
 
 class LongOptions(Options):
-    """The same for a program that has long options: getopt_long(3), so they may be shortened."""
+    """Options with the behaviour of getopt_long(3), which accepts abbreviated long options."""
 
     def _spelled_out(self, word: str) -> str:
         if not word.startswith("--") or word == "--":
@@ -101,7 +99,7 @@ class LongOptions(Options):
 
 
 def number(text: str, least: int, most: int) -> int | None:
-    """A decimal number between the bounds, as strtoll(3) takes it; None for anything else."""
+    """Parse a decimal number as strtoll(3) does. Return None if it is invalid or out of range."""
     digits = text.lstrip(" \t\n\v\f\r")
     if digits.startswith(("+", "-")):
         digits = digits[1:]
@@ -109,6 +107,6 @@ def number(text: str, least: int, most: int) -> int | None:
         return None
     try:
         value = int(text)
-    except ValueError:  # thousands of digits
+    except ValueError:  # int() refuses thousands of digits
         return None
     return value if least <= value <= most else None

@@ -1,7 +1,7 @@
-"""What becomes of quorum when nodes go: votequorum(5) reckoned through, without touching the cluster.
+"""Predict quorum after the loss of nodes by applying the rules of votequorum(5), without any I/O.
 
-Pure: it knows what `Situation` says and nothing else.  What it cannot know, such as which side a quorum
-device will vote for, it reckons both ways.
+The only input is a `Situation`. Where the outcome depends on a quorum device's choice, both cases are
+computed.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from aisexec_ipc.votes import TieBreaker, expects_fewer, first_of_list, is_tie, 
 
 
 class UnknownNodeError(Exception):
-    """A node was named that is neither configured nor a member."""
+    """A node named on the command line is neither configured nor a member."""
 
 
 class Reason(Enum):
-    """Why a side has quorum or has not."""
+    """Why a partition has or lacks quorum. The values appear in the JSON output."""
 
     VOTES = "votes"
     TWO_NODE = "two_node"
@@ -31,7 +31,7 @@ class Reason(Enum):
 
 @dataclass(frozen=True)
 class Voter:
-    """A node: votes it has, votes it expects in the whole cluster."""
+    """A node with its own votes and the total votes that it expects."""
 
     nodeid: int
     name: str
@@ -40,25 +40,25 @@ class Voter:
 
     @property
     def label(self) -> str:
-        """Its name, or its id where it has none."""
+        """The node's name, or "node <id>" if it has none."""
         return self.name or f"node {self.nodeid}"
 
     def as_json(self) -> dict[str, object]:
-        """For --json."""
+        """Return the node as a JSON object."""
         return {"nodeid": self.nodeid, "name": self.name, "votes": self.votes}
 
 
 @dataclass(frozen=True)
 class Situation:
-    """The cluster as one of its nodes sees it.
+    """The cluster's quorum state as one node sees it.
 
-    members: those in the ring now, `absent`: configured, but not there.
-    quorum: votes needed now; expected_votes: of the node asked.
-    waiting: wait_for_all has not seen all yet.
-    lowest, highest: node ids when there was quorum last.  tie_nodes: auto_tie_breaker_node's list.
-    window: milliseconds of last_man_standing.
-    least_expected: allow_downscale lowers quorum as far as for so many votes, not further.
-    device_votes: of a quorum device that votes for this side now, else 0.
+    members: the nodes in the ring. absent: the other configured nodes.
+    quorum: the votes needed now. expected_votes: the local node's value.
+    waiting: wait_for_all has not yet seen all nodes.
+    lowest, highest: the extreme node ids of the last quorate membership.
+    tie_nodes: the list in auto_tie_breaker_node. window: last_man_standing_window in milliseconds.
+    least_expected: the floor to which allow_downscale may lower the expected votes.
+    device_votes: the votes that a quorum device currently gives this partition, or 0.
     """
 
     members: tuple[Voter, ...]
@@ -84,10 +84,10 @@ class Situation:
 
 @dataclass(frozen=True)
 class Side:
-    """Nodes that see each other and nobody else.
+    """A partition and its quorum state.
 
-    votes: without a quorum device's.  needed: votes for quorum.
-    quorate: None where it depends on the quorum device; with_device and without_device say how then.
+    `votes` excludes a quorum device, and `needed` is the quorum threshold. `quorate` is None if it depends on
+    the device; `with_device` and `without_device` give both outcomes.
     """
 
     nodes: tuple[Voter, ...]
@@ -99,7 +99,7 @@ class Side:
     without_device: bool | None = None
 
     def as_json(self) -> dict[str, object]:
-        """For --json."""
+        """Return the partition as a JSON object."""
         return {
             "nodes": [node.as_json() for node in self.nodes],
             "votes": self.votes,
@@ -113,16 +113,16 @@ class Side:
 
 @dataclass(frozen=True)
 class Step:
-    """One node of several that go one after the other, each some time after the one before."""
+    """The result of losing one node, in a sequence of losses with time to settle in between."""
 
     gone: Voter
     side: Side
     expected_votes: int
     quorum: int
-    """Expected and needed when everything has settled after it."""
+    """The votes needed for quorum once the cluster has settled after this loss."""
 
     def as_json(self) -> dict[str, object]:
-        """For --json."""
+        """Return the step as a JSON object."""
         return {
             "gone": self.gone.as_json(),
             "remaining": self.side.as_json(),
@@ -133,16 +133,15 @@ class Step:
 
 @dataclass(frozen=True)
 class Verdict:
-    """The answer.
+    """The prediction for one --what-if question.
 
-    gone: members that go; absent: named, but not in the ring anyway.
-    remaining: the others, when all go at once.  cut_off: those that go, if they still live and see each
-    other; None when nobody goes.
-    settled: expected votes and quorum of those who remain after last_man_standing's window, where it lowers
-    them.
-    critical: nodes of which each alone would take quorum away if it went next.
-    one_by_one: the same nodes one after the other in the order named, where that makes a difference:
-    with last_man_standing's window in between, or (allow_downscale) each shut down in order.
+    gone: the named nodes that are members. absent: the named nodes that are not.
+    remaining: the other members, if all named nodes fail at once.
+    cut_off: the named members as a partition of their own, or None if there are none.
+    settled: (expected votes, quorum) after the last_man_standing window, if that lowers them.
+    critical: the nodes whose loss, if it came next, would end quorum.
+    one_by_one: the result of losing the nodes in sequence, if last_man_standing or allow_downscale makes that
+    differ.
     """
 
     situation: Situation
@@ -156,23 +155,23 @@ class Verdict:
 
 
 def find(situation: Situation, words: Sequence[str]) -> tuple[Voter, ...]:
-    """The nodes named, by name or id, each once; raises UnknownNodeError."""
+    """Look up nodes by name or id, dropping duplicates. Raise UnknownNodeError for an unknown one."""
     known = (*situation.members, *situation.absent)
     found: dict[int, Voter] = {}
     for word in words:
         match = [voter for voter in known if word in (voter.name, str(voter.nodeid))]
         if not match:
             names = ", ".join(f"{voter.name or '-'} ({voter.nodeid})" for voter in known)
-            raise UnknownNodeError(f"There is no node {word!r}; known are: {names}")
+            raise UnknownNodeError(f"There is no node {word!r}; known nodes: {names}")
         found[match[0].nodeid] = match[0]
     return tuple(found.values())
 
 
 def consider(situation: Situation, words: Sequence[str]) -> Verdict:
-    """What happens if the nodes named go; raises UnknownNodeError."""
+    """Predict quorum after the loss of the named nodes. Raise UnknownNodeError for an unknown one."""
     named = find(situation, words)
     gone = tuple(voter for voter in named if voter in situation.members)
-    remaining = judge(situation, _without(situation.members, gone))
+    remaining = evaluate(situation, _without(situation.members, gone))
     after = settle(situation, remaining)
     shrunk = (after.expected_votes, after.quorum)
     return Verdict(
@@ -180,15 +179,15 @@ def consider(situation: Situation, words: Sequence[str]) -> Verdict:
         gone=gone,
         absent=tuple(voter for voter in named if voter not in situation.members),
         remaining=remaining,
-        cut_off=judge(situation, gone) if gone else None,
+        cut_off=evaluate(situation, gone) if gone else None,
         settled=shrunk if gone and after.quorum != remaining.needed else None,
         critical=tuple(_critical(after)) if remaining.quorate else (),
         one_by_one=tuple(_one_by_one(situation, gone)) if _order_matters(situation, gone) else (),
     )
 
 
-def judge(situation: Situation, nodes: tuple[Voter, ...]) -> Side:
-    """Would these nodes, alone, have quorum?"""
+def evaluate(situation: Situation, nodes: tuple[Voter, ...]) -> Side:
+    """Return the quorum state of a partition made of these nodes."""
     votes = sum(node.votes for node in nodes)
     quorate, needed, reason = _count(situation, nodes, device=False)
     if not situation.device_votes or not nodes:
@@ -225,7 +224,7 @@ def _breaks_tie(situation: Situation, nodes: tuple[Voter, ...], total: int, need
 
 
 def deciding_node(situation: Situation) -> int | None:
-    """The node whose half goes on."""
+    """Return the id of the auto_tie_breaker node, whose half stays quorate in an even split, or None."""
     match situation.tie_breaker:
         case TieBreaker.NONE:
             return None
@@ -237,8 +236,9 @@ def deciding_node(situation: Situation) -> int | None:
             return first_of_list(situation.tie_nodes, {node.nodeid for node in situation.members})
 
 
-def settle(situation: Situation, side: Side, *, in_order: bool = False) -> Situation:
-    """The situation of a side when nothing more happens; in_order: the others were shut down in order."""
+def settle(situation: Situation, side: Side, *, cleanly: bool = False) -> Situation:
+    """Return a partition's situation once it has settled. `cleanly` means that the others shut down cleanly.
+    """
     nodes = side.nodes
     highest = max((node.expected for node in nodes), default=0)
     after = replace(
@@ -255,16 +255,16 @@ def settle(situation: Situation, side: Side, *, in_order: bool = False) -> Situa
             after = replace(after, lowest=min(ids), highest=max(ids))
     if side.quorate and _window_runs(situation, nodes):
         return _expect(after, len(nodes))
-    if in_order and situation.allow_downscale:
+    if cleanly and situation.allow_downscale:
         return _expect(after, len(nodes), least=situation.least_expected)
     return after
 
 
 def _window_runs(situation: Situation, nodes: tuple[Voter, ...]) -> bool:
-    """Does last_man_standing count anew after its window?"""
+    """Return True if last_man_standing recalculates the expected votes after its window."""
     if not situation.last_man_standing or any(node.votes > 1 for node in situation.members):
         return False
-    # It looks at the lowest node id whatever auto_tie_breaker_node says.
+    # This rule uses the lowest node id, whatever auto_tie_breaker_node says.
     lowest_is_here = situation.lowest in {node.nodeid for node in nodes}
     tie = situation.tie_breaker is not TieBreaker.NONE and lowest_is_here
     left = len(nodes) < len(situation.members)
@@ -272,7 +272,7 @@ def _window_runs(situation: Situation, nodes: tuple[Voter, ...]) -> bool:
 
 
 def _expect(situation: Situation, votes: int, *, least: int = 0) -> Situation:
-    """Counted anew with so many votes expected; quorum as if they were `least` at least."""
+    """Recalculate with `votes` expected votes. Quorum is computed from at least `least` votes."""
     members = tuple(replace(node, expected=votes) for node in situation.members)
     total = sum(node.votes for node in members)
     two_node = is_two_node(situation.two_node, len(members))
@@ -282,7 +282,7 @@ def _expect(situation: Situation, votes: int, *, least: int = 0) -> Situation:
 
 def _critical(situation: Situation) -> Iterator[Voter]:
     for node in situation.members:
-        if not judge(situation, _without(situation.members, (node,))).quorate:
+        if not evaluate(situation, _without(situation.members, (node,))).quorate:
             yield node
 
 
@@ -293,20 +293,20 @@ def _order_matters(situation: Situation, gone: Sequence[Voter]) -> bool:
 def _one_by_one(situation: Situation, gone: Sequence[Voter]) -> Iterator[Step]:
     for node in gone:
         present = next(member for member in situation.members if member.nodeid == node.nodeid)
-        side = judge(situation, _without(situation.members, (present,)))
+        side = evaluate(situation, _without(situation.members, (present,)))
         if situation.allow_downscale:
             side = _leave(situation, present, side)
-        situation = settle(situation, side, in_order=True)
+        situation = settle(situation, side, cleanly=True)
         yield Step(node, side, situation.expected_votes, situation.quorum)
 
 
 def _leave(situation: Situation, node: Voter, side: Side) -> Side:
-    """A node that is shut down says so before it goes, and fewer votes are expected at once."""
+    """Return the remaining partition after a clean shutdown, which lowers the expected votes immediately."""
     rest = _without(situation.members, (node,))
     if not rest:
         return side
-    told = _expect(replace(situation, members=rest), len(rest), least=situation.least_expected)
-    return judge(told, told.members)
+    reported = _expect(replace(situation, members=rest), len(rest), least=situation.least_expected)
+    return evaluate(reported, reported.members)
 
 
 def _without(nodes: tuple[Voter, ...], gone: Sequence[Voter]) -> tuple[Voter, ...]:

@@ -1,4 +1,4 @@
-"""The situation that --what-if reckons with, as the executive tells it."""
+"""Read the input for --what-if from the daemon."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from .what_if import Situation, Voter
 
 
 def gather(session: Session) -> Situation:
-    """Ask for everything that bears on quorum; raises ToolError."""
+    """Query the daemon for all state that affects quorum. Raise ToolError on failure."""
     assert session.votequorum is not None
     view = session.view()
     own = session.info(session.votequorum)
     if own is None:
-        raise ToolError("Without this node's votes nothing can be said")
+        raise ToolError("Cannot predict quorum: this node's votes are unavailable")
     names = session.names()
     members = tuple(
         Voter(node.nodeid, names.get(node.nodeid, ""), node.info.votes, node.info.expected_votes)

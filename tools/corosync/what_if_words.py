@@ -1,4 +1,4 @@
-"""The answer to --what-if in plain words, and as JSON."""
+"""Format the --what-if prediction as text or JSON."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from .what_if import Reason, Side, Situation, Verdict, Voter, deciding_node
 
 
 def as_json(verdict: Verdict) -> dict[str, object]:
-    """For --json; `explanation` holds the plain words."""
+    """Return the prediction as a JSON object, with the text lines under `explanation`."""
     situation = verdict.situation
     return {
         "now": {
@@ -33,16 +33,16 @@ def as_json(verdict: Verdict) -> dict[str, object]:
 
 
 def explain(verdict: Verdict) -> list[str]:
-    """Lines of text; the first one says it all."""
+    """Return the prediction as lines of text, starting with a one-line summary."""
     situation = verdict.situation
     lines = [_headline(verdict)]
     lines += [
-        f"{names(verdict.absent)}: not in the cluster now, so nothing changes by that."
+        f"{names(verdict.absent)}: not in the cluster now, so this changes nothing."
         for _ in verdict.absent[:1]
     ]
-    lines += _reckoning(situation, verdict.remaining)
+    lines += _vote_lines(situation, verdict.remaining)
     if verdict.remaining.quorate is not True and verdict.remaining.nodes:
-        lines += _way_back(situation, verdict.remaining)
+        lines += _recovery_lines(situation, verdict.remaining)
     if verdict.settled:
         lines.append(
             f"last_man_standing: {_seconds(situation.window)} later {_votes(verdict.settled[0])} "
@@ -57,22 +57,24 @@ def explain(verdict: Verdict) -> list[str]:
 
 def _headline(verdict: Verdict) -> str:
     if not verdict.gone:
-        return f"Nobody goes: quorum {'stays' if verdict.situation.quorate else 'is missing'} as it is."
+        return (
+            f"No member leaves: the cluster stays {'quorate' if verdict.situation.quorate else 'inquorate'}."
+        )
     who = names(verdict.gone)
-    go = "goes" if len(verdict.gone) == 1 else "go"
+    go = "leaves" if len(verdict.gone) == 1 else "leave"
     match verdict.remaining:
         case Side(nodes=()):
             return f"If {who} {go}, no node is left."
         case Side(quorate=None):
             return f"If {who} {go}, it depends on the quorum device whether the rest is quorate."
         case Side(quorate=True):
-            return f"If {who} {go}, the rest ({names(verdict.remaining.nodes)}) is quorate and goes on."
+            return f"If {who} {go}, the rest ({names(verdict.remaining.nodes)}) is quorate and keeps running."
         case _:
             rest = names(verdict.remaining.nodes)
             return f"If {who} {go}, the rest ({rest}) is NOT quorate: activity is blocked there."
 
 
-def _reckoning(situation: Situation, side: Side) -> Iterator[str]:
+def _vote_lines(situation: Situation, side: Side) -> Iterator[str]:
     if not side.nodes:
         return
     yield (
@@ -81,17 +83,20 @@ def _reckoning(situation: Situation, side: Side) -> Iterator[str]:
     )
     match side.reason:
         case Reason.TWO_NODE:
-            yield "two_node: each of the two nodes goes on without the other."
+            yield "two_node: each of the two nodes stays quorate without the other."
         case Reason.TIE_BREAKER:
             yield f"auto_tie_breaker: this half has {_deciding(situation)}, which decides."
         case Reason.TOO_FEW_VOTES if situation.tie_breaker is not TieBreaker.NONE:
             yield _why_no_tie(situation, side)
         case Reason.WAITING:
-            yield f"wait_for_all: not all {_votes(situation.expected_votes)} have been there together yet."
+            yield (
+                f"wait_for_all: the {_votes(situation.expected_votes)} have not yet all been present at"
+                " once."
+            )
     if side.quorate is None:
         device = situation.device_name or "the quorum device"
         yield (
-            f"{device} gives {_votes(situation.device_votes)} to one side: quorate if to this one"
+            f"{device} gives {_votes(situation.device_votes)} to one side; this side is quorate if chosen"
             + (" (it alone decides, master_wins)." if side.reason is Reason.DEVICE_MASTER else ".")
         )
     elif side.with_device is not None:
@@ -101,11 +106,11 @@ def _reckoning(situation: Situation, side: Side) -> Iterator[str]:
 def _why_no_tie(situation: Situation, side: Side) -> str:
     half = situation.expected_votes // 2
     if side.votes != half:
-        return f"auto_tie_breaker: it helps with half of the votes ({half}) only."
+        return f"auto_tie_breaker: applies only with exactly half of the votes ({half})."
     deciding = deciding_node(situation)
     if deciding not in {node.nodeid for node in side.nodes}:
         return f"auto_tie_breaker: {_deciding(situation)}, which decides, is not in this half."
-    return "auto_tie_breaker: those who went could have quorum by themselves, so it does not help."
+    return "auto_tie_breaker: does not apply, because the nodes that left could be quorate by themselves."
 
 
 def _deciding(situation: Situation) -> str:
@@ -116,13 +121,13 @@ def _deciding(situation: Situation) -> str:
     return "no node" if nodeid is None else f"node {nodeid}"
 
 
-def _way_back(situation: Situation, side: Side) -> Iterator[str]:
+def _recovery_lines(situation: Situation, side: Side) -> Iterator[str]:
     if side.quorate is None:
         return
     if situation.wait_for_all:
         yield (
-            f"wait_for_all: quorum comes back only when all {_votes(situation.expected_votes)} are there "
-            "together (or somebody sets quorum.cancel_wait_for_all)."
+            f"wait_for_all: quorum returns only when all {_votes(situation.expected_votes)} are present at"
+            " once (or an administrator sets quorum.cancel_wait_for_all)."
         )
     else:
         missing = side.needed - side.votes
@@ -134,9 +139,9 @@ def _way_back(situation: Situation, side: Side) -> Iterator[str]:
 
 def _other_side(situation: Situation, remaining: Side, cut_off: Side) -> Iterator[str]:
     who = names(cut_off.nodes)
-    start = f"If {who} {'lives' if len(cut_off.nodes) == 1 else 'live'} on, cut off from the rest:"
+    start = f"If {who} {'keeps' if len(cut_off.nodes) == 1 else 'keep'} running, cut off from the rest:"
     if cut_off.quorate and remaining.quorate:
-        yield f"{start} quorate there, too. BOTH sides go on, so fencing has to stop one of them."
+        yield f"{start} quorate there, too. BOTH sides keep running, so fencing must stop one of them."
     elif cut_off.quorate:
         yield f"{start} quorate there, instead of the rest."
     elif cut_off.quorate is None and remaining.quorate is None:
@@ -147,8 +152,8 @@ def _other_side(situation: Situation, remaining: Side, cut_off: Side) -> Iterato
         yield f"{start} not quorate there."
     if situation.wait_for_all:
         yield (
-            f"wait_for_all: a node that restarts does not become quorate by itself before all "
-            f"{_votes(situation.expected_votes)} have been there together, unless it joins a quorate part."
+            "wait_for_all: a restarted node becomes quorate only when all"
+            f" {_votes(situation.expected_votes)} are present at once, or when it joins a quorate partition."
         )
 
 
@@ -156,9 +161,9 @@ def _next(verdict: Verdict) -> Iterator[str]:
     if not verdict.remaining.quorate or not verdict.gone:
         return
     if not verdict.critical:
-        yield "After that, any one more node may go."
+        yield "After that, the cluster can lose any one more node."
     elif len(verdict.critical) == len(verdict.remaining.nodes):
-        yield "After that, no further node may go."
+        yield "After that, the cluster cannot lose another node."
     else:
         yield f"After that, the loss of {names(verdict.critical, 'or')} would end quorum."
 
@@ -168,11 +173,11 @@ def _one_by_one(verdict: Verdict) -> Iterator[str]:
         return
     situation = verdict.situation
     if situation.allow_downscale:
-        yield "allow_downscale, if they are shut down in order, one after the other:"
+        yield "allow_downscale, if they are shut down cleanly, one after the other:"
     else:
         yield (
-            f"last_man_standing, if they go one after the other, each {_seconds(situation.window)} or more "
-            "after the one before:"
+            f"last_man_standing, if they leave one after the other, at least {_seconds(situation.window)}"
+            " apart:"
         )
     for step in verdict.one_by_one:
         word = {True: "quorate", False: "NOT quorate", None: "quorate only with the quorum device"}
@@ -183,7 +188,7 @@ def _one_by_one(verdict: Verdict) -> Iterator[str]:
 
 
 def names(voters: Sequence[Voter], conjunction: str = "and") -> str:
-    """Node names as one would say them."""
+    """Join node names as in "a, b and c"."""
     labels = [voter.label for voter in voters]
     if len(labels) < 2:
         return "".join(labels)

@@ -1,10 +1,10 @@
-"""Three executives on this machine, three programs that keep a table alike, and what can go wrong.
+"""Run a three-node cluster on this machine and show how it handles a partition, a crash and a failover.
 
     make demo        or: aisexec-demo
 
-Each node is a network namespace with its own address on a common switch.  All is done inside private
-namespaces with their own /run and /dev/shm, as root or in a user namespace, so nothing is left behind
-whatever happens.  The exit status is 0 only if every proof at the end held.
+Each node is a network namespace with its own address on a shared bridge. Everything runs in private
+namespaces with their own /run and /dev/shm, as root or in a user namespace, so nothing is left behind. The
+exit status is 0 only if all final checks pass.
 """
 
 from __future__ import annotations
@@ -27,56 +27,56 @@ from .history import check_histories
 from .node import ROOT, DemoNode
 
 NODES = (1, 2, 3)
-PATIENCE = 20.0
-"""Seconds for one step; more means that it does not hold."""
+STEP_TIMEOUT = 20.0
+"""Seconds after which a step counts as failed."""
 WATCH = 1.5
-"""Seconds during which the programs are left to write after each step."""
+"""Seconds for which the clients keep writing after each step."""
 RATE = 40
-"""Updates a second that each program writes."""
+"""Updates per second that each client writes."""
 POLL = 0.02
-"""Seconds between two looks at the nodes."""
+"""Seconds between polls of the nodes."""
 INSIDE = "AISEXEC_DEMO_INSIDE"
 """Set in the environment of the copy that runs inside the private namespaces."""
 WORK = Path("/run/demo")
-"""Files of the nodes, in memory: gone with the namespace."""
+"""Directory for the nodes' files. It is on a tmpfs that disappears with the namespace."""
 
 
 class DemoError(Exception):
-    """A step did not do what it should."""
+    """A step of the demo failed."""
 
 
 class Screen:
-    """Lines with the seconds since the start; colours only on a terminal."""
+    """Prints lines prefixed with the elapsed time, in colour if the output is a terminal."""
 
     def __init__(self) -> None:
         self._begin = time.monotonic()
         self._colours = sys.stdout.isatty() and "NO_COLOR" not in os.environ
 
     def elapsed(self) -> float:
-        """Seconds since the start."""
+        """Return the seconds since the demo started."""
         return time.monotonic() - self._begin
 
     def step(self, text: str) -> None:
-        """A headline."""
+        """Print the heading of a step."""
         print(f"\n{self._paint('1', f'{self.elapsed():6.2f}  {text}')}", flush=True)
 
-    def say(self, text: str, colour: str = "") -> None:
-        """A line below it."""
+    def detail(self, text: str, colour: str = "") -> None:
+        """Print a line of detail."""
         print(f"{self.elapsed():6.2f}    {self._paint(colour, text) if colour else text}", flush=True)
 
     def verdict(self, name: str, problem: str) -> None:
-        """The outcome of a proof; an empty problem means that it held."""
+        """Print the result of a check. An empty `problem` means that it passed."""
         if problem:
-            self.say(f"{self._paint('31', 'FAILED')}  {name}: {problem}")
+            self.detail(f"{self._paint('31', 'FAILED')}  {name}: {problem}")
         else:
-            self.say(f"{self._paint('32', 'holds ')}  {name}")
+            self.detail(f"{self._paint('32', 'passed')}  {name}")
 
     def _paint(self, code: str, text: str) -> str:
         return f"\033[{code}m{text}\033[0m" if self._colours else text
 
 
 class Demo:
-    """The play, step by step."""
+    """The steps of the demo."""
 
     def __init__(self, network: Network, screen: Screen) -> None:
         self.network = network
@@ -88,43 +88,43 @@ class Demo:
             self.nodes[number] = DemoNode(number, network.hosts[number], addresses, WORK / f"node{number}")
 
     def run(self) -> bool:
-        """All of it; True when every proof held.  Raises DemoError when a step does not come to its end."""
+        """Run all steps and return True if all checks pass. Raise DemoError if a step fails."""
         self.form()
         self.replicate()
-        self.divide({1, 2}, {3})
+        self.partition({1, 2}, {3})
         self.merge({1, 2}, {3})
         self.serve(2)
         self.kill(2)
         self.take_over(2, 3)
-        self.come_back(2)
-        return self.prove()
+        self.rejoin(2)
+        return self.verify()
 
     def form(self) -> None:
-        """Three executives find each other."""
-        self.screen.step("Three nodes start an executive each")
+        """Start the three daemons and wait until they form one ring."""
+        self.screen.step("Starting the daemon on three nodes")
         for node in self.nodes.values():
             node.start()
         self._until(lambda: all(node.ring_members == set(NODES) for node in self.nodes.values()), "one ring")
 
     def replicate(self) -> None:
-        """Three programs join a group and write."""
-        self.screen.step(f"On each node a program joins a group and writes {RATE} updates a second")
+        """Start a client on each node and wait until all have joined the group."""
+        self.screen.step(f"On each node, a client joins a group and writes {RATE} updates per second")
         for node in self.nodes.values():
             node.start_program(RATE)
         self._until(lambda: self._agreed(set(NODES)), "one group")
         self._watch()
 
     def serve(self, number: int) -> None:
-        """A program runs on one node, as amf.conf has it: a web page that counts its visitors."""
-        self.screen.step(f"A web page that counts its visitors runs on node {number}: amf.conf has")
+        """Show the amf.conf and wait until the given node serves the visitor counter."""
+        self.screen.step(f"A web page that counts its visitors runs on node {number}, with this amf.conf:")
         for line in self.nodes[number].services.splitlines():
-            self.screen.say(f"    {line}")
+            self.screen.detail(f"    {line}")
         self._until(partial(self._is_served, number), f"node {number} serves the page")
         self._is_served(number)
 
     def take_over(self, dead: int, number: int) -> None:
-        """The page comes from another node, and its count goes on."""
-        self.screen.step(f"The page's node is gone; when its lease is over, node {number} has the page")
+        """Wait until the page fails over to the given node with its count intact."""
+        self.screen.step(f"The page's node is down; node {number} takes over when the lease expires")
         self._until(partial(self._is_served, number), f"node {number} serves the page")
 
     def _is_served(self, number: int) -> bool:
@@ -132,92 +132,94 @@ class Demo:
         if not page:
             return False
         self.visitors += 1
-        self.screen.say(f"visitor    reads: {page}", "36")
+        self.screen.detail(f"visitor    reads: {page}", "36")
         if f"visitor {self.visitors}." not in page:
-            raise DemoError(f"that was visitor {self.visitors}")
+            raise DemoError(f"wrong visitor count: expected {self.visitors}")
         return f"node{number}." in page
 
     def kill(self, number: int) -> None:
-        """A node is gone without a word; the others go on."""
+        """Kill a node's daemon and wait until the other nodes form a new group."""
         rest = set(NODES) - {number}
-        self.screen.step(f"SIGKILL for the executive of node {number}")
+        self.screen.step(f"Killing the daemon of node {number} with SIGKILL")
         begin = time.monotonic()
         self.nodes[number].kill()
-        self._until(lambda: self._agreed(rest), f"the others go on without node {number}")
-        self.screen.say(f"{nodes(rest)} went on after {time.monotonic() - begin:.2f} s", "36")
+        self._until(lambda: self._agreed(rest), f"the others continue without node {number}")
+        self.screen.detail(f"{nodes(rest)} resumed after {time.monotonic() - begin:.2f} s", "36")
         self._watch()
 
-    def come_back(self, number: int) -> None:
-        """It starts again, empty, and gets the table."""
+    def rejoin(self, number: int) -> None:
+        """Restart a node and wait until its new client has received the table."""
         node = self.nodes[number]
-        self.screen.step(f"Node {number} starts again, its program with an empty table")
+        self.screen.step(f"Restarting node {number}; its client starts with an empty table")
         node.start()
         self._until(lambda: all(node.ring_members == set(NODES) for node in self.nodes.values()), "one ring")
         node.start_program(RATE)
         self._until(lambda: self._agreed(set(NODES)), f"node {number} has the table")
-        self.screen.say(f"node {number} got a table of {node.updates} updates from node {node.source}", "36")
+        self.screen.detail(
+            f"node {number} got a table of {node.updates} updates from node {node.source}", "36"
+        )
         if not node.updates:
             raise DemoError(f"node {number} did not get the table")
         self._watch()
 
-    def divide(self, *sides: set[int]) -> None:
-        """The switch loses a cable; both sides go on, each for itself."""
+    def partition(self, *sides: set[int]) -> None:
+        """Partition the network and write a different value on each side."""
         cut = sides[-1]
-        self.screen.step(f"The cable of {nodes(cut)} is pulled out")
+        self.screen.step(f"Network partition: unplugging {nodes(cut)}")
         begin = time.monotonic()
         for number in cut:
             self.network.unplug(number)
         self._until(lambda: all(self._agreed(side) for side in sides), "a group on each side")
-        self.screen.say(f"two rings after {time.monotonic() - begin:.2f} s", "36")
+        self.screen.detail(f"two rings after {time.monotonic() - begin:.2f} s", "36")
         for side in sides:
             value = f"as-{words(side, '-')}-wrote-it"
-            self.nodes[min(side)].tell(f"set contested {value}")
+            self.nodes[min(side)].send_command(f"set contested {value}")
             self._until(partial(self._all_have, side, value), f"{nodes(side)} can write")
-            self.screen.say(f"{nodes(side)}: contested = {value}")
+            self.screen.detail(f"{nodes(side)}: contested = {value}")
         self._watch()
 
     def merge(self, *sides: set[int]) -> None:
-        """The cable is back: one ring, and the smaller side takes over the table of the larger."""
-        self.screen.step("The cable is plugged in again")
+        """Heal the partition and wait until the smaller side has adopted the larger side's table."""
+        self.screen.step("Healing the partition: plugging the cable back in")
         begin = time.monotonic()
         for number in sides[-1]:
             self.network.plug_in(number)
         self._until(lambda: self._agreed(set(NODES)), "one group again")
-        self.screen.say(f"one ring after {time.monotonic() - begin:.2f} s", "36")
+        self.screen.detail(f"one ring after {time.monotonic() - begin:.2f} s", "36")
         expected = self._value(min(sides[0]))
         self._until(partial(self._all_have, set(NODES), expected), "one value")
-        self.screen.say(f"everywhere: contested = {expected}, the table of {nodes(sides[0])} goes on")
+        self.screen.detail(f"all nodes: contested = {expected}; the table of {nodes(sides[0])} won")
         self._watch()
 
-    def prove(self) -> bool:
-        """Stop writing, compare the tables and all histories."""
-        self.screen.step("The programs stop writing; do their histories agree?")
+    def verify(self) -> bool:
+        """Stop writing, compare the tables and delivery histories, and return True if all checks pass."""
+        self.screen.step("Stopping the writes and comparing the clients' histories")
         for node in self.nodes.values():
-            node.tell("rate 0")
+            node.send_command("rate 0")
         self._until(self._quiet, "all updates are delivered everywhere")
         for node in self.nodes.values():
             node.histories[-1].closed = True
         for node in self.nodes.values():
-            node.end_program()
+            node.stop_program()
         for node in self.nodes.values():
             end = node.end
             if end is None:
-                raise DemoError(f"the program of node {node.number} did not end as told\n{node.errors()}")
+                raise DemoError(f"the client on node {node.number} did not exit cleanly\n{node.errors()}")
             proof = f"history {end['history']}, table {end['content']}"
-            self.screen.say(f"node {node.number}: {end['updates']} updates, {proof}")
-        proofs = check_histories([record for node in self.nodes.values() for record in node.histories])
+            self.screen.detail(f"node {node.number}: {end['updates']} updates, {proof}")
+        checks = check_histories([record for node in self.nodes.values() for record in node.histories])
         ends = [node.end for node in self.nodes.values()]
-        proofs["tables and the sequences of updates behind them are equal"] = (
+        checks["all tables and their update sequences are equal"] = (
             "" if all(end == ends[0] for end in ends) else "they differ"
         )
         statuses = {node.number: node.stop() for node in self.nodes.values()}
         self._show_logs()
-        proofs["the executives left the ring and ended with status 0"] = (
+        checks["all daemons left the ring and exited with status 0"] = (
             "" if not any(statuses.values()) else f"statuses by node {statuses}"
         )
-        for name, problem in proofs.items():
+        for name, problem in checks.items():
             self.screen.verdict(name, problem)
-        return not any(proofs.values())
+        return not any(checks.values())
 
     def _agreed(self, members: set[int]) -> bool:
         return all(self.nodes[number].group == members and self.nodes[number].agreed for number in members)
@@ -226,12 +228,12 @@ class Demo:
         return all(self._value(number) == value for number in numbers)
 
     def _value(self, number: int) -> object:
-        self.nodes[number].tell("get contested")
+        self.nodes[number].send_command("get contested")
         return self.nodes[number].contested
 
     def _quiet(self) -> bool:
         for node in self.nodes.values():
-            node.tell("dump")
+            node.send_command("dump")
         states = [node.state for node in self.nodes.values()]
         return None not in states and all(
             state == states[0] and state["under_way"] == 0 for state in states if state is not None
@@ -243,54 +245,54 @@ class Demo:
         self._until(lambda: time.monotonic() >= end, "")
         counts = {number: self.nodes[number].delivered - count for number, count in begin.items()}
         text = ", ".join(f"node {number}: {count}" for number, count in counts.items())
-        self.screen.say(f"messages delivered in {WATCH} s: {text}", "36")
+        self.screen.detail(f"messages delivered in {WATCH} s: {text}", "36")
         if not all(counts.values()):
-            raise DemoError("a program gets nothing")
+            raise DemoError("a client received no messages")
 
     def _until(self, condition: Callable[[], bool], what: str) -> None:
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + STEP_TIMEOUT
         while not condition():
             if time.monotonic() > deadline:
-                raise DemoError(f"not within {PATIENCE:.0f} s: {what}")
+                raise DemoError(f"timed out after {STEP_TIMEOUT:.0f} s waiting for: {what}")
             time.sleep(POLL)
             self._show_logs()
         self._show_logs()
 
     def _show_logs(self) -> None:
         for node in self.nodes.values():
-            for line in node.news():
-                self.screen.say(line)
-            if node.trouble():
-                raise DemoError(node.trouble())
+            for line in node.new_lines():
+                self.screen.detail(line)
+            if node.failure():
+                raise DemoError(node.failure())
 
     def close(self) -> None:
-        """End every process."""
+        """Kill all daemons and clients."""
         for node in self.nodes.values():
             node.close()
 
 
 def words(numbers: set[int], between: str = ", ") -> str:
-    """1, 2."""
+    """Join node numbers in ascending order, as in "1, 2"."""
     return between.join(map(str, sorted(numbers)))
 
 
 def nodes(numbers: set[int]) -> str:
-    """Node 3, or nodes 1, 2."""
+    """Format a set of nodes as "node 3" or "nodes 1, 2"."""
     return f"node{'s' if len(numbers) > 1 else ''} {words(numbers)}"
 
 
 def inside_namespaces() -> int:
-    """Run again in namespaces of its own; returns that run's exit status."""
+    """Run the demo again in private namespaces and return its exit status."""
     unshare = ["unshare", "--mount", "--net"]
     if os.geteuid() != 0:
         unshare += ["--user", "--map-root-user"]
     probe = subprocess.run([*unshare, "true"], capture_output=True, text=True, check=False)
     if probe.returncode != 0:
-        print(f"aisexec-demo: cannot make namespaces: {probe.stderr.strip()}", file=sys.stderr)
+        print(f"aisexec-demo: cannot create namespaces: {probe.stderr.strip()}", file=sys.stderr)
         print("Run it as root, or allow user namespaces (kernel.unprivileged_userns_clone,", file=sys.stderr)
         print("user.max_user_namespaces, kernel.apparmor_restrict_unprivileged_userns).", file=sys.stderr)
         return 1
-    # The parent may be killed: then this one tidies up and ends as well.
+    # If this process is killed, the child gets SIGTERM, cleans up and exits.
     arguments = [
         *unshare,
         "setpriv",
@@ -301,7 +303,7 @@ def inside_namespaces() -> int:
         __spec__.name,
         *sys.argv[1:],
     ]
-    # Ctrl-C reaches both; only the inner one has something to tidy up.
+    # Ctrl-C reaches both processes, but only the child has anything to clean up.
     previous = signal.signal(signal.SIGINT, signal.SIG_IGN)
     process = subprocess.Popen(
         arguments,
@@ -315,7 +317,7 @@ def inside_namespaces() -> int:
 
 @contextmanager
 def private_directories() -> Iterator[None]:
-    """Empty /run and /dev/shm, ours alone."""
+    """Mount an empty, private /run and /dev/shm."""
     for directory in ("/run", "/dev/shm"):
         command("mount", "-t", "tmpfs", "-o", "mode=0755", "demo", directory)
     WORK.mkdir()
@@ -323,12 +325,12 @@ def private_directories() -> Iterator[None]:
 
 
 def interrupted(number: int, _: FrameType | None) -> None:
-    """SIGTERM and SIGHUP end the demo as Ctrl-C does."""
+    """Treat SIGTERM and SIGHUP like Ctrl-C."""
     raise KeyboardInterrupt(signal.Signals(number).name)
 
 
-def play() -> int:
-    """The demo, inside; returns the exit status."""
+def run_demo() -> int:
+    """Run the demo inside the private namespaces and return the exit status."""
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, interrupted)
     screen = Screen()
@@ -338,32 +340,32 @@ def play() -> int:
             stack.enter_context(private_directories())
             demo = Demo(stack.enter_context(Network(f"axd{os.getpid() % 10_000}")), screen)
             stack.callback(demo.close)
-            held = demo.run()
+            passed = demo.run()
     except KeyboardInterrupt:
         print("interrupted", file=sys.stderr)
         return 130
     except (DemoError, RuntimeError) as error:
-        screen.say(f"FAILED  {error}", "31")
+        screen.detail(f"FAILED  {error}", "31")
         if demo is not None:
             keep_logs(demo, screen)
         return 1
-    if not held:
+    if not passed:
         keep_logs(demo, screen)
-    screen.step("Everything held." if held else "It did not hold.")
-    return 0 if held else 1
+    screen.step("All checks passed." if passed else "Some checks failed.")
+    return 0 if passed else 1
 
 
 def keep_logs(demo: Demo, screen: Screen) -> None:
-    """What the nodes wrote goes where it outlives the namespace."""
+    """Copy the nodes' files to /tmp, where they survive the namespace."""
     place = Path("/tmp") / f"aisexec-demo-{os.getpid()}"
     shutil.copytree(WORK, place)
-    screen.say(f"logs, configuration and output of {nodes(set(demo.nodes))} are in {place}")
+    screen.detail(f"logs, configuration and output of {nodes(set(demo.nodes))} are in {place}")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The command `aisexec-demo`."""
+    """Run aisexec-demo and return its exit status."""
     argparse.ArgumentParser("aisexec-demo", description=__doc__.split("\n", 1)[0]).parse_args(arguments)
-    return play() if INSIDE in os.environ else inside_namespaces()
+    return run_demo() if INSIDE in os.environ else inside_namespaces()
 
 
 if __name__ == "__main__":

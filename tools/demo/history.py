@@ -1,7 +1,7 @@
-"""What programs saw, view by view, and whether it is what virtual synchrony promises.
+"""Record what each client received in each view, and check it against virtual synchrony.
 
-Two programs that were together in two views, one behind the other, have to have delivered the same
-messages in the same order in the first of them.
+Two clients that move together from one view to the next must have delivered the same messages in the same
+order in the first view.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from typing import NamedTuple
 
 
 class ViewId(NamedTuple):
-    """A view as all its members know it: ring id, and the members' node and process ids."""
+    """The identity of a view: its ring id and the (node id, pid) of each member."""
 
     ring: str
     members: tuple[tuple[int, int], ...]
 
 
 class Message(NamedTuple):
-    """A delivered message: all messages of one process are different."""
+    """A delivered message. No process sends the same message twice."""
 
     node: int
     pid: int
@@ -29,105 +29,105 @@ class Message(NamedTuple):
 
 
 @dataclass
-class Stay:
-    """The time a program spent in a view: the messages (node, process id, hash) in their order."""
+class ViewRecord:
+    """The messages that one client received in one view, in delivery order."""
 
     view: ViewId
     messages: list[Message] = field(default_factory=list)
 
 
 class History:
-    """What one program on `node` saw, from its start to its end."""
+    """The views and messages that one client received during its lifetime."""
 
     def __init__(self, node: int) -> None:
         self.node = node
-        self.stays: list[Stay] = []
+        self.records: list[ViewRecord] = []
         self.closed = False
-        """Set when the program is about to be told to end: what follows is not compared."""
+        """Set just before the client is stopped. Later events are not recorded."""
 
     def changed(self, ring: str, members: Sequence[Sequence[int]]) -> None:
-        """A new view."""
+        """Record a new view."""
         if self.closed:
             return
         view = ViewId(ring, tuple((node, pid) for node, pid in members))
-        # Of several changes at once only the last is a view to be in: nothing is sent in the others.
-        if self.stays and not self.stays[-1].messages:
-            self.stays.pop()
-        self.stays.append(Stay(view))
+        # In a burst of view changes, messages are sent only in the last view, so drop the empty ones.
+        if self.records and not self.records[-1].messages:
+            self.records.pop()
+        self.records.append(ViewRecord(view))
 
     def delivered(self, message: Message) -> None:
-        """A message."""
+        """Record a delivered message."""
         if not self.closed:
-            self.stays[-1].messages.append(message)
+            self.records[-1].messages.append(message)
 
 
 def check_histories(histories: Sequence[History]) -> dict[str, str]:
-    """What has to hold, and for each what is wrong with it; empty when it holds."""
+    """Return {description of a check: problem found}. The problem is empty if the check passed."""
     pairs = list(itertools.combinations(histories, 2))
-    shared = [(one, other, stay, rival) for one, other in pairs for stay, rival in together(one, other)]
-    messages = sum(len(stay.messages) for _, _, stay, _ in shared)
+    shared = [(one, other, entry, theirs) for one, other in pairs for entry, theirs in together(one, other)]
+    messages = sum(len(entry.messages) for _, _, entry, _ in shared)
     return {
-        f"same messages in the same order in {len(shared)} shared stays, {messages} deliveries compared": (
-            "" if shared else "no two programs stayed together"
+        f"same messages in the same order in {len(shared)} shared views, {messages} deliveries compared": (
+            "" if shared else "no two clients shared a view"
         )
         or first_difference(shared),
-        "where ways parted, one had delivered the beginning of what the other had": parted(pairs),
+        "where clients were separated, one's deliveries are a prefix of the other's": order_conflict(pairs),
         "no message was delivered twice": repeated(histories),
     }
 
 
-def together(one: History, other: History) -> list[tuple[Stay, Stay]]:
-    """The stays in views that both left for the same next view, or where both stayed to the end."""
-    following = {stay.view: (stay, after) for stay, after in with_next(other)}
+def together(one: History, other: History) -> list[tuple[ViewRecord, ViewRecord]]:
+    """Return both clients' records of each view that they left for the same next view, or never left."""
+    following = {entry.view: (entry, after) for entry, after in with_next(other)}
     return [
-        (stay, following[stay.view][0])
-        for stay, after in with_next(one)
-        if stay.view in following and following[stay.view][1] == after
+        (entry, following[entry.view][0])
+        for entry, after in with_next(one)
+        if entry.view in following and following[entry.view][1] == after
     ]
 
 
-def with_next(history: History) -> list[tuple[Stay, ViewId | None]]:
-    """Each stay and the view that came behind it."""
-    views = [stay.view for stay in history.stays[1:]]
-    return list(zip(history.stays, [*views, None], strict=True))
+def with_next(history: History) -> list[tuple[ViewRecord, ViewId | None]]:
+    """Pair each view record with the id of the following view, or None for the last."""
+    views = [entry.view for entry in history.records[1:]]
+    return list(zip(history.records, [*views, None], strict=True))
 
 
-def first_difference(shared: Sequence[tuple[History, History, Stay, Stay]]) -> str:
-    """Where the deliveries of two programs differ first."""
-    for one, other, stay, rival in shared:
-        if stay.messages != rival.messages:
-            place = common_length(stay.messages, rival.messages)
+def first_difference(shared: Sequence[tuple[History, History, ViewRecord, ViewRecord]]) -> str:
+    """Describe the first difference between two clients' deliveries, or return ""."""
+    for one, other, entry, theirs in shared:
+        if entry.messages != theirs.messages:
+            place = common_length(entry.messages, theirs.messages)
             return (
-                f"nodes {one.node} and {other.node} differ at message {place} of ring {stay.view.ring}"
-                f" ({len(stay.messages)} and {len(rival.messages)} messages)"
+                f"nodes {one.node} and {other.node} differ at message {place} of ring {entry.view.ring}"
+                f" ({len(entry.messages)} and {len(theirs.messages)} messages)"
             )
     return ""
 
 
 def common_length(one: Sequence[object], other: Sequence[object]) -> int:
-    """How many elements at the beginning are equal."""
+    """Return the length of the common prefix of two sequences."""
     pairs = zip(one, other, strict=False)
     return sum(1 for _ in itertools.takewhile(lambda pair: pair[0] == pair[1], pairs))
 
 
-def parted(pairs: Sequence[tuple[History, History]]) -> str:
-    """A view that two programs left for different ones with contradictory orders."""
+def order_conflict(pairs: Sequence[tuple[History, History]]) -> str:
+    """Describe a view in which two clients delivered messages in conflicting orders, or return ""."""
     for one, other in pairs:
-        stays = {stay.view: stay for stay in other.stays}
-        for stay in one.stays:
-            rival = stays.get(stay.view)
-            if rival is None:
+        records = {entry.view: entry for entry in other.records}
+        for entry in one.records:
+            theirs = records.get(entry.view)
+            if theirs is None:
                 continue
-            length = min(len(stay.messages), len(rival.messages))
-            if stay.messages[:length] != rival.messages[:length]:
-                return f"nodes {one.node} and {other.node} contradict each other in ring {stay.view.ring}"
+            length = min(len(entry.messages), len(theirs.messages))
+            if entry.messages[:length] != theirs.messages[:length]:
+                return f"nodes {one.node} and {other.node} contradict each other in ring {entry.view.ring}"
     return ""
 
 
 def repeated(histories: Sequence[History]) -> str:
-    """A message that a program got twice."""
+    """Describe a duplicate delivery, or return ""."""
     for history in histories:
-        counts = Counter(message for stay in history.stays for message in stay.messages)
+        counts = Counter(message for entry in history.records for message in entry.messages)
         twice = [message for message, count in counts.items() if count > 1]
         if twice:
             return f"node {history.node} got {len(twice)} messages from node {twice[0].node} more than once"

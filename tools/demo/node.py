@@ -1,4 +1,4 @@
-"""A node of the demo: its executive, its program, and what both have said so far."""
+"""One node of the demo: its daemon, its aisexec-kv client, and their output so far."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from ..lab import Host
 from .history import History, Message
 
 ROOT = Path(__file__).resolve().parents[2]
-"""Where the packages are: the checkout, or site-packages."""
+"""The directory that contains the packages: the checkout or site-packages."""
 TOOLS = __package__.rpartition(".")[0]
-"""Name of the package above: `tools` in a checkout, `aisexec_tools` when installed."""
+"""Name of the parent package: `tools` in a checkout, `aisexec_tools` when installed."""
 
 PAGE_ADDRESS = "10.77.0.100"
 PAGE_PORT = 8000
 VISIT = "import sys, urllib.request as r; print(r.urlopen(sys.argv[1], timeout=1).read().decode())"
 
-END_TIMEOUT = 10.0
-"""Seconds for a process to end when asked."""
+EXIT_TIMEOUT = 10.0
+"""Seconds that a process gets to exit before it is killed."""
 
 CONFIGURATION = """\
 totem {{
@@ -69,7 +69,7 @@ MEMBERS = re.compile(r"\[QUORUM\] Members\[\d+\]:((?: \d+)*)")
 
 
 class DemoNode:
-    """Node `number` on `host`; its files are in `directory`."""
+    """Runs node `number` on `host`, with its files in `directory`."""
 
     def __init__(self, number: int, host: Host, addresses: Mapping[int, str], directory: Path) -> None:
         self.number = number
@@ -104,14 +104,14 @@ class DemoNode:
         self._executive: subprocess.Popen[bytes] | None = None
         self._program: subprocess.Popen[str] | None = None
         self._reader: threading.Thread | None = None
-        self._news: deque[str] = deque()
+        self._lines: deque[str] = deque()
         self._read = 0
         self._rest = ""
 
-    # The executive.
+    # The daemon.
 
     def start(self) -> None:
-        """Start the executive, in the foreground of its namespace."""
+        """Start the daemon in the node's network namespace."""
         self.ring_members = set()
         with (self.directory / "output").open("ab") as output:
             self._executive = subprocess.Popen(
@@ -125,7 +125,7 @@ class DemoNode:
             )
 
     def kill(self) -> None:
-        """SIGKILL for the executive; its program ends by itself, as it has lost the connection."""
+        """Kill the daemon with SIGKILL. The client exits by itself when it loses its connection."""
         assert self._executive is not None
         self._executive.kill()
         self._executive.wait()
@@ -134,23 +134,23 @@ class DemoNode:
             self._finish(self._program)
 
     def stop(self) -> int:
-        """Ask the executive to leave the ring; its exit status."""
+        """Stop the daemon cleanly and return its exit status."""
         assert self._executive is not None
         process, self._executive = self._executive, None
         process.terminate()
         try:
-            return process.wait(END_TIMEOUT)
+            return process.wait(EXIT_TIMEOUT)
         except subprocess.TimeoutExpired:
             process.kill()
             return process.wait()
 
     @property
     def alive(self) -> bool:
-        """Does the program run?"""
+        """True while the client is running."""
         return self._program is not None
 
-    def news(self) -> list[str]:
-        """What the executive logged of its membership, and the program of its, since the last call."""
+    def new_lines(self) -> list[str]:
+        """Return the membership messages of the daemon and the client since the last call."""
         log = self.directory / "log"
         if log.exists():
             with log.open(errors="replace") as file:
@@ -160,38 +160,38 @@ class DemoNode:
             for line in lines:
                 self._logged(line)
         lines = []
-        while self._news:
-            lines.append(f"node {self.number}  {self._news.popleft()}")
+        while self._lines:
+            lines.append(f"node {self.number}  {self._lines.popleft()}")
         return lines
 
     def _logged(self, line: str) -> None:
         if ring := NEW_RING.search(line):
-            self._news.append(f"executive  {ring[1]}")
+            self._lines.append(f"daemon     {ring[1]}")
         elif members := MEMBERS.search(line):
             self.ring_members = {int(member) for member in members[1].split()}
 
-    def trouble(self) -> str:
-        """Why the play cannot go on; empty when nothing is wrong."""
+    def failure(self) -> str:
+        """Describe an unexpected exit of the daemon or the client, or return ""."""
         if self._executive is not None and self._executive.poll() is not None:
             return (
-                f"the executive of node {self.number} ended with status {self._executive.returncode}\n"
+                f"the daemon of node {self.number} exited with status {self._executive.returncode}\n"
                 + self.errors()
             )
         if self._program is not None and self._program.poll() is not None:
             return (
-                f"the program of node {self.number} ended with status {self._program.returncode}\n"
+                f"the client on node {self.number} exited with status {self._program.returncode}\n"
                 + self.errors()
             )
         return ""
 
     def errors(self) -> str:
-        """What both wrote to standard error."""
+        """Return the end of the error output of the daemon and the client."""
         return (self.directory / "output").read_text(errors="replace")[-2000:]
 
-    # The program.
+    # The client.
 
     def start_program(self, rate: int) -> None:
-        """Start the program, which writes `rate` updates a second."""
+        """Start the client, which writes `rate` updates per second."""
         self.agreed = False
         self.group = set()
         with (self.directory / "output").open("ab") as output:
@@ -208,28 +208,28 @@ class DemoNode:
         self._reader = threading.Thread(target=self._listen, args=(self._program, history), daemon=True)
         self._reader.start()
 
-    def tell(self, line: str) -> None:
-        """Give the program a command."""
+    def send_command(self, line: str) -> None:
+        """Send a command line to the client."""
         assert self._program is not None
         assert self._program.stdin is not None
         self._program.stdin.write(f"{line}\n")
         self._program.stdin.flush()
 
-    def end_program(self) -> None:
-        """Tell the program to end, and wait for it."""
+    def stop_program(self) -> None:
+        """Ask the client to quit, and wait until it has exited."""
         if self._program is not None:
-            self.tell("quit")
+            self.send_command("quit")
             self._finish(self._program)
 
     def _finish(self, program: subprocess.Popen[str]) -> None:
         try:
-            program.wait(END_TIMEOUT)
+            program.wait(EXIT_TIMEOUT)
         except subprocess.TimeoutExpired:
             program.kill()
             program.wait()
         self._program = None
         if self._reader is not None:
-            self._reader.join(END_TIMEOUT)
+            self._reader.join(EXIT_TIMEOUT)
         if program.stdin is not None:
             program.stdin.close()
 
@@ -237,9 +237,9 @@ class DemoNode:
         assert program.stdout is not None
         with program.stdout:
             for line in program.stdout:
-                self._heard(json.loads(line), history)
+                self._on_event(json.loads(line), history)
 
-    def _heard(self, event: dict[str, Any], history: History) -> None:
+    def _on_event(self, event: dict[str, Any], history: History) -> None:
         match event:
             case {"event": "deliver", "from": sender, "hash": text}:
                 node, pid = sender
@@ -253,7 +253,7 @@ class DemoNode:
                 self.source, self.updates = source, updates
                 self.agreed = True
                 nodes = ", ".join(map(str, sorted(self.group)))
-                self._news.append(f"program    group is now {nodes}; agreed on a table of {updates} updates")
+                self._lines.append(f"client     group is now {nodes}; agreed on a table of {updates} updates")
             case {"event": "value", "value": value}:
                 self.contested = value
             case {"event": "table"}:
@@ -262,13 +262,13 @@ class DemoNode:
                 self.end = event
 
     def visit(self) -> str:
-        """What the page says to somebody on this node; empty when there is none."""
+        """Fetch the web page from this node and return its text, or "" if it is unreachable."""
         program = [sys.executable, "-c", VISIT, f"http://{PAGE_ADDRESS}:{PAGE_PORT}/"]
         done = subprocess.run(self.host.enter(program), capture_output=True, text=True, check=False)
         return done.stdout.strip()
 
     def close(self) -> None:
-        """End both, without asking."""
+        """Kill the client and the daemon."""
         for process in (self._program, self._executive):
             if process is not None and process.poll() is None:
                 process.kill()

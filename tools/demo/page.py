@@ -1,6 +1,6 @@
 """A web page that counts its visitors: python3 page.py [PORT]
 
-The number is in a checkpoint.  So it goes on when the page is served by another node.
+The count is kept in a checkpoint, so it survives a failover to another node.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ PORT = 8000
 
 
 class Page(BaseHTTPRequestHandler):
-    """Answers one visitor."""
+    """Handles one visit."""
 
     state: ckpt.Mapping
 
     def do_GET(self) -> None:
-        """Count him, and say so."""
+        """Increment the count and send it to the visitor."""
         visits = int(self.state.get("visits", b"0")) + 1
         self.state["visits"] = str(visits).encode()
         text = f"You are visitor {visits}. This page comes from {os.environ.get('SA_AMF_NODE', 'here')}.\n"
@@ -30,11 +30,11 @@ class Page(BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
     def log_message(self, *_: object) -> None:
-        """Nothing: nobody reads it."""
+        """Suppress the access log."""
 
 
 def main() -> None:
-    """Serve until somebody ends it."""
+    """Serve the page until the process is stopped."""
     port = int(sys.argv[1]) if len(sys.argv) > 1 else PORT
     with ckpt.Handle(retry_for=60) as handle, handle.mapping("page") as state:
         Page.state = state

@@ -1,4 +1,4 @@
-"""aisexec-exporter: the cluster for Prometheus and for browsers."""
+"""Serve Prometheus metrics and a status page for the cluster."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ PORT: Final = 9674
 STATE_DIR: Final = "/var/lib/corosync"
 
 EXPOSED: Final = """\
-{url} can be read by everybody who reaches it: names of nodes, programs and locks, who is down and when.\
- Let a firewall admit only your Prometheus and your administrators{more}."""
-OPEN: Final = "; and nothing is encrypted: --certificate and --key do that"
+{url} has no authentication: anyone who can reach it sees node, client and lock names and the failure\
+ history. Use a firewall to admit only Prometheus and your administrators{more}."""
+OPEN: Final = ". Traffic is not encrypted; use --certificate and --key for TLS"
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -39,27 +39,35 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def command(arguments: Sequence[str]) -> int:
-    """The same for given arguments."""
+    """Parse the arguments, run the server or the report, and return the exit status."""
     options = _parser().parse_args(arguments)
-    return tell(options) if options.action == "report" else serve(options)
+    return print_report(options) if options.action == "report" else serve(options)
 
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(PROGRAM, description=__doc__, allow_abbrev=False)
     add = parser.add_argument
-    add("--address", default=ADDRESS, help=f"to listen on ({ADDRESS}); for others the log says what it means")
-    add("--port", type=int, default=PORT, help=f"({PORT})")
-    add("--name", action="append", default=[], metavar="HOST", help="of a proxy before it; may be repeated")
-    add("--certificate", metavar="FILE", help="for TLS, as PEM, with those that vouch for it")
-    add("--key", metavar="FILE", help="of the certificate, unless it is in the same file")
-    add("--state-dir", default=STATE_DIR, metavar="DIRECTORY", help=f"for the history ({STATE_DIR})")
+    add("--address", default=ADDRESS, help=f"address to listen on (default: {ADDRESS})")
+    add("--port", type=int, default=PORT, help=f"port to listen on (default: {PORT})")
+    add(
+        "--name",
+        action="append",
+        default=[],
+        metavar="HOST",
+        help="additional host name to accept, such as that of a reverse proxy; repeatable",
+    )
+    add("--certificate", metavar="FILE", help="TLS certificate chain in PEM format")
+    add("--key", metavar="FILE", help="TLS private key, if it is not in the certificate file")
+    state_dir = f"directory of the event history (default: {STATE_DIR})"
+    add("--state-dir", default=STATE_DIR, metavar="DIRECTORY", help=state_dir)
     add("-V", "--version", action="version", version=f"{PROGRAM} {package_version()}")
     actions = parser.add_subparsers(dest="action", metavar="ACTION")
-    report = actions.add_parser("report", help="print what has happened, and end", allow_abbrev=False)
-    report.add_argument("--since", type=_moment, default="yesterday", metavar="WHEN", help=WHEN)
-    # Behind the word it is understood, too.
-    report.add_argument("--state-dir", default=argparse.SUPPRESS, metavar="DIRECTORY", help=f"({STATE_DIR})")
-    report.add_argument("--json", action="store_true", help="for programs")
+    report = actions.add_parser("report", help="print the event history and exit", allow_abbrev=False)
+    since = f"start of the report (default: yesterday): {WHEN}"
+    report.add_argument("--since", type=_moment, default="yesterday", metavar="WHEN", help=since)
+    # Accept --state-dir after the subcommand, too.
+    report.add_argument("--state-dir", default=argparse.SUPPRESS, metavar="DIRECTORY", help=state_dir)
+    report.add_argument("--json", action="store_true", help="print the events as JSON")
     return parser
 
 
@@ -70,27 +78,27 @@ def _moment(text: str) -> float:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
-def tell(options: argparse.Namespace) -> int:
-    """The history."""
+def print_report(options: argparse.Namespace) -> int:
+    """Print the recorded events since --since."""
     path = Path(options.state_dir, FILE)
     try:
-        happenings = [each for each in read(path) if each.clock >= options.since]
+        events = [each for each in read(path) if each.clock >= options.since]
     except FileNotFoundError:
         raise console.Failure(
-            f"{PROGRAM}: there is no {path}: nobody has watched yet; systemctl enable --now {PROGRAM}"
+            f"{PROGRAM}: {path} does not exist; to record events, run `systemctl enable --now {PROGRAM}`"
         ) from None
     except OSError as error:
-        raise console.Failure(f"{PROGRAM}: the history cannot be read: {error}") from None
+        raise console.Failure(f"{PROGRAM}: cannot read the event history: {error}") from None
     if options.json:
-        print(as_json(happenings))
+        print(as_json(events))
     else:
-        print("\n".join(as_text(happenings)) if happenings else "Nothing has happened.")
+        print("\n".join(as_text(events)) if events else "No events in this period.")
     return console.EXIT_SUCCESS
 
 
 def serve(options: argparse.Namespace) -> int:
-    """Until a signal ends it."""
-    # A browser that goes away is no reason to end.
+    """Serve the page and the metrics until a signal stops the process."""
+    # A browser that disconnects must not kill the exporter.
     signal.signal(signal.SIGPIPE, signal.SIG_IGN)
     context = _context(options.certificate, options.key)
     routes: dict[str, Route] = {}
@@ -103,13 +111,15 @@ def serve(options: argparse.Namespace) -> int:
     try:
         watcher = Watcher(History(Path(options.state_dir, FILE)))
     except OSError as error:
-        raise console.Failure(f"{PROGRAM}: the history cannot be kept: {error}; see --state-dir") from None
+        raise console.Failure(
+            f"{PROGRAM}: cannot write the event history: {error}; see --state-dir"
+        ) from None
     page = Page(watcher)
     routes |= {"/": page.page, "/live": page.live, METRICS: _metrics(watcher)}
     watcher.start()
     print(f"{PROGRAM}: {server.url}", flush=True)
     if not server.is_loopback:
-        console.complain(f"{PROGRAM}: " + EXPOSED.format(url=server.url, more="" if context else OPEN))
+        console.print_error(f"{PROGRAM}: " + EXPOSED.format(url=server.url, more="" if context else OPEN))
     server.serve_forever()
     return console.EXIT_SUCCESS
 
@@ -129,13 +139,13 @@ def _metrics(watcher: Watcher) -> Route:
 def _context(certificate: str | None, key: str | None) -> ssl.SSLContext | None:
     if certificate is None:
         if key is not None:
-            raise console.Failure(f"{PROGRAM}: --key is that of a --certificate, which is missing")
+            raise console.Failure(f"{PROGRAM}: --key requires --certificate")
         return None
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     try:
         context.load_cert_chain(certificate, key)
     except (OSError, ssl.SSLError) as error:
-        raise console.Failure(f"{PROGRAM}: {certificate} cannot be used for TLS: {error}") from None
+        raise console.Failure(f"{PROGRAM}: cannot use {certificate} for TLS: {error}") from None
     return context
 
 

@@ -1,4 +1,4 @@
-"""Writes the manual's tables anew from what the exporter uses: `python -m tools.exporter.document`."""
+"""Regenerate the manual's statistics, metrics and event tables: `python -m tools.exporter.document`."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ MANUAL: Final = Path(__file__).parents[2] / "docs" / "operating"
 
 
 def statistics() -> Iterator[str]:
-    """All keys, and what becomes of them."""
+    """Yield the table of all statistics keys and their metrics."""
     yield from ("| key | meaning | metric |", "|---|---|---|")
     for each in STATISTICS:
         yield f"| `{each.written}` | {each.meaning} | {f'`{each.metric}`' if each.metric else ''} |"
 
 
 def facts() -> Iterator[str]:
-    """Metrics that are no keys."""
+    """Yield the table of the metrics that do not come from a statistics key."""
     yield from ("| metric | labels | meaning |", "|---|---|---|")
-    yield f"| `{PREFIX}up` |  | 1 while the executive answers |"
-    yield f"| `{PREFIX}reading_age_seconds` |  | Since the executive was last asked |"
+    yield f"| `{PREFIX}up` |  | 1 while the daemon responds |"
+    yield f"| `{PREFIX}reading_age_seconds` |  | Seconds since the daemon was last polled |"
     for fact in FACTS:
         yield f"| `{fact.metric}` | {', '.join(fact.labels)} | {fact.meaning} |"
 
 
 def kinds() -> Iterator[str]:
-    """What can happen."""
-    yield from ("| the time line says | what it means | what to do |", "|---|---|---|")
+    """Yield the table of event kinds."""
+    yield from ("| event | what it means | what to do |", "|---|---|---|")
     for kind in Kind:
-        yield f"| {kind.says} | {kind.meaning} | {kind.advice or 'nothing'} |"
+        yield f"| {kind.template} | {kind.meaning} | {kind.advice or 'nothing'} |"
 
 
 TABLES: Final[dict[str, tuple[str, Callable[[], Iterable[str]]]]] = {
@@ -41,11 +41,11 @@ TABLES: Final[dict[str, tuple[str, Callable[[], Iterable[str]]]]] = {
     "kinds": ("monitoring.md", kinds),
     "facts": ("monitoring.md", facts),
 }
-"""By the name in the marker lines: the page and the lines."""
+"""The page and the generator of each table, keyed by the name in its marker lines."""
 
 
 def page_with(text: str, name: str, lines: Iterable[str]) -> str:
-    """The text with what stands between the marker lines made anew.  Raises ValueError without them."""
+    """Replace the lines between the named markers in `text`. Raise ValueError if a marker is missing."""
     begin, end = f"<!-- {name}: begin -->", f"<!-- {name}: end -->"
     before, found_begin, rest = text.partition(begin)
     _, found_end, after = rest.partition(end)

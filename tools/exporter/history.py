@@ -1,4 +1,4 @@
-"""What has happened, kept in a file of bounded size: a line of JSON for each."""
+"""The event history: a file of bounded size with one JSON line per event."""
 
 from __future__ import annotations
 
@@ -10,56 +10,58 @@ from pathlib import Path
 from typing import Final
 
 from ..top.kinds import Kind
-from ..top.story import Happening, thin_out
+from ..top.timeline import Event, trim_events
 
 FILE: Final = "exporter-history"
-"""In the state directory."""
+"""Name of the history file in the state directory."""
 BYTES_MAX: Final = 1 << 20
-"""Of the file; then its older half goes."""
+"""When the file exceeds this size, its older half is dropped."""
 LINE_MAX: Final = 2000
-"""Characters of a text; longer ones are cut."""
+"""Event texts are truncated to this many characters."""
 KEPT_MAX: Final = 1000
-"""In memory, for the page."""
+"""Maximum number of events kept in memory for the status page."""
 DAY: Final = 86400.0
 
 
-def read(path: Path) -> Iterator[Happening]:
-    """The oldest first; what cannot be read is left out.  Raises OSError."""
+def read(path: Path) -> Iterator[Event]:
+    """Yield the events in the file, oldest first, skipping malformed lines. Raise OSError if it is
+    unreadable.
+    """
     with path.open(encoding="utf-8", errors="replace") as file:
         for line in file:
-            happening = _parse(line)
-            if happening is not None:
-                yield happening
+            event = _parse(line)
+            if event is not None:
+                yield event
 
 
-def _parse(line: str) -> Happening | None:
+def _parse(line: str) -> Event | None:
     try:
         entry = json.loads(line)
-        return Happening(float(entry["time"]), str(entry["text"]), Kind[entry["kind"]])
-    except (ValueError, KeyError, TypeError):  # cut off when the machine went down, or of another version
+        return Event(float(entry["time"]), str(entry["text"]), Kind[entry["kind"]])
+    except (ValueError, KeyError, TypeError):  # truncated by a crash, or written by another version
         return None
 
 
 class History:
-    """Of one cluster, as this node saw it."""
+    """The cluster's events as seen from this node, in memory and on disk."""
 
     def __init__(self, path: Path) -> None:
-        """Raises OSError when the file cannot be written."""
+        """Load the history file, creating it if necessary. Raise OSError if it is not writable."""
         self._path = path
         path.touch(mode=0o640)
         with path.open("ab") as file:
             if file.tell() and not path.read_bytes().endswith(b"\n"):
                 file.write(b"\n")
-        self.latest: deque[Happening] = deque(read(path))
-        thin_out(self.latest, KEPT_MAX)
+        self.latest: deque[Event] = deque(read(path))
+        trim_events(self.latest, KEPT_MAX)
 
-    def add(self, happenings: Iterable[Happening]) -> None:
-        """Raises OSError when the disk is full; they are in `latest` all the same."""
-        new = list(happenings)
+    def add(self, events: Iterable[Event]) -> None:
+        """Append events. If the write fails, raise OSError but keep them in `latest`."""
+        new = list(events)
         if not new:
             return
         self.latest.extend(new)
-        thin_out(self.latest, KEPT_MAX)
+        trim_events(self.latest, KEPT_MAX)
         with self._path.open("a", encoding="utf-8") as file:
             file.writelines(map(_line, new))
             size = file.tell()
@@ -74,6 +76,6 @@ class History:
         other.replace(self._path)
 
 
-def _line(happening: Happening) -> str:
-    entry = {"time": happening.clock, "kind": happening.kind.name, "text": happening.text[:LINE_MAX]}
+def _line(event: Event) -> str:
+    entry = {"time": event.clock, "kind": event.kind.name, "text": event.text[:LINE_MAX]}
     return json.dumps(entry) + "\n"

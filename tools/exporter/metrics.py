@@ -1,4 +1,4 @@
-"""A reading as Prometheus' metrics."""
+"""Convert a reading to Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ from ..top.state import Reading
 from .statistics import PREFIX, STATISTICS, Statistic
 
 PROGRAMS_MAX: Final = 50
-"""Names of programs that become labels; the others are counted together."""
+"""Maximum number of program names used as label values. Further programs are counted as OTHERS."""
 OTHERS: Final = "(others)"
 
-BORDERS: Final = tuple(2**bits for bits in range(23))
-"""Of all histograms, so that the same buckets are always there."""
+BUCKET_BOUNDS: Final = tuple(2**bits for bits in range(23))
+"""Bucket bounds of all histograms. They are fixed so that every scrape has the same buckets."""
 
 
 class Fact(NamedTuple):
-    """A metric that is no key of the statistics map."""
+    """A metric that is computed from a reading and not from a statistics key."""
 
     name: str
     labels: tuple[str, ...]
@@ -39,7 +39,7 @@ class Fact(NamedTuple):
 
     @property
     def metric(self) -> str:
-        """With the prefix of all."""
+        """The full metric name, including PREFIX."""
         return PREFIX + self.name
 
 
@@ -62,7 +62,7 @@ def _device(reading: Reading) -> list[tuple[tuple[str, ...], float]]:
 
 
 def _programs(reading: Reading) -> Iterator[tuple[tuple[str, str], int, int]]:
-    """Connections and waiting events by service and program; the most frequent names have their own."""
+    """Yield ((service, program), connections, queued events). Rare program names are merged into OTHERS."""
     names = Counter(client.program for client in reading.clients)
     known = {name for name, _ in sorted(names.items(), key=lambda pair: (-pair[1], pair[0]))[:PROGRAMS_MAX]}
     connections: Counter[tuple[str, str]] = Counter()
@@ -75,14 +75,14 @@ def _programs(reading: Reading) -> Iterator[tuple[tuple[str, str], int, int]]:
 
 
 def _services(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
-    """0 to 2 for each."""
+    """Yield each service's health: 0 (FINE), 1 (DEGRADED) or 2 (DOWN)."""
     rows = reading.waiting.services
     states = states_of(rows)
     return (((plain(row.label),), states[row.name]) for row in rows if row.entity is Entity.INSTANCE)
 
 
 def _parts(reading: Reading) -> Iterator[tuple[tuple[str, ...], float]]:
-    """Seconds for each that somebody waits for."""
+    """Yield the seconds for which each component has been starting or stopping."""
     rows = reading.waiting.services
     parts = awaited(rows)
     for row in rows:
@@ -96,28 +96,31 @@ FACTS: Final = (
     Fact(
         "cluster_info",
         ("cluster", "transport", "quorum_provider"),
-        "Always 1; the labels tell of the cluster",
+        "Always 1; the labels describe the cluster",
         lambda reading: [((plain(reading.cluster), reading.transport, reading.provider), 1)],
     ),
     Fact(
         "version_info",
         ("version",),
-        "Always 1; the label tells the executive's version",
+        "Always 1; the label is the daemon's version",
         lambda reading: [((plain(reading.version),), 1)] if reading.version else [],
     ),
-    Fact("quorate", (), "1 while this node's part of the cluster has quorum", lambda r: [((), r.quorate)]),
-    Fact("votes", (), "Votes in this part of the cluster", _votes("total_votes")),
-    Fact("votes_expected", (), "Votes when all nodes are there", _votes("expected_votes")),
-    Fact("votes_needed", (), "Votes that quorum needs", _votes("quorum")),
+    Fact("quorate", (), "1 while this node's partition has quorum", lambda r: [((), r.quorate)]),
+    Fact("votes", (), "Votes in this node's partition", _votes("total_votes")),
+    Fact("votes_expected", (), "Votes expected when all nodes are present", _votes("expected_votes")),
+    Fact("votes_needed", (), "Votes needed for quorum", _votes("quorum")),
     Fact(
         "quorum_device_voting",
         (),
-        "1 while the quorum device gives this node's part its vote; only where there is a device",
+        "1 while the quorum device votes for this node's partition; absent without a device",
         _device,
     ),
     Fact("ring_members", (), "Nodes in the ring", lambda r: [((), len(r.members))]),
     Fact(
-        "ring_sequence", (), "Number of the ring; each new one has a higher", lambda r: [((), r.ring_id.seq)]
+        "ring_sequence",
+        (),
+        "Sequence number of the ring; increases with each membership change",
+        lambda r: [((), r.ring_id.seq)],
     ),
     Fact(
         "node_joined",
@@ -134,44 +137,45 @@ FACTS: Final = (
     Fact(
         "node_joins_total",
         ("node", "name"),
-        "How often the node has come into the ring",
+        "Number of times the node has joined the ring",
         _nodes(lambda reading, index: reading.nodes[index].joins),
     ),
     Fact(
         "program_connections",
         ("service", "program"),
-        f"Connections by service and program; beyond {PROGRAMS_MAX} names they are counted as {OTHERS}",
+        f"Client connections by service and program; programs beyond the first {PROGRAMS_MAX} are counted as"
+        f" {OTHERS}",
         lambda reading: ((place, connections) for place, connections, _ in _programs(reading)),
     ),
     Fact(
         "program_waiting_events",
         ("service", "program"),
-        "Events that the program has not taken yet",
+        "Events queued for the program that it has not read yet",
         lambda reading: ((place, waiting) for place, _, waiting in _programs(reading)),
     ),
     Fact(
         "service_state",
         ("service",),
-        "Of amf.conf: 0 in order, 1 degraded, 2 runs nowhere",
+        "Health of a service in amf.conf: 0 healthy, 1 degraded, 2 not active on any reachable node",
         _services,
     ),
     Fact(
         "service_waits_seconds",
         ("service", "node", "part"),
-        "For how long one of its steps has been started, or ended",
+        "Seconds for which a step of the service has been starting or stopping",
         _parts,
     ),
 )
 
 
 def plain(text: str) -> str:
-    """Any name as text that can be sent."""
+    """Replace undecodable bytes in a name, so that it is valid UTF-8."""
     return text.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
 
 
 def of_reading(reading: Reading | None, figures: Mapping[str, float]) -> Iterator[Metric]:
-    """All metrics; without a reading only that there is no executive."""
-    yield GaugeMetricFamily(f"{PREFIX}up", "1 while the executive answers", float(reading is not None))
+    """Yield all metrics. Without a reading, yield only aisexec_up with the value 0."""
+    yield GaugeMetricFamily(f"{PREFIX}up", "1 while the daemon responds", float(reading is not None))
     if reading is None:
         return
     for fact in FACTS:
@@ -180,7 +184,7 @@ def of_reading(reading: Reading | None, figures: Mapping[str, float]) -> Iterato
             family.add_metric(labels, float(value))
         if family.samples:
             yield family
-    # Without this one: it has no link to itself that could fail.
+    # Skip the local node: its link to itself cannot fail.
     names = {str(node.nodeid): plain(node.name) for node in reading.nodes if not node.local}
     yield from _of_figures(figures, names)
 
@@ -192,7 +196,7 @@ def _family(name: str, text: str, labels: Iterable[str]) -> CounterMetricFamily 
 
 @lru_cache(maxsize=10_000)
 def _place(key: str) -> tuple[Statistic, tuple[str, ...]] | None:
-    """Whose metric it is, and the values of its labels."""
+    """Return the Statistic that exports a key and the key's label values, or None if it is not exported."""
     for statistic in STATISTICS:
         match = statistic.pattern.fullmatch(key) if statistic.metric else None
         if match is not None:
@@ -201,7 +205,7 @@ def _place(key: str) -> tuple[Statistic, tuple[str, ...]] | None:
 
 
 def _of_figures(figures: Mapping[str, float], names: Mapping[str, str]) -> Iterator[Metric]:
-    """In the order of the manual."""
+    """Yield the metrics for the statistics keys, in the order of STATISTICS."""
     found: dict[Statistic, list[tuple[tuple[str, ...], float]]] = {}
     for key, value in figures.items():
         place = _place(key)
@@ -229,17 +233,17 @@ def _of_figures(figures: Mapping[str, float], names: Mapping[str, str]) -> Itera
 
 
 def _histogram(statistic: Statistic, counts: Mapping[int, float], total: float | None) -> Metric:
-    """counts: of what lay below each border, and not below the one before; total: None: not known."""
+    """Build a cumulative histogram from per-bucket `counts`. `total` is the sum of all values, if known."""
     buckets = []
     below = 0.0
-    for border in BORDERS:
-        below += counts.get(border, 0)
-        # Whole numbers below 8 are those up to 7; a time below 8 may be 7.9.
-        upper = border - 1 if statistic.unit == 1 else border / statistic.unit
+    for bound in BUCKET_BOUNDS:
+        below += counts.get(bound, 0)
+        # The daemon's bounds are exclusive. An integer below 8 is at most 7, but a time may be 7.9.
+        upper = bound - 1 if statistic.unit == 1 else bound / statistic.unit
         buckets.append((str(float(upper)), below))
     buckets.append(("+Inf", sum(counts.values())))
     family = HistogramMetricFamily(statistic.metric, statistic.help)
     family.add_metric((), buckets, sum_value=None if total is None else total / statistic.unit)
-    if total is None:  # the library leaves the number out, too
+    if total is None:  # without a sum, prometheus_client omits the count too
         family.add_sample(f"{statistic.metric}_count", {}, buckets[-1][1])
     return family

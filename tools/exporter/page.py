@@ -1,4 +1,4 @@
-"""The page at / and what keeps it live."""
+"""The status page at / and its live updates at /live."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from .server import Answer, Request
 from .watcher import Watcher
 
 KEEP_ALIVE: Final = 5.0
-"""Seconds after which a browser is sent something: so one that has gone is noticed."""
+"""Seconds between keep-alive messages, which detect browsers that have disconnected."""
 
 
 class Page:
-    """One file, whose style and script are all that a browser may use."""
+    """Serves page.html with a Content-Security-Policy that allows only its own style and script."""
 
     def __init__(self, watcher: Watcher) -> None:
         self._watcher = watcher
@@ -31,14 +31,15 @@ class Page:
         return f"'sha256-{base64.b64encode(hashlib.sha256(content).digest()).decode()}'"
 
     def page(self, request: Request) -> Answer:
-        """At /."""
+        """Answer a request for /."""
         return Answer(self._html, "text/html; charset=utf-8", headers=self._headers)
 
     def live(self, request: Request) -> Answer:
-        """Server-sent events: `picture` and `events`, when they have changed."""
+        """Answer /live with a stream of the server-sent events `picture` and `events`, sent when they change.
+        """
         return Answer(self._events(), "text/event-stream")
 
     def _events(self) -> Iterator[bytes]:
-        for news in self._watcher.news(KEEP_ALIVE):
-            lines = [f"event: {name}\ndata: {text}\n\n" for name, text in news.items()]
+        for changes in self._watcher.changes(KEEP_ALIVE):
+            lines = [f"event: {name}\ndata: {text}\n\n" for name, text in changes.items()]
             yield "".join(lines or [":\n\n"]).encode()

@@ -1,4 +1,4 @@
-"""All figures of the statistics map, read beside what aisexec-top reads."""
+"""Read the numeric statistics keys in addition to what aisexec-top reads."""
 
 from __future__ import annotations
 
@@ -8,19 +8,19 @@ from ..top.state import Paced, Reader, Reading, value_of
 from .statistics import STATISTICS
 
 PERIOD: Final = 5.0
-"""Seconds between two looks at all figures: each is a question to the executive."""
+"""Minimum number of seconds between two reads of all keys. Each key costs one request to the daemon."""
 
 FIGURES_MAX: Final = 5000
-"""More are left out."""
+"""Keys beyond this number are skipped."""
 
 CLIENTS: Final = "stats.ipcs.service"
-"""What keys of connections begin with: thirteen for each."""
+"""Prefix of the per-connection keys, of which each connection has thirteen."""
 
 Figures = dict[str, float]
 
 
 class FiguresReader(Reader):
-    """Leaves the figures in `figures`."""
+    """A Reader that also keeps the values of the exported statistics keys in `figures`."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -28,7 +28,7 @@ class FiguresReader(Reader):
         self._figures = Paced(self._read_figures, PERIOD)
 
     def read(self) -> Reading:
-        """Everything, now."""
+        """Take a reading, and refresh `figures` if that is due."""
         reading = super().read()
         self.figures = self._figures.get()
         return reading
@@ -44,7 +44,7 @@ class FiguresReader(Reader):
 
 
 def _prefixes() -> list[str]:
-    """What keys of metrics begin with, as long as needed to leave out connections."""
+    """Return the prefixes that cover all exported keys but not the per-connection keys."""
     keys = (each.key for each in STATISTICS if each.metric)
     heads = {".".join(key.split(".")[: 3 if key.startswith("stats.ipcs.") else 2]) + "." for key in keys}
     return sorted(heads)

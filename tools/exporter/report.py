@@ -10,8 +10,8 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from ..top.kinds import Kind
-from ..top.story import Happening, told_once
 from ..top.text import printable
+from ..top.timeline import Event, collapse_repeats
 
 UNITS: Final = {"min": 60, "h": 3600, "d": 86400}
 FORMS: Final = ("%Y-%m-%d", "%Y-%m-%d %H:%M", "%Y-%m-%dT%H:%M")
@@ -19,7 +19,7 @@ WHEN: Final = "yesterday, today, 14:30, 2h, 3d, 2026-12-20 or '2026-12-20 14:30'
 
 
 def moment(text: str, now: float) -> float:
-    """Seconds since 1970 of one of WHEN, in local time.  Raises ValueError."""
+    """Parse a local time in one of the WHEN formats into a Unix time. Raise ValueError if it is invalid."""
     today = datetime.fromtimestamp(now).replace(hour=0, minute=0, second=0, microsecond=0)
     if text in ("today", "yesterday"):
         return (today - timedelta(days=text == "yesterday")).timestamp()
@@ -32,34 +32,34 @@ def moment(text: str, now: float) -> float:
             return datetime.strptime(text, form).timestamp()
         except ValueError:
             continue
-    raise ValueError(f"{text!r} is no time: {WHEN}")
+    raise ValueError(f"invalid time {text!r}; use a form such as {WHEN}")
 
 
-def as_text(happenings: Iterable[Happening]) -> Iterator[str]:
-    """A line for each; what needs attention is explained where it comes first."""
+def as_text(events: Iterable[Event]) -> Iterator[str]:
+    """Yield a line per event. The first critical event of each kind is followed by its explanation."""
     explained: set[Kind] = set()
-    for each in told_once(happenings, time.time()):
+    for each in collapse_repeats(events, time.time()):
         when = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(each.clock))
-        yield f"{when}  {'!' if each.grave else ' '} {printable(each.text)}"
-        if each.grave and each.kind not in explained:
+        yield f"{when}  {'!' if each.critical else ' '} {printable(each.text)}"
+        if each.critical and each.kind not in explained:
             explained.add(each.kind)
             yield f"{'':23}{each.kind.meaning}"
             yield f"{'':23}{each.kind.advice}"
 
 
-def as_json(happenings: Iterable[Happening]) -> str:
-    """A list, the oldest first."""
+def as_json(events: Iterable[Event]) -> str:
+    """Format the events as a JSON list, oldest first."""
     return json.dumps(
         [
             {
                 "time": each.clock,
                 "kind": each.kind.name.lower(),
                 "text": each.text,
-                "grave": each.grave,
+                "grave": each.critical,
                 "meaning": each.kind.meaning,
                 "advice": each.kind.advice,
             }
-            for each in happenings
+            for each in events
         ],
         indent=2,
     )

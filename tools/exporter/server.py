@@ -1,4 +1,4 @@
-"""The exporter's web server: answers to GET and HEAD only, a thread for each connection."""
+"""The exporter's HTTP server. It serves only GET and HEAD, with one thread per connection."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 CONNECTIONS_MAX: Final = 100
-"""At the same time; more are closed at once."""
+"""Maximum number of simultaneous connections. Further ones are closed immediately."""
 
 TIMEOUT: Final = 15.0
-"""Seconds to wait for a request, and for a browser that takes nothing."""
+"""Socket timeout in seconds, for reading a request and for writing to a stalled client."""
 
 
 METRICS: Final = "/metrics"
 
 
 class Answer(NamedTuple):
-    """content: all of it, or parts that are sent as they come."""
+    """An HTTP response. `content` is the whole body, or an iterable of chunks to stream."""
 
     content: bytes | Iterable[bytes]
     type: str = "text/plain; charset=utf-8"
@@ -34,7 +34,7 @@ class Answer(NamedTuple):
 
 
 class Request(NamedTuple):
-    """What an answer may depend on."""
+    """The parts of an HTTP request that a route can use."""
 
     query: str
     accept: str
@@ -44,7 +44,7 @@ Route = Callable[[Request], Answer]
 
 
 class Server(ThreadingHTTPServer):
-    """Listens as soon as it is made.  Raises OSError."""
+    """An HTTP or HTTPS server. The constructor starts listening, and raises OSError if it cannot."""
 
     daemon_threads = True
     request_queue_size = 32
@@ -57,7 +57,7 @@ class Server(ThreadingHTTPServer):
         context: ssl.SSLContext | None = None,
         names: Sequence[str] = (),
     ) -> None:
-        """names: by which browsers may ask for it, besides those of this machine."""
+        """`names` are the host names to accept in addition to this machine's own."""
         [(self.address_family, _, _, _, place), *_] = socket.getaddrinfo(
             address, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )
@@ -69,7 +69,7 @@ class Server(ThreadingHTTPServer):
         self.is_loopback = ipaddress.ip_address(self._host.partition("%")[0]).is_loopback
 
     def server_bind(self) -> None:
-        """Without asking a name server for the machine's name, as the standard library does."""
+        """Bind the socket without the DNS lookup that HTTPServer.server_bind() makes."""
         socket.socket.setsockopt(self.socket, socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         self.socket.bind(self.server_address)
         self.server_address = self.socket.getsockname()
@@ -77,25 +77,27 @@ class Server(ThreadingHTTPServer):
 
     @property
     def url(self) -> str:
-        """Of the page."""
+        """The URL of the status page."""
         host = f"[{self._host}]" if ":" in self._host else self._host
         return f"http{'s' if self._context else ''}://{host}:{self.server_port}/"
 
     @cached_property
     def names(self) -> frozenset[str]:
-        """Of hosts that are this machine, or stand before it.  May ask a name server."""
+        """The accepted host names: this machine's and those given with --name. May query DNS."""
         own = () if self.is_loopback else (socket.gethostname(), socket.getfqdn())
         return frozenset(name.lower().rstrip(".") for name in ("localhost", *own, *self._names))
 
     def process_request(self, request: socket.socket, client_address: object) -> None:  # type: ignore[override]
-        """In a thread of its own, as long as there are not too many."""
+        """Handle the connection in a new thread, or close it if CONNECTIONS_MAX is reached."""
         if self._free.acquire(blocking=False):
             super().process_request(request, client_address)
         else:
             self.shutdown_request(request)
 
     def process_request_thread(self, request: socket.socket, client_address: object) -> None:  # type: ignore[override]
-        """The handshake is here, where it holds up nobody else."""
+        """Do the TLS handshake in the connection's thread, where it blocks no other client, and serve the
+        request.
+        """
         try:
             request.settimeout(TIMEOUT)
             if self._context is not None:
@@ -107,13 +109,13 @@ class Server(ThreadingHTTPServer):
             self._free.release()
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """Who goes away in the middle of an answer is no error."""
+        """Report an exception, unless it is an OSError caused by a client that disconnected."""
         if not isinstance(sys.exc_info()[1], OSError):
             super().handle_error(request, client_address)  # type: ignore[arg-type]
 
 
 class Handler(BaseHTTPRequestHandler):
-    """One request."""
+    """Handles one HTTP request."""
 
     server: Server
     server_version = "aisexec-exporter"
@@ -121,28 +123,30 @@ class Handler(BaseHTTPRequestHandler):
     timeout = TIMEOUT
 
     def do_HEAD(self) -> None:
-        """As proxies and watchdogs ask."""
+        """Answer like GET without a body. Proxies and health checks use HEAD."""
         self.do_GET()
 
     def do_GET(self) -> None:
-        """By path."""
+        """Check the host name and call the route for the path."""
         path, _, query = self.path.partition("?")
         answer = self.server.routes.get(path)
         if answer is None:
-            self._send(Answer(b"There is / and /metrics.\n", status=HTTPStatus.NOT_FOUND))
-        elif not self._is_asked_by_known_name(path):
+            self._send(
+                Answer(b"Not found. The available paths are / and /metrics.\n", status=HTTPStatus.NOT_FOUND)
+            )
+        elif not self._has_known_host(path):
             text = (
-                b"Ask for localhost or an address: other names could be a foreign page's that points here.\n"
-                b"If this one is yours, start aisexec-exporter with --name and it.\n"
+                b"Unknown host name, refused to prevent DNS rebinding. Use localhost or an IP address,\nor"
+                b" start aisexec-exporter with --name HOST to accept this name.\n"
             )
             self._send(Answer(text, status=HTTPStatus.FORBIDDEN))
         else:
             self._send(answer(Request(query, self.headers.get("Accept", ""))))
 
-    def _is_asked_by_known_name(self, path: str) -> bool:
-        """A page from elsewhere may give its own name our address, and read what its reader may."""
+    def _has_known_host(self, path: str) -> bool:
+        """Return True if the Host header is acceptable. This check prevents DNS rebinding attacks."""
         if path == METRICS and not self.server.is_loopback:
-            return True  # Prometheus asks by any name that leads here
+            return True  # Prometheus may use any name that resolves to this machine
         try:
             host = (urlsplit(f"//{self.headers.get('Host', 'localhost')}").hostname or "").rstrip(".")
         except ValueError:
@@ -165,7 +169,7 @@ class Handler(BaseHTTPRequestHandler):
             self.wfile.write(part)
 
     def log_message(self, format: str, *arguments: object) -> None:
-        """A scrape is nothing to write down."""
+        """Suppress the access log, which would get a line for every scrape."""
 
 
 def _is_address(host: str) -> bool:

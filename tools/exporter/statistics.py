@@ -1,9 +1,9 @@
-"""Every key of the statistics map, what it means, and the metric it becomes.
+"""Every key of the statistics map, with its description and its Prometheus metric.
 
-The table in the manual is made from this one: `python -m tools.exporter.document`.
+`python -m tools.exporter.document` generates the manual's table from this one.
 
-A key holds `{label:tx,rx}` where it is one of these words, and `{label=KIND}` where it is any, called KIND in
-the manual; the metric has it as a label.  `{le=N}` is the border of a histogram.
+A placeholder in a key becomes a label of the metric. `{label:tx,rx}` matches one of the listed words.
+`{label=KIND}` matches any word and appears as KIND in the manual. `{le=N}` is a histogram's bucket bound.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from functools import cached_property
 from typing import Final
 
 PREFIX: Final = "aisexec_"
-"""Of all metrics."""
+"""The prefix of all metric names."""
 MILLI, MICRO = 1000, 1_000_000
-"""Of these are a second."""
+"""Units per second."""
 
 PLACE: Final = re.compile(r"{(\w+)([:=])([\w,]+)}")
 MARKDOWN_LINK: Final = re.compile(r"\[(.*?)\]\(.*?\)")
@@ -25,11 +25,11 @@ TYPE_NOTE: Final = re.compile(r" \((?:u8|i32|u32|float|str)(?:, [^)]*)?\)")
 
 
 class Statistic:
-    """Keys that belong together.
+    """A family of statistics keys.
 
-    meaning: begins with `* ` when corosync does not have them.  metric: without PREFIX; `_total` makes it a
-    counter.  Empty: it is none, because another has it or it is of no use over time.  unit: how
-    many of the key's units are one of the metric's.
+    `meaning` starts with `* ` if corosync lacks the keys. `metric` is the name without PREFIX, and the suffix
+    `_total` makes it a counter. It is empty if another metric covers the keys or they are useless as a time
+    series. A key's value is divided by `unit` to give the metric's value.
     """
 
     def __init__(self, key: str, meaning: str, metric: str = "", unit: int = 1) -> None:
@@ -41,7 +41,7 @@ class Statistic:
 
     @cached_property
     def pattern(self) -> re.Pattern[str]:
-        """Of its keys; a group for each label."""
+        """A regular expression that matches the keys, with a named group for each label."""
         return re.compile("".join(self._pattern_parts()))
 
     def _pattern_parts(self) -> Iterator[str]:
@@ -55,17 +55,17 @@ class Statistic:
 
     @property
     def is_histogram(self) -> bool:
-        """Its keys count what lay below each power of two."""
+        """True if the keys are the buckets of a histogram with power-of-two bounds."""
         return "le" in self.labels
 
     @property
     def written(self) -> str:
-        """As in the manual."""
+        """The key pattern as written in the manual."""
         return PLACE.sub(lambda place: place[3] if place[2] == "=" else f"{{{place[3]}}}", self.key)
 
     @property
     def help(self) -> str:
-        """The meaning as plain text, with the key."""
+        """The metric's help text: the description without Markdown, followed by the key."""
         text = TYPE_NOTE.sub("", MARKDOWN_LINK.sub(r"\1", self.meaning.removeprefix("* "))).replace("`", "")
         if self.unit != 1:
             text = SMALL_UNIT.sub("seconds", text)
@@ -76,136 +76,171 @@ LINK = "stats.knet.node{node=N}.link{link=L}."
 CLIENT = "stats.ipcs.service0.PID.ID."
 
 STATISTICS: Final = (
-    Statistic("stats.srp.orf_token_{direction:tx,rx}", "tokens passed on, received", "totem_tokens_total"),
+    Statistic("stats.srp.orf_token_{direction:tx,rx}", "tokens sent and received", "totem_tokens_total"),
     Statistic(
         "stats.srp.mcast_{direction:tx,rx}",
-        "frames with messages, sent and received",
+        "message frames sent and received",
         "totem_message_frames_total",
     ),
     Statistic(
         "stats.srp.mcast_retx",
-        "frames sent again because a node asked for them",
+        "frames retransmitted at another node's request",
         "totem_retransmitted_frames_total",
     ),
-    Statistic("stats.srp.memb_join_{direction:tx,rx}", "JOINs", "totem_joins_total"),
-    Statistic("stats.srp.memb_commit_token_{direction:tx,rx}", "commit tokens", "totem_commit_tokens_total"),
+    Statistic(
+        "stats.srp.memb_join_{direction:tx,rx}", "JOIN messages sent and received", "totem_joins_total"
+    ),
+    Statistic(
+        "stats.srp.memb_commit_token_{direction:tx,rx}",
+        "commit tokens sent and received",
+        "totem_commit_tokens_total",
+    ),
     Statistic(
         "stats.srp.memb_merge_detect_{direction:tx,rx}",
-        "MERGE DETECTs, by which an idle ring looks for other partitions",
+        "MERGE DETECT messages, which an idle ring sends to find other partitions",
         "totem_merge_detects_total",
     ),
     Statistic(
         "stats.srp.token_hold_cancel_{direction:tx,rx}",
-        "HOLD CANCELs, by which a member of an idle ring asks for the token",
+        "HOLD CANCEL messages, which a member of an idle ring sends to request the token",
         "totem_hold_cancels_total",
     ),
     Statistic(
         "stats.srp.{state:operational,gather,commit,recovery}_entered",
-        "how often this node came into the state",
+        "times this node entered the Totem state",
         "totem_state_entries_total",
     ),
     Statistic(
         "stats.srp.{state:operational,gather,commit,recovery}_token_lost",
-        "token time-outs in the state",
+        "token timeouts in the Totem state",
         "totem_token_losses_total",
     ),
     Statistic(
         "stats.srp.consensus_timeouts",
-        "consensus time-outs: a node did not answer",
+        "consensus timeouts, which occur when a node does not respond",
         "totem_consensus_timeouts_total",
     ),
     Statistic(
         "stats.srp.continuous_gather",
-        "attempts in a row that led to no ring (u32)",
+        "consecutive failed attempts to form a ring (u32)",
         "totem_failed_attempts_in_a_row",
     ),
     Statistic(
         "stats.srp.firewall_enabled_or_nic_failure",
-        "1 when more than three attempts in a row led to no ring (u8)",
+        "1 after more than three consecutive failed attempts to form a ring (u8)",
         "totem_network_fault",
     ),
     Statistic(
         "stats.srp.continuous_sendmsg_failures",
-        "frames in a row that could not be sent (u32)",
+        "consecutive frames that could not be sent (u32)",
         "totem_send_failures_in_a_row",
     ),
     Statistic(
         "stats.srp.time_since_token_last_received",
-        "milliseconds since the token was here",
+        "milliseconds since the token was last received",
         "totem_token_age_seconds",
         MILLI,
     ),
     Statistic(
         "stats.srp.mtt_rx_token",
-        "milliseconds from token to token, mean of the last hundred (u32)",
+        "token rotation time in milliseconds, mean of the last 100 (u32)",
         "totem_token_interval_seconds",
         MILLI,
     ),
     Statistic(
         "stats.srp.avg_token_workload",
-        "milliseconds from a token's arrival until it was passed on, mean of the last hundred (u32)",
+        "milliseconds from receiving the token to forwarding it, mean of the last 100 (u32)",
         "totem_token_workload_seconds",
         MILLI,
     ),
     Statistic(
         "stats.srp.avg_backlog_calc",
-        "frames that waited when the token came, mean of the last hundred (u32)",
+        "frames queued when the token arrived, mean of the last 100 (u32)",
         "totem_backlog_frames",
     ),
     Statistic(
         "stats.srp.token_hold_us_below_{le=N}",
-        "* microseconds from the token's arrival until it was passed on; a token that an idle ring holds does"
-        " not count",
+        "* histogram of the microseconds from receiving the token to forwarding it, excluding holds on an"
+        " idle ring",
         "totem_token_hold_seconds",
         MICRO,
     ),
-    Statistic("stats.srp.token_hold_us_sum", "* the same, all together"),
+    Statistic("stats.srp.token_hold_us_sum", "* sum of the token hold times"),
     Statistic(
         "stats.srp.token_hold_us_longest.{cause=KIND}",
-        "* the longest of these from a millisecond on, by cause",
+        "* longest token hold time in microseconds, by cause; only holds of 1 ms or more",
         "totem_token_hold_longest_seconds",
         MICRO,
     ),
-    Statistic("stats.srp.rx_msg_dropped", "frames that could not be used", "totem_unusable_frames_total"),
+    Statistic(
+        "stats.srp.rx_msg_dropped",
+        "received frames that were dropped as unusable",
+        "totem_unusable_frames_total",
+    ),
     Statistic(
         "stats.srp.dropped.{reason=KIND}",
-        "* the same and frames that came too late, by kind",
+        "* frames dropped as unusable or late, by reason",
         "totem_dropped_frames_total",
     ),
-    Statistic("stats.srp.surveys", "* memberships formed by asking who hears whom", "totem_surveys_total"),
     Statistic(
-        "stats.srp.broken_pairs.{pair=A_B}", "* 1 while node B does not hear node A", "totem_broken_pairs"
+        "stats.srp.surveys",
+        "* memberships formed by probing the connectivity between all nodes",
+        "totem_surveys_total",
     ),
     Statistic(
-        "stats.srp.broken_pairs_seen", "* how often such a pair was found", "totem_broken_pairs_seen_total"
+        "stats.srp.broken_pairs.{pair=A_B}",
+        "* 1 while node B receives nothing from node A",
+        "totem_broken_pairs",
     ),
     Statistic(
-        "stats.srp.exclusions", "* how often nodes were left out for broken links", "totem_exclusions_total"
+        "stats.srp.broken_pairs_seen",
+        "* times a broken path between two nodes was detected",
+        "totem_broken_pairs_seen_total",
     ),
-    Statistic("stats.srp.excluded", "* how many are left out at present", "totem_excluded_nodes"),
-    Statistic("stats.srp.excluded_ignored", "* frames of such nodes", "totem_excluded_frames_total"),
+    Statistic(
+        "stats.srp.exclusions",
+        "* times nodes were excluded because of broken links",
+        "totem_exclusions_total",
+    ),
+    Statistic(
+        "stats.srp.excluded", "* nodes currently excluded because of broken links", "totem_excluded_nodes"
+    ),
+    Statistic(
+        "stats.srp.excluded_ignored",
+        "* frames ignored because their sender is excluded",
+        "totem_excluded_frames_total",
+    ),
     Statistic(
         "stats.pg.msg_queue_avail",
-        "free places in the send queue (u32). corosync leaves it at 0",
+        "free slots in the send queue (u32). corosync always reports 0",
         "totem_send_queue_free_frames",
     ),
     Statistic("stats.pg.msg_reserved", "frames in the send queue (u32)", "totem_send_queue_frames"),
     Statistic(
         "stats.schedmiss.0.timestamp",
-        "when this process had not been scheduled, in milliseconds since 1970; 0 is the latest of ten",
+        "time of the last scheduling pause of the daemon, in milliseconds since 1970; index 0 is the latest"
+        " of ten",
         "not_scheduled_timestamp_seconds",
         MILLI,
     ),
     Statistic(
         "stats.schedmiss.0.delay",
-        "for how many milliseconds (float)",
+        "length of the last scheduling pause in milliseconds (float)",
         "not_scheduled_seconds",
         MILLI,
     ),
-    Statistic("stats.net.{direction:received,sent}_frames", "* traffic of Totem", "network_frames_total"),
-    Statistic("stats.net.{direction:received,sent}_bytes", "* the same in bytes", "network_bytes_total"),
     Statistic(
-        "stats.net.{direction:send,receive}_errors", "* system calls that failed", "network_errors_total"
+        "stats.net.{direction:received,sent}_frames",
+        "* Totem frames received and sent",
+        "network_frames_total",
+    ),
+    Statistic(
+        "stats.net.{direction:received,sent}_bytes", "* Totem bytes received and sent", "network_bytes_total"
+    ),
+    Statistic(
+        "stats.net.{direction:send,receive}_errors",
+        "* failed send and receive system calls",
+        "network_errors_total",
     ),
     Statistic(
         "stats.net.send_dropped",
@@ -214,318 +249,382 @@ STATISTICS: Final = (
     ),
     Statistic(
         "stats.net.continuous_send_failures",
-        "* failed sends since the last good one",
+        "* failed sends since the last successful one",
         "network_send_failures_in_a_row",
     ),
     Statistic(
         "stats.net.unknown_nodes",
-        "* frames for members that the nodelist does not have",
+        "* frames addressed to members that are not in the nodelist",
         "network_unknown_nodes_total",
     ),
     Statistic(
         "stats.net.rejected_{reason:unlisted,oversized}",
-        "* datagrams from addresses outside the nodelist, and too long ones",
+        "* datagrams rejected because their source is not in the nodelist, or because they are too long",
         "network_rejected_datagrams_total",
     ),
     Statistic(
         "stats.net.refused.{reason=KIND}",
-        "* datagrams refused with `secauth` or `crypto_hash`, by reason",
+        "* datagrams that failed the `secauth` or `crypto_hash` check, by reason",
         "network_refused_datagrams_total",
     ),
     Statistic(
         "stats.net.handshakes_sent",
-        "* frames by which encrypted nodes show that they are alive",
+        "* handshake frames sent, with which nodes of an encrypted cluster prove that they are alive",
         "network_handshakes_total",
     ),
-    Statistic("stats.net.own_echoes", "* own multicasts that the kernel handed back"),
-    Statistic("stats.net.test_dropped", "* frames thrown away because a test asked for it"),
-    Statistic(f"{LINK}enabled", "link L to node N is configured (u8)", "link_enabled"),
-    Statistic(f"{LINK}connected", "1 while it is up (u8)", "link_up"),
-    Statistic(f"{LINK}mtu", "bytes of a frame that go into one datagram (u32)", "link_mtu_bytes"),
+    Statistic("stats.net.own_echoes", "* this node's own multicasts, looped back by the kernel"),
+    Statistic("stats.net.test_dropped", "* frames dropped on purpose by a test"),
+    Statistic(f"{LINK}enabled", "1 if link L to node N is configured (u8)", "link_enabled"),
+    Statistic(f"{LINK}connected", "1 while the link is up (u8)", "link_up"),
+    Statistic(f"{LINK}mtu", "frame bytes that fit in one datagram on the link (u32)", "link_mtu_bytes"),
     Statistic(
-        f"{LINK}latency_ave", "microseconds there and back, the mean (u32)", "link_latency_seconds", MICRO
+        f"{LINK}latency_ave",
+        "mean round-trip time of the link in microseconds (u32)",
+        "link_latency_seconds",
+        MICRO,
     ),
-    Statistic(f"{LINK}latency_min", "the shortest (u32)", "link_latency_min_seconds", MICRO),
-    Statistic(f"{LINK}latency_max", "the longest (u32)", "link_latency_max_seconds", MICRO),
-    Statistic(f"{LINK}latency_samples", "over how many pings (u32)"),
     Statistic(
-        f"{LINK}{{state:up,down}}_count", "how often it came up and went down (u32)", "link_changes_total"
+        f"{LINK}latency_min",
+        "minimum round-trip time of the link in microseconds (u32)",
+        "link_latency_min_seconds",
+        MICRO,
+    ),
+    Statistic(
+        f"{LINK}latency_max",
+        "maximum round-trip time of the link in microseconds (u32)",
+        "link_latency_max_seconds",
+        MICRO,
+    ),
+    Statistic(f"{LINK}latency_samples", "number of pings in the latency figures (u32)"),
+    Statistic(
+        f"{LINK}{{state:up,down}}_count", "times the link came up and went down (u32)", "link_changes_total"
     ),
     Statistic(
         f"{LINK}{{direction:tx,rx}}_{{type:data,ping,pong,pmtu}}_packets",
-        "traffic; `pmtu` are packets that find out the MTU",
+        "packets on the link, by type; `pmtu` packets probe the path MTU",
         "link_packets_total",
     ),
     Statistic(
-        f"{LINK}{{direction:tx,rx}}_total_bytes", "the same in bytes, of all kinds", "link_bytes_total"
+        f"{LINK}{{direction:tx,rx}}_total_bytes", "bytes of all packet types on the link", "link_bytes_total"
     ),
-    Statistic(f"{LINK}{{direction:tx,rx}}_{{type:data,ping,pong,pmtu}}_bytes", "by kind"),
-    Statistic(f"{LINK}{{direction:tx,rx}}_total_packets", "packets of all kinds"),
-    Statistic(f"{LINK}tx_total_errors", "system calls that failed", "link_errors_total"),
-    Statistic(f"{LINK}tx_{{type:data,ping,pong,pmtu}}_{{what:errors,retries}}", "by kind (u32)"),
-    Statistic(f"{LINK}rx_total_retries", "corosync's name for what was sent again", "link_retries_total"),
-    Statistic("stats.knet.handle.tx_uncompressed_packets", "packets that were not worth compressing"),
+    Statistic(
+        f"{LINK}{{direction:tx,rx}}_{{type:data,ping,pong,pmtu}}_bytes", "bytes on the link, by packet type"
+    ),
+    Statistic(f"{LINK}{{direction:tx,rx}}_total_packets", "packets of all types on the link"),
+    Statistic(f"{LINK}tx_total_errors", "failed send system calls on the link", "link_errors_total"),
+    Statistic(
+        f"{LINK}tx_{{type:data,ping,pong,pmtu}}_{{what:errors,retries}}",
+        "send errors and retries, by packet type (u32)",
+    ),
+    Statistic(
+        f"{LINK}rx_total_retries",
+        "send retries on the link; the misleading key name is corosync's",
+        "link_retries_total",
+    ),
+    Statistic(
+        "stats.knet.handle.tx_uncompressed_packets",
+        "packets sent uncompressed because compression did not pay",
+    ),
     Statistic(
         "stats.knet.handle.{direction:tx,rx}_compressed_{what:packets,original_bytes,size_bytes}",
-        "compression",
+        "compressed packets, and their size before and after compression",
     ),
     Statistic(
         "stats.knet.handle.{direction:tx,rx}_crypt_packets",
-        "encrypted packets",
+        "packets encrypted and decrypted",
         "link_encrypted_packets_total",
     ),
-    Statistic("stats.knet.handle.tx_crypt_byte_overhead", "bytes that encryption has added"),
+    Statistic("stats.knet.handle.tx_crypt_byte_overhead", "bytes added by encryption"),
     Statistic(
         "stats.knet.handle.{direction:tx,rx}_{what:crypt,compress}_time_{which:min,max,ave}",
-        "nanoseconds that a packet took to be sealed, opened, compressed and the reverse",
+        "nanoseconds to encrypt, decrypt, compress or decompress a packet",
     ),
     Statistic(
         "stats.loop.gap_us_below_{le=N}",
-        "* microseconds from one look at the sockets to the next, without waiting",
+        "* histogram of the microseconds between two polls of the sockets, excluding idle time",
         "loop_gap_seconds",
         MICRO,
     ),
-    Statistic("stats.loop.gap_us_sum", "* the same, all together"),
+    Statistic("stats.loop.gap_us_sum", "* sum of the times between polls"),
     Statistic(
         "stats.loop.gap_us_longest.{cause=KIND}",
-        "* the longest of these from a millisecond on, by cause",
+        "* longest time between two polls in microseconds, by cause; only gaps of 1 ms or more",
         "loop_gap_longest_seconds",
         MICRO,
     ),
     Statistic(
-        "stats.loop.frames_per_receive_below_{le=N}", "* frames read at once", "loop_frames_per_receive"
+        "stats.loop.frames_per_receive_below_{le=N}",
+        "* histogram of the frames read in one batch",
+        "loop_frames_per_receive",
     ),
-    Statistic("stats.loop.frames_per_receive_sum", "* the same, all together"),
+    Statistic("stats.loop.frames_per_receive_sum", "* total frames read in batches"),
     Statistic(
         "stats.loop.waits_for_readers",
-        "* token visits that were prolonged because programs here read too slowly",
+        "* times the token was held longer because local clients read too slowly",
         "loop_waits_for_readers_total",
     ),
-    Statistic("stats.gc.collections", "* Python's garbage collections", "gc_collections_total"),
-    Statistic("stats.gc.full", "* full ones", "gc_full_collections_total"),
-    Statistic("stats.gc.objects", "* objects freed", "gc_objects_total"),
-    Statistic("stats.gc.us", "* microseconds in all", "gc_seconds_total", MICRO),
-    Statistic("stats.gc.longest_us", "* microseconds of the longest", "gc_longest_seconds", MICRO),
-    Statistic("stats.gc.us_each_below_{le=N}", "* microseconds of each", "gc_duration_seconds", MICRO),
-    Statistic("stats.gc.us_each_sum", "* the same, all together"),
+    Statistic("stats.gc.collections", "* Python garbage collections", "gc_collections_total"),
+    Statistic("stats.gc.full", "* full garbage collections", "gc_full_collections_total"),
+    Statistic("stats.gc.objects", "* objects freed by garbage collection", "gc_objects_total"),
+    Statistic("stats.gc.us", "* total microseconds spent in garbage collection", "gc_seconds_total", MICRO),
+    Statistic(
+        "stats.gc.longest_us", "* longest garbage collection in microseconds", "gc_longest_seconds", MICRO
+    ),
+    Statistic(
+        "stats.gc.us_each_below_{le=N}",
+        "* histogram of the microseconds per garbage collection",
+        "gc_duration_seconds",
+        MICRO,
+    ),
+    Statistic("stats.gc.us_each_sum", "* sum of the garbage collection times"),
     Statistic(
         "stats.gc.not_after_token",
-        "* collections that could not wait until the token was gone",
+        "* garbage collections that could not be deferred until the token was forwarded",
         "gc_not_after_token_total",
     ),
-    Statistic("stats.ipcs.global.active", "connections of programs", "connections"),
-    Statistic("stats.ipcs.global.closed", "closed ones", "connections_closed_total"),
-    Statistic("stats.ipcs.global.accepted", "* all that there were", "connections_accepted_total"),
+    Statistic("stats.ipcs.global.active", "open client connections", "connections"),
+    Statistic("stats.ipcs.global.closed", "client connections closed", "connections_closed_total"),
+    Statistic("stats.ipcs.global.accepted", "* client connections accepted", "connections_accepted_total"),
     Statistic(
         "stats.ipcs.global.refused.{reason=KIND}",
-        "* clients that were not let in",
+        "* client connections refused, by reason",
         "connections_refused_total",
     ),
     Statistic(
         "stats.ipcs.global.cut_off.{reason=KIND}",
-        "* clients that the executive has closed",
+        "* client connections closed by the daemon, by reason",
         "connections_cut_off_total",
     ),
     Statistic(
         "stats.ipcs.global.half_open_dropped",
-        "* connections that sent no set-up request",
+        "* connections dropped because they sent no setup request",
         "connections_half_open_total",
     ),
     Statistic(
         "stats.ipcs.global.put_off",
-        "* requests that waited for room in the send queue",
+        "* requests deferred because the send queue was full",
         "requests_put_off_total",
     ),
     Statistic(
         "stats.ipcs.global.turns_cut",
-        "* turns whose time was over while clients still had requests",
+        "* event loop turns that reached their time limit with client requests still pending",
         "loop_turns_cut_total",
     ),
     Statistic(
         "stats.ipcs.global.requests_per_turn_below_{le=N}",
-        "* requests handled before anything is sent",
+        "* histogram of the requests handled in one event loop turn",
         "loop_requests_per_turn",
     ),
-    Statistic("stats.ipcs.global.requests_per_turn_sum", "* the same, all together"),
+    Statistic("stats.ipcs.global.requests_per_turn_sum", "* total requests handled in event loop turns"),
     Statistic(
         "stats.ipcs.global.events_per_notification_below_{le=N}",
-        "* events that a client was told of at once",
+        "* histogram of the events delivered to a client per notification",
         "loop_events_per_notification",
     ),
-    Statistic("stats.ipcs.global.events_per_notification_sum", "* the same, all together"),
+    Statistic("stats.ipcs.global.events_per_notification_sum", "* total events delivered with notifications"),
     Statistic(
         f"{CLIENT}procname",
-        "the program (str); service 0 cmap, 1 cfg, 2 cpg, 3 quorum, 5 votequorum, 17 evs, 18 clm, 19 ckpt,"
-        " 20 evt, 21 lck, 22 msg, 23 amf. `ID` is the number of the connection, where corosync shows an"
-        " address in its memory",
+        "the client's process name (str); service 0 is cmap, 1 cfg, 2 cpg, 3 quorum, 5 votequorum, 17 evs,"
+        " 18 clm, 19 ckpt, 20 evt, 21 lck, 22 msg, 23 amf. `ID` is the connection number; corosync shows a"
+        " memory address there",
     ),
-    Statistic(f"{CLIENT}{{what:requests,responses,dispatched}}", "its requests, answers, events"),
+    Statistic(
+        f"{CLIENT}{{what:requests,responses,dispatched}}", "the connection's requests, responses and events"
+    ),
     Statistic(
         f"{CLIENT}{{what:queueing,queued,sent}}",
-        "1 while events wait because the program does not take them (i32), how many wait, how many have"
-        " waited (u32)",
+        "1 while events are queued because the client is not reading (i32); events queued now; events sent"
+        " from the queue (u32)",
     ),
-    Statistic(f"{CLIENT}{{what:invalid_request,overload}}", "requests that were refused, and put off"),
+    Statistic(
+        f"{CLIENT}{{what:invalid_request,overload}}",
+        "requests rejected as invalid; requests deferred by overload",
+    ),
     Statistic(
         f"{CLIENT}{{what:flow_control,flow_control_count}}",
-        "2 while it may not multicast (u32), and how often that changed",
+        "2 while the client may not multicast (u32); number of changes of that state",
     ),
     Statistic(
         f"{CLIENT}{{what:send_retries,recv_retries}}",
-        "notifications that waited because the program's socket was full; reads that found a request not yet"
+        "notifications delayed because the client's socket was full; reads that found a request not yet"
         " written",
     ),
-    Statistic("stats.cfg.reloads", "* reloads of the configuration", "cfg_reloads_total"),
-    Statistic("stats.cfg.reloads_refused", "* refused ones", "cfg_reloads_refused_total"),
+    Statistic("stats.cfg.reloads", "* configuration reloads", "cfg_reloads_total"),
     Statistic(
-        "stats.cfg.reload_files_broken", "* files of this node with errors", "cfg_reload_files_broken_total"
+        "stats.cfg.reloads_refused", "* configuration reloads that were refused", "cfg_reloads_refused_total"
     ),
-    Statistic("stats.cpg.groups", "* groups in the cluster", "cpg_groups"),
-    Statistic("stats.cpg.processes", "* processes in them", "cpg_processes"),
+    Statistic(
+        "stats.cfg.reload_files_broken",
+        "* reloads that found errors in this node's files",
+        "cfg_reload_files_broken_total",
+    ),
+    Statistic("stats.cpg.groups", "* process groups in the cluster", "cpg_groups"),
+    Statistic("stats.cpg.processes", "* members of process groups in the cluster", "cpg_processes"),
     Statistic("stats.cpg.joins_put_off", "* joins answered with TRY_AGAIN", "cpg_joins_put_off_total"),
     Statistic(
-        "stats.cpg.iterations_dropped", "* iterations ended by their limit", "cpg_iterations_dropped_total"
+        "stats.cpg.iterations_dropped",
+        "* group iterations dropped because a limit was reached",
+        "cpg_iterations_dropped_total",
     ),
-    Statistic("stats.evs.groups", "* groups that programs of this node are in", "evs_groups"),
-    Statistic("stats.evs.joined", "* how often they are in one", "evs_memberships"),
+    Statistic("stats.evs.groups", "* EVS groups joined by clients on this node", "evs_groups"),
+    Statistic("stats.evs.joined", "* EVS group memberships of clients on this node", "evs_memberships"),
     Statistic("stats.evt.channels", "* event channels in the cluster", "evt_channels"),
     Statistic("stats.evt.retained_events", "* retained events in the cluster", "evt_retained_events"),
-    Statistic("stats.evt.retained_bytes", "* their size", "evt_retained_bytes"),
+    Statistic("stats.evt.retained_bytes", "* bytes of retained events", "evt_retained_bytes"),
     Statistic(
         "stats.evt.waiting_events",
-        "* events that programs of this node have not taken yet",
+        "* events that clients on this node have not read yet",
         "evt_waiting_events",
     ),
     Statistic(
         "stats.evt.clients_bytes",
-        "* the memory for them, of which `evt.clients_bytes` is the limit",
+        "* bytes of unread events, limited by `evt.clients_bytes`",
         "evt_waiting_bytes",
     ),
-    Statistic("stats.evt.lost_events", "* events that they did not take in time", "evt_lost_events_total"),
-    Statistic("stats.amf.services", "* services of [amf.conf](amf.md)", "amf_services"),
+    Statistic(
+        "stats.evt.lost_events",
+        "* events dropped because a client on this node read too slowly",
+        "evt_lost_events_total",
+    ),
+    Statistic("stats.amf.services", "* services in [amf.conf](amf.md)", "amf_services"),
     Statistic(
         "stats.amf.services_without_active",
-        "* those that nobody in the cluster is active for",
+        "* services with no active assignment known to this node",
         "amf_services_without_active",
     ),
+    Statistic("stats.amf.assignments", "* active and standby assignments in the cluster", "amf_assignments"),
+    Statistic("stats.amf.restarts", "* component restarts on this node", "amf_restarts_total"),
     Statistic(
-        "stats.amf.assignments", "* places in the cluster where one is active or standby", "amf_assignments"
+        "stats.amf.failovers",
+        "* service failures that caused a failover, in the cluster",
+        "amf_failovers_total",
     ),
-    Statistic("stats.amf.restarts", "* programs started again on this node", "amf_restarts_total"),
+    Statistic("stats.amf.switchovers", "* planned service moves, in the cluster", "amf_switchovers_total"),
     Statistic(
-        "stats.amf.failovers", "* services that have failed on a node, in the cluster", "amf_failovers_total"
+        "stats.amf.components",
+        "* components, such as processes and virtual IPs, running on this node",
+        "amf_components",
     ),
-    Statistic("stats.amf.switchovers", "* services that were moved, in the cluster", "amf_switchovers_total"),
-    Statistic("stats.amf.components", "* programs and addresses that this node runs", "amf_components"),
     Statistic(
         "stats.amf.units_failed",
-        "* places in the cluster that get no work until they are repaired",
+        "* failed service units in the cluster, which get no assignment until they are repaired",
         "amf_failed_units",
     ),
     Statistic(
         "stats.amf.commands_failed",
-        "* commands of this node's services, checks among them, that have failed",
+        "* failed service commands on this node, including checks",
         "amf_commands_failed_total",
     ),
     Statistic(
         "stats.amf.healthchecks_late",
-        "* answers of this node's programs that did not come in time",
+        "* health checks that components on this node did not answer in time",
         "amf_healthchecks_late_total",
     ),
     Statistic(
         "stats.amf.takeover_ms_last",
-        "* how long a service had nobody who was active for it, until another place was",
+        "* duration of the last takeover: how long the service had no active assignment",
         "amf_takeover_last_seconds",
         MILLI,
     ),
     Statistic(
-        "stats.amf.takeover_ms_max", "* the longest of these times", "amf_takeover_longest_seconds", MILLI
+        "stats.amf.takeover_ms_max",
+        "* duration of the longest takeover",
+        "amf_takeover_longest_seconds",
+        MILLI,
     ),
     Statistic(
         "stats.amf.lease_ms_left",
-        "* how long this node may go on with its services if it hears of nobody from now on",
+        "* remaining lease: how long this node may keep running its services if it loses contact now",
         "amf_lease_seconds",
         MILLI,
     ),
-    Statistic("stats.lck.resources", "* names of locks that are open in the cluster", "lck_resources"),
-    Statistic("stats.lck.locks", "* locks that programs of the cluster have", "lck_locks"),
-    Statistic("stats.lck.waiting", "* requests for locks that wait, in the cluster", "lck_waiting_requests"),
-    Statistic("stats.lck.granted", "* locks that programs of this node have got", "lck_granted_total"),
-    Statistic("stats.lck.timed_out", "* those that they have waited for in vain", "lck_timed_out_total"),
+    Statistic("stats.lck.resources", "* lock names open in the cluster", "lck_resources"),
+    Statistic("stats.lck.locks", "* locks held in the cluster", "lck_locks"),
+    Statistic("stats.lck.waiting", "* lock requests waiting in the cluster", "lck_waiting_requests"),
+    Statistic("stats.lck.granted", "* locks granted to clients on this node", "lck_granted_total"),
     Statistic(
-        "stats.lck.deadlocks", "* those that they would have waited for for ever", "lck_deadlocks_total"
+        "stats.lck.timed_out", "* lock requests of local clients that timed out", "lck_timed_out_total"
     ),
-    Statistic("stats.lck.lost", "* those that they have lost", "lck_lost_total"),
+    Statistic(
+        "stats.lck.deadlocks",
+        "* lock requests of local clients refused because of a deadlock",
+        "lck_deadlocks_total",
+    ),
+    Statistic("stats.lck.lost", "* locks lost by clients on this node", "lck_lost_total"),
     Statistic("stats.msg.queues", "* message queues in the cluster", "msg_queues"),
-    Statistic("stats.msg.groups", "* groups of them", "msg_queue_groups"),
-    Statistic("stats.msg.messages", "* messages that wait in them", "msg_waiting_messages"),
-    Statistic("stats.msg.bytes", "* their size", "msg_waiting_bytes"),
+    Statistic("stats.msg.groups", "* queue groups in the cluster", "msg_queue_groups"),
+    Statistic("stats.msg.messages", "* messages waiting in queues", "msg_waiting_messages"),
+    Statistic("stats.msg.bytes", "* bytes of messages waiting in queues", "msg_waiting_bytes"),
     Statistic(
         "stats.msg.oldest_s",
-        "* seconds that the message has waited which has waited longest",
+        "* age of the oldest queued message in seconds",
         "msg_oldest_message_seconds",
     ),
     Statistic(
         "stats.msg.messages_incomplete",
-        "* messages that are still on their way to this node",
+        "* messages still being transferred to this node",
         "msg_incomplete_messages",
     ),
     Statistic(
         "stats.msg.bytes_sent_to_joined_nodes",
-        "* bytes of messages that this node has brought to nodes that joined",
+        "* bytes of messages that this node has transferred to joining nodes",
         "msg_sent_to_joined_nodes_bytes_total",
     ),
-    Statistic("stats.msg.sent", "* messages that programs of this node have sent", "msg_sent_total"),
-    Statistic("stats.msg.full", "* those of them that found no room", "msg_refused_full_total"),
-    Statistic("stats.msg.read", "* messages that its programs have got", "msg_read_total"),
-    Statistic("stats.msg.waiting_readers", "* calls that wait for a message", "msg_waiting_readers"),
+    Statistic("stats.msg.sent", "* messages sent by clients on this node", "msg_sent_total"),
+    Statistic(
+        "stats.msg.full",
+        "* messages of local clients refused because the queue was full",
+        "msg_refused_full_total",
+    ),
+    Statistic("stats.msg.read", "* messages read by clients on this node", "msg_read_total"),
+    Statistic("stats.msg.waiting_readers", "* client calls waiting for a message", "msg_waiting_readers"),
     Statistic(
         "stats.msg.replies_too_late",
-        "* replies for which nobody waited any more",
+        "* replies that arrived after the requester had stopped waiting",
         "msg_replies_too_late_total",
     ),
     Statistic(
         "stats.durable.waits_for_nodes",
-        "* 1 while durable state waits for nodes that may have a newer one",
+        "* 1 while durable state is waiting for nodes that may have newer data",
         "durable_waits_for_nodes",
     ),
     Statistic(
         "stats.durable.disk_failing",
-        "* 1 while the disk of this node takes no durable changes",
+        "* 1 while this node cannot write durable changes to its disk",
         "durable_disk_failing",
     ),
     Statistic(
         "stats.durable.changes_unsaved",
-        "* durable changes that could yet be lost, and whose programs wait",
+        "* durable changes that are not committed yet, and whose clients are waiting",
         "durable_unsaved_changes",
     ),
-    Statistic("stats.durable.bytes", "* durable state of this node on its disk", "durable_bytes"),
+    Statistic("stats.durable.bytes", "* bytes of durable state on this node's disk", "durable_bytes"),
     Statistic("stats.ckpt.checkpoints", "* checkpoints in the cluster", "ckpt_checkpoints"),
-    Statistic("stats.ckpt.sections", "* their sections", "ckpt_sections"),
-    Statistic("stats.ckpt.bytes", "* their size", "ckpt_bytes"),
+    Statistic("stats.ckpt.sections", "* checkpoint sections in the cluster", "ckpt_sections"),
+    Statistic("stats.ckpt.bytes", "* bytes in checkpoints", "ckpt_bytes"),
     Statistic(
         "stats.ckpt.checkpoints_incomplete",
-        "* those still on their way to this node",
+        "* checkpoints still being transferred to this node",
         "ckpt_incomplete_checkpoints",
     ),
     Statistic(
         "stats.ckpt.operations_under_way",
-        "* changes of this node's programs that are not done yet",
+        "* checkpoint operations of local clients that are in flight",
         "ckpt_operations_under_way",
     ),
     Statistic(
         "stats.ckpt.operations_repeated",
-        "* those sent again because of a membership change",
+        "* checkpoint operations resent after a membership change",
         "ckpt_operations_repeated_total",
     ),
     Statistic(
         "stats.ckpt.requests_put_off",
-        "* requests that waited for a checkpoint on its way",
+        "* requests deferred until a checkpoint transfer finished",
         "ckpt_requests_put_off_total",
     ),
     Statistic(
         "stats.ckpt.bytes_sent_to_joined_nodes",
-        "* bytes of checkpoints that this node has brought to nodes that joined",
+        "* bytes of checkpoints that this node has transferred to joining nodes",
         "ckpt_sent_to_joined_nodes_bytes_total",
     ),
 )

@@ -1,4 +1,4 @@
-"""The one thread that reads the executive; everybody who asks gets what it has read last."""
+"""The single thread that polls the daemon. All HTTP requests are served from its latest reading."""
 
 from __future__ import annotations
 
@@ -12,71 +12,74 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from ..corosync import console
 from ..top.kinds import Kind
 from ..top.state import Reader, Reading
-from ..top.story import Happening, Story
+from ..top.timeline import Event, Timeline
 from ..top.watching import watch
-from . import picture
+from . import page_data
 from .history import DAY, History
 from .metrics import of_reading
 from .reader import Figures, FiguresReader
 from .statistics import PREFIX
 
 INTERVAL: Final = 1.0
-"""Seconds between two readings; changes of the membership are read at once."""
+"""Seconds between readings. A membership change triggers one immediately."""
 
 SILENCE_MAX: Final = 10.0
-"""Seconds without a reading after which the executive counts as gone: it hangs or is stopped."""
+"""Seconds without a reading after which the daemon is reported as down, because it hangs or is paused."""
 
 
 class Watcher:
-    """A collector of metrics, too."""
+    """Polls the daemon, records events, and serves as the Prometheus collector."""
 
     def __init__(self, history: History) -> None:
         self._history = history
-        self._recorded: Happening | None = None
-        """The last one of the story that is in the history."""
+        self._recorded: Event | None = None
+        """The last timeline event that was written to the history."""
         self._reading: Reading | None = None
         self._figures: Figures = {}
         self._reader: FiguresReader | None = None
         self._read_at = time.monotonic()
         self._changed = threading.Condition()
         self._shown: dict[str, str] = {}
-        """What browsers are sent, by the name of the event."""
+        """The latest data for browsers, keyed by the name of the server-sent event."""
 
     def start(self) -> None:
-        """Read from now on, in a thread that ends with the process."""
+        """Start polling in a daemon thread."""
         threading.Thread(target=watch, args=(INTERVAL, self._take, None, self._open), daemon=True).start()
 
     def _open(self) -> Reader:
         self._reader = FiguresReader()
         return self._reader
 
-    def _take(self, story: Story) -> None:
+    def _take(self, timeline: Timeline) -> None:
         self._figures = self._reader.figures if self._reader else {}
-        self._reading = story.now
+        self._reading = timeline.now
         self._read_at = time.monotonic()
-        open_end = self._record(story)
+        pending = self._record(timeline)
         since = time.time() - DAY
-        events = [each for each in [*self._history.latest, *open_end] if each.clock >= since]
+        events = [each for each in [*self._history.latest, *pending] if each.clock >= since]
         with self._changed:
-            self._shown = {"picture": picture.of_cluster(story), "events": picture.of_events(events)}
+            self._shown = {"picture": page_data.of_cluster(timeline), "events": page_data.of_events(events)}
             self._changed.notify_all()
 
-    def _record(self, story: Story) -> list[Happening]:
-        """What is new goes into the history.  Returns what may still grow: messages that are sent again."""
-        happenings = list(story.happenings)
-        open_end = happenings[-1:] if happenings and happenings[-1].kind is Kind.RESENT else []
-        settled = happenings[: len(happenings) - len(open_end)]
-        known = next((at for at, each in enumerate(settled) if each is self._recorded), -1)
+    def _record(self, timeline: Timeline) -> list[Event]:
+        """Append new events to the history. Hold back and return a final retransmit event, whose count may
+        grow.
+        """
+        events = list(timeline.events)
+        pending = events[-1:] if events and events[-1].kind is Kind.RESENT else []
+        complete = events[: len(events) - len(pending)]
+        known = next((at for at, each in enumerate(complete) if each is self._recorded), -1)
         try:
-            self._history.add(settled[known + 1 :])
+            self._history.add(complete[known + 1 :])
         except OSError as error:
-            console.complain(f"aisexec-exporter: the history of the last minutes is not kept: {error}")
-        if settled:
-            self._recorded = settled[-1]
-        return open_end
+            console.print_error(f"aisexec-exporter: cannot write recent events to the history: {error}")
+        if complete:
+            self._recorded = complete[-1]
+        return pending
 
-    def news(self, timeout: float) -> Iterator[dict[str, str]]:
-        """What has changed since the last one, at first everything; {} after `timeout` seconds."""
+    def changes(self, timeout: float) -> Iterator[dict[str, str]]:
+        """Yield all page data first and then each change. Yield {} after `timeout` seconds without a change.
+        """
         seen: dict[str, str] = {}
         while True:
             with self._changed:
@@ -86,7 +89,9 @@ class Watcher:
             seen = shown
 
     def collect(self) -> Iterator[Metric]:
-        """For Prometheus."""
+        """Yield the metrics for a Prometheus scrape."""
         age = time.monotonic() - self._read_at
-        yield GaugeMetricFamily(f"{PREFIX}reading_age_seconds", "Since the executive was last asked", age)
+        yield GaugeMetricFamily(
+            f"{PREFIX}reading_age_seconds", "Seconds since the daemon was last polled", age
+        )
         yield from of_reading(self._reading if age < SILENCE_MAX else None, self._figures)

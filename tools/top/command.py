@@ -1,4 +1,4 @@
-"""aisexec-top: the cluster at a glance, refreshed on a terminal; or once, or as JSON, for programs."""
+"""aisexec-top: a live view of the cluster on a terminal, with one-shot and JSON output for scripts."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from libais.errors import CsException
 from ..corosync import console
 from ..corosync.quorumtool import package_version
 from . import text as top_text
-from .story import Story
-from .watching import Show, look, watch
+from .timeline import Timeline
+from .watching import Show, sample, watch
 
 PROGRAM = "aisexec-top"
 INTERVAL_MIN: Final = 0.1
@@ -29,17 +29,17 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def command(arguments: Sequence[str]) -> int:
-    """The same for given arguments."""
+    """Parse the arguments, run the chosen mode and return the exit status."""
     options = _parser().parse_args(arguments)
     if options.once:
         return once(options.interval, _json if options.json else _text)
     if options.json:
         watch(options.interval, _json, options.count)
         return console.EXIT_SUCCESS
-    # Takes a moment, which programs that read JSON need not wait.
+    # Importing rich is slow, so JSON output skips it.
     from .screen import Screen
 
-    # The terminal has to be given back as it was.
+    # Turn these signals into KeyboardInterrupt, so that the terminal is restored on exit.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with contextlib.suppress(KeyboardInterrupt), Screen() as screen:
@@ -48,12 +48,21 @@ def command(arguments: Sequence[str]) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(PROGRAM, description="The cluster at a glance.", allow_abbrev=False)
+    parser = argparse.ArgumentParser(
+        PROGRAM, description="Show a live view of the cluster.", allow_abbrev=False
+    )
     add = parser.add_argument
-    add("-i", "--interval", type=_interval, default=1.0, metavar="SECONDS", help="between two pictures (1)")
-    add("-n", "--count", type=_count, default=None, metavar="N", help="end after N pictures")
-    add("--once", action="store_true", help="look for one interval, print one picture, end")
-    add("--json", action="store_true", help="JSON instead: one line for each picture")
+    add(
+        "-i",
+        "--interval",
+        type=_interval,
+        default=1.0,
+        metavar="SECONDS",
+        help="refresh interval in seconds (default: 1)",
+    )
+    add("-n", "--count", type=_count, default=None, metavar="N", help="exit after N refreshes")
+    add("--once", action="store_true", help="sample for one interval, print the status and exit")
+    add("--json", action="store_true", help="print one line of JSON per refresh")
     add("-V", "--version", action="version", version=f"{PROGRAM} {package_version()}")
     return parser
 
@@ -68,25 +77,25 @@ def _interval(text: str) -> float:
 def _count(text: str) -> int:
     number = int(text)
     if number < 1:
-        raise argparse.ArgumentTypeError(f"{text} pictures are too few")
+        raise argparse.ArgumentTypeError(f"the count must be at least 1, not {text}")
     return number
 
 
 def once(interval: float, show: Show) -> int:
-    """One picture; 1 when there is no executive."""
+    """Sample for one interval and show the result. Raise Failure if the daemon is unreachable."""
     try:
-        show(look(interval))
+        show(sample(interval))
     except CsException as error:
         raise console.Failure(f"{PROGRAM}: {error}") from None
     return console.EXIT_SUCCESS
 
 
-def _json(story: Story) -> None:
-    print(json.dumps(top_text.as_json(story)), flush=True)
+def _json(timeline: Timeline) -> None:
+    print(json.dumps(top_text.as_json(timeline)), flush=True)
 
 
-def _text(story: Story) -> None:
-    sys.stdout.write(top_text.plain(story))
+def _text(timeline: Timeline) -> None:
+    sys.stdout.write(top_text.plain(timeline))
 
 
 if __name__ == "__main__":

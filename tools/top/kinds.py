@@ -1,4 +1,4 @@
-"""What can happen to a cluster, what it means, and what to do: for the live view, the page and the manual."""
+"""The kinds of cluster event, with the explanation and advice shown on the status page and in the manual."""
 
 from __future__ import annotations
 
@@ -6,79 +6,84 @@ from enum import Enum
 
 
 class Kind(Enum):
-    """Of something that happened: how it reads, what it means, what to do about it."""
+    """A kind of event. The member names are stored in the exporter's history file and must not change."""
 
     WATCHING = (
-        "watching; in the ring: ...",
-        "Observation began. What came before is not known here.",
+        "monitoring started; members: ...",
+        "Monitoring started. Earlier events are not known.",
         "",
     )
-    JOINED = ("NODE joined", "From now on it is a member of the ring.", "")
+    JOINED = ("NODE joined", "The node is now a member of the cluster.", "")
     RETURNED = (
-        "NODE was away for a moment",
-        "It has left the ring and is back: its executive was started again, or it and this node did not hear"
-        " each other.",
-        "If nobody started it again, the log of both says why they parted.",
+        "NODE left and rejoined",
+        "The node left the cluster and rejoined: its daemon restarted, or it lost contact with this node.",
+        "If it was not restarted, check the logs of both nodes for the cause.",
     )
-    LEFT = ("NODE left: in order", "It said that it leaves: it was shut down.", "")
+    LEFT = ("NODE left: clean shutdown", "The node was shut down and announced that it was leaving.", "")
     LOST = (
-        "NODE left: ...",
-        "It is dead, stands still, or is cut off from this node.",
-        "Is the machine up? Then run `systemctl status corosync` there, and look at the network between.",
+        "NODE lost: ...",
+        "The node has crashed, hangs, or cannot be reached from this node.",
+        "If the machine is up, run `systemctl status corosync` on it and check the network.",
     )
     HELD_UP = (
-        "messages were held up for N s since ...",
-        "The nodes had to agree on a new ring, and nothing was delivered meanwhile. Programs have waited.",
-        "If it is too long for them: the log says what took how long, and `aisexec --explain` which setting"
-        " does.",
+        "message delivery paused for N s since ...",
+        "The nodes had to agree on a new membership. No messages were delivered meanwhile, so clients"
+        " waited.",
+        "If the pause is too long for your applications, see the log for the duration of each phase, and"
+        " `aisexec --explain` for the settings that determine it.",
     )
     LINK_DOWN = (
         "link N to NODE is DOWN",
-        "Nothing comes back on this link. The ring goes on by another one, if there is one.",
-        "Look at cable, switch and interface of this link.",
+        "The link does not answer pings. Traffic uses another link, if there is one.",
+        "Check the cable, switch and interface of this link.",
     )
-    LINK_UP = ("link N to NODE is up", "It carries messages again.", "")
+    LINK_UP = ("link N to NODE is up", "The link carries traffic again.", "")
     QUORUM_LOST = (
         "quorum LOST: activity is blocked",
-        "Too few votes are in this part of the cluster. What needs quorum waits, and services stop.",
-        "Start the missing nodes, or repair the network to them. `corosync-quorumtool` shows the votes.",
+        "This partition has too few votes. Operations that need quorum block, and services are stopped.",
+        "Start the missing nodes or repair the network. `corosync-quorumtool` shows the votes.",
     )
-    QUORUM_REGAINED = ("quorum regained", "There are enough votes again; what waited goes on.", "")
+    QUORUM_REGAINED = (
+        "quorum regained",
+        "This partition has enough votes again. Blocked operations resume.",
+        "",
+    )
     STATE_WAITS = (
-        "durable state waits for NODE",
-        "What outlives a power cut may be newer there. Until it is heard from, programs cannot use it.",
-        "Start that node. If it is gone for good: `aisexec-state go-on`.",
+        "durable state is waiting for NODE",
+        "That node may have newer durable state. Clients cannot use durable state until it rejoins.",
+        "Start that node. If it is permanently lost, run `aisexec-state go-on`.",
     )
-    STATE_GOES_ON = ("durable state goes on", "Programs can use it again.", "")
+    STATE_GOES_ON = ("durable state is available again", "Clients can use durable state again.", "")
     DEVICE_SILENT = (
         "the quorum device gives NO vote",
-        "Its server is not reached from here, or gives its vote to another part of the cluster.",
-        "`corosync-qdevice-tool -s` shows the connection, `corosync-qnetd-tool -l` there who has one.",
+        "The quorum server is unreachable from this node, or votes for another partition.",
+        "Check the connection with `corosync-qdevice-tool -s`. On the server, `corosync-qnetd-tool -l`"
+        " lists the connected nodes.",
     )
-    DEVICE_VOTES = ("the quorum device votes again", "It gives this part of the cluster its vote.", "")
+    DEVICE_VOTES = ("the quorum device votes again", "The quorum device votes for this partition.", "")
     VOTES_CHANGED = (
         "expected votes A -> B",
-        "The configuration has other nodes now, or somebody has set the number.",
-        "If nobody did, compare `corosync.conf` on all nodes.",
+        "The node list has changed, or an operator has set the expected votes.",
+        "If the change is unexpected, compare `corosync.conf` on all nodes.",
     )
     RESENT = (
-        "N messages sent again",
-        "They got lost on their way and were asked for. Everything arrives, in order.",
-        "Now and then it is harmless. If it goes on, the log names the node that asks: look at its network"
-        " and at its processor.",
+        "N messages retransmitted",
+        "Messages were lost on the network and retransmitted. All are still delivered in order.",
+        "Occasional retransmits are harmless. If they continue, the log names the node that requests them:"
+        " check its network and CPU load.",
     )
     GONE = (
-        "the executive is gone",
-        "aisexec or corosync has ended on this node.",
-        "`systemctl status corosync` says why.",
+        "the daemon is not running",
+        "aisexec or corosync has exited on this node.",
+        "Run `systemctl status corosync` to see why.",
     )
     SERVICE = (
         "SERVICE on NODE: ...",
-        "AMF has started, ended or moved a service.",
-        "`aisexec-amf why SERVICE` tells the reason.",
+        "AMF has started, stopped or moved a service.",
+        "Run `aisexec-amf why SERVICE` to see why.",
     )
 
-    def __init__(self, says: str, meaning: str, advice: str) -> None:
-        self.says = says
+    def __init__(self, template: str, meaning: str, advice: str) -> None:
+        self.template = template
         self.meaning = meaning
         self.advice = advice

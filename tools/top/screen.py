@@ -1,4 +1,4 @@
-"""The picture of aisexec-top on a terminal, drawn with rich."""
+"""Draw the aisexec-top screen with rich."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from rich.table import Table
 from rich.text import Text
 
 from . import text as top_text
-from .story import Story, told_once
+from .timeline import Timeline, collapse_repeats
 
 FIXED_LINES = 15
-"""Of the screen's height: frames, headings and facts, which are always shown."""
+"""Screen lines taken by frames, headings and the summary, which are always shown."""
 STATE_STYLES = {"joined": "green", "left": "bold red", "never seen": "yellow"}
 LINK_STYLES = {"up": "green", "down": "bold red"}
 
 
 class Screen:
-    """A terminal that is drawn again with every story; a context manager, ended by its end."""
+    """A context manager that takes over the terminal and restores it on exit."""
 
     def __init__(self) -> None:
         self._console = Console()
@@ -38,21 +38,21 @@ class Screen:
     ) -> None:
         self._live.stop()
 
-    def show(self, story: Story) -> None:
-        """Draw it."""
-        self._live.update(picture(story, self._console.height), refresh=True)
+    def show(self, timeline: Timeline) -> None:
+        """Redraw the screen."""
+        self._live.update(picture(timeline, self._console.height), refresh=True)
 
 
-def picture(story: Story, height: int) -> RenderableType:
-    """Everything that fits in `height` lines: nodes first, then links, the latest events, clients."""
-    reading = story.now
+def picture(timeline: Timeline, height: int) -> RenderableType:
+    """Lay out as much as fits in `height` lines. Nodes get space first, then links, events and clients."""
+    reading = timeline.now
     if reading is None:
-        return Panel(_events(story, height - 2), title="no executive", border_style="red")
+        return Panel(_events(timeline, height - 2), title="daemon not running", border_style="red")
     room = max(height - FIXED_LINES, 6)
-    nodes = top_text.node_rows(story)
+    nodes = top_text.node_rows(timeline)
     shown_nodes = nodes[: max(3, room - 6)]
     room = max(room - len(shown_nodes), 6)
-    links = top_text.link_rows(story)
+    links = top_text.link_rows(timeline)
     shown_links = links[: max(2, room // 3)]
     if links:
         room = max(room - len(shown_links) - 1, 4)
@@ -61,23 +61,25 @@ def picture(story: Story, height: int) -> RenderableType:
         shown = part.rows[: max(1, room // 4)]
         room = max(room - len(shown) - 2, 4)
         more.append(_plain(part.title, part.columns, shown))
-    events = min(len(story.happenings), max(3, room // 2))
-    clients = top_text.client_rows(story, max(room - events, 1))
-    facts = top_text.facts(story, reading)
+    events = min(len(timeline.events), max(3, room // 2))
+    clients = top_text.client_rows(timeline, max(room - events, 1))
+    facts = top_text.facts(timeline, reading)
     return Group(
         Panel(_facts(facts), title=Text(top_text.headline(reading)), title_align="left"),
         _nodes(shown_nodes, len(nodes)),
         *([_links(shown_links, len(links))] if links else []),
         *more,
         _clients(clients, reading.connections),
-        Panel(_events(story, events), title="events", title_align="left"),
+        Panel(_events(timeline, events), title="events", title_align="left"),
     )
 
 
 def _facts(facts: Sequence[top_text.Fact]) -> RenderableType:
     table = Table.grid(padding=(0, 2))
     for fact in facts:
-        table.add_row(Text(fact.label, style="bold"), Text(fact.text, style="bold red" if fact.grave else ""))
+        table.add_row(
+            Text(fact.label, style="bold"), Text(fact.text, style="bold red" if fact.critical else "")
+        )
     return table
 
 
@@ -115,6 +117,6 @@ def _table(columns: Sequence[str], title: str | None) -> Table:
     return table
 
 
-def _events(story: Story, number: int) -> RenderableType:
-    latest = told_once(story.happenings, time.time())[-number:] if number > 0 else []
-    return Group(*(Text(top_text.event_line(each), style="red" if each.grave else "") for each in latest))
+def _events(timeline: Timeline, number: int) -> RenderableType:
+    latest = collapse_repeats(timeline.events, time.time())[-number:] if number > 0 else []
+    return Group(*(Text(top_text.event_line(each), style="red" if each.critical else "") for each in latest))

@@ -1,4 +1,4 @@
-"""Services above the ring: what AMF runs where, and locks and queues that somebody waits for."""
+"""Read the AMF services, contended locks and non-empty queues that aisexec-top shows."""
 
 from __future__ import annotations
 
@@ -10,46 +10,49 @@ from typing import Final, NamedTuple, TypeVar
 from libais import amf_admin, lck, msg
 from libais.errors import AccessError, LibraryError, NotSupportedError, TryAgainError
 
-LOOKED_AT_MAX: Final = 10_000
-"""Locks and queues of the cluster; what comes behind is not seen."""
+EXAMINED_MAX: Final = 10_000
+"""Maximum number of locks, and of queues, examined in one reading."""
 SHOWN_MAX: Final = 50
-"""Names of locks, and queues."""
+"""Maximum number of lock names, and of queues, shown."""
 
 H = TypeVar("H", lck.Handle, msg.Handle, amf_admin.Handle)
 
 
-class Waiting(NamedTuple):
-    """What there is to show; empty where a service is missing or nobody waits."""
+class ServiceSnapshot(NamedTuple):
+    """A snapshot of locks, queues and AMF. A field is empty if its service is absent or has nothing to show.
+    """
 
     locks: tuple[lck.Taken, ...] = ()
-    """Of names that somebody waits for: who has them, and who waits."""
+    """Holders and waiters of every lock name that has a waiter."""
     queues: tuple[msg.Listed, ...] = ()
-    """Those with messages, the longest waiting first."""
+    """Non-empty queues, the one with the oldest message first."""
     services: tuple[amf_admin.Row, ...] = ()
-    """All rows of AMF's list."""
+    """All rows of AMF's entity list."""
     changes: tuple[amf_admin.Row, ...] = ()
-    """What has happened to services, the newest first."""
+    """AMF's event history, newest first."""
 
 
-NOTHING: Final = Waiting()
+NOTHING: Final = ServiceSnapshot()
 
 
 class Services:
-    """Connects to a service when its counters say that there is something to see."""
+    """Reads the lock, queue and AMF services, connecting to each only once its counters are non-zero."""
 
     def __init__(self, stack: ExitStack, count: Callable[[str], int]) -> None:
-        """stack: closes what is opened here.  count: value of a key of the statistics map, 0 without it."""
+        """`stack` closes the handles opened here. `count` returns a statistics key's value, or 0 if it is
+        missing.
+        """
         self._stack = stack
         self._count = count
         self._handles: dict[type, lck.Handle | msg.Handle | amf_admin.Handle | None] = {}
 
-    def read(self) -> Waiting:
-        """All of it, now."""
+    def read(self) -> ServiceSnapshot:
+        """Return a snapshot, which is empty if a service answers TRY_AGAIN."""
         locks = self._open(lck.Handle) if self._count("stats.lck.waiting") else None
         queues = self._open(msg.Handle) if self._count("stats.msg.messages") else None
         amf = self._open(amf_admin.Handle) if self._count("stats.amf.services") else None
         try:
-            return Waiting(
+            return ServiceSnapshot(
                 tuple(_contended(locks.taken())) if locks else (),
                 tuple(_filled(queues.queues())) if queues else (),
                 tuple(amf.entities()) if amf else (),
@@ -71,9 +74,9 @@ class Services:
 
 
 def _contended(taken: Iterator[lck.Taken]) -> Iterator[lck.Taken]:
-    """Those on a name that somebody waits for."""
+    """Yield the holders and waiters of lock names that have at least one waiter."""
     shown = 0
-    for _, group in groupby(islice(taken, LOOKED_AT_MAX), key=lambda lock: lock.name):
+    for _, group in groupby(islice(taken, EXAMINED_MAX), key=lambda lock: lock.name):
         locks = list(group)
         if any(lock.waits for lock in locks) and shown < SHOWN_MAX:
             shown += 1
@@ -81,5 +84,5 @@ def _contended(taken: Iterator[lck.Taken]) -> Iterator[lck.Taken]:
 
 
 def _filled(queues: Iterator[msg.Listed]) -> list[msg.Listed]:
-    filled = (queue for queue in islice(queues, LOOKED_AT_MAX) if queue.oldest is not None)
+    filled = (queue for queue in islice(queues, EXAMINED_MAX) if queue.oldest is not None)
     return sorted(filled, key=lambda queue: queue.oldest or 0.0)[:SHOWN_MAX]

@@ -1,4 +1,4 @@
-"""What aisexec-top shows: read from the executive's maps and its quorum services."""
+"""Read the cluster state for aisexec-top from the daemon's cmap, statistics and quorum services."""
 
 from __future__ import annotations
 
@@ -13,26 +13,27 @@ from libais import cmap, quorum, votequorum
 from libais.errors import CsException, LibraryError, NotExistError, NotSupportedError
 
 from ..corosync.connections import Connections
-from .services import NOTHING, Services, Waiting
+from .services import NOTHING, Services, ServiceSnapshot
 
 T = TypeVar("T")
 
 NO_RING: Final = quorum.RingId(0, 0)
 CLIENTS_MAX: Final = 1000
-"""Connections looked at in one reading; the rest is only counted."""
+"""Maximum number of client connections examined in one reading. Further ones are only counted."""
 LINKS_MAX: Final = 8
-"""Between two nodes."""
+"""Maximum number of links between two nodes."""
 READING_SHARE: Final = 0.1
-"""Of the time: what takes long to read in a large cluster is read less often, so watching costs little."""
+"""Largest share of time spent on one kind of read. Slow reads are repeated less often to keep the load low.
+"""
 NODES_PERIOD: Final = 5.0
-"""Seconds until nodes are read again although nobody came or went."""
+"""Seconds between reads of the node list while the membership is unchanged."""
 STEP: Final = 0.1
-"""Seconds that one reading spends on a list that may be long; the next one goes on with it."""
+"""Seconds that one reading may spend on a long list. The next reading continues where it stopped."""
 SERVICES: Final = {
     "0": "cmap", "1": "cfg", "2": "cpg", "3": "quorum", "5": "votequorum",
     "17": "evs", "18": "clm", "19": "ckpt", "20": "evt", "21": "lck", "22": "msg", "23": "amf",
 }  # fmt: skip
-"""By the number in the keys of their connections."""
+"""Service names by the service id that appears in the stats.ipcs keys."""
 COUNTERS: Final = (
     "orf_token_rx",
     "mtt_rx_token",
@@ -56,9 +57,10 @@ COUNTERS: Final = (
 
 @dataclass(frozen=True)
 class Node:
-    """A node that is or was in the ring, or is configured.
+    """A node that is configured, or is or was a member.
 
-    status: "joined", "left", or "never seen".  addresses: one a link.  joins: how often it came.
+    `status` is "joined", "left" or "never seen". `addresses` has one entry per link. `joins` counts how often
+    the node has joined.
     """
 
     nodeid: int
@@ -71,20 +73,20 @@ class Node:
 
     @property
     def label(self) -> str:
-        """Its name, or its id where it has none."""
+        """The node's name, or "node <id>" if it has none."""
         return self.name or f"node {self.nodeid}"
 
 
 @dataclass(frozen=True)
 class Link:
-    """One to another node, where the transport is knet.  down: how often it failed."""
+    """A knet link to another node. `down` counts how often it has failed."""
 
     nodeid: int
     number: int
     address: str
     connected: bool = False
     latency: float = 0.0
-    """Milliseconds, the average."""
+    """Average latency in milliseconds."""
     mtu: int = 0
     down: int = 0
     pings: int = 0
@@ -93,7 +95,7 @@ class Link:
 
 @dataclass(frozen=True)
 class Client:
-    """A connection of a program."""
+    """One client connection to a service."""
 
     service: str
     pid: int
@@ -102,12 +104,12 @@ class Client:
     events: int = 0
     queued: int = 0
     refused: int = 0
-    """Requests that had to be sent again, because the executive was busy."""
+    """Requests that the client had to retry because the daemon was busy."""
 
 
 @dataclass(frozen=True)
 class Reading:
-    """One look at the executive.  moment: seconds of a clock that is never set; clock: of the day."""
+    """One sample of the daemon's state, taken at monotonic time `moment` and Unix time `clock`."""
 
     moment: float
     clock: float
@@ -122,44 +124,46 @@ class Reading:
     links: tuple[Link, ...] = ()
     clients: tuple[Client, ...] = ()
     clients_moment: float = 0.0
-    """When they were read, by the same clock as `moment`."""
+    """Monotonic time at which `clients` was read."""
     connections: int = 0
     closed_connections: int = 0
     send_queue_free: int = 0
     change: str = ""
-    """The latest membership change as the log tells it, where the executive says it here, too."""
+    """The log's report of the latest membership change. Empty if the daemon does not publish it."""
     version: str = ""
-    """Of the executive; empty where that is corosync."""
-    waiting: Waiting = NOTHING
+    """The aisexec version. Empty if the daemon is corosync."""
+    waiting: ServiceSnapshot = NOTHING
     awaited: str = ""
-    """Nodes that may have newer durable state, as `in_words` takes them."""
+    """The nodes that may have newer durable state, in the format of AWAITED_KEY."""
     disk_error: str = ""
-    """Why durable changes do not get to the disk of this node."""
+    """The error that prevents this node from writing durable state, if any."""
 
     @property
     def members(self) -> tuple[Node, ...]:
-        """The nodes of the ring."""
+        """The nodes that are currently in the ring."""
         return tuple(node for node in self.nodes if node.status == "joined")
 
     def label(self, nodeid: int) -> str:
-        """Of a node."""
+        """Return the display name of a node."""
         return next((node.label for node in self.nodes if node.nodeid == nodeid), f"node {nodeid}")
 
 
 class Paced(Generic[T]):
-    """Something that is read again when it has changed, or when reading it does not take too much time."""
+    """A cached value that is refreshed only as often as READING_SHARE allows, unless it is known to have
+    changed.
+    """
 
     def __init__(self, read: Callable[[], T], period: float = 0.0) -> None:
-        """period: seconds between two readings at least."""
+        """`period` is the minimum number of seconds between two reads."""
         self._read = read
         self._period = period
         self._value: T | None = None
         self._due = 0.0
         self.moment = 0.0
-        """When it was read."""
+        """Monotonic time of the last read."""
 
     def get(self, *, changed: bool = False) -> T:
-        """The value, perhaps a little old."""
+        """Return the value, reading it again if it is due or has `changed`."""
         now = time.monotonic()
         if self._value is None or changed or now >= self._due:
             self._value = self._read()
@@ -169,7 +173,7 @@ class Paced(Generic[T]):
 
 
 class Stepped(Generic[T]):
-    """A list that may be long.  The first time it is read to its end, later a part of it in each reading."""
+    """A cached list that is read in full the first time, and afterwards for at most STEP seconds per call."""
 
     def __init__(self, walk: Callable[[], Generator[T]]) -> None:
         self._walk = walk
@@ -179,10 +183,10 @@ class Stepped(Generic[T]):
         self._spent = 0.0
         self._due = 0.0
         self.moment = 0.0
-        """When its end was read."""
+        """Monotonic time at which the last complete pass ended."""
 
     def get(self) -> tuple[T, ...]:
-        """The whole list, perhaps a little old."""
+        """Continue the current pass if one is due, and return the last complete list."""
         begin = time.monotonic()
         if self._value is not None and begin < self._due:
             return self._value
@@ -199,16 +203,16 @@ class Stepped(Generic[T]):
         return self._value
 
     def stop(self) -> None:
-        """Give up where it is."""
+        """Abandon the current pass."""
         if self._walking is not None:
             with suppress(CsException):
                 self._walking.close()
 
 
 class Reader(Connections):
-    """Connections to an executive, and readings from it; a context manager.
+    """A context manager that connects to the daemon and takes readings.
 
-    Raises CsException when there is no executive, and whenever it goes.
+    All methods raise CsException if the daemon is not running or exits.
     """
 
     def __init__(self) -> None:
@@ -224,7 +228,7 @@ class Reader(Connections):
         self._changed = True
         self._nodes = Paced(self._read_nodes, NODES_PERIOD)
         self._addresses: dict[tuple[int, int], str] = {}
-        """Of the other nodes that are configured, by node and link."""
+        """Configured addresses of the other nodes, keyed by (node id, link number)."""
         self._links = Paced(self._read_links)
         self._clients = Stepped(self._each_client)
         self._stack.callback(self._clients.stop)
@@ -239,8 +243,8 @@ class Reader(Connections):
         except (LibraryError, NotSupportedError):
             return None
 
-    def news(self, timeout: float) -> Iterator[quorum.Event]:
-        """Changes of membership and quorum; ends when none came for `timeout` seconds."""
+    def changes(self, timeout: float) -> Iterator[quorum.Event]:
+        """Yield membership and quorum changes until none has arrived for `timeout` seconds."""
         for event in self.quorum.events(timeout):
             self._changed = True
             self._ring_id = event.ring_id
@@ -249,8 +253,8 @@ class Reader(Connections):
             yield event
 
     def read(self) -> Reading:
-        """Everything, now."""
-        for _ in self.news(0):
+        """Take a reading."""
+        for _ in self.changes(0):
             pass
         nodes = self._nodes.get(changed=self._changed)
         self._changed = False
@@ -321,7 +325,7 @@ class Reader(Connections):
         return tuple(link for place in sorted(self._addresses) if (link := self._link(*place)))
 
     def _link(self, nodeid: int, number: int) -> Link | None:
-        """None where the transport is another, or does not know it yet."""
+        """Return a link's statistics, or None if the transport is not knet or does not know the link yet."""
         head = f"stats.knet.node{nodeid}.link{number}."
         connected = _number(self.statistics, f"{head}connected", -1)
         if connected < 0:
@@ -366,7 +370,7 @@ class Reader(Connections):
                 refused=_number(self.statistics, f"{head}.overload"),
             )
         except NotExistError:
-            # It disconnected meanwhile.
+            # The client has disconnected meanwhile.
             return None
 
 
@@ -383,7 +387,7 @@ def _number(handle: cmap.Handle, key: str, default: int = 0) -> int:
 
 
 def _by_number(handle: cmap.Handle, prefix: str) -> dict[int, dict[str, object]]:
-    """Keys like PREFIX.<number>.<name> as {number: {name: value}}."""
+    """Return the keys of the form PREFIX.<number>.<name> as {number: {name: value}}."""
     found: dict[int, dict[str, object]] = {}
     for entry in list(handle.iteration(prefix)):
         number, _, name = entry.key[len(prefix) :].partition(".")
@@ -397,7 +401,7 @@ def _by_number(handle: cmap.Handle, prefix: str) -> dict[int, dict[str, object]]
 
 
 def _addresses(text: str) -> Iterable[str]:
-    """Of "r(0) ip(10.0.0.1) r(1) ip(10.0.1.1) "."""
+    """Yield the addresses in a string such as "r(0) ip(10.0.0.1) r(1) ip(10.0.1.1) "."""
     for word in text.split():
         if word.startswith("ip(") and word.endswith(")"):
             yield word[3:-1]

@@ -1,4 +1,4 @@
-"""The picture of aisexec-top as rows of words: what the screen, plain text and JSON are made of."""
+"""Turn readings into the text rows that aisexec-top's screen, plain output and JSON share."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Final, NamedTuple
 from aisexec_ipc import state_keys
 from libais.votequorum import InfoFlag
 
-from ..amf.status import DEGRADED, DOWN, HEAD, ago, health, ill, in_words
+from ..amf.status import DEGRADED, DOWN, HEAD, abbreviate, ago, health, health_summary, services_in_state
 from ..amf.status import service_rows as amf_rows
 from ..tables import shown
 from .state import Link, Node, Reading
-from .story import Happening, Rates, Story, told_once
+from .timeline import Event, Rates, Timeline, collapse_repeats
 
-NODE_COLUMNS = ("id", "node", "state", "votes", "joins", "addresses", "why and since when")
+NODE_COLUMNS = ("id", "node", "state", "votes", "joins", "addresses", "reason for leaving")
 LINK_COLUMNS = ("link", "to", "address", "link state", "latency ms", "pings lost", "went down", "mtu")
 CLIENT_COLUMNS = ("program", "pid", "service", "requests/s", "requests", "events", "waiting", "refused")
 SERVICE_COLUMNS = tuple(word.lower() for word in HEAD)
@@ -26,28 +26,27 @@ NUMERIC = frozenset(
 )
 """Columns that are aligned to the right."""
 
-
-NAMED_MAX: Final = 3
-"""Nodes or links in one sentence."""
+JSON_LOCK_STATES: Final = {"waiting": "waits", "orphaned": "left it behind", "held": "has it"}
+"""The values that --json gives for the lock states. Scripts match them, so they must not change."""
 
 
 class Fact(NamedTuple):
-    """A label and what there is to say about it; grave: it needs attention."""
+    """A labelled line of the summary. `critical` marks one that needs attention."""
 
     label: str
     text: str
-    grave: bool = False
+    critical: bool = False
 
 
 class State(NamedTuple):
-    """level: good, warning or bad."""
+    """The cluster's overall health. `level` is "good", "warning" or "bad"."""
 
     level: str
     text: str
 
 
 class Table(NamedTuple):
-    """Rows of words under their headings."""
+    """A titled table of text cells."""
 
     title: str
     columns: Sequence[str]
@@ -55,12 +54,12 @@ class Table(NamedTuple):
 
 
 def printable(text: str) -> str:
-    """Names are somebody else's choice: what would steer the terminal becomes a question mark."""
+    """Replace control characters with "?", because names chosen by clients could contain terminal escapes."""
     return "".join(letter if letter.isprintable() else "?" for letter in text)
 
 
 def headline(reading: Reading) -> str:
-    """Cluster, time and the size of the ring."""
+    """Return the title line: cluster name, transport, ring id, member count and time."""
     moment = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(reading.clock))
     ring = f"  ring {reading.ring_id.nodeid}.{reading.ring_id.seq:x}" if reading.ring_id.seq else ""
     return printable(
@@ -69,32 +68,32 @@ def headline(reading: Reading) -> str:
     )
 
 
-def state(story: Story) -> State:
-    """Of the cluster, as this node sees it."""
-    reading = story.now
+def state(timeline: Timeline) -> State:
+    """Return the cluster's overall health as seen from this node."""
+    reading = timeline.now
     if reading is None:
-        return State("bad", "there is no executive on this machine")
-    grave, light = list(_grave(reading)), list(_light(reading))
-    if not grave and not light:
-        return State("good", "all is well")
-    return State("bad" if grave else "warning", printable("; ".join([*grave, *light])))
+        return State("bad", "the daemon is not running on this node")
+    critical, warnings = list(_critical_problems(reading)), list(_warnings(reading))
+    if not critical and not warnings:
+        return State("good", "healthy")
+    return State("bad" if critical else "warning", printable("; ".join([*critical, *warnings])))
 
 
-def _grave(reading: Reading) -> Iterator[str]:
+def _critical_problems(reading: Reading) -> Iterator[str]:
     if not reading.quorate:
         yield "no quorum, activity is blocked"
     if reading.awaited:
-        yield f"durable state waits for {state_keys.in_words(reading.awaited)}"
+        yield f"durable state is waiting for {state_keys.in_words(reading.awaited)}"
     if health(reading.waiting.services) == DOWN:
-        yield in_words(reading.waiting.services, DOWN)
+        yield health_summary(reading.waiting.services, DOWN)
 
 
-def _light(reading: Reading) -> Iterator[str]:
+def _warnings(reading: Reading) -> Iterator[str]:
     if reading.disk_error:
-        yield f"the disk takes no durable state: {reading.disk_error}"
+        yield f"cannot write durable state to disk: {reading.disk_error}"
     missing = [node.label for node in reading.nodes if node.status != "joined"]
     if missing:
-        yield f"missing: {_few(missing)}"
+        yield f"missing: {abbreviate(missing)}"
     there = {node.nodeid for node in reading.members}
     down = [
         f"{link.number} to {reading.label(link.nodeid)}"
@@ -102,18 +101,13 @@ def _light(reading: Reading) -> Iterator[str]:
         if not link.connected and link.nodeid in there
     ]
     if down:
-        yield f"link down: {_few(down)}"
-    if health(reading.waiting.services) == DEGRADED and ill(reading.waiting.services, DEGRADED):
-        yield in_words(reading.waiting.services, DEGRADED)
-
-
-def _few(words: Sequence[str]) -> str:
-    more = len(words) - NAMED_MAX
-    return ", ".join(words[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
+        yield f"link down: {abbreviate(down)}"
+    if health(reading.waiting.services) == DEGRADED and services_in_state(reading.waiting.services, DEGRADED):
+        yield health_summary(reading.waiting.services, DEGRADED)
 
 
 def quorum_fact(reading: Reading) -> Fact:
-    """Quorate or not, and by which votes."""
+    """Return the summary line for quorum and votes."""
     text = "yes" if reading.quorate else "NO, activity is blocked"
     votes = reading.votes
     if votes is None:
@@ -127,68 +121,68 @@ def quorum_fact(reading: Reading) -> Fact:
 
 
 def traffic_facts(reading: Reading, rates: Rates | None) -> list[Fact]:
-    """Token and messages."""
+    """Return the summary lines for the token, message rates and membership changes."""
     counters = reading.counters
     silence = counters["time_since_token_last_received"]
     if rates is None:
         return [Fact("token", f"last received {silence} ms ago")]
-    rotation = "did not come round" if rates.rotation is None else f"comes round in {rates.rotation:.2f} ms"
+    rotation = "not rotating" if rates.rotation is None else f"rotation time {rates.rotation:.2f} ms"
     facts = [
         Fact("token", f"{rotation}, last received {silence} ms ago", rates.rotation is None),
         Fact("messages/s", f"{rates.received:.0f} received, {rates.sent:.0f} sent"),
         Fact(
-            "sent again",
-            f"{rates.retransmitted:.1f}/s, {counters['mcast_retx']} so far; dropped {rates.dropped:.1f}/s",
+            "retransmits",
+            f"{rates.retransmitted:.1f}/s, {counters['mcast_retx']} in total; dropped {rates.dropped:.1f}/s",
             rates.retransmitted > 0,
         ),
         Fact(
             "ring",
-            f"formed {counters['gather_entered']} times anew, token lost "
-            f"{counters['operational_token_lost']} times in operation",
+            f"{counters['gather_entered']} membership changes, {counters['operational_token_lost']} token"
+            " losses",
         ),
     ]
     if counters["firewall_enabled_or_nic_failure"]:
-        facts.append(Fact("network", "sending works, but nothing comes back: firewall?", True))
+        facts.append(Fact("network", "frames are sent but none are received; check the firewall", True))
     return facts
 
 
-def facts(story: Story, reading: Reading) -> list[Fact]:
-    """All that is said in words; the state of the cluster first."""
-    level, text = state(story)
-    traffic = traffic_facts(reading, story.rates())
+def facts(timeline: Timeline, reading: Reading) -> list[Fact]:
+    """Return all summary lines, starting with the cluster's health."""
+    level, text = state(timeline)
+    traffic = traffic_facts(reading, timeline.rates())
     return [Fact("state", text, level == "bad"), quorum_fact(reading), *traffic]
 
 
-def event_line(happening: Happening) -> str:
-    """With the time of day."""
-    moment = time.strftime("%H:%M:%S", time.localtime(happening.clock))
-    return f"{moment} {printable(happening.text)}"
+def event_line(event: Event) -> str:
+    """Format an event with its time of day."""
+    moment = time.strftime("%H:%M:%S", time.localtime(event.clock))
+    return f"{moment} {printable(event.text)}"
 
 
-def node_rows(story: Story) -> list[tuple[str, ...]]:
-    """A row for each node, in the order of NODE_COLUMNS."""
-    return [_node_row(node, story) for node in story.now.nodes] if story.now else []
+def node_rows(timeline: Timeline) -> list[tuple[str, ...]]:
+    """Return a row matching NODE_COLUMNS for each node."""
+    return [_node_row(node, timeline) for node in timeline.now.nodes] if timeline.now else []
 
 
-def _node_row(node: Node, story: Story) -> tuple[str, ...]:
-    departure = story.departures.get(node.nodeid)
+def _node_row(node: Node, timeline: Timeline) -> tuple[str, ...]:
+    departure = timeline.departures.get(node.nodeid)
     why = ""
     if departure is not None:
         why = f"{departure.reason} {time.strftime('%H:%M:%S', time.localtime(departure.clock))}"
     elif node.status == "left":
-        why = "while nobody watched"
+        why = "unknown (left before monitoring started)"
     name = printable(f"{node.label} (local)" if node.local else node.label)
     votes = "" if node.votes is None else str(node.votes)
     return (str(node.nodeid), name, node.status, votes, str(node.joins), " ".join(node.addresses), why)
 
 
-def link_rows(story: Story) -> list[tuple[str, ...]]:
-    """A row for each link, those that are down first, in the order of LINK_COLUMNS."""
-    reading = story.now
+def link_rows(timeline: Timeline) -> list[tuple[str, ...]]:
+    """Return a row matching LINK_COLUMNS for each link, failed links first."""
+    reading = timeline.now
     if reading is None:
         return []
     links = sorted(reading.links, key=lambda link: link.connected)
-    return [_link_row(link, reading, story.losses(link)) for link in links]
+    return [_link_row(link, reading, timeline.losses(link)) for link in links]
 
 
 def _link_row(link: Link, reading: Reading, losses: tuple[int, int]) -> tuple[str, ...]:
@@ -204,8 +198,8 @@ def _link_row(link: Link, reading: Reading, losses: tuple[int, int]) -> tuple[st
     )
 
 
-def client_rows(story: Story, most: int | None = None) -> list[tuple[str, ...]]:
-    """A row for each program and service it uses, in the order of CLIENT_COLUMNS; for the busiest `most`."""
+def client_rows(timeline: Timeline, most: int | None = None) -> list[tuple[str, ...]]:
+    """Return rows matching CLIENT_COLUMNS for the `most` busiest clients."""
     return [
         (
             printable(client.program),
@@ -217,25 +211,25 @@ def client_rows(story: Story, most: int | None = None) -> list[tuple[str, ...]]:
             str(client.queued),
             str(client.refused),
         )
-        for client, rate in story.busiest()[:most]
+        for client, rate in timeline.busiest()[:most]
     ]
 
 
 def service_rows(reading: Reading) -> list[tuple[str, ...]]:
-    """What AMF runs where, in the order of SERVICE_COLUMNS; as aisexec-amf shows it."""
+    """Return the rows of aisexec-amf's status table, matching SERVICE_COLUMNS."""
     rows = amf_rows(reading.waiting.services, reading.clock)
     return [tuple(map(printable, row)) for row in rows]
 
 
 def lock_rows(reading: Reading) -> list[tuple[str, ...]]:
-    """Locks that somebody waits for, in the order of LOCK_COLUMNS."""
+    """Return a row matching LOCK_COLUMNS for each holder and waiter of a contended lock."""
     return [
         (
             shown(lock.name),
             lock.mode.name.lower(),
             printable(reading.label(lock.node)),
             str(lock.pid),
-            "waits" if lock.waits else "left it behind" if lock.left_behind else "has it",
+            "waiting" if lock.waits else "orphaned" if lock.left_behind else "held",
             ago(reading.clock - lock.since),
         )
         for lock in reading.waiting.locks
@@ -243,7 +237,7 @@ def lock_rows(reading: Reading) -> list[tuple[str, ...]]:
 
 
 def queue_rows(reading: Reading) -> list[tuple[str, ...]]:
-    """Queues with messages, in the order of QUEUE_COLUMNS."""
+    """Return a row matching QUEUE_COLUMNS for each non-empty queue."""
     return [
         (
             shown(queue.name),
@@ -257,28 +251,32 @@ def queue_rows(reading: Reading) -> list[tuple[str, ...]]:
 
 
 def more_tables(reading: Reading) -> list[Table]:
-    """Of services above the ring; without those that have nothing to show."""
+    """Return the non-empty tables of services, locks and queues. A title's first word is its JSON key."""
     tables = [
         Table("services", SERVICE_COLUMNS, service_rows(reading)),
-        Table("locks that somebody waits for", LOCK_COLUMNS, lock_rows(reading)),
-        Table("messages that wait in queues", QUEUE_COLUMNS, queue_rows(reading)),
+        Table("locks with waiters", LOCK_COLUMNS, lock_rows(reading)),
+        Table("messages waiting in queues", QUEUE_COLUMNS, queue_rows(reading)),
     ]
     return [table for table in tables if table.rows]
 
 
-def plain(story: Story) -> str:
-    """The whole picture as text without colours."""
-    reading = story.now
+def plain(timeline: Timeline) -> str:
+    """Format the whole status as plain text."""
+    reading = timeline.now
     if reading is None:
-        return "".join(f"{event_line(happening)}\n" for happening in told_once(story.happenings, time.time()))
-    lines = [headline(reading), *(f"{fact.label + ':':12} {fact.text}" for fact in facts(story, reading))]
-    lines += ["", *_table(NODE_COLUMNS, node_rows(story))]
+        return "".join(f"{event_line(event)}\n" for event in collapse_repeats(timeline.events, time.time()))
+    lines = [headline(reading), *(f"{fact.label + ':':12} {fact.text}" for fact in facts(timeline, reading))]
+    lines += ["", *_table(NODE_COLUMNS, node_rows(timeline))]
     if reading.links:
-        lines += ["", *_table(LINK_COLUMNS, link_rows(story))]
+        lines += ["", *_table(LINK_COLUMNS, link_rows(timeline))]
     for table in more_tables(reading):
         lines += ["", table.title, *_table(table.columns, table.rows)]
-    lines += ["", f"clients: {reading.connections} connections", *_table(CLIENT_COLUMNS, client_rows(story))]
-    lines += ["", "events", *map(event_line, told_once(story.happenings, reading.clock))]
+    lines += [
+        "",
+        f"clients: {reading.connections} connections",
+        *_table(CLIENT_COLUMNS, client_rows(timeline)),
+    ]
+    lines += ["", "events", *map(event_line, collapse_repeats(timeline.events, reading.clock))]
     return "".join(f"{line.rstrip()}\n" for line in lines)
 
 
@@ -293,12 +291,13 @@ def _table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
     ]
 
 
-def as_json(story: Story) -> dict[str, object]:
-    """The same for programs.  Times are seconds since 1970; rates are null before the second reading."""
-    reading = story.now
+def as_json(timeline: Timeline) -> dict[str, object]:
+    """Return the status as a JSON object. Times are Unix times, and rates are null until the second reading.
+    """
+    reading = timeline.now
     if reading is None:
-        return {"executive": False, "events": _json_events(story)}
-    rates = story.rates()
+        return {"executive": False, "events": _json_events(timeline)}
+    rates = timeline.rates()
     votes = reading.votes
     return {
         "executive": True,
@@ -307,7 +306,7 @@ def as_json(story: Story) -> dict[str, object]:
         "transport": reading.transport,
         "ring_id": {"nodeid": reading.ring_id.nodeid, "seq": reading.ring_id.seq},
         "quorate": reading.quorate,
-        "state": state(story)._asdict(),
+        "state": state(timeline)._asdict(),
         "votes": None
         if votes is None
         else {
@@ -316,8 +315,8 @@ def as_json(story: Story) -> dict[str, object]:
             "quorum": votes.quorum,
             "flags": [flag.name.lower() for flag in InfoFlag if flag.name and votes.flags & flag],
         },
-        "nodes": [_json_node(node, story) for node in reading.nodes],
-        "links": [_json_link(link, story) for link in reading.links],
+        "nodes": [_json_node(node, timeline) for node in reading.nodes],
+        "links": [_json_link(link, timeline) for link in reading.links],
         "rates": None
         if rates is None
         else {
@@ -342,18 +341,21 @@ def as_json(story: Story) -> dict[str, object]:
                 "queued": client.queued,
                 "refused": client.refused,
             }
-            for client, rate in story.busiest()
+            for client, rate in timeline.busiest()
         ],
-        "events": _json_events(story),
+        "events": _json_events(timeline),
     }
 
 
 def _json_table(table: Table) -> list[dict[str, str]]:
-    return [dict(zip(table.columns, row, strict=True)) for row in table.rows]
+    rows = [dict(zip(table.columns, row, strict=True)) for row in table.rows]
+    if table.columns == LOCK_COLUMNS:
+        return [row | {"state": JSON_LOCK_STATES[row["state"]]} for row in rows]
+    return rows
 
 
-def _json_node(node: Node, story: Story) -> dict[str, object]:
-    departure = story.departures.get(node.nodeid)
+def _json_node(node: Node, timeline: Timeline) -> dict[str, object]:
+    departure = timeline.departures.get(node.nodeid)
     return {
         "nodeid": node.nodeid,
         "name": node.name,
@@ -366,8 +368,8 @@ def _json_node(node: Node, story: Story) -> dict[str, object]:
     }
 
 
-def _json_link(link: Link, story: Story) -> dict[str, object]:
-    lost, pings = story.losses(link)
+def _json_link(link: Link, timeline: Timeline) -> dict[str, object]:
+    lost, pings = timeline.losses(link)
     return {
         "nodeid": link.nodeid,
         "link": link.number,
@@ -381,8 +383,8 @@ def _json_link(link: Link, story: Story) -> dict[str, object]:
     }
 
 
-def _json_events(story: Story) -> list[dict[str, object]]:
+def _json_events(timeline: Timeline) -> list[dict[str, object]]:
     return [
-        {"time": happening.clock, "text": happening.text, "grave": happening.grave}
-        for happening in story.happenings
+        {"time": event.clock, "text": event.text, "grave": event.critical}
+        for event in timeline.events
     ]

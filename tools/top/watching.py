@@ -1,4 +1,4 @@
-"""Following an executive: a reading at an interval and at every change of the membership."""
+"""Poll the daemon at a fixed interval and at every membership change."""
 
 from __future__ import annotations
 
@@ -9,51 +9,53 @@ from typing import Final
 from libais.errors import CsException, LibraryError
 
 from .state import Reader
-from .story import Story
+from .timeline import Timeline
 
 RECONNECT: Final = 1.0
-"""Seconds between attempts to find the executive again."""
-Show = Callable[[Story], object]
+"""Minimum number of seconds between attempts to reconnect to the daemon."""
+Show = Callable[[Timeline], object]
 
 
-def look(interval: float) -> Story:
-    """Two readings, so that there are rates.  Raises CsException when there is no executive."""
-    story = Story()
+def sample(interval: float) -> Timeline:
+    """Take readings `interval` seconds apart, so that rates are known. Raise CsException without a daemon."""
+    timeline = Timeline()
     with Reader() as reader:
-        story.take(reader.read())
-        _follow(reader, story, time.monotonic() + interval)
-    return story
+        timeline.take(reader.read())
+        _follow(reader, timeline, time.monotonic() + interval)
+    return timeline
 
 
 def watch(
     interval: float, show: Show, count: int | None, open_reader: Callable[[], Reader] = Reader
 ) -> None:
-    """A picture every `interval` seconds, also while the executive is away; ends after `count` of them."""
-    story = Story()
+    """Call `show` every `interval` seconds, also while the daemon is down, and return after `count` calls."""
+    timeline = Timeline()
     shown = 0
     while count is None or shown < count:
         try:
             with open_reader() as reader:
-                story.take(reader.read())
+                timeline.take(reader.read())
                 while count is None or shown < count:
-                    show(story)
+                    show(timeline)
                     shown += 1
                     if shown != count:
-                        _follow(reader, story, time.monotonic() + interval)
+                        _follow(reader, timeline, time.monotonic() + interval)
         except CsException as error:
-            if story.now is not None or not story.happenings:
-                story.lost(time.time(), "" if isinstance(error, LibraryError) else str(error))
-            show(story)
+            if timeline.now is not None or not timeline.events:
+                timeline.lost(time.time(), "" if isinstance(error, LibraryError) else str(error))
+            show(timeline)
             shown += 1
             if shown != count:
                 time.sleep(max(interval, RECONNECT))
 
 
-def _follow(reader: Reader, story: Story, until: float) -> None:
-    """Take a reading at the end, and one at each change of the membership: its reason is to be told apart."""
+def _follow(reader: Reader, timeline: Timeline, until: float) -> None:
+    """Take a reading at time `until`, and one at each earlier membership change so that each gets its own
+    reason.
+    """
     while (left := until - time.monotonic()) > 0:
-        if any(True for _ in reader.news(left)) and until > time.monotonic():
-            story.take(reader.read(), periodic=False)
-    story.take(reader.read())
+        if any(True for _ in reader.changes(left)) and until > time.monotonic():
+            timeline.take(reader.read(), periodic=False)
+    timeline.take(reader.read())
 
 

@@ -1,4 +1,4 @@
-"""What aisexec-amf shows, and when an order counts as done."""
+"""The status output of aisexec-amf, and its detection of completed administrative commands."""
 
 import json
 
@@ -6,9 +6,9 @@ import pytest
 
 from libais.amf_admin import Admin, Entity, HaState, Operation, Operational, Presence, Row
 from libais.errors import NotExistError
+from tools.amf.admin_commands import is_done
 from tools.amf.command import main, of_entity, with_assignments
-from tools.amf.orders import is_done
-from tools.amf.status import DEGRADED, DOWN, FINE, ago, as_json, as_text, health, in_words
+from tools.amf.status import DEGRADED, DOWN, FINE, ago, as_json, as_text, health, health_summary
 
 ON, OFF = Operational.ENABLED, Operational.DISABLED
 NOW = 1_000_000
@@ -43,7 +43,7 @@ NODES = [CLUSTER, node(1, "alpha"), node(2, "beta")]
 WEB = [*NODES, service("web"), place("web", 1, since=273_600), place("web", 2, HaState.STANDBY)]
 
 
-def test_one_screen():
+def test_status_table_lists_unhealthy_services_first():
     failed = unit("db", 2, OFF, note="program does not start; aisexec-amf repaired beta", since=2)
     step = Row(
         Entity.COMPONENT, "c", "postgresql", "su=1,sg=db",
@@ -51,7 +51,7 @@ def test_one_screen():
     )  # fmt: skip
     rows = [*WEB, service("db"), place("db", 1, done=False), step, failed, service("old", Admin.LOCKED)]
     assert as_text("demo", rows, NOW, DOWN).splitlines() == [
-        "demo: quorate, 2 of 2 nodes                             db runs nowhere",
+        "demo: quorate, 2 of 2 nodes                             db: not running",
         "SERVICE  NODE   ROLE      SINCE    NOTE",
         "db       alpha  starting  10 s     starting postgresql for 8 s",
         "         beta   failed    2 s      program does not start; aisexec-amf repaired beta",
@@ -62,19 +62,27 @@ def test_one_screen():
 
 
 @pytest.mark.parametrize(
-    ("names", "said"),
+    ("names", "expected"),
     [
-        (["a"], "a runs nowhere"),
-        (["a", "b"], "a, b run nowhere"),
-        (["a", "b", "c", "d", "e"], "a, b, c and 2 more run nowhere"),
+        (["a"], "a: not running"),
+        (["a", "b"], "a, b: not running"),
+        (["a", "b", "c", "d", "e"], "a, b, c and 2 more: not running"),
     ],
 )
-def test_the_headline_names_who_is_in_trouble(names, said):
-    assert in_words([*WEB, *map(service, names)], DOWN) == said
+def test_headline_names_the_services_that_are_down(names, expected):
+    assert health_summary([*WEB, *map(service, names)], DOWN) == expected
 
 
-def test_without_services():
-    assert "no amf.conf" in as_text("demo", [CLUSTER], NOW, FINE)
+def test_without_quorum_the_state_on_other_nodes_is_unknown():
+    absent = [node(2, "beta", OFF, "not there"), node(3, "gamma", OFF, "not there")]
+    rows = [CLUSTER._replace(operational=OFF), node(1, "alpha"), *absent, service("web"), service("db")]
+    text = as_text("demo", rows, NOW, health(rows))
+    assert text.splitlines()[0].endswith("web, db: stopped on this node; state on beta, gamma unknown")
+    assert "nowhere" not in text
+
+
+def test_status_without_services_says_so():
+    assert "amf.conf is missing" in as_text("demo", [CLUSTER], NOW, FINE)
     assert health([CLUSTER]) == FINE
 
 
@@ -93,7 +101,7 @@ def test_without_services():
         ([CLUSTER._replace(admin=Admin.LOCKED), *NODES[1:], service("web")], FINE),
     ],
 )
-def test_health(rows, state):
+def test_health_follows_from_nodes_units_and_assignments(rows, state):
     assert health(rows) == state
     assert json.loads(as_json("demo", rows, state))["state"] == ("fine", "degraded", "down")[state]
 
@@ -102,11 +110,11 @@ def test_health(rows, state):
     ("seconds", "text"),
     [(0, "0 s"), (-3, "0 s"), (61, "1 min 1 s"), (3600, "1 h"), (90_000, "1 d 1 h"), (86_460, "1 d")],
 )
-def test_times(seconds, text):
+def test_durations_show_the_two_largest_units(seconds, text):
     assert ago(seconds) == text
 
 
-def test_a_part_of_it():
+def test_rows_are_filtered_by_entity():
     rows = [*WEB, service("db"), place("db", 1), unit("web", 1), unit("db", 1)]
     assert {row.of for row in of_entity(rows, "db") if row.entity is Entity.UNIT} == {"sg=db"}
     assert {row.nodeid for row in of_entity(rows, "beta") if row.entity is Entity.ASSIGNMENT} == {2}
@@ -141,7 +149,7 @@ COMING = [*NODES, service("web"), place("web", 2, done=False)]
         (Operation.REPAIRED, [*WEB, unit("web", 2)], "", True),
     ],
 )
-def test_when_an_order_is_done(operation, now, node, done):
+def test_command_is_done_when_the_rows_show_its_result(operation, now, node, done):
     assert is_done(operation, [*WEB, unit("web", 1, since=10)], now, "web", node) is done
 
 
@@ -152,23 +160,23 @@ def test_a_unit_is_named_by_its_service_and_node():
     assert is_done(Operation.RESTART, before, after, "web/n1", "")
 
 
-def test_a_node_where_a_service_is_standby_is_well():
+def test_node_with_only_a_standby_is_healthy():
     assert health(with_assignments(WEB, of_entity(WEB, "beta"))) == FINE
 
 
-def test_to_restart_what_does_not_run_is_done_at_once():
+def test_restart_of_a_stopped_unit_is_done_immediately():
     rows = [*WEB, unit("web", 1), unit("web", 2, presence=Presence.UNINSTANTIATED)]
     assert is_done(Operation.RESTART, rows, rows, "beta", "")
     assert not is_done(Operation.RESTART, rows, rows, "alpha", "")
 
 
-def test_a_wrong_command_line_has_a_status_of_its_own(capsys):
+def test_usage_error_exits_with_64(capsys):
     with pytest.raises(SystemExit) as ended:
         main(["mvoe", "web"])
     assert ended.value.code == 64
 
 
-def test_a_file_is_checked_before_it_is_used(tmp_path, monkeypatch, capsys):
+def test_check_validates_a_file_against_the_nodelist(tmp_path, monkeypatch, capsys):
     main_file = tmp_path / "corosync.conf"
     main_file.write_text(
         "totem {\n version: 2\n transport: udpu\n}\n"

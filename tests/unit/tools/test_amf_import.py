@@ -1,4 +1,4 @@
-"""aisexec-amf import: what people have makes an amf.conf that the executive takes."""
+"""aisexec-amf import converts Pacemaker and keepalived configurations to a valid amf.conf."""
 
 import re
 from dataclasses import replace
@@ -203,8 +203,8 @@ Cluster Properties:
 
 SERVICES = """\
 service db {
-    # disk-clone was a resource of its own, which had to run with it
-    # DRBD itself runs on its nodes: systemctl enable drbd; version 9 needs no such line
+    # disk-clone was a separate, colocated resource
+    # start DRBD itself on its nodes with systemctl enable drbd; DRBD 9 does not need this step
     unit = drbd-promote@r0.service
     mount = /dev/drbd0 /srv/pg ext4
     address = 192.0.2.10/24 eth0
@@ -215,7 +215,7 @@ service db {
 }
 
 service web {
-    # was ocf:heartbeat:nginx: the unit of the package does it, if it is called so here
+    # replaces ocf:heartbeat:nginx with the package's unit; check the unit name
     unit = nginx.service
     copies = all
 }
@@ -250,7 +250,9 @@ vrrp_instance VI_1 {
 
 @pytest.fixture
 def run(tmp_path, capsys, monkeypatch):
-    """The file that comes of a text or bytes, as the executive reads it with `aisexec -t`."""
+    """Return a function that imports a source, checks the result as `aisexec -t` does, and returns the
+    output.
+    """
     (tmp_path / "corosync.conf").write_text(COROSYNC)
 
     def run(source, status=0):
@@ -273,35 +275,35 @@ def run(tmp_path, capsys, monkeypatch):
 
 
 def services(text):
-    """Without what stands above them."""
+    """Return the service blocks of the output, without the header comments."""
     return text[re.search("^(# NOT|(# )?service)", text, re.M).start() :]
 
 
 def notes(text):
-    """What stands above them, in one line each."""
+    """Return the header comments of the output, with wrapped lines joined."""
     return text.partition("\n\n")[0].replace("\n#   ", " ")
 
 
 @pytest.mark.parametrize("source", [XML, CRM, PCS, OLD_PCS], ids=["cib", "crmsh", "pcs", "old pcs"])
-def test_one_cluster_in_all_forms(run, source):
+def test_all_pacemaker_formats_give_the_same_services(run, source):
     text = run(source)
     assert sorted(services(text).strip().split("\n\n")) == SERVICES.strip().split("\n\n")
-    assert "migration-threshold=2: what fails is started again" in notes(text)
+    assert "migration-threshold=2: a failed step is restarted" in notes(text)
     assert "no-quorum-policy=ignore" in notes(text)
     assert "fence: fence_ipmilan username=admin password=PASSWORD" in text
     assert "s3cret" not in text
     assert re.search("name: beta\n# +fence: ip=192.0.2.102\n", text)
 
 
-def test_keepalived(run):
+def test_keepalived_instance_becomes_a_service(run):
     text = run(KEEPALIVED)
     assert (
         services(text)
         == """\
 service VI_1 {
-    # here: state MASTER, priority 101; nodes = ... has the first choice first
-    # chk_haproxy changed the priority by 2: here the address goes where the check succeeds
-    # notify_master /etc/keepalived/master.sh: what is to run where the address is, is a step: unit =
+    # this node had state MASTER, priority 101; use nodes = ... to list nodes by preference
+    # chk_haproxy changed the priority by 2; now the address moves to a node where the check succeeds
+    # notify_master /etc/keepalived/master.sh: to run something with the address, add a step: unit =
     # NAME.service
     address = 192.0.2.10/24 192.0.2.11/32 eth0
     check = /usr/bin/killall -0 haproxy
@@ -311,7 +313,7 @@ service VI_1 {
     )
 
 
-def test_processes_that_keepalived_tracks(run):
+def test_tracked_process_becomes_a_pgrep_check(run):
     process = 'vrrp_track_process web {\n    process "/usr/sbin/nginx"\n}\n'
     text = run(process + KEEPALIVED.replace("track_script { chk_haproxy }", "track_process {\nweb\n}"))
     assert "    check = /usr/bin/pgrep -x nginx\n    every = 1s\n" in text
@@ -332,22 +334,22 @@ def test_processes_that_keepalived_tracks(run):
 @pytest.mark.parametrize(
     "source", [XML.partition("\n")[2], CRM, PCS, KEEPALIVED], ids=["cib", "crmsh", "pcs", "keepalived"]
 )
-def test_as_people_save_it(run, source, change):
+def test_encodings_and_line_endings_do_not_change_the_result(run, source, change):
     assert run(change(source)) == run(source)
 
 
 @pytest.mark.parametrize("source", [CRM, PCS, KEEPALIVED], ids=["crmsh", "pcs", "keepalived"])
-def test_blanks_of_web_pages(run, source):
+def test_no_break_spaces_are_read_as_spaces(run, source):
     assert run(source.replace(" ", "\xa0")) == run(source)
 
 
-def test_encoding_that_xml_declares(run):
+def test_declared_xml_encoding_is_used(run):
     resource = primitive("café", "systemd:café")
     text = cib(resource).replace('"1.0"', '"1.0" encoding="ISO-8859-1"')
     assert "unit = café.service" in run(text.encode("latin-1"))
 
 
-def test_comment_in_another_encoding_does_no_harm(run):
+def test_comment_in_another_encoding_is_ignored(run):
     text = KEEPALIVED.replace("cheaper", "größer").encode("latin-1")
     assert services(run(text)) == services(run(KEEPALIVED))
 
@@ -359,16 +361,18 @@ EXTERNAL = '<!DOCTYPE cib [<!ENTITY a SYSTEM "/etc/hostname">]>\n<cib>&a;</cib>'
 @pytest.mark.parametrize(
     ("source", "message"),
     [
-        (XML.replace("</group>", ""), "FILE:6: the XML is broken here: mismatched tag; save it again"),
-        (ENTITIES, "FILE:1: a document type declaration, which no CIB has: entities are not read; remove it"),
-        (EXTERNAL, "FILE:1: a document type declaration"),
+        (XML.replace("</group>", ""), "FILE:6: invalid XML: mismatched tag; save it again"),
+        (ENTITIES,
+         "FILE:1: unexpected document type declaration: a CIB has none, and entities are not read;"
+         " remove it"),
+        (EXTERNAL, "FILE:1: unexpected document type declaration"),
         ("<cib>" + "<a>" * 1000, "FILE:1: elements are nested deeper than 64"),
         ("Resources:\n" + "".join(f"{' ' * n}x\n" for n in range(999)), "FILE:66: lines are indented"),
-        ("<html></html>", "FILE:1: <html> is no CIB; save one: cibadmin -Q > cib.xml"),
-        ("<crm_mon><resources><resource id='a'/></resources></crm_mon>", "FILE:1: <crm_mon> is no CIB"),
-        ("<status></status>", "FILE:1: <status> is no CIB"),
+        ("<html></html>", "FILE:1: <html> is not a CIB; save one: cibadmin -Q > cib.xml"),
+        ("<crm_mon><resources><resource id='a'/></resources></crm_mon>", "FILE:1: <crm_mon> is not a CIB"),
+        ("<status></status>", "FILE:1: <status> is not a CIB"),
         ("", "FILE: the file is empty"),
-        ("hello\n", "FILE: this is no configuration of Pacemaker or keepalived; save one: cibadmin -Q"),
+        ("hello\n", "FILE: this is not a Pacemaker or keepalived configuration; save one: cibadmin -Q"),
         ("node alpha\ngroup web nginx\n", "FILE: there is no primitive 'nginx'"),
         ("node alpha\nprimitive\n", "FILE:2: 'primitive' is not complete"),
         ('node alpha\nprimitive a b params c="d\n', "FILE:2: no closing quotation; close the quotes"),
@@ -378,27 +382,27 @@ EXTERNAL = '<!DOCTYPE cib [<!ENTITY a SYSTEM "/etc/hostname">]>\n<cib>&a;</cib>'
         (CRM.replace("eth0", "eth\xe9").encode("latin-1"), "FILE:13: byte 0xe9 is not UTF-8; save the file"),
     ],
 )  # fmt: skip
-def test_broken_files_are_refused_with_the_place(run, source, message):
+def test_invalid_file_is_refused_with_its_line(run, source, message):
     assert run(source, status=1).startswith(message)
 
 
 def test_too_large_a_file_is_refused(run):
-    write = "write one without status: cibadmin -Q -o configuration"
+    write = "export it without the status section: cibadmin -Q -o configuration"
     assert run(b" " * (SIZE_MAX + 1), status=1) == f"FILE: the file has more than 16 MiB; {write}"
 
 
-def test_cluster_without_resources(run, tmp_path, capsys):
+def test_cluster_without_resources_gives_a_warning(run, tmp_path, capsys):
     assert "service" not in run(cib("")).replace("services", "")
     assert main(["import", str(tmp_path / "source")]) == 0
-    assert capsys.readouterr().err.endswith("source: no resource in it makes a service\n")
+    assert capsys.readouterr().err.endswith("source: no resource could be converted to a service\n")
 
 
-def test_missing_file(capsys):
+def test_missing_file_is_reported(capsys):
     assert main(["import", "/nowhere/cib.xml"]) == 1
     assert capsys.readouterr().err == "aisexec-amf: /nowhere/cib.xml: No such file or directory\n"
 
 
-def test_resources_that_run_together_one_after_the_other_are_one_service(run):
+def test_colocated_and_ordered_resources_become_one_service(run):
     text = run(cib(
         primitive("ip", "ocf:heartbeat:IPaddr2", ip="192.0.2.10", cidr_netmask="255.255.255.0")
         + primitive("site", "systemd:apache2") + primitive("other", "systemd:other"),
@@ -410,7 +414,7 @@ def test_resources_that_run_together_one_after_the_other_are_one_service(run):
         services(text)
         == """\
 service site {
-    # ip was a resource of its own, which had to run with it
+    # ip was a separate, colocated resource
     address = 192.0.2.10/24
     unit = apache2.service
 }
@@ -423,8 +427,7 @@ service other {
     )
 
 
-def test_many_services(run):
-    """As many as there are in large clusters, with their constraints."""
+def test_hundreds_of_constrained_resources_are_converted(run):
     numbers = range(300)
     text = run(cib(
         "".join(primitive(f"ip{n}", "ocf:heartbeat:IPaddr2", ip=f"10.{n // 200}.{n % 200}.1", cidr_netmask=8)
@@ -437,7 +440,7 @@ def test_many_services(run):
     )
 
 
-def test_location_constraints_of_crmsh(run):
+def test_crmsh_location_constraints_become_node_lists(run):
     primitives = (
         "node 1: alpha\nnode 2: beta\nprimitive a systemd:a\nprimitive b systemd:b\nprimitive c systemd:c\n"
     )
@@ -447,7 +450,7 @@ def test_location_constraints_of_crmsh(run):
         "location l3 a rule -inf: not_defined pingd or pingd lte 0\n"
     )
     assert re.findall("nodes = .*", services(text)) == ["nodes = beta alpha", "nodes = beta", "nodes = beta"]
-    assert "# - a rule where something may run: a rule -inf: not_defined pingd" in notes(text)
+    assert "# - location rule: a rule -inf: not_defined pingd" in notes(text)
 
 
 def members(names, inside=""):
@@ -493,19 +496,19 @@ Colocation Constraints:
 @pytest.mark.parametrize(
     "source", [CIB_SETS, CRM_SETS, NEW_PCS_SETS, OLD_PCS_SETS], ids=["cib", "crmsh", "pcs", "old pcs"]
 )
-def test_sets_of_resources(run, source):
+def test_resource_sets_are_expanded(run, source):
     assert re.findall("(?:service|with|after) .*", services(run(source))) == [
         "service a {", "with = c d", "service b {", "with = a c d", "service c {", "after = d", "service d {",
     ]  # fmt: skip
 
 
-def test_first_choice_is_written_if_it_is_the_first_node_too(run):
+def test_preferred_node_is_written_even_if_it_is_listed_first(run):
     """The nodelist of corosync.conf may have another order."""
     text = run(cib(primitive("a", "systemd:a"), '<rsc_location id="l" rsc="a" node="alpha" score="50"/>'))
     assert "    nodes = alpha beta\n" in text
 
 
-def test_wishes_are_no_musts(run):
+def test_optional_constraints_become_comments(run):
     text = run(cib(
         primitive("a", "systemd:a") + primitive("b", "systemd:b"),
         '<rsc_colocation id="c" rsc="a" with-rsc="b" score="-INFINITY"/>'
@@ -518,51 +521,52 @@ def test_wishes_are_no_musts(run):
         == "service a {\n    unit = a.service\n}\n\nservice b {\n    unit = b.service\n    nodes = beta\n}\n"
     )
     for note in (
-        "a and b never ran on the same node: give them another first choice in 'nodes'",
-        "a and b rather ran on the same node (score 50): 'with' makes it a must",
-        "b was started after a if both were (optional): 'after' makes it a must",
+        "a and b were kept on different nodes; give them different first nodes in 'nodes'",
+        "a and b preferred the same node (score 50); only mandatory colocation ('with') is supported",
+        "b was started after a if both were starting (optional); only mandatory ordering ('after') is"
+        " supported",
     ):
         assert f"# - {note}" in notes(text)
 
 
-def test_an_address_goes_where_its_primary_is(run):
-    """Manuals for SAP HANA write it as a wish."""
+def test_optional_colocation_with_a_primary_becomes_mandatory(run):
+    """SAP HANA guides use a finite score for this colocation."""
     promotable = f'<master id="db">{primitive("d", "ocf:heartbeat:Stateful")}</master>'
     wish = '<rsc_colocation id="c" rsc="a" with-rsc="db" with-rsc-role="Master" score="2000"/>'
     text = run(cib(primitive("a", "systemd:a") + promotable, wish))
     assert "with = db" in services(text)
 
 
-def test_a_database_is_not_called_by_its_address(run):
+def test_merged_service_is_not_named_after_its_address(run):
     values = f'{nvpair("ip", "192.0.2.10")}{nvpair("cidr_netmask", "24")}'
     address = f'<instance_attributes id="i">{values}</instance_attributes>'
     both = primitive("ip", "ocf:heartbeat:IPaddr2", address) + primitive("db", "systemd:db")
     together = '<rsc_colocation id="c" rsc="ip" with-rsc="db" score="INFINITY"/>'
     text = run(cib(both, f'{together}<rsc_order id="o" first="db" then="ip"/>'))
     assert services(text).startswith("service db {")
-    assert "# ip was a resource of its own" in text
+    assert "# ip was a separate, colocated resource" in text
 
 
-def test_what_a_move_has_left_behind_keeps_no_node_out(run):
+def test_uncleared_ban_does_not_exclude_a_node(run):
     left = '<rsc_location id="cli-ban-a-on-alpha" rsc="a" node="alpha" score="-INFINITY"/>'
     text = run(cib(primitive("a", "systemd:a"), left))
     assert "nodes =" not in text
-    assert "alpha: a move or ban was never cleared, and is not taken over" in text
+    assert "alpha: ignored an uncleared move or ban" in text
 
 
-def test_what_was_switched_off_is_not_started(run):
+def test_stopped_resource_and_its_dependants_are_commented_out(run):
     stopped = f'<meta_attributes id="m">{nvpair("target-role", "Stopped")}</meta_attributes>'
     text = run(cib(
         primitive("a", "systemd:a", stopped) + primitive("b", "systemd:b"),
         '<rsc_colocation id="c" rsc="b" with-rsc="a" score="INFINITY"/>',
     ))  # fmt: skip
     assert services(text).splitlines() == [
-        "# NOT TAKEN OVER: it was switched off (target-role=Stopped)",
+        "# NOT CONVERTED: it was disabled (target-role=Stopped)",
         "# service a {",
         "#     unit = a.service",
         "# }",
         "",
-        "# NOT TAKEN OVER: it runs only with a, which is left out",
+        "# NOT CONVERTED: it is colocated with a, which was not converted",
         "# service b {",
         "#     unit = b.service",
         "#     with = a",
@@ -570,7 +574,7 @@ def test_what_was_switched_off_is_not_started(run):
     ]
 
 
-def test_a_replica_with_its_address(run):
+def test_promotable_database_is_merged_with_its_address(run):
     text = run(cib(
         '<clone id="db"><meta_attributes id="m"><nvpair id="n" name="promotable" value="true"/>'
         f'</meta_attributes>{primitive("pg", "ocf:heartbeat:pgsql", rep_mode="sync")}</clone>'
@@ -579,8 +583,8 @@ def test_a_replica_with_its_address(run):
         '<rsc_order id="o" first="db" first-action="promote" then="ip" then-action="start"/>',
     ))  # fmt: skip
     assert services(text).splitlines()[-6:] == [
-        "    # ip was a resource of its own, which had to run with it",
-        "    # with 'prepare' an old primary comes back by itself: postgresql.md has it",
+        "    # ip was a separate, colocated resource",
+        "    # add 'prepare' so that an old primary rejoins automatically; see postgresql.md",
         "    agent = ocf:heartbeat:pgsql rep_mode=sync",
         "    standby = all",
         "    address = 192.0.2.10/24",
@@ -588,7 +592,7 @@ def test_a_replica_with_its_address(run):
     ]
 
 
-def test_what_is_promoted_on_several_nodes(run):
+def test_multi_primary_resource_is_promoted_on_all_nodes(run):
     meta = '<meta_attributes id="m"><nvpair id="n" name="master-max" value="2"/></meta_attributes>'
     text = run(cib(f'<master id="state">{meta}{primitive("s", "ocf:pacemaker:Stateful")}</master>'))
     assert services(text).splitlines() == [
@@ -599,7 +603,7 @@ def test_what_is_promoted_on_several_nodes(run):
     ]
 
 
-def test_an_address_on_one_of_several_primaries(run):
+def test_address_of_a_multi_primary_resource_stays_a_separate_service(run):
     meta = '<meta_attributes id="m"><nvpair id="n" name="promoted-max" value="3"/></meta_attributes>'
     text = run(cib(
         f'<master id="db">{meta}{primitive("g", "ocf:heartbeat:galera", wsrep_cluster_address="gcomm://a")}'
@@ -621,7 +625,7 @@ def test_an_address_on_one_of_several_primaries(run):
     ]
 
 
-def test_constraints_may_name_several_by_a_tag(run):
+def test_constraint_on_a_tag_applies_to_its_resources(run):
     tags = '<tags><tag id="both"><obj_ref id="a"/><obj_ref id="b"/></tag></tags></configuration>'
     programs = "".join(primitive(name, f"systemd:{name}") for name in "abc")
     text = cib(programs, '<rsc_order id="o" first="c" then="both"/>').replace("</configuration>", tags)
@@ -629,28 +633,28 @@ def test_constraints_may_name_several_by_a_tag(run):
     assert services(text).count("after = c") == 2
 
 
-def test_what_the_executive_would_refuse_says_so(run):
+def test_invalid_results_are_commented_out_with_the_reason(run):
     text = run(cib(
         primitive("a", "ocf:heartbeat:IPaddr2", ip="192.0.2.10", cidr_netmask="24")
         + primitive("b", "ocf:heartbeat:IPaddr2", ip="192.0.2.10", cidr_netmask="24")
         + primitive("c", "systemd:c") + primitive("d", "systemd:d"),
         '<rsc_order id="o" first="c" then="d"/><rsc_order id="p" first="d" then="c"/>',
     ))  # fmt: skip
-    refused = "192.0.2.10 is taken already; give each service an address of its own"
-    assert f"# NOT TAKEN OVER: {refused}\n# service b {{" in text
+    refused = "192.0.2.10 is already used; give each service its own address"
+    assert f"# NOT CONVERTED: {refused}\n# service b {{" in text
     assert (
-        "# after = d could not stay: after = d goes in a circle: c -> d -> c; remove one of these lines"
+        "# dropped after = d: after = d forms a cycle: c -> d -> c; remove one of these lines"
         in text
     )
 
 
-def test_other_agents_stay_as_they_are(run):
+def test_other_agents_are_kept_as_agent_steps(run):
     text = run(cib(
         primitive("vg", "ocf:heartbeat:LVM-activate", vgname="data", vg_access_mode="system_id")
         + primitive("fs", "ocf:heartbeat:Filesystem", device="/dev/x", directory="/my files", fstype="xfs")
         + primitive("db", "ocf:heartbeat:mysql", datadir="/srv/db", test_passwd="x"),
     ))  # fmt: skip
-    assert "# - passwords stand in this file: let nobody but root read it (db)" in notes(text)
+    assert "# - this file contains passwords; make it readable only by root (db)" in notes(text)
     assert re.findall(".*=.*", services(text)) == [
         "    agent = ocf:heartbeat:LVM-activate vgname=data vg_access_mode=system_id",
         "    agent = ocf:heartbeat:Filesystem device=/dev/x directory='/my files' fstype=xfs",
@@ -661,8 +665,7 @@ def test_other_agents_stay_as_they_are(run):
 HOSTILE = "a&#10;}&#10;service x { run = /bin/false # &quot; ' = ${b}"
 
 
-def test_users_text_stays_text(run):
-    """Whatever stands in a name or a value opens no block and begins no line."""
+def test_names_and_values_cannot_inject_lines_or_blocks(run):
     text = run(cib(
         f'<primitive id="{HOSTILE}" class="systemd" type="x"/>'
         + primitive("y", "ocf:heartbeat:anything", binfile="/bin/true", cmdline_options=HOSTILE),
@@ -673,9 +676,9 @@ def test_users_text_stays_text(run):
     assert not [line for line in text.splitlines() if line.lstrip().startswith("run = /bin/false")]
 
 
-def test_names_that_are_none_here(run):
+def test_invalid_service_names_are_replaced(run):
     text = run(KEEPALIVED.replace("VI_1", '"web, front=1"'))
     assert (
-        "service web-front-1 {\n    # was called web, front=1, which is no name of a service here\n" in text
+        "service web-front-1 {\n    # renamed from web, front=1, which is not a valid service name\n" in text
     )
     assert "service alpha-service {" in run(cib(primitive("alpha", "systemd:a")))

@@ -1,4 +1,4 @@
-"""The demo's proofs: do they fail when they should, and does its replica keep tables alike?"""
+"""The demo's checks detect violations, and the aisexec-kv replicas converge."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ BOTH = [(1, 10), (2, 20)]
 
 
 def history(node: int, *texts: str, then: str = "1.b") -> History:
-    """Texts from node 1 delivered in ring 1.a, behind which comes another ring."""
+    """Return a history in which the texts are delivered in ring 1.a, followed by ring `then`."""
     result = History(node)
     result.changed("1.a", BOTH)
     for text in texts:
@@ -26,7 +26,7 @@ def history(node: int, *texts: str, then: str = "1.b") -> History:
 
 
 def failed(*histories: History) -> list[bool]:
-    """For each proof: did it fail?"""
+    """Return for each check whether it failed."""
     return [bool(problem) for problem in check_histories(histories).values()]
 
 
@@ -48,12 +48,12 @@ def test_differences_are_found(texts: tuple[str, ...], then: str, expected: list
     assert failed(history(1, "x", "y"), history(2, *texts, then=then)) == expected
 
 
-def test_a_shorter_history_is_right_where_ways_parted() -> None:
+def test_prefix_is_accepted_when_clients_were_separated() -> None:
     stayed = [history(3, "x", "y"), history(1, "x", "y")]
     assert failed(*stayed, history(2, "x", then="2.b")) == [False, False, False]
 
 
-def test_what_follows_the_end_is_not_compared() -> None:
+def test_events_after_close_are_not_compared() -> None:
     one, other = history(1, "x"), history(2, "x")
     one.closed = True
     one.changed("1.c", BOTH[:1])
@@ -70,7 +70,7 @@ def test_the_larger_side_wins_and_empty_tables_never() -> None:
 
 
 class Group:
-    """Replicas and the ordered messages between them, without a ring."""
+    """A set of replicas with a totally ordered message queue in place of a ring."""
 
     def __init__(self, *numbers: int) -> None:
         self.replicas = [
@@ -82,7 +82,7 @@ class Group:
         return lambda message: self.queue.append((number, json.dumps(message).encode()))
 
     def view(self, seq: int, *members: int) -> None:
-        """A change for its members."""
+        """Deliver a view change to the members."""
         processes = tuple(cpg.Process(number, 1) for number in members)
         for replica in self.of(*members):
             replica.handle(cpg.ConfigChange("kv", processes, (), ()))
@@ -95,7 +95,7 @@ class Group:
         self.queue.append((sender, json.dumps({"kind": "update", "key": key, "value": value}).encode()))
 
     def deliver(self, *numbers: int) -> None:
-        """Everything that is under way, to the replicas named."""
+        """Deliver all queued messages to the given replicas."""
         while self.queue:
             sender, message = self.queue.pop(0)
             for replica in self.of(*numbers):
@@ -132,7 +132,7 @@ def test_a_change_during_the_comparison_starts_it_again() -> None:
     unfinished = group.queue[:]
     group.queue.clear()
     group.view(3, 1, 2)
-    # What was said of the view before is delivered late: it must not count.
+    # Messages from the previous view arrive late and must be ignored.
     group.queue[:0] = unfinished
     group.deliver(1, 2)
     assert [replica.agreed for replica in group.of(1, 2)] == [True, True]

@@ -1,4 +1,4 @@
-"""aisexec-exporter: metrics of a reading, and what the manual says of them."""
+"""The metrics, alerts, history, report and HTTP server of aisexec-exporter."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ from tools.exporter.watcher import Watcher
 from tools.top import state
 from tools.top.kinds import Kind
 from tools.top.state import COUNTERS, Client, Node, Reading
-from tools.top.story import Happening, Story
+from tools.top.timeline import Event, Timeline
 
 ONE = Node(1, "one", "joined", ("10.0.0.1",), 1, 1, local=True)
 TWO = Node(2, "two", "left", ("10.0.0.2",), 3, 1)
 UGLY = '<b onclick="x">\\\n"quoted" \udcff'
-"""A name that is other people's text; cmap gives bytes that are no UTF-8 as this last letter."""
+"""A hostile name. Its last character is how cmap represents a byte that is not UTF-8."""
 
 
 def reading(*nodes: Node, clients: tuple[Client, ...] = ()) -> Reading:
@@ -93,8 +93,8 @@ def test_membership_and_figures_have_units_and_labels() -> None:
     }
 
 
-def test_histograms_have_the_same_buckets_always() -> None:
-    """Below 8 are whole numbers up to 7, and times up to 8 microseconds."""
+def test_histograms_always_have_the_same_buckets() -> None:
+    """The bound 8 means up to 7 for integers, and up to 8 microseconds for times."""
     key = "stats.loop.frames_per_receive_below_"
     figures = {f"{key}2": 5, f"{key}8": 3, "stats.loop.gap_us_below_8": 1, "stats.loop.gap_us_sum": 7}
     found = samples(scraped(reading(ONE), figures))
@@ -103,20 +103,20 @@ def test_histograms_have_the_same_buckets_always() -> None:
         for (name, labels), value in found.items()
         if name == "loop_frames_per_receive_bucket"
     }
-    assert [buckets[border] for border in ("0.0", "1.0", "3.0", "7.0", "+Inf")] == [0, 5, 5, 8, 8]
+    assert [buckets[bound] for bound in ("0.0", "1.0", "3.0", "7.0", "+Inf")] == [0, 5, 5, 8, 8]
     assert found["loop_gap_seconds_bucket", ("8e-06",)] == 1
     assert found["loop_gap_seconds_bucket", ("4e-06",)] == 0
     assert (found["loop_gap_seconds_count", ()], found["loop_gap_seconds_sum", ()]) == (1, 7e-06)
-    # An executive of version 1.0.0 does not add up.
+    # A daemon of version 1.0.0 publishes no sum.
     assert found["loop_frames_per_receive_count", ()] == 8
     assert ("loop_frames_per_receive_sum", ()) not in found
 
 
-def test_without_an_executive_only_that_is_said() -> None:
+def test_only_up_is_exported_without_a_daemon() -> None:
     assert samples(scraped(None, {"stats.srp.mcast_retx": 4})) == {("up", ()): 0}
 
 
-def test_names_stay_text() -> None:
+def test_hostile_names_are_escaped_in_labels() -> None:
     node = Node(2, UGLY, "joined")
     found = samples(scraped(reading(ONE, node, clients=(Client("cpg", 1, UGLY, queued=3),))))
     shown = UGLY.replace("\udcff", "\ufffd")
@@ -124,7 +124,7 @@ def test_names_stay_text() -> None:
     assert found["program_waiting_events", (shown, "cpg")] == 3
 
 
-def test_programs_beyond_a_number_are_counted_together() -> None:
+def test_programs_beyond_the_limit_are_counted_together() -> None:
     often = (Client("cpg", 1, "often"), Client("cpg", 2, "often"))
     clients = (*(Client("cpg", pid, f"p{pid}") for pid in range(100, 100 + 2 * PROGRAMS_MAX)), *often)
     found = samples(scraped(reading(ONE, clients=clients)))
@@ -134,7 +134,7 @@ def test_programs_beyond_a_number_are_counted_together() -> None:
     assert connections[OTHERS] == PROGRAMS_MAX + 1
 
 
-def test_promtool_finds_nothing_to_say() -> None:
+def test_promtool_accepts_the_metrics() -> None:
     if shutil.which("promtool") is None:
         pytest.skip("needs package: prometheus")
     figures = {}
@@ -154,7 +154,7 @@ MONITORING = Path(__file__).parents[3] / "etc" / "monitoring"
 
 
 def check_rules(path: Path) -> None:
-    """Alerts, or queries as rules; and every metric in them is one of ours."""
+    """Assert that promtool accepts a rules file, and that it uses only exported metrics."""
     if shutil.which("promtool") is None:
         pytest.skip("needs package: prometheus")
     done = subprocess.run(["promtool", "check", "rules", path], capture_output=True, text=True, check=False)
@@ -165,7 +165,7 @@ def check_rules(path: Path) -> None:
     assert asked <= known
 
 
-def test_alerts_ask_for_what_there_is() -> None:
+def test_alerts_use_only_exported_metrics() -> None:
     check_rules(MONITORING / "aisexec.rules.yml")
 
 
@@ -183,7 +183,7 @@ ILL: dict[str, str] = {
     'up{instance="c"}': "1x20 _x60",
     'node_joined{instance="b",node="2"}': "0x80",
     'node_joined{instance="b",node="3"}': "1x80",
-    # Cut off itself.
+    # This instance is itself partitioned.
     'node_joined{instance="a",node="3"}': "0x80",
     'link_up{instance="b",node="3",link="1"}': "0x80",
     'link_changes_total{node="3",link="1",state="down"}': "0+1x80",
@@ -196,7 +196,7 @@ ILL: dict[str, str] = {
     'durable_waits_for_nodes{instance="b"}': "1x80",
     "durable_disk_failing": "1x80",
 }
-"""Metrics, every 15 seconds, of a cluster that has everything that there are alerts for."""
+"""Metric series, sampled every 15 seconds, that trigger every alert."""
 
 
 def test_each_alert_fires(tmp_path: Path) -> None:
@@ -217,7 +217,7 @@ def test_each_alert_fires(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_the_dashboard_asks_for_what_there_is(tmp_path: Path) -> None:
+def test_dashboard_uses_only_exported_metrics(tmp_path: Path) -> None:
     text = (MONITORING / "grafana.json").read_text().replace("$__rate_interval", "5m")
     queries = [target["expr"] for panel in json.loads(text)["panels"] for target in panel["targets"]]
     rules = [{"record": f"query{number}", "expr": query} for number, query in enumerate(queries)]
@@ -226,18 +226,18 @@ def test_the_dashboard_asks_for_what_there_is(tmp_path: Path) -> None:
     check_rules(path)
 
 
-def test_metrics_in_seconds_say_so() -> None:
+def test_help_texts_give_times_in_seconds() -> None:
     helps = [each.help for each in STATISTICS if each.metric]
     assert [text for text in helps if re.search("(milli|micro)seconds", text, re.I)] == []
 
 
-def test_metrics_have_one_meaning_each() -> None:
+def test_metric_names_are_unique() -> None:
     names = [each.metric for each in STATISTICS if each.metric]
     assert len(set(names)) == len(names)
 
 
 @pytest.mark.parametrize("table", document.TABLES)
-def test_the_manual_has_the_tables_of_today(table: str) -> None:
+def test_generated_tables_in_the_manual_are_current(table: str) -> None:
     file, make = document.TABLES[table]
     text = (document.MANUAL / file).read_text("utf-8")
     assert document.page_with(text, table, make()) == text, "run: python -m tools.exporter.document"
@@ -248,11 +248,11 @@ def test_the_manual_has_the_tables_of_today(table: str) -> None:
     [
         (["--address", "192.0.2.1"], "cannot listen on 192.0.2.1 port 9674"),
         (["--key", "/nowhere"], "--certificate"),
-        (["--certificate", "/nowhere"], "/nowhere cannot be used for TLS"),
-        (["--port", "0", "--state-dir", "/nowhere"], "the history cannot be kept"),
+        (["--certificate", "/nowhere"], "cannot use /nowhere for TLS"),
+        (["--port", "0", "--state-dir", "/nowhere"], "cannot write the event history"),
     ],
 )
-def test_what_cannot_be_served_is_said(arguments: list[str], words: str) -> None:
+def test_startup_errors_are_reported_without_a_traceback(arguments: list[str], words: str) -> None:
     command = [sys.executable, "-m", "tools.exporter.command", *arguments]
     root = Path(__file__).parents[3]
     done = subprocess.run(command, cwd=root, capture_output=True, text=True, timeout=60, check=False)
@@ -261,42 +261,42 @@ def test_what_cannot_be_served_is_said(arguments: list[str], words: str) -> None
     assert "Traceback" not in done.stderr
 
 
-def test_connections_have_the_number_of_their_service() -> None:
+def test_service_ids_match_the_registry() -> None:
     numbers = {kind.socket: kind.id for kind in SERVICES if kind.socket}
     assert numbers == SERVICE_IDS
     assert {str(number): name for name, number in numbers.items()} == state.SERVICES
 
 
-def test_the_history_survives_and_stays_small(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_history_survives_a_restart_and_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tools.exporter.history.BYTES_MAX", 4000)
     path = tmp_path / "history"
     history = History(path)
     for number in range(100):
-        history.add([Happening(1000.0 + number, f"{UGLY} {number}", Kind.LOST)])
+        history.add([Event(1000.0 + number, f"{UGLY} {number}", Kind.LOST)])
         assert path.stat().st_size < 4200
     with path.open("a") as file:
-        file.write('{"time": 5, "text": "cut o')  # as a machine leaves it that goes down
+        file.write('{"time": 5, "text": "cut o')  # a line truncated by a crash
     again = History(path)
-    again.add([Happening(2000.0, "after", Kind.JOINED)])
+    again.add([Event(2000.0, "after", Kind.JOINED)])
     kept = list(History(path).latest)
     assert 10 < len(kept) < 60
-    assert kept[-1] == Happening(2000.0, "after", Kind.JOINED)
-    assert kept[-2] == Happening(1099.0, f"{UGLY} 99", Kind.LOST)
+    assert kept[-1] == Event(2000.0, "after", Kind.JOINED)
+    assert kept[-2] == Event(1099.0, f"{UGLY} 99", Kind.LOST)
 
 
-def test_what_happens_is_recorded_once(tmp_path: Path) -> None:
-    """Messages that are sent again are one entry, which grows."""
+def test_each_event_is_recorded_once(tmp_path: Path) -> None:
+    """Consecutive retransmits form one entry whose count grows."""
     watcher = Watcher(History(tmp_path / "history"))
-    story = Story()
+    timeline = Timeline()
     counters = dict.fromkeys(COUNTERS, 0)
     nodes = [(ONE,), (ONE,), (ONE,), (ONE, TWO), (ONE, replace(TWO, status="joined"))]
     for number, present in enumerate(nodes):
         resent = counters | {"mcast_retx": min(number, 2)}
-        story.take(replace(reading(*present), moment=number, clock=time.time(), counters=resent))
-        watcher._take(story)
-    shown = json.loads(next(watcher.news(0))["events"])
+        timeline.take(replace(reading(*present), moment=number, clock=time.time(), counters=resent))
+        watcher._take(timeline)
+    shown = json.loads(next(watcher.changes(0))["events"])
     texts = [event["text"] for event in shown["events"]]
-    assert texts == ["two joined", "2 messages sent again", "watching; in the ring: one"]
+    assert texts == ["two joined", "2 messages retransmitted", "monitoring started; members: one"]
     assert [each.text for each in History(tmp_path / "history").latest] == texts[::-1]
 
 
@@ -310,35 +310,35 @@ NOON = datetime(2026, 12, 20, 12, 0).timestamp()
         ("2026-12-18", 60), ("2026-12-18 06:00", 54),
     ],
 )  # fmt: skip
-def test_times_as_people_write_them(text: str, hours: float) -> None:
+def test_since_accepts_days_durations_and_dates(text: str, hours: float) -> None:
     assert NOON - moment(text, NOON) == 3600 * hours
 
 
-def test_report(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_report_prints_and_explains_recent_events(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     now = time.time()
     history = History(tmp_path / "exporter-history")
     history.add(
         [
-            Happening(now - 3 * 86400, "long ago", Kind.JOINED),
-            Happening(now - 60, f"{UGLY} left: it did not answer", Kind.LOST),
-            Happening(now - 50, "two left: it did not answer", Kind.LOST),
+            Event(now - 3 * 86400, "long ago", Kind.JOINED),
+            Event(now - 60, f"{UGLY} lost: no response", Kind.LOST),
+            Event(now - 50, "two lost: no response", Kind.LOST),
         ]
     )
     begin = ["--state-dir", str(tmp_path), "report", "--since"]
     assert exporter.command([*begin, "1h"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert len(lines) == 4, "explained once"
-    assert lines[0].endswith('  ! <b onclick="x">\\?"quoted" ? left: it did not answer')
+    assert lines[0].endswith('  ! <b onclick="x">\\?"quoted" ? lost: no response')
     assert lines[1].strip() == Kind.LOST.meaning
     assert exporter.command([*begin, "4d", "--json"]) == 0
-    told = json.loads(capsys.readouterr().out)
-    assert [each["kind"] for each in told] == ["joined", "lost", "lost"]
-    assert told[1]["text"].startswith(UGLY)
+    events = json.loads(capsys.readouterr().out)
+    assert [each["kind"] for each in events] == ["joined", "lost", "lost"]
+    assert events[1]["text"].startswith(UGLY)
     with pytest.raises(SystemExit):
         exporter.command([*begin, "whenever"])
-    assert "is no time: yesterday, today" in capsys.readouterr().err
+    assert "invalid time 'whenever'; use a form such as yesterday, today" in capsys.readouterr().err
     assert exporter.main(["--state-dir", "/nowhere", "report"]) == 1
-    assert "nobody has watched yet" in capsys.readouterr().err
+    assert "to record events, run" in capsys.readouterr().err
 
 
 @pytest.fixture
@@ -361,7 +361,7 @@ def serving() -> Iterator[Callable[..., Server]]:
     ("host", "status"),
     [("localhost:9674", 200), ("127.0.0.1", 200), ("[::1]:1", 200), ("elsewhere.example", 403), ("[", 403)],
 )
-def test_a_foreign_page_cannot_read_by_its_own_name(serving, host: str, status: int) -> None:
+def test_unknown_host_name_is_refused(serving, host: str, status: int) -> None:
     connection = http.client.HTTPConnection("127.0.0.1", serving().server_port, timeout=10)
     connection.request("GET", "/", headers={"Host": host})
     answer = connection.getresponse()
@@ -369,7 +369,7 @@ def test_a_foreign_page_cannot_read_by_its_own_name(serving, host: str, status: 
     assert (answer.read() == b"hello") == (status == 200)
 
 
-def test_a_proxy_asks_by_its_name_and_may_ask_for_the_head_alone(serving) -> None:
+def test_configured_host_name_is_accepted_for_get_and_head(serving) -> None:
     connection = http.client.HTTPConnection(
         "127.0.0.1", serving(names=("Proxy.example",)).server_port, timeout=10
     )
@@ -380,7 +380,7 @@ def test_a_proxy_asks_by_its_name_and_may_ask_for_the_head_alone(serving) -> Non
         connection.close()
 
 
-def test_names_count_on_other_addresses_too(serving) -> None:
+def test_host_name_is_checked_on_public_addresses_except_for_metrics(serving) -> None:
     server = serving()
     server.is_loopback = False
     server.routes = {"/": lambda request: Answer(b""), "/metrics": lambda request: Answer(b"")}
@@ -396,7 +396,7 @@ def test_names_count_on_other_addresses_too(serving) -> None:
         connection.close()
 
 
-def test_tls(serving, tmp_path: Path) -> None:
+def test_tls_server_refuses_plain_http(serving, tmp_path: Path) -> None:
     if shutil.which("openssl") is None:
         pytest.skip("needs package: openssl")
     file = tmp_path / "both.pem"

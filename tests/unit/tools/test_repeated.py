@@ -1,4 +1,4 @@
-"""What happens again and again is one line, and hides nothing else."""
+"""Repeated events are collapsed into one line and do not displace other events."""
 
 from __future__ import annotations
 
@@ -6,29 +6,29 @@ import time
 from collections import deque
 
 from tools.top.kinds import Kind
-from tools.top.story import Happening, thin_out, told_once
+from tools.top.timeline import Event, collapse_repeats, trim_events
 
 FAILS = "web on alpha: program was killed by signal 9; tried again after {} s"
-LOST = Happening(50.0, "quorum LOST: activity is blocked", Kind.QUORUM_LOST)
+LOST = Event(50.0, "quorum LOST: activity is blocked", Kind.QUORUM_LOST)
 
 
-def failures(number: int, begin: float = 0.0) -> list[Happening]:
-    return [Happening(begin + 100.0 * n, FAILS.format(n), Kind.SERVICE) for n in range(number)]
+def failures(number: int, begin: float = 0.0) -> list[Event]:
+    return [Event(begin + 100.0 * n, FAILS.format(n), Kind.SERVICE) for n in range(number)]
 
 
-def test_a_service_that_fails_again_and_again() -> None:
+def test_repeated_failure_is_collapsed_with_a_count() -> None:
     since = time.strftime("%H:%M", time.localtime(0))
-    told = told_once(sorted([LOST, *failures(12)], key=lambda each: each.clock), now=2000.0)
-    assert [each.text for each in told] == [LOST.text, f"{FAILS.format(11)}, 12 times since {since}"]
+    collapsed = collapse_repeats(sorted([LOST, *failures(12)], key=lambda each: each.clock), now=2000.0)
+    assert [each.text for each in collapsed] == [LOST.text, f"{FAILS.format(11)}, 12 times since {since}"]
 
 
-def test_what_comes_twice_or_much_later_is_told_each_time() -> None:
-    assert len(told_once(failures(2), now=0.0)) == 2
-    assert len(told_once([*failures(3), *failures(3, 10_000.0)], now=0.0)) == 2
+def test_two_repeats_or_a_later_series_are_not_merged() -> None:
+    assert len(collapse_repeats(failures(2), now=0.0)) == 2
+    assert len(collapse_repeats([*failures(3), *failures(3, 10_000.0)], now=0.0)) == 2
 
 
-def test_the_loss_of_quorum_stays_in_sight() -> None:
+def test_service_events_do_not_displace_a_quorum_loss() -> None:
     kept = deque([LOST, *failures(500)])
-    thin_out(kept, 100)
+    trim_events(kept, 100)
     assert len(kept) == 100
     assert kept[0] is LOST

@@ -18,7 +18,7 @@ OURS = {
     "libais._cmap_keys", "libais._cmap_mapping", "libais._cmap_types", "libais._handle", "libais._iteration",
     "libais._records", "libais._types", "libais.cmap", "libais.errors", "libais.limits",
 }  # fmt: skip
-"""What all three need."""
+"""The project's modules that all three commands need."""
 
 COMMANDS = {
     "cmapctl": set(),
@@ -35,7 +35,7 @@ PYTHONS = {
     "itertools", "keyword", "math", "operator", "reprlib", "select", "selectors", "signal", "socket",
     "struct", "threading", "types", "warnings", "weakref",
 }  # fmt: skip
-"""The standard library's; those that begin with an underscore are parts of them."""
+"""The allowed standard library modules. Their private helper modules are not listed."""
 
 LIST = """\
 import sys
@@ -47,7 +47,7 @@ print(*sorted(set(sys.modules) - before), file=sys.stderr)
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_imports(name: str) -> None:
+def test_command_imports_only_the_expected_modules(name: str) -> None:
     program = LIST.format(name=name, arguments=["-h"])
     ended = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=True
@@ -60,8 +60,8 @@ def test_imports(name: str) -> None:
     assert {module for module in others if not module.startswith("_")} <= PYTHONS
 
 
-def test_processor_time(tmp_path: Path) -> None:
-    """About three times what Python takes for nothing; the shortest of several runs, which none disturbed."""
+def test_command_starts_within_four_times_an_empty_interpreter(tmp_path: Path) -> None:
+    """The fastest of several runs is used, because other load affects it least."""
     environment = {**os.environ, "PYTHONPYCACHEPREFIX": str(tmp_path), "PYTHONDONTWRITEBYTECODE": ""}
 
     def shortest(program: str) -> float:

@@ -1,4 +1,4 @@
-"""Command lines as glibc's getopt and getopt_long read them."""
+"""Option parsing that matches glibc's getopt and getopt_long."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ def test_long_options() -> None:
         (["--json=1"], "tool: option '--json' doesn't allow an argument"),
     ],
 )
-def test_mistakes(arguments: list[str], text: str) -> None:
+def test_invalid_options_give_getopt_messages(arguments: list[str], text: str) -> None:
     with pytest.raises(UsageError) as caught:
         read(*arguments)
     assert str(caught.value) == text
 
 
-def test_what_stands_before_a_mistake_is_seen() -> None:
+def test_options_before_an_invalid_one_are_yielded() -> None:
     options = Options("tool", ["-a", "-x"], "a")
     assert next(options) == Option("a", None)
     with pytest.raises(UsageError):
@@ -82,5 +82,5 @@ def test_long_options_may_be_shortened() -> None:
         ("9" * 5000, None),
     ],
 )
-def test_numbers(text: str, value: int | None) -> None:
+def test_numbers_are_parsed_like_strtoll(text: str, value: int | None) -> None:
     assert number(text, -1, 7) == value

@@ -1,4 +1,4 @@
-"""aisexec-top: what readings mean together, and how they are shown."""
+"""The events and rates that aisexec-top derives from readings, and their display."""
 
 from __future__ import annotations
 
@@ -11,14 +11,17 @@ import signal
 import sys
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from libais import lck
 from libais.quorum import RingId
 from tools.top import command as top
 from tools.top import text as top_text
+from tools.top.services import ServiceSnapshot
 from tools.top.state import COUNTERS, Client, Link, Node, Paced, Reading
-from tools.top.story import EVENTS_MAX, Story
+from tools.top.timeline import EVENTS_MAX, Timeline
 
 ONE = Node(1, "one", "joined", ("10.0.0.1",), 1, 1, local=True)
 TWO = Node(2, "two", "joined", ("10.0.0.2", "10.1.0.2"), 1, 1)
@@ -50,64 +53,67 @@ def reading(
     )
 
 
-def told(*readings: Reading) -> Story:
-    story = Story()
+def timeline_of(*readings: Reading) -> Timeline:
+    timeline = Timeline()
     for each in readings:
-        story.take(each)
-    return story
+        timeline.take(each)
+    return timeline
 
 
-def texts(story: Story) -> list[str]:
-    return [happening.text for happening in story.happenings]
+def texts(timeline: Timeline) -> list[str]:
+    return [event.text for event in timeline.events]
 
 
 @pytest.mark.parametrize(
     ("counters", "why"),
     [
-        ({}, "in order"),
-        ({"operational_token_lost": 1}, "in order"),
-        ({"consensus_timeouts": 1}, "it did not answer"),
-        ({"consensus_timeouts": 1, "operational_token_lost": 1}, "the token was lost, and it did not answer"),
+        ({}, "clean shutdown"),
+        ({"operational_token_lost": 1}, "clean shutdown"),
+        ({"consensus_timeouts": 1}, "no response"),
+        ({"consensus_timeouts": 1, "operational_token_lost": 1}, "token lost, no response"),
     ],
 )
-def test_why_a_node_left(counters: dict[str, int], why: str) -> None:
-    story = told(reading(0, ONE, TWO), reading(1, ONE, TWO_LEFT, quorate=False, counters=counters))
-    assert texts(story)[1:] == [f"two left: {why}", "quorum LOST: activity is blocked"]
-    assert story.departures[2].reason == why
-    story.take(reading(2, ONE, Node(2, "two", "joined", joins=2), counters=counters))
-    assert texts(story)[3:] == ["two joined", "quorum regained"]
-    assert story.departures == {}
+def test_reason_for_leaving_is_inferred_from_counters(counters: dict[str, int], why: str) -> None:
+    timeline = timeline_of(reading(0, ONE, TWO), reading(1, ONE, TWO_LEFT, quorate=False, counters=counters))
+    verb = "left" if why == "clean shutdown" else "lost"
+    assert texts(timeline)[1:] == [f"two {verb}: {why}", "quorum LOST: activity is blocked"]
+    assert timeline.departures[2].reason == why
+    timeline.take(reading(2, ONE, Node(2, "two", "joined", joins=2), counters=counters))
+    assert texts(timeline)[3:] == ["two joined", "quorum regained"]
+    assert timeline.departures == {}
 
 
-def test_a_node_that_was_away_between_two_readings() -> None:
-    story = told(reading(0, ONE, TWO), reading(1, ONE, Node(2, "two", "joined", joins=2)))
-    assert texts(story)[1:] == ["two was away for a moment"]
+def test_rejoin_between_two_readings_is_reported() -> None:
+    timeline = timeline_of(reading(0, ONE, TWO), reading(1, ONE, Node(2, "two", "joined", joins=2)))
+    assert texts(timeline)[1:] == ["two left and rejoined"]
 
 
-def test_rates() -> None:
+def test_rates_are_computed_between_periodic_readings() -> None:
     clients = tuple(Client("cpg", pid, "p", requests=10) for pid in (5, 5, 6))
     now = ((5, 20), (5, 30), (6, 10), (7, 99))
     later = tuple(Client("cpg", pid, "p", requests=number) for pid, number in now)
     counters = {"orf_token_rx": 100, "mcast_rx": 30}
-    story = told(
+    timeline = timeline_of(
         reading(10, ONE, clients=clients), reading(12, ONE, clients=later, counters=counters)
     )
-    rates = story.rates()
+    rates = timeline.rates()
     assert rates is not None
     assert (rates.rotation, rates.received, rates.sent) == (20.0, 15.0, 0.0)
-    # What a process had open before counts; one that is new has no rate yet.
-    assert [(client.pid, rate) for client, rate in story.busiest()] == [(5, 15.0), (6, 0.0), (7, 0.0)]
-    story.take(replace(reading(12.5, ONE, counters={"orf_token_rx": 101}), clients_moment=12), periodic=False)
-    assert story.rates() == rates
-    assert [client.pid for client, _ in story.busiest()] == [5, 6, 7]
-    # Cleared counters are no rate below zero.
-    story.take(reading(13, ONE))
-    cleared = story.rates()
+    # A process's connections are added up, and a new process has no rate yet.
+    assert [(client.pid, rate) for client, rate in timeline.busiest()] == [(5, 15.0), (6, 0.0), (7, 0.0)]
+    timeline.take(
+        replace(reading(12.5, ONE, counters={"orf_token_rx": 101}), clients_moment=12), periodic=False
+    )
+    assert timeline.rates() == rates
+    assert [client.pid for client, _ in timeline.busiest()] == [5, 6, 7]
+    # Cleared counters must not give a negative rate.
+    timeline.take(reading(13, ONE))
+    cleared = timeline.rates()
     assert cleared is not None
     assert (cleared.rotation, cleared.received) == (None, 0.0)
 
 
-def test_what_takes_long_is_read_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_reads_are_repeated_less_often(monkeypatch: pytest.MonkeyPatch) -> None:
     now = 100.0
 
     def read() -> float:
@@ -125,18 +131,22 @@ def test_what_takes_long_is_read_less_often(monkeypatch: pytest.MonkeyPatch) -> 
     assert (paced.get(), paced.moment) == (110.1, 110.1)
 
 
-def test_counters_may_be_read_before_the_membership_they_are_about() -> None:
+def test_counters_read_before_the_membership_change_still_give_the_reason() -> None:
     counters = {"consensus_timeouts": 1}
     between = reading(1, ONE, TWO, counters=counters)
-    story = told(reading(0, ONE, TWO), between, reading(2, ONE, TWO_LEFT, counters=counters))
-    assert texts(story)[1:] == ["two left: it did not answer"]
+    timeline = timeline_of(reading(0, ONE, TWO), between, reading(2, ONE, TWO_LEFT, counters=counters))
+    assert texts(timeline)[1:] == ["two lost: no response"]
 
 
-def test_messages_sent_again_are_one_line() -> None:
-    story = told(*(reading(n, ONE, TWO, counters={"mcast_retx": 3 * n}) for n in range(5)))
-    assert texts(story)[1:] == ["12 messages sent again"]
-    story.take(reading(6, ONE, TWO_LEFT, counters={"mcast_retx": 13}))
-    assert texts(story)[1:] == ["12 messages sent again", "two left: in order", "1 messages sent again"]
+def test_consecutive_retransmits_are_one_event() -> None:
+    timeline = timeline_of(*(reading(n, ONE, TWO, counters={"mcast_retx": 3 * n}) for n in range(5)))
+    assert texts(timeline)[1:] == ["12 messages retransmitted"]
+    timeline.take(reading(6, ONE, TWO_LEFT, counters={"mcast_retx": 13}))
+    assert texts(timeline)[1:] == [
+        "12 messages retransmitted",
+        "two left: clean shutdown",
+        "1 messages retransmitted",
+    ]
 
 
 def link(pings: int, pongs: int, *, connected: bool = True) -> Link:
@@ -144,45 +154,45 @@ def link(pings: int, pongs: int, *, connected: bool = True) -> Link:
 
 
 def test_lost_pings_are_those_of_the_last_minute() -> None:
-    story = told(*(reading(n, links=(link(100 + n, 50 + n - n // 40),)) for n in range(101)))
-    assert story.losses(link(200, 148)) == (1, 60)
-    story.take(reading(101, links=(link(1, 0),)))
-    story.take(reading(102, links=(link(3, 2),)))
-    assert story.losses(link(3, 2)) == (0, 2)
+    timeline = timeline_of(*(reading(n, links=(link(100 + n, 50 + n - n // 40),)) for n in range(101)))
+    assert timeline.losses(link(200, 148)) == (1, 60)
+    timeline.take(reading(101, links=(link(1, 0),)))
+    timeline.take(reading(102, links=(link(3, 2),)))
+    assert timeline.losses(link(3, 2)) == (0, 2)
 
 
-def test_links_that_fail_are_told_and_shown_first() -> None:
+def test_failed_links_are_reported_and_listed_first() -> None:
     other = Link(3, 1, "10.1.0.3", connected=True)
-    story = told(
+    timeline = timeline_of(
         reading(0, ONE, TWO, links=(other, link(1, 1))),
         reading(1, ONE, TWO, links=(other, link(5, 2, connected=False))),
     )
-    assert texts(story)[1:] == ["link 1 to two is DOWN"]
-    assert top_text.link_rows(story)[0] == ("1", "two", "10.1.0.2", "down", "0.25", "3 of 4", "3", "1397")
-    assert "   1  two     10.1.0.2  down              0.25      3 of 4" in top_text.plain(story)
-    assert json.loads(json.dumps(top_text.as_json(story)))["links"][1]["pings_lost"] == 3
+    assert texts(timeline)[1:] == ["link 1 to two is DOWN"]
+    assert top_text.link_rows(timeline)[0] == ("1", "two", "10.1.0.2", "down", "0.25", "3 of 4", "3", "1397")
+    assert "   1  two     10.1.0.2  down              0.25      3 of 4" in top_text.plain(timeline)
+    assert json.loads(json.dumps(top_text.as_json(timeline)))["links"][1]["pings_lost"] == 3
 
 
-def test_what_is_kept_is_bounded() -> None:
-    story = told(*(reading(n, ONE, TWO if n % 2 else TWO_LEFT) for n in range(3 * EVENTS_MAX)))
-    assert len(story.happenings) == EVENTS_MAX
+def test_number_of_events_is_bounded() -> None:
+    timeline = timeline_of(*(reading(n, ONE, TWO if n % 2 else TWO_LEFT) for n in range(3 * EVENTS_MAX)))
+    assert len(timeline.events) == EVENTS_MAX
 
 
-def test_the_executive_goes_and_comes() -> None:
-    story = told(reading(0, ONE, TWO))
-    story.lost(1_000_001)
-    assert story.rates() is None
-    assert top_text.as_json(story)["executive"] is False
-    assert "the executive is gone" in top_text.plain(story)
-    # Another executive's counters begin at nothing.
-    story.take(reading(2, ONE, TWO_LEFT))
-    assert texts(story)[2:] == ["watching; in the ring: one; missing: two"]
+def test_daemon_restart_resets_the_timeline() -> None:
+    timeline = timeline_of(reading(0, ONE, TWO))
+    timeline.lost(1_000_001)
+    assert timeline.rates() is None
+    assert top_text.as_json(timeline)["executive"] is False
+    assert "the daemon is not running" in top_text.plain(timeline)
+    # The new daemon's counters start at zero.
+    timeline.take(reading(2, ONE, TWO_LEFT))
+    assert texts(timeline)[2:] == ["monitoring started; members: one; missing: two"]
 
 
-def full() -> Story:
+def full() -> Timeline:
     client = Client("cmap", 77, "program\x1b[31m", requests=5)
     counters = {"consensus_timeouts": 1, "orf_token_rx": 50}
-    return told(
+    return timeline_of(
         reading(0, ONE, TWO, THREE, clients=(client,)),
         reading(
             1, ONE, TWO_LEFT, THREE, quorate=False, clients=(client,), counters=counters, links=(link(1, 0),)
@@ -195,54 +205,68 @@ def test_plain_text() -> None:
     assert text.startswith("lab (udpu)  ring 1.1f  1 of 3 nodes  ")
     for line in (
         "quorate:     NO, activity is blocked",
-        "token:       comes round in 20.00 ms",
+        "token:       rotation time 20.00 ms",
         " 1  one (local)  joined          1      1  10.0.0.1",
         " 3  node 3       never seen",
         "clients: 1 connections",
     ):
         assert line in text
-    assert "two left: it did not answer" in text
+    assert "two lost: no response" in text
 
 
 def test_json() -> None:
     document = json.loads(json.dumps(top_text.as_json(full())))
-    assert document["nodes"][1]["left"] == {"time": 1_000_001, "why": "it did not answer"}
+    assert document["nodes"][1]["left"] == {"time": 1_000_001, "why": "no response"}
     assert document["rates"]["token_rotation_ms"] == 20.0
     assert document["clients"][0]["service"] == "cmap"
     assert [event["grave"] for event in document["events"]] == [False, True, True]
-    assert json.loads(json.dumps(top_text.as_json(told(reading(0, ONE)))))["rates"] is None
+    assert json.loads(json.dumps(top_text.as_json(timeline_of(reading(0, ONE)))))["rates"] is None
+
+
+def test_json_keeps_the_released_lock_states() -> None:
+    states = [(False, False), (True, False), (False, True)]
+    locks = tuple(
+        Mock(lck.Taken, node=1, pid=7, since=0.0, waits=waits, left_behind=orphaned)
+        for waits, orphaned in states
+    )
+    for lock in locks:
+        lock.name, lock.mode.name = b"job", "EXCLUSIVE"
+    now = replace(reading(0, ONE), waiting=ServiceSnapshot(locks))
+    assert [row[4] for row in top_text.lock_rows(now)] == ["held", "waiting", "orphaned"]
+    document = json.loads(json.dumps(top_text.as_json(timeline_of(now))))
+    assert [row["state"] for row in document["locks"]] == ["has it", "waits", "left it behind"]
 
 
 @pytest.mark.parametrize("height", [8, 25, 60])
-def test_screen(height: int) -> None:
-    """What matters is drawn, at any height; control characters of others are not passed on."""
+def test_screen_shows_the_essentials_at_any_height(height: int) -> None:
+    """Control characters in client names must not reach the terminal."""
     console = pytest.importorskip("rich.console", reason="rich is not installed: pip install rich")
     from tools.top.screen import picture
 
     recorder = console.Console(width=120, height=height, record=True, file=io.StringIO())
     recorder.print(picture(full(), height))
     text = recorder.export_text()
-    for words in ("1 of 3 nodes", "NO, activity is blocked", "round in 20.00 ms", "one (local)", "10.1.0.2"):
+    for words in ("1 of 3 nodes", "NO, activity is blocked", "time 20.00 ms", "one (local)", "10.1.0.2"):
         assert words in text
     assert "\x1b" not in text
-    recorder.print(picture(Story(), height))
-    assert "no executive" in recorder.export_text()
+    recorder.print(picture(Timeline(), height))
+    assert "daemon not running" in recorder.export_text()
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_the_terminal_is_given_back(number: signal.Signals) -> None:
-    """Whether there is an executive or not."""
+def test_terminal_is_restored_on_a_signal(number: signal.Signals) -> None:
+    """This must work with or without a running daemon."""
     pid, terminal = pty.fork()
     if pid == 0:
         os.chdir(Path(__file__).parents[3])
         os.environ["TERM"] = "xterm"
         os.execv(sys.executable, [sys.executable, "-m", "tools.top.command"])
     shown = b""
-    while b"watching" not in shown and b"no executive" not in shown:
+    while b"monitoring" not in shown and b"daemon not running" not in shown:
         shown += os.read(terminal, 65536)
     assert b"\x1b[?1049h" in shown
     os.kill(pid, number)
-    with contextlib.suppress(OSError):  # EIO is the end of a terminal
+    with contextlib.suppress(OSError):  # reading a closed terminal gives EIO
         while part := os.read(terminal, 65536):
             shown += part
     assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
@@ -251,13 +275,13 @@ def test_the_terminal_is_given_back(number: signal.Signals) -> None:
 
 
 @pytest.mark.parametrize("wrong", [["-i", "0"], ["-i", "x"], ["-n", "0"], ["operand"]])
-def test_wrong_options(wrong: list[str]) -> None:
+def test_invalid_options_exit_with_2(wrong: list[str]) -> None:
     with pytest.raises(SystemExit) as end:
         top.command(wrong)
     assert end.value.code == 2
 
 
-def test_why_nodes_left_and_how_long_it_took_as_the_executive_tells() -> None:
+def test_reasons_and_pause_are_taken_from_the_membership_report() -> None:
     change = (
         "Membership change complete: ring 1.60 of nodes 1; left: 2 (left cleanly), 3 4 (no answer to our"
         " JOINs within 1.20 s: killed, stopped or cut off), at once: perhaps the network is partitioned;"
@@ -265,21 +289,21 @@ def test_why_nodes_left_and_how_long_it_took_as_the_executive_tells() -> None:
     )
     three, four = Node(3, "three", "joined"), Node(4, "four", "joined")
     gone = [replace(node, status="left") for node in (TWO, three, four)]
-    story = told(reading(0, ONE, TWO, three, four), replace(reading(1, ONE, *gone), change=change))
-    lost = "left: no answer to our JOINs within 1.20 s: killed, stopped or cut off"
-    assert texts(story)[1:] == [
-        "two left: in order",
+    timeline = timeline_of(reading(0, ONE, TWO, three, four), replace(reading(1, ONE, *gone), change=change))
+    lost = "lost: no answer to our JOINs within 1.20 s: killed, stopped or cut off"
+    assert texts(timeline)[1:] == [
+        "two left: clean shutdown",
         f"three {lost}",
         f"four {lost}",
-        "messages were held up for 2.2 s since the token was lost",
+        "message delivery paused for 2.2 s since the token was lost",
     ]
-    assert [each.grave for each in story.happenings] == [False, False, True, True, False]
+    assert [each.critical for each in timeline.events] == [False, False, True, True, False]
 
 
-def test_for_whom_durable_state_waits() -> None:
+def test_nodes_that_durable_state_waits_for_are_shown() -> None:
     waits = replace(reading(1, ONE, TWO_LEFT), awaited="2")
-    story = told(reading(0, ONE, TWO_LEFT), waits)
-    assert texts(story)[1:] == ["durable state waits for node 2"]
-    assert top_text.state(story) == ("bad", "durable state waits for node 2; missing: two")
-    story.take(reading(2, ONE, TWO_LEFT))
-    assert texts(story)[2:] == ["durable state goes on"]
+    timeline = timeline_of(reading(0, ONE, TWO_LEFT), waits)
+    assert texts(timeline)[1:] == ["durable state is waiting for node 2"]
+    assert top_text.state(timeline) == ("bad", "durable state is waiting for node 2; missing: two")
+    timeline.take(reading(2, ONE, TWO_LEFT))
+    assert texts(timeline)[2:] == ["durable state is available again"]

@@ -1,4 +1,5 @@
-"""Resource agents as steps: those that a step does as well, and the others as they are."""
+"""Convert Pacemaker resources to amf.conf steps, using a built-in step instead of the agent where one exists.
+"""
 
 from __future__ import annotations
 
@@ -15,19 +16,21 @@ FOR_PACEMAKER: Final = frozenset(
     {"ping", "pingd", "ClusterMon", "SysInfo", "HealthCPU", "HealthIOWait", "HealthSMART", "attribute",
      "ifspeed", "ethmonitor", "diskd", "NodeUtilization", "remote"}
 )  # fmt: skip
-"""They only tell Pacemaker about a node."""
+"""Agents that only set node attributes for Pacemaker, and so are not services."""
 
 DEFAULTS: Final[Mapping[str, float]] = {"start": 30, "stop": 30, "every": 10}
-"""Seconds that need not be written for a unit or a program."""
+"""Default times in seconds of `unit` and `run` steps, which need not be written out."""
 
 TIMED: Final[Mapping[str, Sequence[str]]] = {
     "agent": ("start", "stop", "every"), "unit": ("start", "stop", "every"), "run": ("start", "stop"),
 }  # fmt: skip
-"""Which of them are taken over, by step."""
+"""The time options that are converted for each kind of step."""
 
 
 def step_of(resource: Resource, *, is_clone: bool, is_promotable: bool = False) -> Step:
-    """With its time limits and its interval.  What can be promoted needs its agent."""
+    """Return the step for a resource, with its timeouts and monitor interval. A promotable one keeps its
+    agent.
+    """
     kind, _, name = resource.agent.partition(":")
     step = None
     if is_promotable:
@@ -50,7 +53,7 @@ def step_of(resource: Resource, *, is_clone: bool, is_promotable: bool = False) 
 
 
 def time(seconds: float) -> str:
-    """As amf.conf has it."""
+    """Format a duration for amf.conf."""
     return f"{seconds:g}s" if seconds >= 1 else f"{seconds * 1000:g}ms"
 
 
@@ -62,12 +65,13 @@ def _agent(resource: Resource) -> Step:
 def _unit(kind: str, name: str) -> Step:
     step = Step("unit", name if re.search(r"\.[a-z]+$", name) else f"{name}.service")
     if kind == "lsb":
-        step.notes.append(f"systemd makes it of /etc/init.d/{name}")
+        step.notes.append(f"systemd generates this unit from /etc/init.d/{name}")
     return step
 
 
 def _address(resource: Resource) -> Step | None:
-    """Without a prefix the agent took that of the device's network."""
+    """Convert an IP address resource. A missing prefix is guessed, since the agent took it from the device.
+    """
     params = resource.params
     ip, mask = params.get("ip", params.get("ipv6addr", "")), params.get("cidr_netmask", "")
     if not ip or params.get("clusterip_hash") or params.get("network_namespace"):
@@ -79,7 +83,7 @@ def _address(resource: Resource) -> Step | None:
         prefix = address.network.prefixlen
         if not mask and not behind:
             prefix = 24 if address.version == 4 else 64
-            step.notes.append(f"/{prefix} is a guess: the prefix was that of the network")
+            step.notes.append(f"/{prefix} is a guess: check the network's prefix length")
         step.value = f"{address.ip}/{prefix}"
     except ValueError:
         step.value = f"{ip}/{mask or behind}"
@@ -106,24 +110,24 @@ def _anything(resource: Resource) -> Step | None:
     if not params.get("binfile"):
         return None
     words = f"{params['binfile']} {params.get('cmdline_options', '')}".strip()
-    step = Step("run", words, ["it has to stay in the foreground"])
+    step = Step("run", words, ["the program must stay in the foreground"])
     for key, name in (("user", "user"), ("directory", "workdir")):
         if params.get(name):
             step.lines[key] = params[name]
     if params.get("logfile"):
-        step.notes.append(f"what it prints goes to the system log, not to {params['logfile']}")
+        step.notes.append(f"its output goes to the system log, not to {params['logfile']}")
     return step
 
 
 class Packaged(NamedTuple):
-    """A program that a unit of its package runs as well."""
+    """How to replace an agent with the systemd unit from the program's package."""
 
     usual: Mapping[str, Mapping[str, str]]
-    """Per parameter its usual values, each with the unit that has it so."""
+    """For each parameter, its standard values and the unit that each value implies."""
     otherwise: str
-    """The unit when none of these is given."""
+    """The unit to use if none of these parameters is set."""
     needless: str
-    """Parameters about how the agent looks at it, or that are usual anyway."""
+    """Parameters that can be dropped, because they only affect monitoring or usually have standard values."""
 
 
 PACKAGED: Final[Mapping[str, Packaged]] = {
@@ -151,11 +155,11 @@ _POSTGRES: Final = frozenset(
     {"pgctl", "psql", "pgdba", "pgport", "pgdb", "logfile", "socketdir", "stop_escalate", "monitor_user",
      "monitor_password", "monitor_sql", "config", "tmpdir", "pglibs", "pghost", "pgdata"}
 )  # fmt: skip
-"""Parameters without which the packages' unit does."""
+"""Parameters of the pgsql agent that the packaged unit does not need."""
 
 
 def _packaged(resource: Resource) -> Step | None:
-    """The agent itself when somebody has set it up in another way."""
+    """Return a step for the packaged unit, or None if non-standard parameters require the agent."""
     name = resource.agent.rpartition(":")[2]
     known = PACKAGED["mysql" if name == "mariadb" else name]
     unit = known.otherwise
@@ -179,9 +183,9 @@ def _pgsql(resource: Resource) -> Step | None:
 
 
 def _of_package(unit: str, resource: Resource) -> Step:
-    note = f"was {resource.agent}: the unit of the package does it, if it is called so here"
+    note = f"replaces {resource.agent} with the package's unit; check the unit name"
     if resource.params:
-        note += f"; it had {' '.join(resource.params)}"
+        note += f"; dropped parameters: {' '.join(resource.params)}"
     return Step("unit", unit, [note])
 
 

@@ -1,4 +1,6 @@
-"""A CIB as `cibadmin -Q`, `pcs cluster cib` and `crm configure show xml` print it, or a section of it."""
+"""Read a Pacemaker CIB, or a section of one, from `cibadmin -Q`, `pcs cluster cib` or `crm configure show
+xml`.
+"""
 
 from __future__ import annotations
 
@@ -28,15 +30,15 @@ OTHERS: Final = {
     "fencing-level": "a fencing level", "rsc_ticket": "a ticket of booth", "alert": "an alert",
     "acl_role": "a role of the ACLs", "acl_user": "a user of the ACLs", "acl_target": "a user of the ACLs",
 }  # fmt: skip
-"""What is only named."""
+"""Elements that are not converted but listed in a comment, with their descriptions."""
 
 
 def read_cib(text: str, before: int = 0) -> Configuration:
-    """Raises UnreadableError."""
+    """Parse a CIB that starts after `before` lines of the file. Raise UnreadableError if it is invalid."""
     root = parse(text, before)
     tag = root.children[0].tag if root.children else "status"
     if tag not in ROOTS:
-        raise UnreadableError(before + 1, f"<{tag}> is no CIB", "save one: cibadmin -Q > cib.xml")
+        raise UnreadableError(before + 1, f"<{tag}> is not a CIB", "save one: cibadmin -Q > cib.xml")
     made = Configuration()
     for node in (node for nodes in root.find("nodes") for node in nodes.all("node")):
         name = node.get("uname") or node.get("id")
@@ -62,12 +64,12 @@ def read_cib(text: str, before: int = 0) -> Configuration:
 
 
 def pairs_of(element: Element) -> dict[str, str]:
-    """Of the nvpairs directly below."""
+    """Return the names and values of an element's nvpair children."""
     return {pair.get("name"): pair.get("value") for pair in element.all("nvpair") if pair.get("name")}
 
 
 def pairs(element: Element, kind: str) -> dict[str, str]:
-    """The first set that names something wins."""
+    """Merge an element's attribute sets of one kind. The first set that defines a name wins."""
     found: dict[str, str] = {}
     for one in element.all(kind):
         found = pairs_of(one) | found
@@ -161,7 +163,7 @@ def _location(one: Element, made: Configuration) -> None:
             for each in expressions
         )
         where = ", ".join(resources) or one.get("rsc-pattern")
-        made.rest.append(f"a rule where {where} may run: {rule.get('score')} if {about} ({name})")
+        made.rest.append(f"location rule for {where}: {rule.get('score')} if {about} ({name})")
 
 
 CONSTRAINTS: Final[Mapping[str, Callable[[Element, Configuration], None]]] = {

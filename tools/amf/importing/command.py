@@ -1,4 +1,4 @@
-"""aisexec-amf import FILE: amf.conf from what other cluster managers are told."""
+"""aisexec-amf import FILE: convert another cluster manager's configuration to amf.conf."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ _PCS: Final = re.compile(
 )
 _KEEPALIVED: Final = re.compile(r"^\s*(?:vrrp_\w+|global_defs|virtual_server)\b", re.M)
 _INVISIBLE: Final = {0xA0: " ", 0: None, 0x200B: None, 0xFEFF: None}
-"""What web pages and terminals put among words."""
+"""Translation table for invisible characters that come from copying text out of web pages and terminals."""
 _CRM: Final = re.compile(r"^.*?\b(?:primitive|group|ms|clone|property|node|rsc_defaults)\s+\S", re.M)
 
 
 def main(path: str) -> int:
-    """Exit status."""
+    """Convert the file, print the amf.conf and return the exit status."""
     name = "standard input" if path == "-" else path
     try:
         draft = translate(read(path), name)
@@ -35,17 +35,17 @@ def main(path: str) -> int:
     sys.stdout.buffer.write(text.encode("utf-8", "backslashreplace"))
     sys.stdout.buffer.flush()
     if not draft.services:
-        print(f"aisexec-amf: {name}: no resource in it makes a service", file=sys.stderr)
+        print(f"aisexec-amf: {name}: no resource could be converted to a service", file=sys.stderr)
     if left_out := [service.name for service in draft.services if service.left_out]:
-        print(f"aisexec-amf: only as comments: {', '.join(left_out)}", file=sys.stderr)
+        print(f"aisexec-amf: not converted, written as comments: {', '.join(left_out)}", file=sys.stderr)
     return 0
 
 
 def translate(text: str, name: str) -> Draft:
-    """By what the file looks like.  Raises UnreadableError."""
+    """Detect the format of the text and convert it. Raise UnreadableError if it is invalid or unknown."""
     from .translation import Translation
 
-    title = f"Made from {name} by 'aisexec-amf import'."
+    title = f"Generated from {name} by 'aisexec-amf import'."
     first = next((line.strip() for line in text.split("\n") if line.strip()), "")
     if not first:
         raise UnreadableError(0, "the file is empty", "save one: cibadmin -Q > cib.xml")
@@ -72,6 +72,6 @@ def translate(text: str, name: str) -> Draft:
 
         return Translation(read_crm(text), title).run()
     raise UnreadableError(
-        0, "this is no configuration of Pacemaker or keepalived",
+        0, "this is not a Pacemaker or keepalived configuration",
         "save one: cibadmin -Q, pcs config, crm configure show, or keepalived.conf",
     )  # fmt: skip

@@ -1,4 +1,4 @@
-"""What `crm configure show` prints: one statement a line, or several with a backslash between them."""
+"""Read the output of `crm configure show`: one statement per line, with backslash continuations."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ Statement = tuple[int, list[str]]
 
 
 def statements(text: str) -> Iterator[Statement]:
-    """Their words, with the line on which they begin.  Raises UnreadableError."""
+    """Yield each statement as (first line number, words). Raise UnreadableError for an unclosed quote."""
     line, first = "", 0
     for number, part in enumerate([*text.split("\n"), ""], start=1):
         part = _PROMPT.sub("", part).strip()
@@ -50,7 +50,7 @@ def statements(text: str) -> Iterator[Statement]:
 
 
 def read_crm(text: str) -> Configuration:
-    """Raises UnreadableError."""
+    """Parse crmsh statements. Raise UnreadableError if one is invalid."""
     made = Configuration()
     reader = _Reader(made)
     found = list(statements(text))
@@ -65,7 +65,8 @@ def read_crm(text: str) -> Configuration:
 
 
 def sections(words: Sequence[str]) -> Iterator[tuple[str, list[str]]]:
-    """Each with its words; what stands before the first has none."""
+    """Split a statement into (section keyword, words). Words before the first keyword get an empty keyword.
+    """
     name, found = "", list[str]()
     for word in words:
         if word in _SECTIONS:
@@ -77,7 +78,7 @@ def sections(words: Sequence[str]) -> Iterator[tuple[str, list[str]]]:
 
 
 def pairs(words: Sequence[str]) -> dict[str, str]:
-    """name=value; an id is none of ours."""
+    """Return the name=value words as a dictionary, skipping `$id` references."""
     found = {}
     for word in words:
         name, equals, value = word.partition("=")
@@ -93,7 +94,7 @@ class _Reader:
         self.primitives: dict[str, Resource] = {}
         self.groups: dict[str, tuple[list[Resource], dict[str, str]]] = {}
         self.sets: list[tuple[str, list[str]]] = []
-        """Groups and clones, when all primitives are known."""
+        """Group and clone statements, which are processed once all primitives are known."""
 
     def statement(self, words: list[str]) -> None:
         handler = HANDLERS.get(words[0])
@@ -140,7 +141,7 @@ class _Reader:
         self.made.defaults |= pairs(words[1:])
 
     def location(self, words: list[str]) -> None:
-        """`web 100: alpha`, or a rule that says the same."""
+        """Read a location constraint such as `web 100: alpha`, or an equivalent #uname rule."""
         name, rest = words[1], words[2:]
         end = rest.index("}") if rest[0].startswith("{") and "}" in rest else 0
         resources = " ".join(rest[: end + 1]).strip("{ }").split()
@@ -151,7 +152,7 @@ class _Reader:
             value = score(rest[0])
             self.made.locations += [Location(name, resource, rest[1], value) for resource in resources]
         else:
-            self.made.rest.append(f"a rule where something may run: {' '.join(words[2:])} ({name})")
+            self.made.rest.append(f"location rule: {' '.join(words[2:])} ({name})")
 
     def colocation(self, words: list[str]) -> None:
         name, value = words[1], score(words[2], 0)
@@ -177,7 +178,7 @@ class _Reader:
         self.made.order(name, list(_sets(rest)), kind)
 
     def finish(self) -> None:
-        """Groups, then their clones; what is in neither stands for itself."""
+        """Build the groups, then the clones, and add each remaining primitive as a resource of its own."""
         used: set[str] = set()
         for kind, words in sorted(self.sets, key=lambda one: one[0] != "group"):
             inner = dict(sections(words))
@@ -205,7 +206,7 @@ class _Reader:
 
 
 def _full_name(agent: str) -> str:
-    """crmsh leaves out what goes without saying."""
+    """Add the class and provider that crmsh omits for ocf:heartbeat agents."""
     first, _, rest = agent.partition(":")
     if first in _CLASSES:
         return agent
@@ -213,7 +214,7 @@ def _full_name(agent: str) -> str:
 
 
 def _sets(words: Sequence[str]) -> Iterator[ResourceSet]:
-    """`a b ( c d ) e`: those in brackets are in no order."""
+    """Parse resource sets such as `a b ( c d ) e`. Bracketed sets are unordered."""
     members: list[str] = []
     role = ""
     for word in [*re.sub(r"([()\[\]])", r" \1 ", " ".join(words)).split(), "("]:

@@ -1,4 +1,4 @@
-"""Fence devices as lines for corosync.conf."""
+"""Convert Pacemaker fence devices to lines for corosync.conf."""
 
 from __future__ import annotations
 
@@ -11,20 +11,21 @@ from .pacemaker import Resource, seconds
 
 OLD_NAMES: Final = {"ipaddr": "ip", "login": "username", "passwd": "password", "port": "plug",
                     "passwd_script": "password_script"}  # fmt: skip
-"""Of options, in fence-agents before 4.5."""
+"""The current name of each option that was renamed in fence-agents 4.5."""
 SECRET: Final = re.compile(r"(?!.*_script$).*(?:passw|secret|token|community).*")
-"""Options whose values are not written down again."""
+"""Matches options with secret values, which are replaced by placeholders."""
 NEEDLESS: Final = ("action", "method", "nodename", "delay")
 
 
 def corosync_lines(devices: Sequence[Resource], nodes: Sequence[str]) -> Iterator[str]:
-    """The options that all devices share in section amf, the others at their nodes."""
+    """Yield corosync.conf lines: options that all devices share go in section amf, and the rest on each node.
+    """
     agents = list(dict.fromkeys(one.agent for one in devices if one.agent.startswith("stonith:fence_")))
     for one in devices:
         if one.agent not in agents[:1]:
-            yield f"Fence device {one.name}, {one.agent.partition(':')[2]}, has no counterpart" + (
-                " beside the other one: there is one agent for all nodes" if agents else
-                ": it takes an agent of fence-agents"
+            yield f"Fence device {one.name}, {one.agent.partition(':')[2]}, was not converted" + (
+                ": all nodes must use the same fence agent" if agents else
+                ": only agents from fence-agents are supported"
             )  # fmt: skip
     used = [one for one in devices if one.agent in agents[:1]]
     if not used:
@@ -35,7 +36,7 @@ def corosync_lines(devices: Sequence[Resource], nodes: Sequence[str]) -> Iterato
     shared = {name: value for name, value in first.items() if name in shared}
     yield "Fence devices, for corosync.conf:"
     if any(SECRET.fullmatch(name) for options in per_node.values() for name in options):
-        yield "write the passwords into it, and let nobody but root read the file."
+        yield "fill in the passwords, and make the file readable only by root."
     yield "    amf {"
     yield f"        fence: {agents[0].partition(':')[2]} {_words(shared)}".rstrip()
     delays = [seconds(one.params[name]) for one in used for name in ("pcmk_delay_max", "pcmk_delay_base")
@@ -61,7 +62,7 @@ def _words(options: dict[str, str]) -> str:
 
 
 def _options(device: Resource, nodes: Sequence[str]) -> Iterator[tuple[str, dict[str, str]]]:
-    """For each node that it switches off."""
+    """Yield (node, agent options) for each node that the device can fence."""
     options = {
         OLD_NAMES.get(name, name): value
         for name, value in device.params.items()

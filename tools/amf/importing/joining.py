@@ -1,4 +1,4 @@
-"""Services that are one: what runs together, each part after the one before."""
+"""Merge services that are both colocated and ordered into one service with several steps."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from .services import Service
 
 
 def join(services: Sequence[Service]) -> list[Service]:
-    """They become one with steps, if nobody else needs a part of it."""
+    """Merge each such chain into one service, unless another service depends on only part of it."""
     there = {service.name: service for service in services}
     users: dict[str, set[str]] = defaultdict(set)
     for service in services:
         for name in (*service.beside, *service.behind):
             users[name].add(service.name)
     names: dict[str, str] = {}
-    """Of those that are called by their first part now."""
+    """New names of the merged services that are named after their first part."""
     for service in services:
         while service.name in there:
             parts = (there[name] for name in service.beside if name in service.behind and name in there)
@@ -37,7 +37,7 @@ def join(services: Sequence[Service]) -> list[Service]:
 
 
 def _fits(first: Service, service: Service, users: set[str]) -> bool:
-    """It can become the first steps of the other one."""
+    """Return True if `first` can become the leading steps of `service`."""
     return (
         users == {service.name}
         and not (first.copies or service.copies or first.left_out or service.left_out)
@@ -50,7 +50,7 @@ def _fits(first: Service, service: Service, users: set[str]) -> bool:
 def _put_before(first: Service, service: Service, called: str) -> None:
     gone = service.name if called == first.name else first.name
     service.steps = first.steps + service.steps
-    service.notes += [f"{gone} was a resource of its own, which had to run with it", *first.notes]
+    service.notes += [f"{gone} was a separate, colocated resource", *first.notes]
     service.nodes = service.nodes or first.nodes
     for names, more in ((service.beside, first.beside), (service.behind, first.behind)):
         names[:] = dict.fromkeys([name for name in names if name != first.name] + more)

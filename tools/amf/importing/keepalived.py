@@ -1,4 +1,4 @@
-"""keepalived.conf: each instance of VRRP is a service with its addresses."""
+"""Convert keepalived.conf. Each VRRP instance becomes a service with its virtual IPs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .services import Draft, Service, Step
 _WORD: Final = re.compile(r""""[^"]*"|'[^']*'|[{}]|(?:\$\{\w+\}|[^\s{}"'])+""")
 _FOR_SHELL: Final = re.compile(r"[|&;<>$`*?\[\]()~]")
 
-CUSTOMARY: Final = frozenset(
+UNREMARKABLE: Final = frozenset(
     {"state", "interface", "virtual_router_id", "priority", "advert_int", "authentication", "nopreempt",
      "preempt", "preempt_delay", "virtual_ipaddress", "virtual_ipaddress_excluded", "track_script",
      "track_process",
@@ -23,33 +23,33 @@ CUSTOMARY: Final = frozenset(
      "garp_master_repeat", "garp_master_refresh_repeat", "dont_track_primary", "version", "smtp_alert",
      "native_ipv6", "accept", "strict_mode"}
 )  # fmt: skip
-"""What aisexec does without, or what is looked at here."""
+"""Instance keywords that need no comment, because they are converted or aisexec does not need them."""
 
 
 @dataclass(slots=True)
 class Statement:
-    """A line, with the block behind it."""
+    """A configuration line and the statements in its block."""
 
     words: list[str]
     line: int
     children: list[Statement] = field(default_factory=list)
 
     def all(self, *words: str) -> Iterator[Statement]:
-        """Directly below."""
+        """Yield the direct children that start with one of the keywords."""
         return (child for child in self.children if child.words[0] in words)
 
     def value(self, word: str, otherwise: str = "") -> str:
-        """What stands behind it."""
+        """Return the arguments of the first child with this keyword, or `otherwise`."""
         found = next(self.all(word), None)
         return " ".join(found.words[1:]) if found else otherwise
 
 
 def parse(text: str) -> Statement:
-    """Raises UnreadableError."""
+    """Parse keepalived.conf into a tree. Raise UnreadableError if it is invalid."""
     path = [Statement([""], 0)]
     for number, line in enumerate(text.split("\n"), start=1):
         if re.search(r"\{\{|\{%", line):
-            what = "this is a template, in which something is still to be filled"
+            what = "this is a template with unfilled placeholders"
             raise UnreadableError(number, what, "take the file from /etc/keepalived of a node")
         statement: Statement | None = None
         for word in _WORD.findall(line):
@@ -80,7 +80,7 @@ def parse(text: str) -> Statement:
 
 
 def read_keepalived(text: str, title: str) -> Draft:
-    """Raises UnreadableError."""
+    """Convert keepalived.conf to a draft amf.conf. Raise UnreadableError if it is invalid."""
     root = parse(text)
     draft = Draft(title)
     scripts = {" ".join(one.words[1:]): one for one in root.all("vrrp_script", "vrrp_track_process")}
@@ -89,7 +89,7 @@ def read_keepalived(text: str, title: str) -> Draft:
         called = " ".join(instance.words[1:])
         service = names[called] = Service(draft.free_name(called))
         if service.name != called:
-            service.notes.append(f"was called {called}, which is no name of a service here")
+            service.notes.append(f"renamed from {called}, which is not a valid service name")
         _fill(service, instance, scripts)
         draft.services.append(service)
     for group in root.all("vrrp_sync_group"):
@@ -118,33 +118,37 @@ def _fill(service: Service, instance: Statement, scripts: dict[str, Statement]) 
         service.left_out = "it has no address"
         service.steps = [Step("address", "192.0.2.10/24")]
     priority, state = instance.value("priority", "100"), instance.value("state", "BACKUP")
-    service.notes.append(f"here: state {state}, priority {priority}; nodes = ... has the first choice first")
+    service.notes.append(
+        f"this node had state {state}, priority {priority}; use nodes = ... to list nodes by preference"
+    )
     _check(service, instance, scripts)
     for one in instance.children:
         word = one.words[0]
         if word.startswith("notify"):
             what = " ".join(one.words)
             service.notes.append(
-                f"{what}: what is to run where the address is, is a step: unit = NAME.service"
+                f"{what}: to run something with the address, add a step: unit = NAME.service"
             )
-        elif word not in CUSTOMARY:
+        elif word not in UNREMARKABLE:
             inner = "; ".join(" ".join(child.words) for child in one.children)
-            service.notes.append(f"no counterpart: {' '.join(one.words)} {inner}".strip())
+            service.notes.append(f"not converted: {' '.join(one.words)} {inner}".strip())
 
 
 def _check(service: Service, instance: Statement, scripts: dict[str, Statement]) -> None:
-    """One command, that all scripts have to like."""
+    """Combine the tracked scripts and processes into one check, which succeeds only if all do."""
     found = []
     for used in (one for block in instance.all("track_script", "track_process") for one in block.children):
         script = scripts.get(used.words[0])
         if script is None or not _command(script):
-            service.notes.append(f"{used.words[0]} is to be tracked, and says no script or process")
+            service.notes.append(f"{used.words[0]} is tracked, but defines no script or process")
             continue
         found.append(script)
         weight = used.words[-1] if "weight" in used.words else script.value("weight", "0")
         if weight != "0":
-            service.notes.append(f"{used.words[0]} changed the priority by {weight}: here the address goes "
-                                 "where the check succeeds")  # fmt: skip
+            service.notes.append(
+                f"{used.words[0]} changed the priority by {weight}; now the address moves to a node where"
+                " the check succeeds"
+            )
     if not found:
         return
     commands = [_command(script) for script in found]
@@ -158,7 +162,7 @@ def _check(service: Service, instance: Statement, scripts: dict[str, Statement])
 
 
 def _command(script: Statement) -> str:
-    """A process is tracked by its name."""
+    """Return the command of a tracked script, or a pgrep command for a tracked process."""
     process = script.value("process").partition(" ")[0]
     return f"/usr/bin/pgrep -x {process.rpartition('/')[2][:15]}" if process else script.value("script")
 
@@ -166,20 +170,22 @@ def _command(script: Statement) -> str:
 def _rest(root: Statement, draft: Draft) -> None:
     if draft.services:
         draft.notes.append(
-            "virtual_router_id, advert_int, authentication, unicast_peer: nodes are those of corosync.conf"
+            "virtual_router_id, advert_int, authentication, unicast_peer: not needed, corosync.conf lists"
+            " the nodes"
         )
     if any(root.all("vrrp_sync_group")):
-        draft.notes.append("a vrrp_sync_group is a service and others 'with' it")
+        draft.notes.append("a vrrp_sync_group becomes services that are colocated using 'with'")
     for one in root.children:
         word, text = one.words[0], " ".join(one.words)
         if word.startswith(("include", "@", "$")):
-            draft.notes.append(f"line {one.line} is not looked at: {text}")
+            draft.notes.append(f"line {one.line} was ignored: {text}")
         elif word in ("virtual_server", "virtual_server_group"):
-            draft.notes.append(f"{text}: the load balancer of the kernel has no counterpart; "
-                               "keepalived can go on with it, as a unit")  # fmt: skip
+            draft.notes.append(
+                f"{text}: kernel load balancing is not supported; keepalived can keep doing it, run as a unit"
+            )
         elif word == "global_defs" and any(one.all("notification_email")):
             draft.notes.append(
-                "notification_email: changes are in the system log and in the exporter's metrics"
+                "notification_email: use the system log or the exporter's metrics instead"
             )
         elif word not in (
             "global_defs",
@@ -188,4 +194,4 @@ def _rest(root: Statement, draft: Draft) -> None:
             "vrrp_sync_group",
             "vrrp_track_process",
         ):
-            draft.notes.append(f"no counterpart: {text}")
+            draft.notes.append(f"not converted: {text}")

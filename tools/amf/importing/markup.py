@@ -1,4 +1,4 @@
-"""XML without entities, as a tree whose elements know their lines."""
+"""Parse XML into a tree of elements with line numbers. Entity declarations are refused."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from xml.parsers import expat
 from .reading import UnreadableError
 
 DEPTH_MAX: Final = 64
-"""Elements inside elements; a CIB has up to 12 levels."""
+"""Maximum nesting of elements. A CIB has up to 12 levels."""
 
 NEEDLESS: Final = frozenset({"status"})
-"""Grows with the cluster, and says only what has happened."""
+"""Elements that are skipped. The status section is large and holds no configuration."""
 
 
 @dataclass(slots=True)
 class Element:
-    """Its text is left out: a CIB has none."""
+    """An XML element without its text content, which a CIB does not use."""
 
     tag: str
     attributes: dict[str, str]
@@ -26,15 +26,15 @@ class Element:
     children: list[Element] = field(default_factory=list)
 
     def get(self, name: str, otherwise: str = "") -> str:
-        """An attribute."""
+        """Return an attribute's value, or `otherwise`."""
         return self.attributes.get(name, otherwise)
 
     def all(self, *tags: str) -> Iterator[Element]:
-        """Directly below."""
+        """Yield the direct children with one of the tags."""
         return (child for child in self.children if child.tag in tags)
 
     def find(self, *tags: str) -> Iterator[Element]:
-        """At any depth, itself too."""
+        """Yield this element and all descendants that have one of the tags."""
         if self.tag in tags:
             yield self
         for child in self.children:
@@ -71,17 +71,17 @@ class _Tree:
             self.open.pop()
 
     def _doctype(self, *_declared: object) -> None:
-        what = "a document type declaration, which no CIB has: entities are not read"
+        what = "unexpected document type declaration: a CIB has none, and entities are not read"
         raise UnreadableError(self.line(), what, "remove it")
 
 
 def parse(text: str, before: int = 0) -> Element:
-    """before: lines above the text.  Raises UnreadableError."""
+    """Parse XML that starts after `before` lines of the file. Raise UnreadableError if it is invalid."""
     tree = _Tree(before)
     try:
         tree.parser.Parse(text.encode("utf-8", "replace"), True)
     except expat.ExpatError as error:
-        what = f"the XML is broken here: {expat.ErrorString(error.code)}"
+        what = f"invalid XML: {expat.ErrorString(error.code)}"
         write = "save it again: cibadmin -Q > cib.xml"
         raise UnreadableError(error.lineno + before, what, write) from None
     return tree.open[0]

@@ -1,4 +1,4 @@
-"""What a cluster of Pacemaker is told, whatever form it was written in."""
+"""The model of a Pacemaker configuration, shared by the CIB, pcs and crmsh readers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 @dataclass(slots=True)
 class Operation:
-    """start, stop, monitor and others."""
+    """A resource operation, such as start, stop or monitor."""
 
     name: str
     options: dict[str, str] = field(default_factory=dict)
@@ -19,17 +19,19 @@ class Operation:
 
 @dataclass(slots=True)
 class Resource:
-    """A primitive."""
+    """A primitive resource."""
 
     name: str
     agent: str
-    """As `ocf:heartbeat:IPaddr2`, `systemd:nginx`, `stonith:fence_ipmilan`."""
+    """The agent's full name, such as `ocf:heartbeat:IPaddr2`, `systemd:nginx` or `stonith:fence_ipmilan`."""
     params: dict[str, str] = field(default_factory=dict)
     meta: dict[str, str] = field(default_factory=dict)
     operations: list[Operation] = field(default_factory=list)
 
     def time(self, operation: str, option: str) -> float | None:
-        """Seconds; of several monitors the most frequent one."""
+        """Return an operation's time option in seconds, or None. Of several values, the smallest non-zero one
+        wins.
+        """
         found = [
             seconds(one.options[option])
             for one in self.operations
@@ -40,23 +42,23 @@ class Resource:
 
 @dataclass(slots=True)
 class Managed:
-    """What is placed as a whole: a primitive, a group, or a clone of either."""
+    """A resource that Pacemaker places as a whole: a primitive, a group, or a clone of either."""
 
     name: str
     members: list[Resource] = field(default_factory=list)
     meta: dict[str, str] = field(default_factory=dict)
-    """Of the group and the clone."""
+    """The meta attributes of the group and the clone."""
     is_clone: bool = False
     is_promotable: bool = False
     names: set[str] = field(default_factory=set)
-    """What constraints may call it: also by its members."""
+    """All names by which constraints can refer to it, including those of its members."""
     unknown: str = ""
-    """What it is if it is none of these."""
+    """A description of an unsupported kind of resource, otherwise ""."""
 
 
 @dataclass(slots=True)
 class Colocation:
-    """One runs where the other does."""
+    """A constraint that places `resource` with `other`."""
 
     name: str
     resource: str
@@ -67,7 +69,7 @@ class Colocation:
 
 @dataclass(slots=True)
 class Order:
-    """One is started before the other."""
+    """A constraint that starts `first` before `then`."""
 
     name: str
     first: str
@@ -78,7 +80,7 @@ class Order:
 
 @dataclass(slots=True)
 class Location:
-    """How much a resource wants to run on a node."""
+    """A constraint that gives a resource a score for one node."""
 
     name: str
     resource: str
@@ -87,7 +89,7 @@ class Location:
 
 
 class ResourceSet(NamedTuple):
-    """Of a constraint among several; never empty."""
+    """A non-empty set of resources in a constraint."""
 
     members: list[str]
     in_order: bool = True
@@ -95,12 +97,12 @@ class ResourceSet(NamedTuple):
 
 
 CONSTRAINTS_MAX: Final = 100_000
-"""Of each kind, when tags have been resolved."""
+"""Maximum number of constraints of each kind after tags are expanded."""
 
 
 @dataclass(slots=True)
 class Configuration:
-    """All of it."""
+    """A complete Pacemaker configuration."""
 
     nodes: list[str] = field(default_factory=list)
     standby: list[str] = field(default_factory=list)
@@ -110,14 +112,14 @@ class Configuration:
     locations: list[Location] = field(default_factory=list)
     properties: dict[str, str] = field(default_factory=dict)
     defaults: dict[str, str] = field(default_factory=dict)
-    """Meta attributes of all resources."""
+    """Default meta attributes for all resources."""
     tags: dict[str, list[str]] = field(default_factory=dict)
-    """Names for several resources, by which constraints may call them."""
+    """The resources in each tag. Constraints may refer to a tag instead of a resource."""
     rest: list[str] = field(default_factory=list)
-    """What there is besides, for people."""
+    """Descriptions of everything that is not converted, for the comments."""
 
     def resolve_tags(self) -> None:
-        """In constraints the resources stand for the tag."""
+        """Replace each constraint on a tag with constraints on the tag's resources."""
 
         def names(name: str) -> list[str]:
             return self.tags.get(name, [name])
@@ -140,7 +142,9 @@ class Configuration:
         self.orders = list(islice(orders, CONSTRAINTS_MAX))
 
     def colocate(self, name: str, sets: Sequence[ResourceSet], score: float) -> None:
-        """Within a set each member follows the one before; a whole set follows the next one."""
+        """Expand a colocation of sets: each member follows the previous one, and each set follows the next
+        set.
+        """
         for one in sets:
             for other, resource in pairwise(one.members) if one.in_order else ():
                 self.colocations.append(Colocation(name, resource, other, score, one.role))
@@ -153,7 +157,9 @@ class Configuration:
             ]
 
     def order(self, name: str, sets: Sequence[ResourceSet], kind: str) -> None:
-        """Each set after the one before; within one in order each member after the one before."""
+        """Expand an ordering of sets: each set starts after the previous set, and so do the members of an
+        ordered set.
+        """
         for one in sets:
             for first, then in pairwise(one.members) if one.in_order else ():
                 self.orders.append(Order(name, first, then, kind))
@@ -172,7 +178,7 @@ def managed(
     is_clone: bool = False,
     is_promotable: bool = False,
 ) -> Managed:
-    """inner: name of a group in a clone."""
+    """Build a Managed resource. `inner` is the name of the group inside a clone."""
     promotable = is_promotable or meta.get("promotable", "").lower() in TRUE
     names = {name, *([inner] if inner else []), *(one.name for one in members)}
     return Managed(name, members, meta, is_clone, promotable, names)
@@ -187,7 +193,7 @@ _UNITS: Final = {
 
 
 def seconds(text: str) -> float | None:
-    """As Pacemaker reads 20, 20s, 500ms, 2min."""
+    """Parse a Pacemaker duration such as 20, 20s, 500ms or 2min. Return None if it is invalid."""
     text = text.strip().lower()
     number = text.rstrip("abcdefghijklmnopqrstuvwxyz ")
     unit = text[len(number) :].strip()
@@ -197,7 +203,7 @@ def seconds(text: str) -> float | None:
 
 
 def score(text: str, otherwise: float = 0) -> float:
-    """INFINITY is a million; words are those of crmsh."""
+    """Parse a score, including crmsh's keywords. A million or more is infinite."""
     word = text.strip().lower().rstrip(":")
     if word in ("inf", "+inf", "infinity", "+infinity", "mandatory"):
         return math.inf

@@ -1,4 +1,4 @@
-"""What `pcs config` prints, of pcs 0.9 to 0.12: indented lines below headings."""
+"""Read the output of `pcs config` from pcs 0.9 to 0.12, which consists of headings and indented lines."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _OPTION: Final = re.compile(r"\(([\w-]+): ?([^()]*)\)")
 _NAMELESS: Final = re.compile(r"\([^()=]*\)")
 
 DEPTH_MAX: Final = 64
-"""Lines below lines; pcs writes up to 6 levels."""
+"""Maximum depth of indentation. pcs uses up to 6 levels."""
 
 CONSTRAINTS: Final = ("location constraints", "ordering constraints", "order constraints",
                       "colocation constraints", "ticket constraints", "order set constraints",
@@ -41,7 +41,7 @@ CONSTRAINTS: Final = ("location constraints", "ordering constraints", "order con
 
 @dataclass(slots=True)
 class Line:
-    """With those that are indented below it."""
+    """A line of output and the lines indented below it."""
 
     text: str
     number: int
@@ -50,19 +50,19 @@ class Line:
 
     @property
     def below(self) -> Iterator[Line]:
-        """At any depth."""
+        """All descendant lines, in order."""
         for child in self.children:
             yield child
             yield from child.below
 
     @property
     def words(self) -> str:
-        """Behind the colon, and all lines below."""
+        """The text after the colon, joined with all descendant lines."""
         return " ".join([self.text.partition(":")[2], *(line.text for line in self.below)])
 
 
 def tree(text: str) -> Line:
-    """By the indentation.  Raises UnreadableError."""
+    """Parse the text into a tree by indentation. Raise UnreadableError if it is nested too deeply."""
     root = Line("", 0, -1)
     path = [root]
     for number, raw in enumerate(text.split("\n"), start=1):
@@ -80,7 +80,7 @@ def tree(text: str) -> Line:
 
 
 def read_pcs(text: str) -> Configuration:
-    """Raises UnreadableError."""
+    """Parse the output of `pcs config`. Raise UnreadableError if it is invalid."""
     made = Configuration()
     root = tree(text)
     for line in root.below:
@@ -104,7 +104,7 @@ def read_pcs(text: str) -> Configuration:
 
 
 def _resources(line: Line) -> Iterator[Line]:
-    """The uppermost ones."""
+    """Yield the lines of the top-level resources."""
     for child in line.children:
         if child.text.rstrip(": ").lower() in CONSTRAINTS:
             continue
@@ -115,7 +115,8 @@ def _resources(line: Line) -> Iterator[Line]:
 
 
 def pairs(line: Line) -> dict[str, str]:
-    """name=value of a line and those below; values with blanks are in quotes, or were before pcs 0.10."""
+    """Return the name=value pairs in and below a line. Before pcs 0.10, values with spaces were not quoted.
+    """
     words = line.words
     try:
         found = shlex.split(words)
@@ -136,7 +137,7 @@ def _attributes(line: Line, *names: str) -> dict[str, str]:
     found: dict[str, str] = {}
     for child in line.children:
         if child.text.partition(":")[0] in names:
-            # The id of the set stands behind the colon in new ones.
+            # Newer pcs versions put the set's id after the colon.
             found |= pairs(child)
     return found
 
@@ -164,7 +165,7 @@ def _resource(line: Line) -> Resource:
     found = RESOURCE.fullmatch(line.text)
     assert found is not None
     if not found[3]:
-        what = f"{line.text!r} does not say what it is"
+        what = f"{line.text!r} does not name its agent"
         raise UnreadableError(line.number, what, "save 'pcs config', or better 'cibadmin -Q'")
     words = dict(word.split("=", 1) for word in found[3].split() if "=" in word)
     agent = ":".join(words[key] for key in ("class", "provider", "type") if key in words)
@@ -178,7 +179,9 @@ def _resource(line: Line) -> Resource:
 
 
 def _operations(text: str) -> Iterator[Operation]:
-    """`start interval=0s timeout=20s (ID)`, or `start: ID interval=0s timeout=20s`."""
+    """Parse operations written as `start interval=0s timeout=20s (ID)` or `start: ID interval=0s
+    timeout=20s`.
+    """
     made = None
     for word in re.findall(r"[\w-]+:\s+\S+|\S+", _NAMELESS.sub("", text)):
         name, equals, value = word.partition("=")
@@ -194,7 +197,7 @@ def _operations(text: str) -> Iterator[Operation]:
 
 
 def _properties(line: Line) -> dict[str, str]:
-    """`name: value`, or `name=value` below a set."""
+    """Parse properties written as `name: value`, or as `name=value` below a set."""
     found = pairs(line)
     for below in line.below:
         name, colon, value = below.text.partition(": ")
@@ -224,7 +227,7 @@ def _constraints(heading: str, line: Line, made: Configuration) -> None:
 
 
 def _location(line: Line, made: Configuration) -> None:
-    """By resource with its nodes below, or a sentence."""
+    """Read location constraints, written as a sentence or as a resource with its nodes below it."""
     if found := LOCATION.match(line.text):
         value = score(found[4]) * (-1 if found[2] == "avoids" else 1)
         made.locations.append(Location(_id(line.text), found[1], found[3], value))
@@ -234,7 +237,7 @@ def _location(line: Line, made: Configuration) -> None:
         if on := ON_NODE.match(below.text):
             made.locations.append(Location(_id(below.text), resource, on[1], score(on[2])))
         elif below.text.startswith("Rule: "):
-            made.rest.append(f"a rule where {resource} may run: {below.words.strip() or below.text}")
+            made.rest.append(f"location rule for {resource}: {below.words.strip() or below.text}")
     if not line.children:
         made.rest.append(f"location constraint: {line.text}")
 
@@ -245,7 +248,9 @@ def _id(text: str) -> str:
 
 
 def _set(heading: str, line: Line, made: Configuration) -> None:
-    """`Resource Set:` with `Resources: 'a', 'b'`, or `set a b set c setoptions score=INFINITY`."""
+    """Read a set constraint, written as `Resource Set:` lines or as `set a b set c setoptions
+    score=INFINITY`.
+    """
     sets: list[ResourceSet] = []
     options: dict[str, str] = {}
     for each in [line, *line.below]:

@@ -1,4 +1,4 @@
-"""Files as people save them: encodings, line ends, what a terminal adds."""
+"""Read an input file, handling its encoding, line endings and terminal escape codes."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from aisexec.config.encoding import WIDE
 from aisexec.config.problems import Problem, Where
 
 SIZE_MAX: Final = 16 << 20
-"""Bytes of a file: the CIB of 32 nodes with 1000 resources has 8 MiB with its status section."""
+"""Maximum input size. The CIB of 32 nodes with 1000 resources has 8 MiB including its status section."""
 
 _DECLARED: Final = re.compile(rb"\s*<\?xml[^>]*?encoding\s*=\s*[\"']([\w.:-]+)")
 _COLOURS: Final = re.compile(r"\x1b\[[\d;]*[A-Za-z]|\x1b\(B")
 
 
 class UnreadableError(Exception):
-    """The file, or a line of it, is not what it should be."""
+    """The input is invalid at `line`, or as a whole if `line` is 0."""
 
     def __init__(self, line: int, what: str, write: str = "") -> None:
         super().__init__(what)
@@ -27,28 +27,31 @@ class UnreadableError(Exception):
         self.write = write
 
     def problem(self, file: str) -> Problem:
-        """With its place."""
+        """Return the error as a Problem in the given file."""
         return Problem(Where(file, self.line), self.what, self.write)
 
 
 def read(path: str) -> str:
-    """`-` is standard input.  Raises OSError, UnreadableError."""
+    """Return the text of a file, or of standard input for `-`. Raise OSError or UnreadableError on failure.
+    """
     if path == "-":
         data = sys.stdin.buffer.read(SIZE_MAX + 1)
     else:
         with open(path, "rb") as file:
             data = file.read(SIZE_MAX + 1)
     if len(data) > SIZE_MAX:
-        write = "write one without status: cibadmin -Q -o configuration"
+        write = "export it without the status section: cibadmin -Q -o configuration"
         raise UnreadableError(0, f"the file has more than {SIZE_MAX >> 20} MiB", write)
     text = _COLOURS.sub("", decode(data))
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
 def decode(data: bytes) -> str:
-    """By its mark, by what XML declares, else as UTF-8.  Raises UnreadableError."""
+    """Decode by the byte order mark, or else the XML declaration, or else as UTF-8. Raise UnreadableError on
+    failure.
+    """
     encoding = next((name for mark, name in WIDE.items() if data.startswith(mark)), "")
-    if not encoding and data[:2].count(0) == 1:  # Latin letters are every other byte
+    if not encoding and data[:2].count(0) == 1:  # UTF-16 without a mark: every other byte is zero
         encoding = "UTF-16-BE" if data[0] == 0 else "UTF-16-LE"
     declared = _DECLARED.match(data)
     if not encoding and declared and not data.startswith(codecs.BOM_UTF8):
@@ -57,13 +60,15 @@ def decode(data: bytes) -> str:
         return data.decode(encoding or "utf-8-sig")
     except UnicodeDecodeError as error:
         if encoding:
-            what = f"byte {error.start} is not {encoding}, as the file says it is"
+            what = f"byte {error.start} is not valid in the file's encoding, {encoding}"
             raise UnreadableError(data.count(b"\n", 0, error.start) + 1, what, "save it as UTF-8") from None
     return _without_foreign_comments(data.decode("utf-8-sig", "surrogateescape"))
 
 
 def _eight_bits(name: str) -> str:
-    """The codec, if a file that begins with <?xml can be in it; it was saved anew otherwise."""
+    """Return a declared codec's name if it is ASCII-compatible, otherwise "": the file must have been
+    re-encoded.
+    """
     try:
         found = codecs.lookup(name)
         return "" if found.encode("<?xml")[0] != b"<?xml" else found.name
@@ -72,14 +77,14 @@ def _eight_bits(name: str) -> str:
 
 
 def _without_foreign_comments(text: str) -> str:
-    """What nobody reads may be in any encoding.  Raises UnreadableError for the rest."""
+    """Drop bytes that are not UTF-8 from comments. Raise UnreadableError for such a byte elsewhere."""
     lines = text.split("\n")
     for number, line in enumerate(lines, start=1):
         bad = next((place for place, char in enumerate(line) if "\udc80" <= char <= "\udcff"), None)
         if bad is None:
             continue
         if not re.search(r"(^|\s)[#!]", line[:bad]):
-            write = "save the file as UTF-8: iconv -f ISO-8859-1 -t UTF-8, if that is what it is in"
+            write = "save the file as UTF-8, for example with iconv -f ISO-8859-1 -t UTF-8"
             raise UnreadableError(number, f"byte {ord(line[bad]) - 0xDC00:#04x} is not UTF-8", write)
         lines[number - 1] = line[:bad]
     return "\n".join(lines)

@@ -1,4 +1,4 @@
-"""From a cluster of Pacemaker to services of amf.conf."""
+"""Convert a Pacemaker configuration to amf.conf services."""
 
 from __future__ import annotations
 
@@ -14,48 +14,48 @@ from .services import Draft, Service, Step
 
 DRBD: Final = ("ocf:linbit:drbd", "ocf:heartbeat:drbd")
 
-CUSTOMARY: Final = frozenset(
+UNREMARKABLE: Final = frozenset(
     {"dc-version", "cluster-infrastructure", "cluster-name", "have-watchdog", "last-lrm-refresh",
      "expected-quorum-votes", "symmetric-cluster", "default-resource-stickiness", "cluster-recheck-interval",
      "stonith-action", "crmd-transition-delay", "dc-deadtime", "pe-input-series-max", "pe-error-series-max",
      "pe-warn-series-max", "start-failure-is-fatal"}
 )  # fmt: skip
-"""Cluster options whose loss nobody notices."""
+"""Cluster properties that can be dropped without a comment."""
 
 NEEDLESS: Final = frozenset(
     {"clone-node-max", "interleave", "ordered", "notify", "promotable", "promoted-max", "promoted-node-max",
      "master-max", "master-node-max", "clone-max", "globally-unique", "target-role", "is-managed",
      "migration-threshold", "failure-timeout", "resource-stickiness", "maintenance"}
 )  # fmt: skip
-"""Meta attributes that are looked at elsewhere, or mean nothing without Pacemaker."""
+"""Meta attributes that are handled elsewhere or have no meaning without Pacemaker."""
 
 
-PGSQL_NOTE: Final = "with 'prepare' an old primary comes back by itself: postgresql.md has it"
+PGSQL_NOTE: Final = "add 'prepare' so that an old primary rejoins automatically; see postgresql.md"
 
 PROMOTED_MAX: Final = ("promoted-max", "master-max")
-"""Meta attributes: on how many nodes it is promoted."""
+"""The meta attributes that give the number of promoted instances."""
 
 
 class Translation:
-    """What is known while services are made."""
+    """Holds the state of one conversion."""
 
     def __init__(self, source: Configuration, title: str) -> None:
         self.source = source
         self.draft = Draft(title, nodes=source.nodes)
         self._by_name: dict[str, Service] = {}
-        """By all names that constraints may use."""
+        """The service for each name that a constraint may use."""
         self._about: dict[str, list[str]] = {}
-        """Notes that several services share, with their names."""
+        """The text of each general comment, with the names that it concerns."""
         self._without_service: set[str] = set()
 
     def note(self, text: str, name: str = "") -> None:
-        """Once, with the names of all that it concerns."""
+        """Add a general comment. Repeats are merged into one that lists all names."""
         names = self._about.setdefault(text, [])
         if name and name not in names:
             names.append(name)
 
     def run(self) -> Draft:
-        """All of it."""
+        """Convert all resources, constraints and properties, and return the draft."""
         devices = []
         for one in self.source.resources:
             fences = [member for member in one.members if member.agent.startswith("stonith:")]
@@ -76,15 +76,15 @@ class Translation:
         ]
         return self.draft
 
-    # Services.
+    # Resources.
 
     def _add(self, one: Managed) -> None:
         members = [member for member in one.members if not _is_for_pacemaker(member)]
         for member in one.members:
             if member not in members:
                 self.note(
-                    "agents that tell Pacemaker about a node: an address alone goes where its 'check' "
-                    "succeeds, as with check = /usr/bin/ping -c1 -W1 GATEWAY", member.name,
+                    "node health agents are not converted; give the address a 'check', such as "
+                    "check = /usr/bin/ping -c1 -W1 GATEWAY", member.name,
                 )  # fmt: skip
         if one.members and not members:
             self._without_service |= one.names
@@ -92,27 +92,30 @@ class Translation:
         name = self.draft.free_name(one.name)
         service = Service(name)
         if name != one.name:
-            service.notes.append(f"was called {one.name}, which is no name of a service here")
+            service.notes.append(f"renamed from {one.name}, which is not a valid service name")
         self.draft.services.append(service)
         self._by_name |= dict.fromkeys(one.names, service)
         if one.unknown:
-            service.left_out = f"it is {one.unknown}, which has no counterpart"
+            service.left_out = f"it is {one.unknown}, which is not supported"
             service.steps = [Step("run", "COMMAND")]
             return
         self._steps(one, members, service)
         self._meta(one, members, service)
-        wish = place(service, one, self.source)
+        preference = place(service, one, self.source)
         stickiness = self.source.properties.get("default-resource-stickiness", "0")
         stickiness = {**self.source.defaults, **one.meta}.get("resource-stickiness", stickiness)
-        if wish > score(stickiness) and not one.is_clone:
-            self.note("does not go back to its first choice by itself: aisexec-amf move SERVICE NODE", name)
+        if preference > score(stickiness) and not one.is_clone:
+            self.note(
+                "does not fail back to its preferred node automatically; use aisexec-amf move SERVICE NODE",
+                name,
+            )
 
     def _steps(self, one: Managed, members: list[Resource], service: Service) -> None:
         if one.is_promotable and len(members) == 1 and members[0].agent in DRBD:
             disk = members[0].params.get("drbd_resource", "r0")
             step = Step("unit", f"drbd-promote@{disk}.service")
             step.notes.append(
-                "DRBD itself runs on its nodes: systemctl enable drbd; version 9 needs no such line"
+                "start DRBD itself on its nodes with systemctl enable drbd; DRBD 9 does not need this step"
             )
             service.steps = [step]
             if any(one.meta.get(key, "1") not in ("0", "1") for key in PROMOTED_MAX):
@@ -127,7 +130,7 @@ class Translation:
             if members[-1].agent.endswith(":pgsql"):
                 service.notes.append(PGSQL_NOTE)
             if len(members) > 1:
-                service.left_out = "several resources are promoted together, which has no counterpart"
+                service.left_out = "promoting several resources together is not supported"
             promoted = next((one.meta[key] for key in PROMOTED_MAX if key in one.meta), "1")
             if promoted.isdigit() and int(promoted) > 1:
                 all_are = int(promoted) >= len(self.source.nodes) > 0
@@ -138,19 +141,19 @@ class Translation:
             service.copies = "all" if everywhere else most
         for member, step in zip(members, service.steps, strict=True):
             if step.key in ("address", "mount") and member.operations:
-                self.note("time limits and intervals of mounts and addresses are aisexec's own")
+                self.note("mounts and addresses use aisexec's default timeouts and intervals")
             if step.key == "agent" and any(SECRET.fullmatch(name) for name in member.params):
-                self.note("passwords stand in this file: let nobody but root read it", service.name)
+                self.note("this file contains passwords; make it readable only by root", service.name)
             self._operations(member)
 
     def _operations(self, member: Resource) -> None:
         for operation in member.operations:
             on_fail = operation.options.get("on-fail", "restart")
             if on_fail != "restart":
-                text = f"on-fail={on_fail}: what fails is always started again, then elsewhere"
+                text = f"on-fail={on_fail}: a failed step is always restarted, and then fails over"
                 self.note(text, member.name)
             if operation.options.get("OCF_CHECK_LEVEL", "0") != "0":
-                self.note("there is one kind of check (OCF_CHECK_LEVEL)", member.name)
+                self.note("OCF_CHECK_LEVEL is not supported: there is only one kind of check", member.name)
 
     def _meta(self, one: Managed, members: list[Resource], service: Service) -> None:
         found = dict(self.source.defaults)
@@ -158,30 +161,30 @@ class Translation:
             found |= member.meta
         found |= one.meta
         if found.get("target-role", "").lower() == "stopped":
-            service.left_out = service.left_out or "it was switched off (target-role=Stopped)"
+            service.left_out = service.left_out or "it was disabled (target-role=Stopped)"
         is_managed = found.get("is-managed", "true").lower() in TRUE
         if not is_managed or found.get("maintenance", "").lower() in TRUE:
-            text = "was not managed: 'aisexec-amf maintenance on' does that for all services of a node"
+            text = "was unmanaged; 'aisexec-amf maintenance on' does this for all services of a node"
             self.note(text, service.name)
         for key in ("migration-threshold", "failure-timeout"):
             if key in found:
                 self.note(
-                    f"{key}={found[key]}: what fails is started again three times in a minute, then with all "
-                    "of its service, twice in five minutes, then elsewhere", service.name,
+                    f"{key}={found[key]}: a failed step is restarted up to three times in a minute, then its"
+                    " service up to twice in five minutes, then the service fails over", service.name,
                 )  # fmt: skip
         if found.get("clone-node-max", "1") != "1":
-            self.note("a node runs one copy, not several (clone-node-max)", service.name)
+            self.note("clone-node-max is not supported: at most one instance runs on a node", service.name)
         for key, value in found.items():
             if key not in NEEDLESS:
                 self.note(f"{key}={value}", service.name)
 
-    # Between services.
+    # Constraints.
 
     def _relate(self) -> None:
         for location in self.source.locations:
             if location.resource not in self._by_name and location.resource not in self._without_service:
                 text = f"{location.resource} on {location.node}: {location.score:g}"
-                self.note(f"location constraint for no resource of that name: {text}")
+                self.note(f"skipped location constraint {text}: unknown resource")
         for colocation in self.source.colocations:
             pair = self._pair(colocation.resource, colocation.other, f"colocation {colocation.name}")
             if pair:
@@ -192,7 +195,7 @@ class Translation:
                 self._order(order, *pair)
 
     def _pair(self, one: str, other: str, what: str) -> tuple[Service, Service] | None:
-        """Two services; nothing when it is the same one, or not there."""
+        """Return the two services of a constraint, or None if they are the same or one is unknown."""
         found = self._by_name.get(one), self._by_name.get(other)
         if found[0] is None or found[1] is None:
             missing = one if found[0] is None else other
@@ -204,23 +207,30 @@ class Translation:
     def _colocate(self, one: Colocation, service: Service, other: Service) -> None:
         names = f"{service.name} and {other.name}"
         if one.score == math.inf and one.other_role.lower() in ("slave", "unpromoted"):
-            self.note(f"{service.name} ran where {other.name} was not promoted")
+            self.note(
+                f"not converted: colocation of {service.name} with the unpromoted instances of {other.name}"
+            )
         elif one.score == math.inf:
             service.beside += [other.name] if other.name not in service.beside else []
         elif one.score == -math.inf:
-            self.note(f"{names} never ran on the same node: give them another first choice in 'nodes'")
+            self.note(f"{names} were kept on different nodes; give them different first nodes in 'nodes'")
         elif one.score > 0 and one.other_role.lower() in ("master", "promoted"):
-            # As of an address: clients look for the primary there.
+            # Treat it as mandatory: this is typically the address at which clients find the primary.
             service.beside += [other.name] if other.name not in service.beside else []
             self.note(f"{service.name} always runs where {other.name} is active (score {one.score:g})")
         elif one.score:
-            how = "rather" if one.score > 0 else "rather not"
-            self.note(f"{names} {how} ran on the same node (score {one.score:g}): 'with' makes it a must")
+            how = "the same node" if one.score > 0 else "different nodes"
+            self.note(
+                f"{names} preferred {how} (score {one.score:g}); only mandatory colocation ('with') is"
+                " supported"
+            )
 
     def _order(self, one: Order, service: Service, other: Service) -> None:
         if one.kind != "mandatory":
-            self.note(f"{service.name} was started after {other.name} if both were ({one.kind}): "
-                      "'after' makes it a must")  # fmt: skip
+            self.note(
+                f"{service.name} was started after {other.name} if both were starting ({one.kind}); only"
+                " mandatory ordering ('after') is supported"
+            )
         elif one.actions[0] not in ("start", "promote"):
             self.note(
                 f"order {one.name}: {one.actions[0]} {other.name}, then {one.actions[1]} {service.name}"
@@ -232,18 +242,25 @@ class Translation:
         found = self.source.properties
         policy = found.get("no-quorum-policy", "stop")
         if policy != "stop":
-            self.note(f"no-quorum-policy={policy}: a part without quorum ends its services; for two servers "
-                      "write 'two_node: 1' in section quorum of corosync.conf")  # fmt: skip
+            self.note(
+                f"no-quorum-policy={policy}: a partition without quorum always stops its services; for two"
+                " servers write 'two_node: 1' in section quorum of corosync.conf"
+            )
         if found.get("stonith-enabled", found.get("fencing-enabled", "true")).lower() not in TRUE:
             self.note(
-                "stonith-enabled=false: without a fence others take over after the lease of a lost node"
+                "stonith-enabled=false: without fencing, services fail over when a lost node's lease expires"
             )
         if found.get("maintenance-mode", "").lower() in TRUE:
-            self.note("maintenance-mode=true: say 'aisexec-amf maintenance on'")
+            self.note("maintenance-mode=true: run 'aisexec-amf maintenance on'")
         if self.source.standby:
-            self.note("nodes on standby: say 'aisexec-amf lock NODE'", " ".join(self.source.standby))
-        said = CUSTOMARY | {"no-quorum-policy", "stonith-enabled", "fencing-enabled", "maintenance-mode"}
-        if rest := [f"{name}={value}" for name, value in found.items() if name not in said]:
+            self.note("nodes on standby: run 'aisexec-amf lock NODE'", " ".join(self.source.standby))
+        handled = UNREMARKABLE | {
+            "no-quorum-policy",
+            "stonith-enabled",
+            "fencing-enabled",
+            "maintenance-mode",
+        }
+        if rest := [f"{name}={value}" for name, value in found.items() if name not in handled]:
             self.note(f"cluster options: {' '.join(rest)}")
 
 

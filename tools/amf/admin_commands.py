@@ -1,4 +1,4 @@
-"""What operators can order, and how one sees that it is done."""
+"""The administrative commands of aisexec-amf, and how to detect that one has completed."""
 
 from __future__ import annotations
 
@@ -9,30 +9,39 @@ from typing import NamedTuple
 from libais.amf_admin import Admin, Entity, HaState, Operation, Operational, Presence, Row
 
 
-class Order(NamedTuple):
-    """An action of the command."""
+class AdminCommand(NamedTuple):
+    """A subcommand that sends an administrative operation."""
 
     operation: Operation
     text: str
     entity: bool = True
     node: bool = False
-    """To which it goes."""
+    """True if the subcommand takes an optional target node."""
     switch: bool = False
 
 
-ORDERS: Mapping[str, Order] = MappingProxyType(
+ADMIN_COMMANDS: Mapping[str, AdminCommand] = MappingProxyType(
     {
-        "move": Order(Operation.SI_SWAP, "have another node run a service", node=True),
-        "restart": Order(Operation.RESTART, "end it and start it again where it runs"),
-        "repaired": Order(Operation.REPAIRED, "what has failed may get work again"),
-        "lock": Order(Operation.LOCK, "take its work away, and give it none"),
-        "unlock": Order(Operation.UNLOCK, "let it have work again"),
-        "shutdown": Order(Operation.SHUTDOWN, "as lock, when the work in hand is finished"),
-        "lock-in": Order(Operation.LOCK_INSTANTIATION, "behind lock: end its programs, too"),
-        "unlock-in": Order(Operation.UNLOCK_INSTANTIATION, "the reverse of lock-in"),
-        "gone": Order(Operation.GONE, "this lost node is off, I have seen to that: others may take over"),
-        "maintenance": Order(
-            Operation.MAINTENANCE_ON, "on: nothing is started, ended or moved", entity=False, switch=True
+        "move": AdminCommand(Operation.SI_SWAP, "move a service to another node", node=True),
+        "restart": AdminCommand(Operation.RESTART, "restart a service on its current node"),
+        "repaired": AdminCommand(
+            Operation.REPAIRED, "clear a failure, so that the entity can run services again"
+        ),
+        "lock": AdminCommand(Operation.LOCK, "remove an entity's assignments and give it no new ones"),
+        "unlock": AdminCommand(Operation.UNLOCK, "allow assignments again after lock or shutdown"),
+        "shutdown": AdminCommand(Operation.SHUTDOWN, "like lock, but let the current work finish first"),
+        "lock-in": AdminCommand(Operation.LOCK_INSTANTIATION, "after lock: also stop the entity's processes"),
+        "unlock-in": AdminCommand(
+            Operation.UNLOCK_INSTANTIATION, "undo lock-in: allow the processes to start again"
+        ),
+        "gone": AdminCommand(
+            Operation.GONE, "confirm that a lost node is powered off, so that its services can fail over"
+        ),
+        "maintenance": AdminCommand(
+            Operation.MAINTENANCE_ON,
+            "turn maintenance mode on or off; while it is on, nothing is started, stopped or moved",
+            entity=False,
+            switch=True,
         ),
     }
 )
@@ -44,13 +53,13 @@ STATES = {
     Operation.LOCK_INSTANTIATION: Admin.LOCKED_INSTANTIATION,
     Operation.UNLOCK_INSTANTIATION: Admin.LOCKED,
 }
-"""In which an entity is then."""
+"""The administrative state that each operation results in."""
 
-UNDER_WAY = (Presence.INSTANTIATING, Presence.TERMINATING, Presence.RESTARTING)
+IN_TRANSITION = (Presence.INSTANTIATING, Presence.TERMINATING, Presence.RESTARTING)
 
 
 def is_done(operation: Operation, before: Sequence[Row], now: Sequence[Row], entity: str, node: str) -> bool:
-    """Does the list show it, and is nothing of it under way any more?"""
+    """Return True if the rows in `now` show the operation's result and no transition is in progress."""
     own = named(now, entity)
     if operation in STATES and any(row.admin != STATES[operation] for row in own if row.admin):
         return False
@@ -70,12 +79,13 @@ def is_done(operation: Operation, before: Sequence[Row], now: Sequence[Row], ent
     if operation is Operation.REPAIRED:
         return all(row.operational != Operational.DISABLED for row in [*own, *places])
     return all(
-        row.confirmed if row.entity is Entity.ASSIGNMENT else row.presence not in UNDER_WAY for row in places
+        row.confirmed if row.entity is Entity.ASSIGNMENT else row.presence not in IN_TRANSITION
+        for row in places
     )
 
 
 def named(rows: Sequence[Row], entity: str) -> list[Row]:
-    """Those that it may mean, as the executive reads names: a node before a service."""
+    """Return the rows that a name refers to. As in the daemon, a node takes precedence over a service."""
     group, _, unit = entity.partition("/")
     services = {row.of for row in rows if row.entity is Entity.INSTANCE and row.label == group}
     found = [row for row in rows if entity in (row.name, row.label) and row.entity is not Entity.ASSIGNMENT]
@@ -88,7 +98,7 @@ def named(rows: Sequence[Row], entity: str) -> list[Row]:
 
 
 def places_of(rows: Sequence[Row], own: Sequence[Row]) -> list[Row]:
-    """Assignments and units that belong to these entities."""
+    """Return the assignment and unit rows that belong to the entities in `own`."""
     places = [row for row in rows if row.entity in (Entity.ASSIGNMENT, Entity.UNIT)]
     if not own or own[0].entity is Entity.CLUSTER:
         return places
@@ -99,12 +109,12 @@ def places_of(rows: Sequence[Row], own: Sequence[Row]) -> list[Row]:
 
 
 def _active(places: Sequence[Row]) -> set[int]:
-    """Nodes where it is confirmed."""
+    """Return the ids of the nodes with a confirmed active assignment."""
     return {row.nodeid for row in places if row.role == HaState.ACTIVE and row.confirmed}
 
 
 def _has_restarted(before: Sequence[Row], now: Sequence[Row]) -> bool:
-    """All that ran."""
+    """Return True if every unit that was running in `before` has changed state since."""
     since = {row.name: row.since for row in now}
     running = [row for row in before if row.entity is Entity.UNIT and row.presence == Presence.INSTANTIATED]
     return all(since.get(row.name, 0) > row.since for row in running)

@@ -1,4 +1,4 @@
-"""What the page shows, as JSON: the words are those of aisexec-top."""
+"""Build the JSON that the status page displays, with the same texts as aisexec-top."""
 
 from __future__ import annotations
 
@@ -11,24 +11,24 @@ from typing import Final
 from ..top import text as top_text
 from ..top.kinds import Kind
 from ..top.state import Reading
-from ..top.story import GRAVE, Happening, Story, thin_out, told_once
+from ..top.timeline import CRITICAL, Event, Timeline, collapse_repeats, trim_events
 
 EVENTS_MAX: Final = 300
-"""Of the time line."""
+"""Maximum number of events in the page's timeline."""
 
 
-def of_cluster(story: Story) -> str:
-    """As it is now."""
-    state = top_text.state(story)
+def of_cluster(timeline: Timeline) -> str:
+    """Return the current cluster status as JSON."""
+    state = top_text.state(timeline)
     picture: dict[str, object] = {"level": state.level, "state": state.text}
-    reading = story.now
+    reading = timeline.now
     if reading is not None:
-        _, *facts = top_text.facts(story, reading)
+        _, *facts = top_text.facts(timeline, reading)
         picture |= {
             "headline": top_text.headline(reading),
-            "facts": [fact._asdict() for fact in facts],
+            "facts": [{"label": fact.label, "text": fact.text, "grave": fact.critical} for fact in facts],
             "ring": _ring(reading),
-            "tables": [_table(table) for table in _tables(story, reading)],
+            "tables": [_table(table) for table in _tables(timeline, reading)],
         }
     return json.dumps(picture)
 
@@ -51,15 +51,15 @@ def _ring(reading: Reading) -> dict[str, object]:
     }
 
 
-def _tables(story: Story, reading: Reading) -> Iterable[top_text.Table]:
+def _tables(timeline: Timeline, reading: Reading) -> Iterable[top_text.Table]:
     yield from top_text.more_tables(reading)
-    yield top_text.Table("nodes", top_text.NODE_COLUMNS, top_text.node_rows(story))
-    yield top_text.Table("links", top_text.LINK_COLUMNS, top_text.link_rows(story))
-    yield top_text.Table("programs", top_text.CLIENT_COLUMNS, top_text.client_rows(story, PROGRAMS_MAX))
+    yield top_text.Table("nodes", top_text.NODE_COLUMNS, top_text.node_rows(timeline))
+    yield top_text.Table("links", top_text.LINK_COLUMNS, top_text.link_rows(timeline))
+    yield top_text.Table("programs", top_text.CLIENT_COLUMNS, top_text.client_rows(timeline, PROGRAMS_MAX))
 
 
 PROGRAMS_MAX: Final = 20
-"""Of the busiest."""
+"""The page lists this many of the busiest clients."""
 
 
 def _table(table: top_text.Table) -> dict[str, object]:
@@ -67,14 +67,14 @@ def _table(table: top_text.Table) -> dict[str, object]:
     return {**table._asdict(), "numeric": numeric}
 
 
-def of_events(happenings: Iterable[Happening]) -> str:
-    """The latest first, and what each kind means."""
-    latest = deque(told_once(happenings, time.time()))
-    thin_out(latest, EVENTS_MAX)
+def of_events(events: Iterable[Event]) -> str:
+    """Return the events, newest first, and the explanation of each kind as JSON."""
+    latest = deque(collapse_repeats(events, time.time()))
+    trim_events(latest, EVENTS_MAX)
     return json.dumps(
         {
             "kinds": {
-                kind.name: {"meaning": kind.meaning, "advice": kind.advice, "grave": kind in GRAVE}
+                kind.name: {"meaning": kind.meaning, "advice": kind.advice, "grave": kind in CRITICAL}
                 for kind in Kind
             },
             "events": [
