@@ -1,30 +1,34 @@
-# make demo   three nodes on this machine: a ring forms, breaks, heals
-# make test   every test; as root also those with real clusters in network namespaces
-# make sim    ten thousand simulated clusters, and large rings; minutes
-# make promises   does each checker find the mistakes that the table of promises says? minutes
-# make fuzz   atheris on every decoder of bytes from outside, a minute each
-# make sanitize   the compiled modules under AddressSanitizer and UndefinedBehaviorSanitizer
-# make bench  beside stock corosync: throughput, latency, CPU; as root, half an hour
-# make quorum beside stock nodes and corosync-vqsim: every feature, every mix; as root, hours
-# make libais the library for C programs, in libais/lib
-# make examples   programs that show the services, in build/examples
-# make lint   ruff and mypy --strict
-# make soak   bad links between stock nodes and ours: the ring stays as it is; as root, an hour
-# make neighbours   versions of corosync beside ours, and the table of them; as root, minutes
-# make drop-in   Pacemaker, pcs, crmsh and others, the Debian package on it; as root, many minutes
-# make install   into PREFIX (/usr/local), below DESTDIR; make uninstall takes it away
-# make deb      a Debian package, in build/deb
-# make rpm      an RPM package, in build/rpm
-# make wheels   wheels for x86-64 and arm64, for each Python from 3.11 that is here, in dist/
-# Each sets up what it needs: packages of the system (as root), then a Python environment in .venv.
+# make demo        run three nodes on this machine: the ring forms, splits and heals
+# make quick       unit tests; needs no root
+# make test        tests of every feature; as root also with real nodes in network namespaces
+# make test-long   the long matrices and timing tests, which `make test` leaves out
+# make test-all    `make test`, then `make test-long`
+# make coverage    line coverage, also as HTML in build/coverage/html
+# make lint        ruff and mypy --strict
+# make sim         ten thousand simulated clusters, and large rings (minutes)
+# make promises    check that each checker finds the mutations listed for it (minutes)
+# make fuzz        run atheris on every decoder of external input (a minute each)
+# make sanitize    test the compiled modules with AddressSanitizer and UndefinedBehaviorSanitizer
+# make bench       compare throughput, latency and CPU use with corosync (root; half an hour)
+# make quorum      compare every quorum feature with corosync nodes and corosync-vqsim (root; hours)
+# make soak        check that a mixed ring stays stable on faulty links (root; an hour)
+# make neighbours  test with other corosync versions and update their table (root; minutes)
+# make drop-in     test with Pacemaker, pcs, crmsh and the Debian package (root; many minutes)
+# make libais      build the C library in libais/lib
+# make examples    build the example programs in build/examples
+# make install     install into PREFIX (/usr/local) below DESTDIR; `make uninstall` removes it
+# make deb         build a Debian package in build/deb
+# make rpm         build an RPM package in build/rpm
+# make wheels      build x86-64 and arm64 wheels in dist/, for each installed Python from 3.11 on
+# Each target first installs what it needs: system packages (as root), then a Python environment in .venv.
 
 PYTHON ?= python3
 VENV ?= .venv
-# Without it a node takes three times as long to start, and the tests start hundreds.
+# Without cached bytecode a node takes three times as long to start, and the tests start hundreds.
 export PYTHONDONTWRITEBYTECODE =
 export PYTHONPYCACHEPREFIX ?= $(CURDIR)/build/pycache
 bin = $(VENV)/bin
-# What is compiled, as setup.py finds it.
+# The compiled modules, found in the same way as in setup.py.
 modules = $(sort $(shell find ipc aisexec -name '_*.pyx'))
 sources = setup.cfg setup.py pyproject.toml $(modules) $(sort $(shell find ipc aisexec -name '*.pxd')) \
 	$(wildcard ipc/*.h) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c
@@ -33,25 +37,39 @@ library = libais/lib/libais.so.1
 library_sources = $(wildcard libais/src/* libais/ocf/*.c libais/include/*.h libais/include/*/*.h ipc/*.h \
 	ipc/layouts/*.py) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c
 
-.PHONY: demo test sim promises fuzz sanitize bench quorum libais examples lint drop-in soak neighbours install \
-	uninstall deb rpm wheels clean
+.PHONY: demo quick test test-long test-all coverage sim promises fuzz sanitize bench quorum libais examples \
+	lint drop-in soak neighbours install uninstall deb rpm wheels clean
 
 # Arguments for pytest, as in: make test TESTS="tests/unit -k ring"
 TESTS ?=
-# make test ALL=1 also runs variants of what other tests show.
-ALL ?=
-# Modules of tests in their order: see tests/harness/turns.py.
-side_by_side = -n 3 --dist loadgroup --no-loadscope-reorder
+# Tests with real nodes mostly wait, so there are more workers than cores: see tests/harness/scheduling.py.
+WORKERS ?= 6
+parallel = -n $(1) --dist loadgroup --no-loadscope-reorder
 
 demo: bootstrap-demo $(VENV)/.stamp
 	@$(bin)/python -m tools.demo.command
 
-test: bootstrap-test $(VENV)/.stamp $(library)
-	@$(bin)/python -m pytest $(if $(ALL),--all) $(or $(strip $(TESTS)),$(side_by_side))
+quick: bootstrap-lint $(VENV)/.stamp $(library)
+	@$(bin)/python -m pytest -q --quick $(call parallel,2)
 
-# As in: make sim SEEDS=20000-30000
+test: bootstrap-test $(VENV)/.stamp $(library)
+	@$(bin)/python -m pytest $(or $(strip $(TESTS)),$(call parallel,$(WORKERS)))
+
+test-long: bootstrap-test $(VENV)/.stamp $(library)
+	@$(bin)/python -m pytest --all -m more $(or $(strip $(TESTS)),$(call parallel,4))
+
+test-all: test
+	@$(MAKE) --no-print-directory test-long
+
+# Only the test processes are traced. Tests with real nodes would add nothing, so they are left out.
+coverage: bootstrap-lint $(VENV)/.stamp $(library)
+	@mkdir -p build/coverage
+	@$(bin)/python -m pytest -q --cov --cov-report=term --cov-report=html:build/coverage/html --timeout 600 \
+		$(or $(strip $(TESTS)),$(call parallel,2) tests/unit tests/golden tests/wire tests/fuzz tests/sim)
+
+# Example: make sim SEEDS=20000-30000
 SEEDS ?= 10000
-# The same for the AIS services, of which those seeds have little.
+# Seeds for the profile `services`: the default seeds rarely exercise the AIS services.
 SERVICE_SEEDS ?= 4000
 
 sim: bootstrap-lint $(VENV)/.stamp
@@ -60,9 +78,9 @@ sim: bootstrap-lint $(VENV)/.stamp
 	$(bin)/python -m aisexec.sim.cluster.large 32 64
 
 promises: bootstrap-lint $(VENV)/.stamp
-	@$(bin)/python -m pytest --all $(side_by_side) tests/sim/test_promises.py tests/sim/test_mutations.py
+	@$(bin)/python -m pytest --all $(call parallel,3) tests/sim/test_promises.py tests/sim/test_mutations.py
 
-# As in: make fuzz SECONDS=600 TARGETS="totem_recovery ipc_server"
+# Example: make fuzz SECONDS=600 TARGETS="totem_recovery ipc_server"
 SECONDS ?= 60
 TARGETS ?=
 
@@ -83,13 +101,13 @@ SANITIZE ?=
 sanitize: bootstrap-lint $(VENV)/.stamp
 	$(bin)/python -m tests.sanitize $(SANITIZE)
 
-# As in: make bench BENCH="--quick --only one latency"
+# Example: make bench BENCH="--quick --only one latency"
 BENCH ?=
 
 bench: bootstrap-test $(VENV)/.stamp
 	$(bin)/python -m tests.bench $(BENCH)
 
-# As in: make quorum VQSIM=2000 FEATURE=device
+# Example: make quorum VQSIM=2000 FEATURE=device
 VQSIM ?= 600
 FEATURE ?= 1
 
@@ -98,7 +116,7 @@ quorum: bootstrap-test $(VENV)/.stamp
 
 libais: bootstrap-lint $(VENV)/.stamp $(library)
 
-# An installation into .venv has made it, too; this is quick.
+# Installing into .venv builds the library too. This rule rebuilds it quickly after a change.
 $(library): $(library_sources) | $(VENV)/.stamp
 	@$(bin)/python setup.py -q build_libais
 
@@ -112,7 +130,7 @@ DROP_IN ?= tests/drop_in
 drop-in: bootstrap-drop-in bootstrap-deb $(VENV)/.stamp
 	$(bin)/python -m pytest --timeout 300 $(DROP_IN)
 
-# As in: make install PREFIX=/usr DESTDIR=/tmp/image; see tools/install.
+# Example: make install PREFIX=/usr DESTDIR=/tmp/image; see tools/install.
 PREFIX ?= /usr/local
 
 install: bootstrap-lint
@@ -121,7 +139,7 @@ install: bootstrap-lint
 uninstall:
 	@PYTHON=$(PYTHON) PREFIX=$(PREFIX) DESTDIR=$(DESTDIR) tools/install remove
 
-# As in: make soak MINUTES=10 MIX=aaa MODE=active
+# Example: make soak MINUTES=10 MIX=aaa MODE=active
 MINUTES ?= 60
 MIX ?= sasa
 MODE ?= passive
@@ -132,7 +150,7 @@ soak: bootstrap-test $(VENV)/.stamp
 neighbours: bootstrap-test $(VENV)/.stamp
 	$(bin)/python -m tests.drop_in.neighbours docs/operating/moving-from-corosync.md
 
-# Packages are made of a copy: nothing of this checkout is built in, and nothing is left behind in it.
+# Packages are built from a copy, so that they contain no build products of this checkout and leave none.
 copy_sources = tar -c --exclude='*.so' --exclude='_*.c' --exclude=__pycache__ --exclude=.venv \
 	--exclude=./libais/lib --exclude=./build --exclude=./.git --exclude='./.*' .
 
@@ -159,12 +177,12 @@ wheels: bootstrap-lint
 bootstrap-demo bootstrap-test bootstrap-lint bootstrap-drop-in bootstrap-deb bootstrap-rpm: bootstrap-%:
 	@PYTHON=$(PYTHON) tools/bootstrap $*
 
-# The compiled modules are built in place by the editable installation; if one is not there, or older
-# than its source, it is done again.
+# The editable installation builds the compiled modules in place. It is repeated if a module is missing or
+# older than its source.
 python = $(firstword $(wildcard $(bin)/python) $(PYTHON))
-ending = $(shell $(python) -c 'import sysconfig; print(sysconfig.get_config_var("EXT_SUFFIX"))' 2>/dev/null)
+suffix = $(shell $(python) -c 'import sysconfig; print(sysconfig.get_config_var("EXT_SUFFIX"))' 2>/dev/null)
 stale = $(shell for module in $(modules:.pyx=); do \
-	[ "$$module$(ending)" -nt "$$module.pyx" ] || echo "$$module"; done)
+	[ "$$module$(suffix)" -nt "$$module.pyx" ] || echo "$$module"; done)
 ifneq ($(strip $(stale)),)
 .PHONY: $(VENV)/.stamp
 endif

@@ -1,4 +1,4 @@
-"""What tests share; the marks of those that need more than Python."""
+"""Command-line options, test selection and cluster fixtures for the whole suite."""
 
 from __future__ import annotations
 
@@ -16,90 +16,80 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.needs import missing
 from tests.harness.rings import Rings
-from tests.harness.turns import Scheduling, Turns, arrange
+from tests.harness.scheduling import Scheduling, WorkerLock, arrange
+from tests.harness.selection import UNMATCHED, is_quick, mark_long, seed_of
 
-REAL_PROGRAMS = tuple(f"tests/{place}/" for place in ("cluster", "peer", "quorum", "unit/guard", "unit/host"))
-"""They have deadlines that a machine with other work misses now and then; what is simulated has none."""
-
-
-SIMULATED_SEEDS = 3
-"""Of a test in tests/sim, unless --all is given."""
-
-GARBAGE = 20_000, 10, 10
-"""When it is collected: simulated clusters keep their records until they are judged."""
+GC_THRESHOLDS = 20_000, 10, 10
+"""Garbage is collected rarely, because a simulated cluster keeps its records until they are checked."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """What is left out, for the sake of the time."""
-    parser.addoption("--all", action="store_true", help="also tests marked `more`")
-    parser.addoption("--seeds-below", type=int, help="leave out a parameter `seed` from this on")
+    parser.addoption("--quick", action="store_true", help="run only the tests of `make quick`")
+    parser.addoption("--all", action="store_true", help="also run the long tests (mark `more`)")
+    parser.addoption("--seeds-below", type=int, help="skip cases whose parameter `seed` is this or higher")
 
 
 def pytest_configure(config):
-    gc.set_threshold(*GARBAGE)
-    # Drawn inputs are the same each time, and none is too slow; with --all chance may find more.
+    gc.set_threshold(*GC_THRESHOLDS)
+    # Hypothesis is deterministic and has no deadline, except with --all, where it tries new inputs.
     if not config.getoption("--all"):
         settings.load_profile("ci")
-    # What a shell starts in the background ignores these, and so would all that tests start.
+    # A shell's background job ignores these signals, and the tests' processes would inherit that.
     for number in (signal.SIGINT, signal.SIGQUIT):
         if signal.getsignal(number) is signal.SIG_IGN:
             signal.signal(number, signal.default_int_handler)
-    # Who has activated an environment finds our commands there, where tests mean the stock ones.
+    # An activated virtual environment would hide the stock corosync-* tools behind ours.
     folders = os.environ["PATH"].split(os.pathsep)
     os.environ["PATH"] = os.pathsep.join(each for each in folders if not Path(each, "../pyvenv.cfg").exists())
     if hasattr(config, "workerinput"):
-        config.pluginmanager.register(Turns(config))
+        config.pluginmanager.register(WorkerLock(config))
 
 
 def pytest_xdist_make_scheduler(config, log):
     return Scheduling(config, log) if config.getoption("dist") == "loadgroup" else None
 
 
+def pytest_ignore_collect(collection_path, config):
+    if config.getoption("--quick") and collection_path.match("test_*.py"):
+        return not is_quick(str(collection_path.relative_to(config.rootpath))) or None
+    return None
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
-    """Leave out what the options say, unless it was named; share the rest out."""
+    """Deselect the long tests unless they were asked for, and group the rest for the workers.
+
+    This runs before pytest applies `-m`, so that `--all -m more` selects exactly the long tests.
+    """
+    unmatched = mark_long(items)
+    if config.args_source is config.ArgsSource.TESTPATHS and not config.getoption("--quick"):
+        config.stash[UNMATCHED] = unmatched
     limit = config.getoption("--seeds-below")
-    more = config.getoption("--all") or any("::" in argument for argument in config.args)
-    dropped = [
-        item
-        for item in items
-        if (limit is not None and _seed_of(item) >= limit)
-        or (not more and (item.get_closest_marker("more") is not None or _is_one_seed_more(item)))
-    ]
-    if dropped:
-        config.hook.pytest_deselected(items=dropped)
-        items[:] = [item for item in items if item not in dropped]
-    for item in items:
-        if item.nodeid.startswith(REAL_PROGRAMS):
-            item.add_marker(pytest.mark.flaky(reruns=1))
+    with_long = config.getoption("--all") or any("::" in argument for argument in config.args)
+
+    def is_wanted(item: pytest.Item) -> bool:
+        return (limit is None or seed_of(item) < limit) and (with_long or not item.get_closest_marker("more"))
+
+    config.hook.pytest_deselected(items=[item for item in items if not is_wanted(item)])
+    items[:] = filter(is_wanted, items)
     arrange(items)
 
 
 def pytest_collection_finish(session):
-    """Thousands of tests and their modules stay to the end: no collection need look at them."""
+    """Exempt the collected tests and their modules from garbage collection: they live until the end."""
     gc.freeze()
 
 
-def _is_one_seed_more(item: pytest.Item) -> bool:
-    return item.nodeid.startswith("tests/sim/") and _seed_of(item) >= SIMULATED_SEEDS
-
-
-def _seed_of(item: pytest.Item) -> int:
-    """-1 when it has none."""
-    call = getattr(item, "callspec", None)
-    seed = None if call is None else call.params.get("seed")
-    return seed if isinstance(seed, int) else -1
-
-
 def variant(*values: object) -> pytest.ParameterSet:
-    """Parameters with which a test shows little more than with the others."""
+    """Return parameters for a case that runs only with --all."""
     return pytest.param(*values, marks=pytest.mark.more)
 
 
 def need(mix: str) -> None:
-    """Skip the test where a cluster of such nodes cannot be made."""
-    lacking = missing(mix)
-    if lacking:
-        pytest.skip(lacking)
+    """Skip the test if this machine cannot run a cluster with these kinds of nodes."""
+    reason = missing(mix)
+    if reason:
+        pytest.skip(reason)
 
 
 @pytest.fixture(scope="module")
@@ -111,21 +101,21 @@ def _rings(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rings]:
 
 @pytest.fixture
 def rings(_rings: Rings) -> Iterator[Rings]:
-    """Running clusters, kept from test to test as long as they are whole; programs end with the test."""
+    """Provide running clusters that the module's tests share. Client programs are killed after each test."""
     yield _rings
     _rings.end_programs()
 
 
 @pytest.fixture
 def new_cluster(tmp_path: Path) -> Iterator[NewCluster]:
-    """Makes clusters of one's own for a test, not started."""
+    """Provide a factory for clusters that belong to one test and are not started yet."""
     maker = NewCluster(tmp_path)
     yield maker
     maker.close()
 
 
 class NewCluster:
-    """See the fixture."""
+    """Creates clusters for one test and removes them afterwards."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory

@@ -9,11 +9,11 @@ jobs:
     runs-on: ubuntu-latest
     container:
       image: debian:12
-      # Clusters of several nodes are made of network namespaces.
+      # Test clusters need network namespaces.
       options: --privileged
     timeout-minutes: 40
     steps:
-      - name: git, so that the history comes along
+      - name: Install git, because the upgrade test builds an earlier release
         run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git
       - uses: actions/checkout@v4
         with:

@@ -70,4 +70,5 @@ def test_one_is_promoted_and_another_one_takes_over(scene: Scene) -> None:
     scene.wait_for(2, 1, 3)
     nodes[2].kill()
     scene.wait_for(1, 3)
-    assert "OCF_RESKEY_CRM_meta_notify_type=post" in scene.file(1, "environment")
+    notified = "OCF_RESKEY_CRM_meta_notify_type=post"
+    wait_until(lambda: notified in scene.file(1, "environment"), PATIENCE, scene.logs)

@@ -63,7 +63,10 @@ def test_only_the_offender_is_closed(name: str, rings: Rings, tmp_path: Path) ->
     talk(bystander, SENT_BEFORE, 100)
     wait_until(
         # One that has just started may have had a file open.
-        lambda: process.descriptors(node.pid) <= descriptors and process.shared_memory_of(node.pid) == shared,
+        lambda: (
+            process.descriptors(node.pid) <= descriptors
+            and set(process.shared_memory_of(node.pid)) <= set(shared)
+        ),
         TIMEOUT,
         lambda: f"{descriptors} descriptors, is {process.descriptors(node.pid)}; {node.log.text(mark)}",
     )

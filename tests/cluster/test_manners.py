@@ -71,7 +71,7 @@ def test_unwritable_state_directory_does_not_stop_the_ring(tmp_path: Path) -> No
         ring_id_file.mkdir()  # cannot be written, not even by root
         cluster[3].kill()
         cluster.wait_formed([1, 2])
-        assert "Couldn't store new ring id" in cluster[2].log.text()
+        cluster[2].log.wait_for("Couldn't store new ring id", 20)
         cluster[3].start()
         cluster.wait_formed()
 
@@ -135,7 +135,7 @@ def test_other_users_need_leave(tmp_path: Path) -> None:
         output, _ = refused.communicate(timeout=20)
         assert refused.returncode != 0
         assert "CS_ERR_ACCESS" in output
-        line = next(line for line in cluster[1].log.text().splitlines() if "Denied connection" in line)
+        line = cluster[1].log.wait_for(r".*Denied connection.*\n", 20)[0]
         assert "65534:65534" in line
         assert "uidgid { uid: 65534 }" in line
         cluster[1].stop()

@@ -130,6 +130,7 @@ def test_messages_and_configurations_come_in_one_order(
     assert together[0] == together[1]
     assert len(together[0]) == 100
     ring.partition([1], [2, STOCK])
+    ring.wait_formed([1])
     ring.wait_formed([2, STOCK])
     for nodeid in members:
         history[nodeid].clear()

@@ -11,8 +11,6 @@ from tests.harness import scenarios
 from tests.harness.rings import Rings
 from tests.harness.scenarios import Scenario
 
-pytestmark = pytest.mark.alone
-
 RINGS = [("aaa", "udpu", ("total_order", "cut_and_heal-first")), ("aaa", "udp", scenarios.FRAMES)]
 """Nodes that die are in test_chaos, too."""
 

@@ -20,7 +20,7 @@ from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
 from tools.lab import Host, Network
 
-pytestmark = [pytest.mark.timeout(3000), pytest.mark.flaky(reruns=0)]
+pytestmark = pytest.mark.timeout(3000)
 """Building counts, and each instruction costs ten."""
 
 ROOT = Path(__file__).parents[2]
@@ -140,7 +140,7 @@ def root(emulator: None) -> Path:
     site = place / "opt/site"
     shutil.rmtree(site, ignore_errors=True)
     platforms = [f"--platform=manylinux{name}_aarch64" for name in ("2014", "_2_17", "_2_24", "_2_28")]
-    tests = ("pytest", "pytest-timeout", "pytest-rerunfailures", "pytest-xdist", "hypothesis")
+    tests = ("pytest", "pytest-timeout", "pytest-xdist", "hypothesis")
     subprocess.run(
         [
             *(sys.executable, "-m", "pip", "install", "--quiet", "--target", str(site), *platforms),

@@ -19,7 +19,7 @@ from tests.drop_in.debian import DebianMachine
 from tests.drop_in.readers import NUMBERS, SUBNET, Page, Site, file_name
 from tests.harness.wait import wait_until
 
-pytestmark = [pytest.mark.timeout(6000), pytest.mark.flaky(reruns=0)]
+pytestmark = pytest.mark.timeout(6000)
 """Building counts."""
 
 NAMES = ("alpha", "beta", "gamma")

@@ -51,20 +51,24 @@ class LogFile:
 
     def memberships(self, since: int = 0) -> list[Membership]:
         """All rings logged, each with the members that quorum reported for it first."""
-        result: list[Membership] = []
-        ring_id: str | None = None
-        for line in self.text(since).splitlines():
-            if ring := NEW_RING.search(line):
-                ring_id = ring[1]
-            elif (members := MEMBERS.search(line)) and ring_id is not None:
-                result.append(Membership(ring_id, tuple(map(int, members[1].split()))))
-                ring_id = None
-        return result
+        return _memberships(self.text(since))
 
     def present_membership(self, since: int = 0) -> Membership | None:
         """The last ring, None when there is none yet or its services are not synchronised yet."""
         rings = list(NEW_RING.finditer(text := self.text(since)))
-        memberships = self.memberships(since)
+        memberships = _memberships(text)
         if not rings or not memberships or memberships[-1].ring_id != rings[-1][1]:
             return None
         return memberships[-1] if IN_STEP in text[rings[-1].end() :] else None
+
+
+def _memberships(text: str) -> list[Membership]:
+    result: list[Membership] = []
+    ring_id: str | None = None
+    for line in text.splitlines():
+        if ring := NEW_RING.search(line):
+            ring_id = ring[1]
+        elif (members := MEMBERS.search(line)) and ring_id is not None:
+            result.append(Membership(ring_id, tuple(map(int, members[1].split()))))
+            ring_id = None
+    return result

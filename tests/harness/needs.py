@@ -18,7 +18,7 @@ COMMANDS = {
 MAIN_VARIABLE = "AISEXEC_COROSYNC_MAIN"
 """Environment variable with the directory where a build of corosync's main branch is installed."""
 
-SOURCES_VARIABLE = "AISEXEC_COROSYNC_SOURCES"
+NEXT_VARIABLE = "AISEXEC_COROSYNC_NEXT"
 """Environment variable with the directory of the sources that `tests.harness.next_corosync` builds."""
 
 CPG_HEADER = Path("/usr/include/corosync/cpg.h")
@@ -35,6 +35,6 @@ def missing(mix: str) -> str:
         packages.add("corosync")
     if "m" in mix and MAIN_VARIABLE not in os.environ:
         return f"needs corosync's main branch, built with --enable-unencrypted --enable-udpu: {MAIN_VARIABLE}"
-    if "n" in mix and SOURCES_VARIABLE not in os.environ:
-        return f"needs the sources of the next corosync and libknet: {SOURCES_VARIABLE}"
+    if "n" in mix and NEXT_VARIABLE not in os.environ:
+        return f"needs an installation of the next corosync and libknet: {NEXT_VARIABLE}"
     return f"needs packages: {' '.join(sorted(packages))}" if packages else ""

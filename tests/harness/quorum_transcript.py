@@ -10,12 +10,11 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import cast
 
-from libais import quorum, votequorum
+from libais import cpg, quorum, votequorum
 from libais.errors import CsException
 
 PATIENCE = 10.0
-LOOKS = 6
-"""After a call that may have been refused."""
+ROUND_TRIPS = 4
 
 
 def say(what: str, call: Callable[[], object]) -> object:
@@ -78,11 +77,11 @@ def through_votequorum() -> None:
         say("other trackstop", other.trackstop)
         for votes in (0, 1, 5, 3, 2):
             say(f"setexpected {votes}", partial(handle.setexpected, votes))
-            settle(handle, other, partial(expects, votes))
+            settle(handle, other)
         # Node 0 is the quorum device.
         for nodeid, votes in ((99, 1), (2, 2), (1, 2), (1, 1), (2, 1), (0, 3), (1, 1)):
             say(f"setvotes {nodeid} {votes}", partial(handle.setvotes, nodeid, votes))
-            settle(handle, other, partial(has, votes), nodeid)
+            settle(handle, other)
         device(handle, other)
         say("trackstop", handle.trackstop)
         say("trackstop again", handle.trackstop)
@@ -91,27 +90,25 @@ def through_votequorum() -> None:
         say("getinfo", handle.getinfo)
 
 
-def settle(
-    handle: votequorum.Handle,
-    other: votequorum.Handle,
-    good: Callable[[votequorum.Info], bool],
-    nodeid: int = 0,
-) -> None:
-    """Changes come back as messages: take the events they bring, for a while, then look."""
-    for _ in range(LOOKS):
-        tell(handle.events(0.05))
-        if good(other.getinfo(nodeid if nodeid < 99 else 0)):
-            break
-    tell(handle.events(0.05))
+def flush_ring() -> None:
+    """Wait until the messages caused by earlier calls, and the other node's replies, have been delivered.
+
+    A CPG message is delivered after everything that this node has sent before. The further round trips let
+    the token visit the other node and return with its replies.
+    """
+    with cpg.Handle(retry_for=PATIENCE) as group:
+        group.join("flush")
+        for _ in range(ROUND_TRIPS):
+            group.mcast_joined(b"flush")
+            next(event for event in group.events(PATIENCE) if isinstance(event, cpg.Deliver))
+
+
+def settle(handle: votequorum.Handle, other: votequorum.Handle) -> None:
+    """Print all events that the last call has caused, and then the resulting votes."""
+    flush_ring()
+    handle.getinfo()  # The daemon answers only after it has queued the earlier events.
+    tell(handle.events(0))
     say("info", other.getinfo)
-
-
-def expects(votes: int, info: votequorum.Info) -> bool:
-    return info.expected_votes == votes
-
-
-def has(votes: int, info: votequorum.Info) -> bool:
-    return info.votes == votes
 
 
 def device(handle: votequorum.Handle, other: votequorum.Handle) -> None:
@@ -159,7 +156,9 @@ def device(handle: votequorum.Handle, other: votequorum.Handle) -> None:
 def wait_for(handle: votequorum.Handle, good: Callable[[votequorum.Info], bool]) -> None:
     """Until this node's votes are so: what a device does goes round the ring first."""
     end = time.monotonic() + PATIENCE
-    while not good(handle.getinfo()) and time.monotonic() < end:
+    flush_ring()
+    while not good(handle.getinfo()):
+        assert time.monotonic() < end, handle.getinfo()
         time.sleep(0.01)
 
 

@@ -316,6 +316,8 @@ MEMBERSHIP = ("total_order", "kill_and_restart-first", "cut_and_heal-first")
 """What needs most of what the kinds of nodes have in common."""
 FRAMES = ("total_order", "lossy_node-last")
 """For another transport, where only the way of the frames differs."""
+FULL_SPEED = ("total_order", "lossy_node")
+"""These scenarios send without pauses, which would disturb tests that run in parallel."""
 
 
 def on(rings: Iterable[tuple[str, str, Collection[str]]]) -> list[pytest.ParameterSet]:
@@ -326,7 +328,10 @@ def on(rings: Iterable[tuple[str, str, Collection[str]]]) -> list[pytest.Paramet
             transport,
             scenario,
             id=f"{mix}-{transport}-{scenario.name}",
-            marks=[] if scenario.name in names else [pytest.mark.more],
+            marks=[
+                *([] if scenario.name in names else [pytest.mark.more]),
+                *([pytest.mark.alone] if scenario.name.startswith(FULL_SPEED) else []),
+            ],
         )
         for mix, transport, names in rings
         for scenario in SCENARIOS

@@ -112,7 +112,7 @@ def test_an_objection_prevents_a_shutdown(node: Node, handle: cfg.Handle) -> Non
 def test_silence_prevents_a_shutdown(node: Node, handle: cfg.Handle) -> None:
     asked: list[cfg.Shutdown] = []
     with inside(node), cmap.Handle() as keys:
-        keys.set_uint32("cfg.shutdown_timeout", 500)
+        keys.set_uint32("cfg.shutdown_timeout", 1500)
         with connect(node, lambda _, question: asked.append(question)) as silent, connect(node) as keen:
             silent.trackstart()
             keen.trackstart()

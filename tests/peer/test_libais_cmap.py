@@ -10,10 +10,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from libais import cmap, errors
+from libais import cmap, cpg, errors
 from libais.cmap import TrackEvent, ValueType
 from tests.harness.inside import inside
 from tests.harness.node import PATIENCE, Node
+from tests.harness.wait import wait_until
 
 NUMBERS = [
     ("int8", -128, ValueType.I8),
@@ -251,8 +252,11 @@ def test_tracking_with_asyncio(handle: cmap.Handle) -> None:
     assert asyncio.run(watch()) == ["test.one", "test.two"]
 
 
-def test_statistics(stats: cmap.Handle) -> None:
-    assert stats.get_uint64("stats.srp.mcast_tx") >= 0
+def test_statistics(node: Node, stats: cmap.Handle) -> None:
+    sent = stats.get_uint64("stats.srp.mcast_tx")
+    with inside(node), cpg.Handle(retry_for=PATIENCE) as member:
+        member.join("counted")
+        wait_until(lambda: stats.get_uint64("stats.srp.mcast_tx") > sent, PATIENCE, "the join is counted")
     own = [entry for entry in stats.iteration("stats.ipcs.") if entry.key.endswith(".requests")]
     assert own
     before = stats.get_uint64("stats.ipcs.global.active")
@@ -271,9 +275,10 @@ def test_statistics(stats: cmap.Handle) -> None:
 def test_new_connections_are_tracked_in_the_statistics(node: Node, stats: cmap.Handle) -> None:
     stats.track_add("stats.ipcs.", TrackEvent.ADD | TrackEvent.DELETE | TrackEvent.PREFIX)
     with connect(node):
-        changes = take(stats, 1)
-    assert changes[0].event == TrackEvent.ADD
-    assert changes[0].key.startswith("stats.ipcs.service0.")
+        # Connections of earlier tests may still be closing.
+        added = next(change for change in stats.events(PATIENCE) if change.event != TrackEvent.DELETE)
+    assert added.event == TrackEvent.ADD
+    assert added.key.startswith("stats.ipcs.service0.")
 
 
 def test_unknown_map(node: Node) -> None:

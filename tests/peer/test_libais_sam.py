@@ -123,9 +123,7 @@ def test_keys_follow_the_process(node: Node, tmp_path: Path) -> None:
     program.go_on()
     program.wait_state("running")
     assert isinstance(first, int)
-    last = program.keys()["last_updated"]
-    assert isinstance(last, int)
-    assert last > first
+    wait_until(lambda: program.keys()["last_updated"] > first, PATIENCE, "a newer last_updated")
     program.go_on()
     program.wait_state("stopped")
     program.go_on()
@@ -183,7 +181,7 @@ def test_quorum_and_a_new_executive(kind: str, new_cluster: NewCluster, tmp_path
     program.wait_state("waiting for quorum")
     cluster[2].start()
     program.wait_said("started 1")
-    assert program.keys()["state"] == "running"
+    program.wait_state("running")
     cluster[2].kill()
     program.wait_said("warned 1")
     program.wait_state("waiting for quorum")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import hashlib
+import operator
 import os
 import shutil
 import signal
@@ -22,6 +23,7 @@ import pytest
 from aisexec_ipc.waiting import GeventWaiter, ThreadWaiter, Waiter
 from libais import cpg, errors
 from tests.harness.inside import inside_namespace
+from tests.harness.wait import wait_until
 
 PATIENCE = 20.0
 ROOT = Path(__file__).parents[2]
@@ -335,7 +337,9 @@ def test_zero_copy(node: StockNode) -> None:
         with pytest.raises(errors.TooBigError):
             handle.zcb_mcast_joined(big)
         handle.zcb_free(big)
-    assert set(Path("/dev/shm").glob("corosync_zerocopy-*")) == before
+    # Tests in other workers have such files for a moment, too.
+    created = set(Path("/dev/shm").glob("corosync_zerocopy-*")) - before
+    wait_until(lambda: not any(path.exists() for path in created), PATIENCE, f"{created} are removed")
 
 
 def test_callbacks(node: StockNode) -> None:
@@ -430,10 +434,8 @@ def test_connections_leave_nothing_behind(node: StockNode) -> None:
     for _ in range(50):
         with node.handle() as handle:
             handle.local_get()
-    end = time.monotonic() + PATIENCE
-    while litter() != before:
-        assert time.monotonic() < end, (before, litter())
-        time.sleep(0.01)
+    # `before` may include connections of earlier tests that the daemon had not closed yet.
+    wait_until(lambda: all(map(operator.le, litter(), before)), PATIENCE, lambda: f"{litter()} <= {before}")
 
 
 def timed(action: Callable[[], object]) -> float:
@@ -455,7 +457,7 @@ def test_death_of_the_executive_is_an_error_everywhere(mortal: StockNode, waiter
     if isinstance(waiter, GeventWaiter):
         caller: gevent.Greenlet[..., float] = gevent.spawn(timed, calling.local_get)
         waiting: gevent.Greenlet[..., float] = gevent.spawn(timed, lambda: list(handle.events()))
-        gevent.sleep(0.05)
+        gevent.idle()  # Returns when both greenlets are blocked.
         mortal.process.kill()
         mortal.process.wait()
         results = [caller.get(timeout=5.0), waiting.get(timeout=5.0)]

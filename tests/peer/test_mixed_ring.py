@@ -12,8 +12,6 @@ from tests.harness import scenarios
 from tests.harness.rings import Rings
 from tests.harness.scenarios import Scenario
 
-pytestmark = pytest.mark.alone
-
 MIXES = os.environ.get("AISEXEC_TEST_MIXES", "ssa aas").split()
 """Kinds of nodes 1, 2, 3 (s stock, a aisexec); the first is the ring's representative."""
 

@@ -150,7 +150,7 @@ class Top:
             self.process = node.popen([*PYTHON, "tools.top.command", "--json", "-i", "0.2"], stdout=output)
 
     def latest(self) -> dict[str, Any]:
-        lines = self.path.read_text().splitlines()
+        lines = self.path.read_text().split("\n")[:-1]  # The last line may be incomplete.
         found: dict[str, Any] = json.loads(lines[-1]) if lines else {"events": []}
         return found
 

@@ -111,7 +111,7 @@ def test_a_broken_file_beside_corosync_concerns_that_node_only(new_cluster: NewC
     path = cluster[2].configuration
     path.write_text(path.read_text() + "quorum {\n")
     assert reload(cluster[1])[0] == 0
-    assert value(cluster[1], TOKEN) == "700"
+    wait_value(cluster[1], TOKEN, "700")
     wait_log(cluster[2], "Configuration not reloaded: 1 error in this node's configuration file")
     assert value(cluster[2], TOKEN) == "1000"
 

@@ -1,7 +1,7 @@
-"""Which tests run beside each other when several processes share them (pytest-xdist).
+"""Decides which tests run in parallel under pytest-xdist.
 
-Real programs mostly wait.  So the last process of three or more has no such tests: it has the lowest
-priority, and uses the time that they leave for those that only compute.
+Tests with real processes mostly wait. With three or more workers, the last worker therefore runs only
+CPU-bound tests, at the lowest priority, and uses the CPU time that the other workers leave.
 """
 
 import fcntl
@@ -9,9 +9,6 @@ import os
 
 import pytest
 from xdist.scheduler import LoadGroupScheduling
-
-TIMER = pytest.StashKey()
-"""What pytest-timeout was told for a test."""
 
 SIMULATED = (
     "tests/sim/",
@@ -23,22 +20,23 @@ SIMULATED = (
     "tests/unit/test_documents.py",
     "tests/unit/test_imports.py",
 )
-"""No clock but their own: they run beside anything, with the processor time that the others leave."""
+"""These tests do not depend on the real clock, so they can run at the lowest priority beside any other."""
 
 SPARE_TIME_TIMEOUT = 1200
-"""Seconds for one of them."""
+"""The timeout of a simulated test, in seconds. It is long because the test may get little CPU time."""
 
 LOWEST_PRIORITY = 19
 
 
 def arrange(items):
-    """Modules stay together, since they share clusters; tests marked `alone` come later, in one process.
+    """Sort the tests and group them for the workers.
 
-    Those that are simulated come last, so that they fill the time that `alone` leaves the other processes.
+    The tests of a module stay in one worker, because they share clusters. Tests marked `alone` follow, all
+    in one worker. Simulated tests come last and occupy the other workers meanwhile.
     """
     items.sort(key=lambda item: 2 if is_simulated(item) else is_alone(item))
     for item in items:
-        if not item.nodeid.startswith("tests/sim/"):  # each for itself: they end together
+        if not item.nodeid.startswith("tests/sim/"):  # Ungrouped, so that the workers finish together.
             item.add_marker(pytest.mark.xdist_group("alone" if is_alone(item) else str(item.path)))
 
 
@@ -51,7 +49,7 @@ def is_simulated(item):
 
 
 class Scheduling(LoadGroupScheduling):
-    """The last process takes its tests from the end, as long as these are simulated."""
+    """Gives the last worker simulated tests from the end of the queue, and stops it when none are left."""
 
     def _assign_work_unit(self, node):
         if len(self.nodes) > 2 and node is self.nodes[-1]:
@@ -64,8 +62,8 @@ class Scheduling(LoadGroupScheduling):
         super()._assign_work_unit(node)
 
 
-class Turns:
-    """Tests marked `alone`, and second attempts, wait until no other process has real programs."""
+class WorkerLock:
+    """Makes a test marked `alone` wait until no other worker runs real processes."""
 
     def __init__(self, config):
         self._lock = os.open(config.rootpath, os.O_RDONLY)
@@ -77,7 +75,8 @@ class Turns:
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_protocol(self, item, nextitem):
         if is_simulated(item):
-            os.setpriority(os.PRIO_PROCESS, 0, LOWEST_PRIORITY)  # for good: nothing else comes after them
+            # The priority is never raised again: only simulated tests follow.
+            os.setpriority(os.PRIO_PROCESS, 0, LOWEST_PRIORITY)
         else:
             fcntl.flock(self._lock, fcntl.LOCK_EX if is_alone(item) else fcntl.LOCK_SH)
         try:
@@ -85,13 +84,3 @@ class Turns:
         finally:
             if nextitem is None or nextitem.path != item.path:
                 fcntl.flock(self._lock, fcntl.LOCK_UN)
-
-    def pytest_timeout_set_timer(self, item, settings):
-        item.stash[TIMER] = settings
-
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_runtest_setup(self, item):
-        if getattr(item, "execution_count", 1) > 1:
-            item.ihook.pytest_timeout_cancel_timer(item=item)
-            fcntl.flock(self._lock, fcntl.LOCK_EX)
-            item.ihook.pytest_timeout_set_timer(item=item, settings=item.stash[TIMER])
