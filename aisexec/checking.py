@@ -1,4 +1,4 @@
-"""The configuration before a start: -t and --explain end here, and so does a start with a broken one."""
+"""Reads and checks the configuration before a start, and implements -t and --explain."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from aisexec.options import Options
 
 
 def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitCode:
-    """What to start with; the exit status if that is not wanted or not possible."""
+    """Return the configuration to start with, or an exit status if the daemon must not or cannot start."""
     loaded, machine, config = read_configuration(options.config, thoroughly=options.test)
     starts = not options.test and not options.explain
     if starts and loaded.may_pass:
@@ -23,7 +23,7 @@ def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitC
         if starts:
             _log_refusal(loaded, machine)
         elif config is not None and config.amf.groups:
-            print("aisexec-rehearse plays failures on these files, and says what they do to the services")
+            print("To simulate failures with this configuration, run aisexec-rehearse")
         return ExitCode.OK if config is not None else loaded.exit_code
     if options.explain:
         print(explain(config), end="")
@@ -34,7 +34,7 @@ def configuration_to_start(options: Options) -> tuple[Loaded, Effective] | ExitC
 def read_configuration(
     path: str | None, *, thoroughly: bool = False
 ) -> tuple[Loaded, Machine, Effective | None]:
-    """As it is now, for this machine as it is now.  thoroughly: also what takes its time."""
+    """Read the configuration and evaluate it for this machine. `thoroughly` adds the slow checks."""
     loaded, machine = load(path), this_machine(interface_addresses())
     if thoroughly:
         machine = replace(machine, describe_agent=describe_agent, describe_resource=describe_resource)

@@ -1,4 +1,4 @@
-"""Exit statuses of the executive: those of corosync 3.1, which unit files and scripts already know."""
+"""The daemon's exit statuses, which are those of corosync 3.1 because unit files and scripts rely on them."""
 
 from __future__ import annotations
 
@@ -6,32 +6,32 @@ from enum import IntEnum
 
 
 class ExitCode(IntEnum):
-    """Why the executive ended."""
+    """Why the daemon exited."""
 
     OK = 0
-    """Ended as asked, or the configuration test passed."""
+    """The daemon shut down on request, or the configuration test passed."""
     FAILURE = 1
-    """Wrong command line, or a socket could not be made or bound."""
+    """The command line is invalid, or a socket could not be created or bound."""
     FORK = 4
-    """Could not go into the background."""
+    """The daemon could not fork into the background."""
     LOG_CONFIG_READ = 7
     """The logging section cannot be used, or the log cannot be started."""
     MAIN_CONFIG_READ = 8
-    """The configuration is missing or wrong."""
+    """The configuration is missing or invalid."""
     LOG_SETUP = 9
     """A log destination cannot be set up."""
     ICMAP = 12
-    """The configuration map cannot be made."""
+    """The configuration map cannot be created."""
     INIT_SERVICES = 13
-    """A service, or the endpoints clients connect to, cannot be started."""
+    """A service or its IPC endpoints cannot be started."""
     FATAL_ERROR = 15
     """The ring cannot be started, for example because the local address is on no interface."""
     DIR_NOT_PRESENT = 16
     """The state directory is missing or cannot be entered."""
     ACQUIRE_LOCK = 17
-    """The lock file cannot be made or written."""
+    """The lock file cannot be created or written."""
     ALREADY_RUNNING = 18
-    """Another executive of this node holds the lock."""
+    """Another daemon holds this node's lock."""
     STD_TO_NULL_REDIR = 19
     """Standard input and output cannot be detached."""
     SERVICE_ENGINE_INIT = 20
@@ -39,6 +39,6 @@ class ExitCode(IntEnum):
     STORE_RINGID = 21
     """The ring id cannot be read or created in the state directory."""
     STATS = 22
-    """The statistics map cannot be made."""
+    """The statistics map cannot be created."""
     PLOAD = 99
-    """End of a load test run."""
+    """A load test (pload) has finished."""

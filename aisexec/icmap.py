@@ -1,8 +1,8 @@
-"""The configuration map: every key of cmap(8) with its value, and who wants to hear of changes.
+"""The configuration map: all cmap(8) keys with their values, and the tracks that watch them.
 
-One instance per executive.  The executive itself may write every key; what a program asks for
-goes through `client_set()`, `client_delete()` and `client_adjust()`, which keep to the read-only
-rules.  Names, types and error codes are those of corosync's map (docs/protocol/ipc.md 5.3, cmap_keys(7)).
+Each executive has one instance and may write every key. Client requests go through `client_set()`,
+`client_delete()` and `client_adjust()`, which enforce the read-only rules. Names, types and error codes are
+corosync's (docs/protocol/ipc.md 5.3, cmap_keys(7)).
 """
 
 from __future__ import annotations
@@ -22,97 +22,97 @@ KEY_CHARACTERS = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ
 
 
 CODES = {type: struct.Struct(code) for type, code in NUMBER_FORMATS.items()}
-"""Types of fixed size."""
+"""The struct for each value type of fixed size."""
 
 ENTRY_SIZE = 256
-"""Bytes that a key takes besides its name and its value, about."""
+"""The approximate memory in bytes that a key uses in addition to its name and value."""
 
 CONFIGURED = ("logging.", "totem.", "nodelist.", "quorum.", "uidgid.config.", "nozzle.")
-"""Keys that a reload takes out when the file does not have them any more."""
+"""The prefixes of the keys that a reload removes when they are no longer in the file."""
 
 INTEGERS = frozenset(CODES) - {ValueType.FLOAT, ValueType.DOUBLE}
 
 
 class Value(NamedTuple):
-    """A value as it is stored; a string ends with a NUL."""
+    """A stored value with its type. A string ends with a NUL."""
 
     type: ValueType
     data: bytes
 
     @property
     def number(self) -> int:
-        """Of an integer type; raises TypeError for others."""
+        """The value as an integer. Raises TypeError for other types."""
         if self.type not in INTEGERS:
-            raise TypeError(f"{self.type.name} is no integer")
+            raise TypeError(f"{self.type.name} is not an integer")
         return int(CODES[self.type].unpack(self.data)[0])
 
     @property
     def real(self) -> float:
-        """Of a float or double; raises TypeError for others."""
+        """The value as a float. Raises TypeError unless it is a float or double."""
         if self.type not in (ValueType.FLOAT, ValueType.DOUBLE):
             raise TypeError(f"{self.type.name} is neither float nor double")
         return float(CODES[self.type].unpack(self.data)[0])
 
     @property
     def text(self) -> str:
-        """Of a string, without its NUL; raises TypeError for others."""
+        """The value as a string, without its NUL. Raises TypeError for other types."""
         if self.type is not ValueType.STRING:
-            raise TypeError(f"{self.type.name} is no string")
+            raise TypeError(f"{self.type.name} is not a string")
         return self.data[:-1].decode("utf-8", "replace")
 
 
 def fixed(type: ValueType, number: float) -> Value:
-    """A number of the given type; raises struct.error when it does not fit."""
+    """Return a numeric value of the given type. Raise struct.error if the number does not fit."""
     return Value(type, CODES[type].pack(number))
 
 
 def u8(number: int) -> Value:
-    """An unsigned integer of 8 bits; this and the next raise struct.error when it does not fit."""
+    """Return an unsigned 8-bit value."""
     return fixed(ValueType.U8, number)
 
 
 def u16(number: int) -> Value:
-    """16 bits."""
+    """Return an unsigned 16-bit value."""
     return fixed(ValueType.U16, number)
 
 
 def u32(number: int) -> Value:
-    """32 bits."""
+    """Return an unsigned 32-bit value."""
     return fixed(ValueType.U32, number)
 
 
 def u64(number: int) -> Value:
-    """64 bits."""
+    """Return an unsigned 64-bit value."""
     return fixed(ValueType.U64, number)
 
 
 def i32(number: int) -> Value:
-    """A signed integer of 32 bits."""
+    """Return a signed 32-bit value."""
     return fixed(ValueType.I32, number)
 
 
 def i64(number: int) -> Value:
-    """64 bits."""
+    """Return a signed 64-bit value."""
     return fixed(ValueType.I64, number)
 
 
 def single(number: float) -> Value:
-    """A floating point number of 32 bits (C: float)."""
+    """Return a 32-bit floating-point value."""
     return fixed(ValueType.FLOAT, number)
 
 
 def double(number: float) -> Value:
-    """64 bits."""
+    """Return a 64-bit floating-point value."""
     return fixed(ValueType.DOUBLE, number)
 
 
 def text(string: str) -> Value:
-    """A string; what follows a NUL in it is cut off, as C would."""
+    """Return a string value, truncated at the first NUL as in C."""
     return Value(ValueType.STRING, string.encode("utf-8", "surrogateescape").split(b"\0")[0] + b"\0")
 
 
 class MapError(Exception):
-    """A call was refused; `error` is what cmap answers."""
+    """A map operation was refused. `error` is the code that cmap returns to the client."""
 
     def __init__(self, error: CsError, text: str) -> None:
         super().__init__(text)
@@ -123,7 +123,7 @@ ALL = TrackEvent.ADD | TrackEvent.MODIFY | TrackEvent.DELETE
 
 
 class Change(NamedTuple):
-    """What happened to a key; `old` is None for ADD, `new` for DELETE."""
+    """A change of one key. `old` is None for ADD, and `new` is None for DELETE."""
 
     key: str
     event: TrackEvent
@@ -132,7 +132,7 @@ class Change(NamedTuple):
 
 
 class Track(NamedTuple):
-    """Somebody who wants to hear of changes.  `key` None: of the whole map."""
+    """A subscription to changes of a key or prefix, or of the whole map if `key` is None."""
 
     serial: int
     key: str | None
@@ -142,20 +142,21 @@ class Track(NamedTuple):
 
 
 class Icmap:
-    """Keys in byte order, their values, tracks and read-only rules."""
+    """The map's keys in byte order, with their values, tracks and read-only rules."""
 
     def __init__(self) -> None:
         self._values: dict[str, bytes | Callable[[], Value]] = {}
-        """Type and data in one string of bytes: a collection of garbage looks at every tuple."""
+        """Each value's type and data as one bytes object, which unlike a tuple costs the collector nothing.
+        """
         self._keys = SortedKeys()
         self._size = 0
         self._read_only: set[str] = set()
         self._read_only_prefixes: set[str] = set()
         self._configured_by_clients: set[str] = set()
-        """CONFIGURED keys that programs have created."""
+        """The keys under a CONFIGURED prefix that clients have created."""
         self._serial = 0
         self._live: dict[int, Track] = {}
-        """By serial, the oldest first; so are the following."""
+        """All tracks by serial number, oldest first. The following indexes have the same order."""
         self._exact: dict[str, dict[int, Track]] = {}
         self._prefixes: dict[str, dict[int, Track]] = {}
         self._everything: dict[int, Track] = {}
@@ -169,28 +170,28 @@ class Icmap:
         return len(self._keys)
 
     def get(self, key: str) -> Value | None:
-        """The value, None when there is no such key."""
+        """Return the key's value, or None if it does not exist."""
         value = self._values.get(key)
         return None if value is None else _read(value)
 
     def number(self, key: str, default: int = 0) -> int:
-        """An integer; `default` when the key is missing or holds something else."""
+        """Return the key's integer value, or `default` if it is missing or has another type."""
         value = self.get(key)
         return value.number if value is not None and value.type in INTEGERS else default
 
     def text(self, key: str, default: str = "") -> str:
-        """A string; `default` when the key is missing or holds something else."""
+        """Return the key's string value, or `default` if it is missing or has another type."""
         value = self.get(key)
         return value.text if value is not None and value.type is ValueType.STRING else default
 
     def keys(self, prefix: str = "") -> list[str]:
-        """All that begin with `prefix`, in byte order."""
+        """Return all keys that start with `prefix`, in byte order."""
         return self._keys.between(prefix, prefix + "\x7f")
 
     def next_key(self, after: str | None, prefix: str = "") -> str | None:
-        """The key that follows `after` among those with `prefix`; None at the end.
+        """Return the first key with `prefix` that follows `after`, or None at the end.
 
-        `after` need not be in the map any more: so an iteration goes on while keys come and go.
+        `after` need not exist any more, so an iteration survives concurrent changes.
         """
         if after is None and prefix in self._values:
             return prefix
@@ -200,10 +201,10 @@ class Icmap:
     # ------------------------------------------------------------- writing
 
     def set(self, key: str, value: Value) -> None:
-        """Create a key or change it; the same value again is no change.
+        """Create or change a key. Setting the same value again does not count as a change.
 
-        Raises MapError: INVALID_PARAM for a value that does not fit its type, NAME_TOO_LONG for a new key
-        of a wrong length or with wrong characters.
+        Raise MapError: INVALID_PARAM for a value that does not fit its type, NAME_TOO_LONG for a new key with
+        an invalid length or invalid characters.
         """
         check_value(value)
         old, new = self._values.get(key), TYPE_BYTES[value.type] + value.data
@@ -214,12 +215,13 @@ class Icmap:
         self._values[key] = new
         before = None if old is None else _read(old)
         self._size += len(value.data) - len(before.data if before is not None else b"")
-        self._tell(Change(key, TrackEvent.ADD if before is None else TrackEvent.MODIFY, before, value))
+        self._notify(Change(key, TrackEvent.ADD if before is None else TrackEvent.MODIFY, before, value))
 
     def provide(self, key: str, read: Callable[[], Value]) -> None:
-        """A key whose value is asked for when somebody reads it.
+        """Create a key whose value is computed by `read` whenever it is read.
 
-        Its size must not vary.  Tracks hear of its coming and going only.  Raises MapError as `set()`.
+        The value's size must not vary. Tracks see only its creation and deletion. Raise MapError like
+        `set()`.
         """
         known = key in self._values
         if not known:
@@ -228,10 +230,10 @@ class Icmap:
         if not known:
             value = read()
             self._size += len(value.data)
-            self._tell(Change(key, TrackEvent.ADD, None, value))
+            self._notify(Change(key, TrackEvent.ADD, None, value))
 
     def delete(self, key: str) -> None:
-        """Remove a key; raises MapError NOT_EXIST."""
+        """Remove a key, or raise MapError NOT_EXIST."""
         old = self.get(key)
         if old is None:
             raise MapError(CsError.NOT_EXIST, f"no key {key}")
@@ -239,7 +241,7 @@ class Icmap:
         self._keys.remove(key)
         self._size -= len(old.data) + len(key) + ENTRY_SIZE
         self._configured_by_clients.discard(key)
-        self._tell(Change(key, TrackEvent.DELETE, old, None))
+        self._notify(Change(key, TrackEvent.DELETE, old, None))
 
     def _add_key(self, key: str) -> None:
         check_key(key)
@@ -247,39 +249,41 @@ class Icmap:
         self._size += len(key) + ENTRY_SIZE
 
     def delete_prefix(self, prefix: str) -> None:
-        """Remove every key that begins with it."""
+        """Remove every key that starts with `prefix`."""
         for key in self.keys(prefix):
             self.delete(key)
 
     def adjust(self, key: str, step: int) -> None:
-        """Add to an integer, which wraps round; raises MapError NOT_EXIST or, for others, INVALID_PARAM."""
+        """Add `step` to an integer, wrapping around. Raise MapError NOT_EXIST, or INVALID_PARAM for other
+        types.
+        """
         old = self.get(key)
         if old is None:
             raise MapError(CsError.NOT_EXIST, f"no key {key}")
         if old.type not in INTEGERS:
-            raise MapError(CsError.INVALID_PARAM, f"{key} is no integer")
+            raise MapError(CsError.INVALID_PARAM, f"{key} is not an integer")
         size = len(old.data)
         number = (int.from_bytes(old.data, "little") + step) % (1 << 8 * size)
         self.set(key, Value(old.type, number.to_bytes(size, "little")))
 
-    # ------------------------------------------------------------- what programs may do
+    # ------------------------------------------------------------- client access
 
     def protect(self, key: str, *, prefix: bool = False) -> None:
-        """Programs may not change this key, or any that begins with it."""
+        """Make a key, or with `prefix` all keys that start with it, read-only for clients."""
         (self._read_only_prefixes if prefix else self._read_only).add(key)
 
     def unprotect(self, key: str, *, prefix: bool = False) -> None:
-        """Take a rule of `protect()` back."""
+        """Remove a rule that `protect()` added."""
         (self._read_only_prefixes if prefix else self._read_only).discard(key)
 
     def is_read_only(self, key: str) -> bool:
-        """May programs not change it?  It need not exist."""
+        """Return whether the key, which need not exist, is read-only for clients."""
         return key in self._read_only or any(key.startswith(prefix) for prefix in self._read_only_prefixes)
 
     def client_set(self, key: str, value: Value) -> None:
-        """As `set()`; raises also ACCESS for a read-only key and NO_MEMORY when there is no room.
+        """Like `set()`, but also raise ACCESS for a read-only key and NO_MEMORY if a limit is reached.
 
-        NO_MEMORY is what corosync says when it gets no memory for a key.
+        NO_MEMORY is what corosync returns when it cannot allocate a key.
         """
         self._check_access(key)
         if self._size + len(value.data) > MAP_BYTES_MAX:
@@ -289,20 +293,20 @@ class Icmap:
             return
         if len(self._configured_by_clients) >= MAP_CLIENT_CONFIGURED_MAX:
             limit = MAP_CLIENT_CONFIGURED_MAX
-            raise MapError(CsError.NO_MEMORY, f"programs have added {limit} settings, the limit")
+            raise MapError(CsError.NO_MEMORY, f"clients may add at most {limit} configuration keys")
         check_key(key)
         check_value(value)
-        # Before the key is there: who is told of it may delete it at once.
+        # Do this first, because a track's callback may delete the key at once.
         self._configured_by_clients.add(key)
         self.set(key, value)
 
     def client_delete(self, key: str) -> None:
-        """As `delete()`; raises also ACCESS."""
+        """Like `delete()`, but also raise ACCESS for a read-only key."""
         self._check_access(key)
         self.delete(key)
 
     def client_adjust(self, key: str, step: int) -> None:
-        """As `adjust()`; raises also ACCESS."""
+        """Like `adjust()`, but also raise ACCESS for a read-only key."""
         self._check_access(key)
         self.adjust(key, step)
 
@@ -320,19 +324,19 @@ class Icmap:
         events: TrackEvent = ALL,
         prefix: bool = False,
     ) -> Track:
-        """Call back at each change, at once; with `prefix` for all keys that begin with `key`."""
+        """Call `callback` synchronously on each change of `key`, or with `prefix` of any key under it."""
         self._serial += 1
         track = Track(self._serial, key, events, prefix, callback)
         self._live[track.serial] = track
         if key is None:
-            if prefix:  # stock calls nobody else who names no key
+            if prefix:  # corosync never calls a track that has neither key nor prefix
                 self._everything[track.serial] = track
         else:
             (self._prefixes if prefix else self._exact).setdefault(key, {})[track.serial] = track
         return track
 
     def untrack(self, track: Track) -> None:
-        """End it; raises KeyError when it has ended already."""
+        """Remove a track. Raise KeyError if it was already removed."""
         del self._live[track.serial]
         if track.key is None:
             self._everything.pop(track.serial, None)
@@ -343,20 +347,20 @@ class Icmap:
         if not group:
             del groups[track.key]
 
-    def _tell(self, change: Change) -> None:
-        """The nearer a track's key is to the changed one, the earlier it is told, as in stock.
+    def _notify(self, change: Change) -> None:
+        """Call the matching tracks in corosync's order: the exact key, then longer prefixes before shorter.
 
-        Of one prefix the oldest is told first; of one key, or of the whole map, the youngest.
+        Tracks on the same prefix are called oldest first; those on a key or on the whole map, newest first.
         """
         if not self._live:
             return
         key = change.key
-        tracks = list(reversed(self._exact.get(key, NOBODY).values()))
+        tracks = list(reversed(self._exact.get(key, NO_TRACKS).values()))
         prefixes: Iterable[str] = (key[:length] for length in range(len(key), 0, -1))
         if len(self._prefixes) < len(key):
             prefixes = sorted(filter(key.startswith, self._prefixes), key=len, reverse=True)
         for prefix in prefixes:
-            tracks += self._prefixes.get(prefix, NOBODY).values()
+            tracks += self._prefixes.get(prefix, NO_TRACKS).values()
         tracks += reversed(self._everything.values())
         event, live = change.event.value, self._live
         for track in tracks:
@@ -364,7 +368,7 @@ class Icmap:
                 track.callback(change)
 
 
-NOBODY: dict[int, Track] = {}
+NO_TRACKS: dict[int, Track] = {}
 
 TYPE_BYTES = {type: bytes([type]) for type in ValueType}
 TYPES = {type.value: type for type in ValueType}
@@ -375,21 +379,21 @@ def _read(stored: bytes | Callable[[], Value]) -> Value:
 
 
 def is_key(key: str) -> bool:
-    """May a key be called so?"""
+    """Return whether `key` is a valid key name."""
     return KEY_MIN <= len(key) <= KEY_MAX and KEY_CHARACTERS.issuperset(key)
 
 
 def check_key(key: str) -> None:
-    """Raises MapError NAME_TOO_LONG, which stock says of wrong characters, too."""
+    """Raise MapError NAME_TOO_LONG for an invalid name. corosync uses that code for bad characters too."""
     if not is_key(key):
         raise MapError(
             CsError.NAME_TOO_LONG,
-            f"{key!r} is no key: {KEY_MIN} to {KEY_MAX} letters, digits and . _ - / :",
+            f"{key!r} is not a valid key: use {KEY_MIN} to {KEY_MAX} letters, digits and . _ - / :",
         )
 
 
 def check_value(value: Value) -> None:
-    """Raises MapError INVALID_PARAM."""
+    """Raise MapError INVALID_PARAM if the value's data does not fit its type."""
     code = CODES.get(value.type)
     if code is not None:
         fits = len(value.data) == code.size
@@ -398,4 +402,4 @@ def check_value(value: Value) -> None:
     else:
         fits = len(value.data) <= VALUE_MAX
     if not fits:
-        raise MapError(CsError.INVALID_PARAM, f"{len(value.data)} bytes are no {value.type.name}")
+        raise MapError(CsError.INVALID_PARAM, f"{len(value.data)} bytes are not a valid {value.type.name}")

@@ -1,4 +1,4 @@
-"""The command corosync-keygen: makes the key that the nodes of a cluster share."""
+"""The corosync-keygen command, which creates the key that the nodes of a cluster share."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ _SIZES: Final = f"{KEY_SIZE_MIN} to {KEY_SIZE_MAX}"
 
 USAGE: Final = f"""\
 Usage: corosync-keygen [-k <keyfile>] [-s size] [-r <randomfile>] [-l] [-h]
-     -k / --key-file=<filename>     where to write the key, instead of {DEFAULT_KEYFILE}
-     -s / --size=<bytes>            length of the key, {_SIZES} (default {DEFAULT_SIZE})
-     -r / --random-file=<filename>  source of random bytes, instead of {DEFAULT_RANDOM_FILE}
-     -l / --less-secure             accepted and ignored
-     -h / --help                    this text
+     -k / --key-file=<filename>     write the key to this file (default: {DEFAULT_KEYFILE})
+     -s / --size=<bytes>            length of the key, {_SIZES} (default: {DEFAULT_SIZE})
+     -r / --random-file=<filename>  source of random bytes (default: {DEFAULT_RANDOM_FILE})
+     -l / --less-secure             accepted for compatibility and ignored
+     -h / --help                    print this help
 """
 
-# Statuses of corosync's command.
+# The exit statuses of corosync's command.
 FAILED: Final = 1
 CANNOT_CREATE: Final = 2
 CANNOT_SET_MODE: Final = 3
@@ -34,7 +34,7 @@ CANNOT_CLOSE: Final = 5
 
 
 class KeygenError(Exception):
-    """The key was not made; the status to end with."""
+    """The key could not be created. `status` is the exit status."""
 
     def __init__(self, text: str, status: int) -> None:
         super().__init__(text)
@@ -42,7 +42,7 @@ class KeygenError(Exception):
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Ends with corosync-keygen(8)'s statuses."""
+    """Run the command and return an exit status of corosync-keygen(8)."""
     try:
         options, _ = getopt.gnu_getopt(
             list(sys.argv[1:] if argv is None else argv),
@@ -84,7 +84,7 @@ def _generate(keyfile: str, random_file: str, size: int) -> None:
     print(f"Gathering {size * 8} bits for key from {random_file}.", flush=True)
     key = _gather(random_file, size)
     try:
-        # Closed to others from the first moment, and also where an older file is written over.
+        # Create it without access for others. _write() also sets the mode, in case the file existed.
         descriptor = os.open(keyfile, os.O_CREAT | os.O_WRONLY | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     except (OSError, ValueError) as error:
         raise KeygenError(f"Could not create {keyfile}: {_reason(error)}", CANNOT_CREATE) from None

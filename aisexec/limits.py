@@ -1,95 +1,101 @@
-"""Named limits of the executive above Totem and beside the IPC."""
+"""Named limits of the executive and its services. Totem and the IPC layer have their own."""
 
 from typing import Final
 
 SERVICES_COUNT_MAX: Final = 64
-"""Service ids on the wire are below this: stock indexes a table of that size with the id unchecked."""
+"""Service ids on the wire must be below this; corosync indexes a table of this size without checking."""
 
 SYNC_SERVICES_MAX: Final = 128
-"""Entries of a service list on the wire."""
+"""The maximum number of entries in a service list on the wire."""
 
 CLIENT_EVENT_LIST_MAX: Final = 128
-"""Entries of a list in a cpg event: the C library copies them to arrays of that size on its stack."""
+"""The maximum number of list entries in a cpg event; the C library copies them to stack arrays of this size.
+"""
 
 PROCESSES_MAX: Final = 65536
-"""Processes in all cpg groups of the cluster that one node keeps track of."""
+"""The maximum number of processes that a node tracks in all cpg groups of the cluster."""
 
 JOINLIST_ENTRIES_MAX: Final = 1000
-"""Processes in one join list, so that no token is held up by a long one; more take several."""
+"""The maximum number of processes in one cpg join list, so that a long list does not delay the token."""
 
 JOIN_EVENTS_MAX: Final = 16384
-"""Events that the joins under way in a group will cause at this node (joins times members here)."""
+"""The maximum number of events that a group's pending joins may cause on this node (joins times local
+members).
+"""
 
 ITERATIONS_PER_CLIENT_MAX: Final = 64
-"""Iterations that one cpg client may have open."""
+"""The maximum number of iterations that one cpg client may have open."""
 
 ITERATION_ENTRIES_MAX: Final = 8 * PROCESSES_MAX
-"""Entries of the iterations that all clients have open; beyond it the one with the most loses its."""
+"""The maximum number of entries in all open cpg iterations. Beyond it, the client with the most loses them.
+"""
 
 PENDING_LEAVES_MAX: Final = 65536
-"""procleave messages of dead clients that wait for room in the send queue."""
+"""The maximum number of procleave messages for dead clients that may wait for space in the send queue."""
 
 HELD_EVENTS_MAX: Final = 65_536
-"""Events for programs that wait until all services are in step after a ring change; when there are more, they
-leave before that."""
+"""The maximum number of client events held back until all services have synchronised. More are sent early."""
 
 ADMISSION_VISITS: Final = 4
-"""Clients' messages are taken until frames for so many visits of the token (totem.max_messages) wait."""
+"""Client messages are accepted until the send queue holds frames for this many token visits."""
 
 QUEUE_CRITICAL_PERCENT: Final = 75
-"""Fill of the send queue from which clients are stopped ..."""
+"""Clients are throttled when the send queue is this many percent full."""
 
 QUEUE_RELAXED_PERCENT: Final = 70
-"""... and below which they may go on."""
+"""Throttled clients may continue when the send queue is less than this many percent full."""
 
 SERVICE_TIMERS_MAX: Final = 1024
-"""Timers of all services together, cancelled ones that still wait included."""
+"""The maximum number of timers of all services together, including cancelled ones that are still queued."""
 
 VOTES_UNSENT_MAX: Final = 64
-"""votequorum's messages that wait for room in the send queue; more are refused or dropped."""
+"""The maximum number of votequorum messages that wait for space in the send queue. More are refused or
+dropped.
+"""
 
 LOG_INTERVAL: Final = 10.0
-"""Seconds between two log lines about the same fault of the same node or client."""
+"""The minimum seconds between log lines about the same fault of the same node or client."""
 
 MAP_BYTES_MAX: Final = 256 * 1024 * 1024
-"""Bytes of the configuration map, from which on programs may add nothing."""
+"""The size in bytes of the configuration map beyond which clients may not add to it."""
 
 MAP_CLIENT_CONFIGURED_MAX: Final = 256
-"""Keys that programs have created among those that a reload takes out: each is told to every track of it
-in one go."""
+"""The maximum number of client-created keys that a reload would remove; it notifies all their tracks at once.
+"""
 
 CMAP_ITERATIONS_PER_CLIENT_MAX: Final = 256
-"""Iterations that one cmap client may have open."""
+"""The maximum number of iterations that one cmap client may have open."""
 
 CMAP_TRACKS_PER_CLIENT_MAX: Final = 256
-"""Tracks that one cmap client may have ..."""
+"""The maximum number of tracks that one cmap client may have."""
 
 CMAP_TRACKS_MAX: Final = 1024
-"""... and all together: a change may have to be told to every one of them."""
+"""The maximum number of cmap tracks of all clients together, since one change may notify all of them."""
 
 STATS_TRACKS_MAX: Final = 128
-"""Those of the statistics map: a client that comes or goes is told to each of them in 13 events."""
+"""The maximum number of tracks on the statistics map; each gets 13 events when a client connects or leaves.
+"""
 
 STATS_INTERVAL: Final = 1.5
-"""Seconds between two looks at the statistics that somebody tracks."""
+"""The seconds between checks of the statistics that a client tracks."""
 
 STATS_CACHE: Final = 0.02
-"""Seconds for which statistics are not asked for again: who reads one usually reads them all."""
+"""The seconds for which statistics are cached, since a client that reads one usually reads them all."""
 
 RELOAD_REQUESTS_MAX: Final = 64
-"""Clients that wait for a reload of the configuration to begin; more are told to try again."""
+"""The maximum number of clients that wait for a reload to begin. Further ones get TRY_AGAIN."""
 
 RELOAD_CHECK_TIMEOUT: Final = 15.0
-"""Seconds that the other nodes have to check their configuration files before nothing is reloaded."""
+"""The seconds that other nodes get to check their configuration files before a reload is abandoned."""
 
 RELOAD_ERRORS_LOGGED_MAX: Final = 100
-"""Errors of a broken configuration file that are logged one by one; all are counted."""
+"""The maximum number of errors in a configuration file that a reload logs individually. All are counted."""
 
 RELOAD_READ_INTERVAL: Final = 0.2
-"""Seconds from the beginning of one reading of the configuration for other nodes to that of the next."""
+"""The minimum seconds between the starts of two configuration reads that other nodes have requested."""
 
 CFG_OUTBOX_MAX: Final = 16
-"""Orders to nodes that wait for room in the send queue; more are dropped."""
+"""The maximum number of cfg commands to nodes that wait for space in the send queue. More are dropped."""
 
 WATCHED_RESOURCES_MAX: Final = 256
-"""Resources that the watchdog service looks at, each with a timer."""
+"""The maximum number of resources that the watchdog service monitors, each with its own timer."""

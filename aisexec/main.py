@@ -1,6 +1,6 @@
-"""The command aisexec: its options, and what they ask for.
+"""The entry point of the aisexec command.
 
-Programs that manage clusters call -v and -t in loops, so each imports what it needs and no more.
+Cluster management tools call -v and -t in loops, so each mode imports only what it needs.
 """
 
 from __future__ import annotations
@@ -16,7 +16,9 @@ from aisexec.version import STOCK_VERSION, VERSION
 
 
 def version_text(command: str) -> str:
-    """What -v prints; asked as `corosync`, the first line is what others take corosync's version from."""
+    """Return the output of -v. If the command is named `corosync`, tools parse the first line for its
+    version.
+    """
     own = f"aisexec, version '{VERSION}'. Speaks the protocols of corosync 3.1."
     if os.path.basename(command) != "corosync":
         return own
@@ -24,7 +26,7 @@ def version_text(command: str) -> str:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """The command `aisexec`."""
+    """Run the `aisexec` command and return its exit status."""
     try:
         options = Options(sys.argv[1:] if argv is None else argv)
     except getopt.GetoptError as error:

@@ -1,4 +1,4 @@
-"""The options of the command aisexec."""
+"""The command-line options of aisexec."""
 
 from __future__ import annotations
 
@@ -12,31 +12,36 @@ usage: aisexec [-h] [-c FILE] [-f] [-t] [--explain] [-p] [-r] [-P NUM]
 
 HELP = f"""\
 {USAGE}
-Cluster executive: orders messages and membership across the nodes of a cluster with the Totem
-single-ring protocol and serves local programs, wire and IPC compatible with corosync 3.1.
+The cluster daemon: provides membership, quorum and ordered messaging to local programs, using the
+Totem single-ring protocol. Compatible with corosync 3.1 on the wire and for its clients.
 
 options:
   -h, --help  show this help message and exit
   -c FILE     configuration file
   -f          stay in the foreground
   -t          check the configuration and exit
-  --explain   print the timeouts in force, where each comes from and what they
-              mean, and exit
+  --explain   print the effective timeouts, their origin and their meaning, and
+              exit
   -p          do not set real-time scheduling
   -r          set round robin real-time scheduling
   -P NUM      nice value -20..19, max or min; implies -p
-  -l PIDFILE  file for the process id (/run/corosync.pid)
+  -l PIDFILE  pid file (default: /run/corosync.pid)
   -v          print the version and exit
 
-Environment: COROSYNC_MAIN_CONFIG_FILE names the configuration file where -c does not;
-COROSYNC_TOTEM_AUTHKEY_FILE the key file and STATE_DIRECTORY the state directory where the configuration
-does not.
-Signals: SIGTERM, SIGINT and SIGQUIT leave the ring and end; SIGRTMIN, too, and says that another
-executive follows at once: services of AMF go on meanwhile; SIGHUP opens the log file anew;
-SIGUSR2 logs all counters and keeps the flight recording (corosync-blackbox); SIGUSR1 turns profiling on
-and off (aisexec-bench --profile).
-Exit status: 0 ended as asked; 8 configuration wrong; 15 ring cannot be started; 16 state directory
-missing; 18 already running; others as corosync's.
+Environment:
+  COROSYNC_MAIN_CONFIG_FILE    configuration file, unless -c is given
+  COROSYNC_TOTEM_AUTHKEY_FILE  key file, unless the configuration sets one
+  STATE_DIRECTORY              state directory, unless the configuration sets one
+
+Signals:
+  SIGTERM, SIGINT, SIGQUIT  leave the ring and exit
+  SIGRTMIN                  exit for an immediate restart; AMF services keep running
+  SIGHUP                    reopen the log files
+  SIGUSR1                   turn profiling on or off (aisexec-bench --profile)
+  SIGUSR2                   log all counters and dump the flight recorder (corosync-blackbox)
+
+Exit status: 0 shut down on request; 8 invalid configuration; 15 ring cannot be started; 16 state
+directory missing; 18 already running; others as in corosync.
 """
 
 
@@ -44,7 +49,7 @@ class Options:
     """The options of corosync(8), and --explain."""
 
     def __init__(self, arguments: Sequence[str]) -> None:
-        """Raises getopt.GetoptError.  argparse would stay in the executive, and lock a megabyte."""
+        """Parse the arguments, or raise getopt.GetoptError. argparse would lock a megabyte of memory."""
         found, rest = getopt.getopt(list(arguments), "hftprvc:P:l:", ["help", "explain"])
         if rest:
             raise getopt.GetoptError(f"unrecognized arguments: {' '.join(rest)}")

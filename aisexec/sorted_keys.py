@@ -1,21 +1,21 @@
-"""Strings in order, of which one that comes or goes moves few others, however many there are."""
+"""A sorted set of strings in which insertion and removal stay cheap at any size."""
 
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from typing import Final
 
-PART_MAX: Final = 2048
-"""Strings in a part; one more, and it becomes two."""
+CHUNK_MAX: Final = 2048
+"""The maximum number of strings in a chunk. A larger chunk is split in two."""
 
 
 class SortedKeys:
-    """Different strings in parts that are never empty, each with its last one beside it."""
+    """Distinct strings in sorted, non-empty chunks, indexed by the last string of each chunk."""
 
-    __slots__ = ("_count", "_lasts", "_parts")
+    __slots__ = ("_chunks", "_count", "_lasts")
 
     def __init__(self) -> None:
-        self._parts: list[list[str]] = []
+        self._chunks: list[list[str]] = []
         self._lasts: list[str] = []
         self._count = 0
 
@@ -23,48 +23,48 @@ class SortedKeys:
         return self._count
 
     def add(self, key: str) -> None:
-        """One that is not there yet."""
+        """Add a key, which must not be present yet."""
         self._count += 1
-        if not self._parts:
-            self._parts.append([key])
+        if not self._chunks:
+            self._chunks.append([key])
             self._lasts.append(key)
             return
         index = min(bisect_left(self._lasts, key), len(self._lasts) - 1)
-        part = self._parts[index]
-        insort(part, key)
-        self._lasts[index] = part[-1]
-        if len(part) > PART_MAX:
-            middle = len(part) // 2
-            self._parts.insert(index, part[:middle])
-            self._lasts.insert(index, part[middle - 1])
-            del part[:middle]
+        chunk = self._chunks[index]
+        insort(chunk, key)
+        self._lasts[index] = chunk[-1]
+        if len(chunk) > CHUNK_MAX:
+            middle = len(chunk) // 2
+            self._chunks.insert(index, chunk[:middle])
+            self._lasts.insert(index, chunk[middle - 1])
+            del chunk[:middle]
 
     def remove(self, key: str) -> None:
-        """One that is there."""
+        """Remove a key, which must be present."""
         index = bisect_left(self._lasts, key)
-        part = self._parts[index]
-        del part[bisect_left(part, key)]
+        chunk = self._chunks[index]
+        del chunk[bisect_left(chunk, key)]
         self._count -= 1
-        if part:
-            self._lasts[index] = part[-1]
+        if chunk:
+            self._lasts[index] = chunk[-1]
         else:
-            del self._parts[index], self._lasts[index]
+            del self._chunks[index], self._lasts[index]
 
     def following(self, key: str) -> str | None:
-        """The first one behind `key`, which need not be there; None at the end."""
+        """Return the first key after `key`, which need not be present, or None if there is none."""
         index = bisect_right(self._lasts, key)
         if index == len(self._lasts):
             return None
-        part = self._parts[index]
-        return part[bisect_right(part, key)]
+        chunk = self._chunks[index]
+        return chunk[bisect_right(chunk, key)]
 
     def between(self, first: str, end: str) -> list[str]:
-        """All from `first` on and before `end`."""
+        """Return all keys from `first` up to but not including `end`."""
         found: list[str] = []
         for index in range(bisect_left(self._lasts, first), len(self._lasts)):
-            part = self._parts[index]
-            stop = bisect_left(part, end)
-            found += part[bisect_left(part, first) : stop]
-            if stop < len(part):
+            chunk = self._chunks[index]
+            stop = bisect_left(chunk, end)
+            found += chunk[bisect_left(chunk, first) : stop]
+            if stop < len(chunk):
                 break
         return found

@@ -1,4 +1,4 @@
-"""Becoming the executive: the steps that make a daemon, then the driver's loop."""
+"""Starts the daemon: sets up the process, builds the executive and runs the driver's loop."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ from aisexec.exit_codes import ExitCode
 from aisexec.host.daemon import DaemonError, Startup, go_to_background
 from aisexec.host.early_signals import take_early_signals
 from aisexec.host.journal_writer import JournalWriter
-from aisexec.host.late_programs import LatePrograms
+from aisexec.host.lazy_programs import LazyPrograms
 from aisexec.host.lock import LockError, NodeLock
 from aisexec.host.machine import LocalMachine
 from aisexec.host.pidfile import PidFile
-from aisexec.host.process_name import take_name
+from aisexec.host.process_name import set_process_name
 from aisexec.host.realtime import Scheduling, apply_scheduling, lock_memory, parse_priority, raise_open_files
 from aisexec.host.state import ExpectedVotesFile, RingIdFile, StateError, enter_state_directory
 from aisexec.host.stored_files import StoredFiles
 from aisexec.host.systemd import Notifier
 from aisexec.loop.driver import Driver
 from aisexec.loop.garbage import Garbage
-from aisexec.loop.reload import InForce, Reloader
+from aisexec.loop.reload import ActiveConfig, Reloader
 from aisexec.net.base import NetError
 from aisexec.net.transports import create_transport
 from aisexec.node.context import Buffers
@@ -46,7 +46,7 @@ from aisexec_ipc.server.sweep import sweep
 
 
 def start(options: Options, loaded: Loaded, config: Effective) -> int:
-    """Run until told to end; the exit status."""
+    """Run the daemon until it is shut down, and return the exit status."""
     take_early_signals()
     try:
         scheduling = wanted_scheduling(options, config)
@@ -58,7 +58,7 @@ def start(options: Options, loaded: Loaded, config: Effective) -> int:
 
 
 def wanted_scheduling(options: Options, config: Effective) -> Scheduling:
-    """The command line wins over section system{}; raises ValueError."""
+    """Return the scheduling settings; the command line overrides the system section. May raise ValueError."""
     system = config.system
     nice = system.priority
     realtime = system.sched_rr
@@ -75,7 +75,7 @@ def wanted_scheduling(options: Options, config: Effective) -> Scheduling:
 def run(
     loaded: Loaded, config: Effective, scheduling: Scheduling, pid_file: PidFile, *, foreground: bool
 ) -> int:
-    """Become the executive of this node until told to end."""
+    """Fork unless `foreground` is set, run this node's executive, and return the exit status."""
     startup = Startup()
     try:
         if not foreground:
@@ -106,11 +106,11 @@ def _run(
     )
     for problem in loaded.warnings:
         log_main(LOG_WARNING, str(problem))
-    in_force = InForce(loaded, config, os.path.abspath(loaded.path))
+    active = ActiveConfig(loaded, config, os.path.abspath(loaded.path))
     try:
         with Blackbox(config.logging, logger) as blackbox:
             pid_file.write()
-            return _serve(in_force, scheduling, startup, logger, log_main, log_totem, blackbox)
+            return _serve(active, scheduling, startup, logger, log_main, log_totem, blackbox)
     except (DaemonError, LockError, NetError, StateError) as error:
         log_main(LOG_ERR, error.text)
         log_main(LOG_ERR, f"Corosync Cluster Engine exiting with status {error.exit_code}")
@@ -125,7 +125,7 @@ Log = Callable[[int, str], None]
 
 
 def _serve(
-    in_force: InForce,
+    active: ActiveConfig,
     scheduling: Scheduling,
     startup: Startup,
     logger: Logger,
@@ -133,11 +133,11 @@ def _serve(
     log_totem: Log,
     blackbox: Blackbox,
 ) -> int:
-    config = in_force.config
+    config = active.config
     state_dir = enter_state_directory(config.system.state_dir)
     lock = NodeLock(state_dir)
     lock.acquire()
-    take_name(sys.argv)
+    set_process_name(sys.argv)
     blackbox.open(state_dir)
     raise_open_files(log_main)
     sweep(log_main)
@@ -145,7 +145,7 @@ def _serve(
     ring_seq = ring_id_file.load(has_device=config.quorum.device is not None)
     expected_votes_file = ExpectedVotesFile(state_dir)
     tracked_votes = expected_votes_file.load() if config.quorum.expected_votes_tracking else 0
-    keys = configuration_keys(in_force.loaded, config)
+    keys = configuration_keys(active.loaded, config)
     options = replace(executive_options(config, tracked_votes), keys=keys)
     network = config.network.knet or config.network
     transport = create_transport(network, log_totem, knet_log=lambda *line: logger.log("KNET", *line))
@@ -157,14 +157,14 @@ def _serve(
     run_in_loop = gevent.get_hub().loop.run_callback_threadsafe
 
     def not_stored(text: str) -> None:
-        advice = "What this node keeps there will not outlive its executive."
+        advice = "The state kept in this file will be lost when the daemon restarts."
         run_in_loop(log_main, LOG_WARNING, f"Cannot write {text}. {advice}")
 
     files = StoredFiles(not_stored)
     machine = LocalMachine(files=files)
-    programs = LatePrograms(state_dir, lambda *line: logger.log("AMF", *line))
+    programs = LazyPrograms(state_dir, lambda *line: logger.log("AMF", *line))
     machine.programs = cast(Programs, programs)
-    if in_force.loaded.amf is not None or programs.left_behind:
+    if active.loaded.amf is not None or programs.left_behind:
         programs.begin()
     journal = JournalWriter(state_dir)
     machine.read_journal = journal.read
@@ -175,10 +175,10 @@ def _serve(
         transport,
         ring_id_file,
         logger.log,
-        on_membership=notifier.in_step,
+        on_membership=notifier.synchronised,
         sysv=config.system.ipc_semaphores == "sysv",
         garbage=garbage,
-        configuration=Reloader(in_force, executive_options, transport, logger, programs.begin),
+        configuration=Reloader(active, executive_options, transport, logger, programs.begin),
         reopen_logs=logger.reopen,
         store_expected_votes=expected_votes_file.store,
         write_journal=journal.start,
@@ -196,7 +196,7 @@ def _serve(
         raise NetError(error.strerror or str(error), ExitCode.SERVICE_ENGINE_INIT) from None
     programs.connect(gevent.get_hub().loop, driver.program_event)
     startup.succeeded()
-    notifier.status(f"node {config.network.nodeid}, looking for the others")
+    notifier.status(f"node {config.network.nodeid}, looking for other nodes")
     garbage.start()
     driver.finished.wait()
     notifier.stopping("left the ring")
@@ -217,7 +217,7 @@ def _serve(
 
 
 RESTART_SIGNAL = signal.SIGRTMIN
-"""Another executive follows at once."""
+"""The signal that shuts the daemon down for an immediate restart, leaving services running."""
 
 
 class SignalWatcher(Protocol):
@@ -237,7 +237,7 @@ def _watch_signals(
     loop = gevent.get_hub().loop
     watchers: list[SignalWatcher] = []
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, RESTART_SIGNAL):
-        # systemd sends SIGTERM behind it, and on a busy machine we see both at once.
+        # systemd sends SIGTERM right after the restart signal, and a busy machine delivers both at once.
         watchers.append(loop.signal(number, priority=number == RESTART_SIGNAL))
         watchers[-1].start(stop, number)
     watchers.append(loop.signal(signal.SIGHUP))
@@ -257,9 +257,9 @@ def _dump_state(driver: Driver, logger: Logger, blackbox: Blackbox) -> None:
 
 
 def _log_counters(driver: Driver, logger: Logger) -> None:
-    """corosync dumps its state at this signal, too."""
+    """Log all non-zero counters, in place of the state dump that corosync writes."""
     lost = (("log.lost." + name, number) for name, number in logger.lost.items())
     for key, number in (*driver.counters(), *lost):
         if number:
             logger.log("MAIN", LOG_NOTICE, f"{key} = {number}")
-    logger.log("MAIN", LOG_NOTICE, "These are all counters that are not 0.")
+    logger.log("MAIN", LOG_NOTICE, "End of counters; those that are 0 were omitted.")

@@ -3,7 +3,7 @@ from collections.abc import Callable, Iterator
 from aisexec.diagnostics.timing import LoopStats, TokenStats
 
 class Timing:
-    """Told what happens; knows how long it took."""
+    """Measures how long token visits and iterations of the event loop take."""
 
     token: TokenStats
     loop: LoopStats
@@ -14,19 +14,20 @@ class Timing:
         clock: Callable[[], float] = ...,
         cpu: Callable[[], float] = ...,
     ) -> None:
-        """collecting: seconds spent on collections so far; cpu: seconds of processor time so far."""
+        """`collecting` returns the total seconds spent in garbage collection, and `cpu` the total CPU time.
+        """
     def wakes(self) -> None:
-        """The loop has looked at its sockets and begins to work."""
+        """Record that the loop has polled its sockets and starts to work."""
     def sleeps(self) -> None:
-        """The loop has done everything and looks at its sockets again."""
+        """Record that the loop has finished its work and polls its sockets again."""
     def token_came(self, now: float) -> None:
-        """`now`: when it was read; told twice in a turn, the first time counts."""
+        """Record that the token was read at `now`. Only the first call in a turn counts."""
     def token_passed(self, backlog: int) -> None:
-        """Something was sent to the next node: the token, if one has just come.
+        """Record a unicast, which ends the visit if a token has just arrived.
 
-        backlog: frames that waited when it came.
+        `backlog` is the number of frames that were queued when the token arrived.
         """
     def turn_over(self) -> bool:
-        """Was the token passed on?  If not, it is kept on purpose."""
+        """End the turn and return whether the token was forwarded in it. A held token is not measured."""
     def token_means(self) -> Iterator[tuple[str, int]]:
-        """Corosync's means of the last tokens: milliseconds of a rotation and of a visit, and the backlog."""
+        """Yield corosync's averages over recent tokens: rotation time and visit time in ms, and backlog."""

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""How long the token was held and the loop was away (see _timing.pyi)."""
+"""Measures token visits and iterations of the event loop (see _timing.pyi)."""
 
 from libc.math cimport INFINITY
 from posix.time cimport CLOCK_MONOTONIC, clock_gettime, clockid_t, timespec
@@ -33,7 +33,7 @@ cdef class Timing:
         return seconds_of(CLOCK_MONOTONIC) if self.clock is None else self.clock()
 
     cdef double used(self) except? -1:
-        """Processor time so far."""
+        """Return the thread's total CPU time in seconds."""
         return seconds_of(CLOCK_THREAD_CPUTIME_ID) if self.cpu is None else self.cpu()
 
     cpdef void wakes(self) except *:

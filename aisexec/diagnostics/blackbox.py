@@ -1,4 +1,4 @@
-"""When the flight recorder is read out: on request, at SIGUSR2, when something fails that should not."""
+"""Dumps the flight recorder on request, on SIGUSR2, and after an unexpected exception."""
 
 from __future__ import annotations
 
@@ -22,26 +22,27 @@ from aisexec_ipc.ratelimit import RateLimit
 
 DUMP_KEY: Final = "runtime.blackbox.dump_flight_data"
 STATE_KEY: Final = "runtime.blackbox.dump_state"
-"""As in corosync any change triggers, and the value stays: write another one the next time."""
+"""The cmap keys that request a dump. As in corosync, any change triggers one, and the value is not reset."""
 
 FAILURE_INTERVAL: Final = 60.0
-"""Seconds between two dumps for the same failure, and between two reports of it."""
+"""The minimum seconds between two reports and dumps for the same exception."""
 
-ASKED_INTERVAL: Final = 1.0
-"""Seconds between two dumps that programs ask for, or two of the state, in the long run ..."""
+REQUEST_INTERVAL: Final = 1.0
+"""The average seconds between two dumps that clients request, of the flight data or of the state."""
 
-ASKED_AT_ONCE: Final = 5
-"""... and how many there may be at once; what is asked for beyond that comes together."""
+REQUEST_BURST: Final = 5
+"""The number of requested dumps that may come in a burst. Further requests are coalesced."""
 
 WRITING_WAIT: Final = 0.01
-"""Seconds to wait for a dump: corosync-blackbox(8) of corosync looks for it when the key is set."""
+"""The seconds to wait for a requested dump; corosync's corosync-blackbox(8) reads it right after the request.
+"""
 
 TRACEBACK_LINES_MAX: Final = 60
-"""Lines of a traceback in the log; the innermost ones."""
+"""The maximum number of traceback lines that are logged. The innermost are kept."""
 
 
 class Blackbox:
-    """The recorder of a running executive; a context manager that keeps what led to an unexpected end."""
+    """Owns the daemon's flight recorder. As a context manager, it dumps it on an unexpected exception."""
 
     def __init__(self, config: Logging, logger: Logger) -> None:
         self._config = config
@@ -52,7 +53,7 @@ class Blackbox:
         self._writing = threading.Lock()
         self._in_thread = False
         self._once_more = False
-        self._asked = Paced(self._dump_beside)
+        self._requested_dump = RateLimitedAction(self._dump_in_thread)
 
     def __enter__(self) -> Blackbox:
         return self
@@ -60,20 +61,20 @@ class Blackbox:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        # Errors of ours have said what is wrong, and what to do about it.
+        # Errors with an exit code are expected ones, and have their own message.
         if error is not None and not hasattr(error, "exit_code"):
             self.failed(error)
         self.close()
 
     def open(self, state_dir: str) -> None:
-        """Keep what an executive that crashed has left, and begin to record.
+        """Save the recording that a crashed executive left behind, and start recording.
 
-        Call it with the lock of the state directory held, after the last fork.
+        Call this after the last fork, with the state directory's lock held.
         """
         try:
             found = rescue(state_dir)
         except OSError as error:
-            found = f"Cannot keep the flight recording of the executive before this one: {error}"
+            found = f"Cannot save the flight recording of the previous daemon: {error}"
         if found is not None:
             self._log(LOG_WARNING, found)
         if self._config.blackbox:
@@ -81,25 +82,24 @@ class Blackbox:
                 self._recorder = FlightRecorder(state_dir, self._config.blackbox_size)
             except OSError as error:
                 self._missing = f"{error.strerror} ({error.filename or '/dev/shm'})"
-                self._log(LOG_WARNING, f"There will be no flight recording: {self._missing}")
+                self._log(LOG_WARNING, f"Cannot start the flight recorder: {self._missing}")
         self._logger.record_with(self._recorder)
         if self._recorder is not None:
             faulthandler.enable(self._recorder.crash_descriptor, all_threads=True)
-        # What fails in a callback of the loop, which goes on: gevent writes it to stderr, where nobody
-        # reads it when we run in the background.
+        # gevent prints exceptions in loop callbacks to standard error, which is discarded in the background.
         setattr(gevent.get_hub(), "print_exception", self._loop_failed)  # noqa: B010 - no plain method
 
     @property
     def records(self) -> int:
-        """Records so far."""
+        """The number of records so far."""
         return 0 if self._recorder is None else self._recorder.records
 
     def watch(self, map_: Icmap, dump_state: Callable[[], object]) -> None:
-        """Serve the two keys of corosync-blackbox(8)."""
-        paced_state = Paced(dump_state)
+        """Track the two cmap keys with which corosync-blackbox(8) requests dumps."""
+        paced_state = RateLimitedAction(dump_state)
 
         def flight_data(change: Change) -> None:
-            self._asked.call()
+            self._requested_dump.call()
 
         def state(change: Change) -> None:
             paced_state.call()
@@ -108,28 +108,28 @@ class Blackbox:
         map_.track(STATE_KEY, state)
 
     def dump(self) -> None:
-        """Write all records to the state directory; the log says where, or why not."""
+        """Write all records to the state directory, and log the file's path or the error."""
         if self._recorder is None:
             self._log(LOG_WARNING, f"There is no flight recording: {self._missing}")
             return
-        self._tell(self._write(self._recorder))
+        self._log_result(self._write(self._recorder))
 
     def _write(self, recorder: FlightRecorder) -> str | OSError:
-        """The path, or what is wrong; also called in a thread."""
+        """Write a dump and return its path or the error. This also runs in a thread."""
         try:
             with self._writing:
                 return recorder.dump()
         except OSError as error:
             return error
 
-    def _tell(self, written: str | OSError) -> None:
+    def _log_result(self, written: str | OSError) -> None:
         if isinstance(written, OSError):
             self._log(LOG_ERR, f"Can't store blackbox file: {written.strerror} ({written.filename})")
         else:
             self._log(LOG_NOTICE, f"Flight data is in {written}: corosync-blackbox --file {written}")
 
-    def _dump_beside(self) -> None:
-        """As dump(), in a thread: a large recording, or a slow disk, does not hold up the token."""
+    def _dump_in_thread(self) -> None:
+        """Dump in a thread, so that a large recording or a slow disk does not delay the token."""
         recorder = self._recorder
         if recorder is None:
             self.dump()
@@ -146,19 +146,19 @@ class Blackbox:
             finally:
                 over.set()
 
-        gevent.get_hub().threadpool.spawn(write).rawlink(self._have_written)
+        gevent.get_hub().threadpool.spawn(write).rawlink(self._on_written)
         over.wait(WRITING_WAIT)
 
-    def _have_written(self, result: AsyncResult[str | OSError]) -> None:
+    def _on_written(self, result: AsyncResult[str | OSError]) -> None:
         self._in_thread = False
         if result.value is not None:
-            self._tell(result.value)
+            self._log_result(result.value)
         if self._once_more:
             self._once_more = False
-            self._asked.call()
+            self._requested_dump.call()
 
     def failed(self, error: BaseException) -> None:
-        """An exception that nobody expects: log all of it, and keep what led to it."""
+        """Log an unexpected exception with its traceback, and dump the recorder."""
         frames = traceback.extract_tb(error.__traceback__)
         place = f"{frames[-1].filename}:{frames[-1].lineno}" if frames else "nowhere"
         silent = self._failures.allow((type(error).__name__, place), time.monotonic())
@@ -172,7 +172,7 @@ class Blackbox:
         self.dump()
 
     def close(self) -> None:
-        """Nothing is left in shared memory; may be called twice.  Before the lock is released."""
+        """Remove the recorder from shared memory, before the node's lock is released. May be called twice."""
         if self._recorder is not None:
             faulthandler.disable()
             self._logger.record_with(None)
@@ -192,20 +192,20 @@ class Blackbox:
         self._logger.log("MAIN", priority, line)
 
 
-class Paced:
-    """Calls something when asked to, ASKED_AT_ONCE times and then once per ASKED_INTERVAL."""
+class RateLimitedAction:
+    """Rate-limits an action to a burst of REQUEST_BURST calls and then one per REQUEST_INTERVAL."""
 
     def __init__(self, action: Callable[[], object]) -> None:
         self._action = action
         self._free_at = float("-inf")
-        """When all that has been asked for until now is paid off."""
+        """The time at which the whole burst allowance is available again."""
         self._timer: Any = None
 
     def call(self) -> None:
-        """Now, or as soon as it may be; once for all that ask until then."""
+        """Run the action now or as soon as the limit allows. Calls in between are coalesced."""
         if self._timer is not None:
             return
-        wait = self._free_at - (ASKED_AT_ONCE - 1) * ASKED_INTERVAL - time.monotonic()
+        wait = self._free_at - (REQUEST_BURST - 1) * REQUEST_INTERVAL - time.monotonic()
         if wait <= 0:
             self._run()
         else:
@@ -216,5 +216,5 @@ class Paced:
         if self._timer is not None:
             self._timer.close()
             self._timer = None
-        self._free_at = max(self._free_at, time.monotonic()) + ASKED_INTERVAL
+        self._free_at = max(self._free_at, time.monotonic()) + REQUEST_INTERVAL
         self._action()

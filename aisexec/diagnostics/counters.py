@@ -1,4 +1,4 @@
-"""All counters of the executive as keys and numbers, named as in corosync's map where it has them."""
+"""Flattens the executive's statistics into keys and numbers, named as in corosync's cmap where possible."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ Item = tuple[str, int]
 
 
 def flatten(prefix: str, stats: Any) -> Iterator[Item]:
-    """Numbers of a dataclass of statistics, in its order.
+    """Yield a key and a number for each field of a statistics dataclass, in order.
 
-    Counters by kind get a key for each kind, histograms one for each power of two: name_below_N counts
-    what lay between N/2 and N, name_sum is all of it together.
+    A Counter yields a key for each kind. A histogram yields name_below_N, the count of values between N/2 and
+    N, for each power of two, and name_sum.
     """
     assert is_dataclass(stats)
     for field in fields(stats):
@@ -28,10 +28,10 @@ def flatten(prefix: str, stats: Any) -> Iterator[Item]:
             yield f"{prefix}.{field.name}_sum", value.total
         elif isinstance(value, int):
             yield f"{prefix}.{field.name}", value
-        elif isinstance(value, tuple):  # what is so at present
+        elif isinstance(value, tuple):  # a set of current conditions
             yield from ((f"{prefix}.{field.name}.{'_'.join(map(str, entry))}", 1) for entry in value)
 
 
 def _word(kind: object) -> str:
-    """Keys have no blanks."""
+    """Return the kind in lower case with underscores, because keys cannot contain spaces."""
     return str(kind).replace(" ", "_").lower()

@@ -1,8 +1,8 @@
-"""The log: logging{} of corosync.conf carried out, with corosync's line formats and subsystem tags.
+"""Implements the logging section of corosync.conf, with corosync's line formats and subsystem tags.
 
-A line of the file:   Nov 21 07:06:39.123 [4711] host aisexec notice  [TOTEM ] A new membership ...
-of standard error:    Nov 21 07:06:39.123 notice  [TOTEM ] A new membership ...
-of the system log:      [TOTEM ] A new membership ...       (two blanks, as corosync has them)
+Log file:        Nov 21 07:06:39.123 [4711] host aisexec notice  [TOTEM ] A new membership ...
+Standard error:  Nov 21 07:06:39.123 notice  [TOTEM ] A new membership ...
+System log:        [TOTEM ] A new membership ...       (two leading spaces, as in corosync)
 """
 
 from __future__ import annotations
@@ -39,14 +39,15 @@ FACILITIES = {
 
 
 EARLY_RECORDS_MAX: Final = 256
-"""Lines kept for the flight recorder until it is there."""
+"""The maximum number of lines that are kept for the flight recorder until it has been opened."""
 
 
 class Recorder(Protocol):
-    """Takes every line, whatever the outputs take."""
+    """Receives every log line, regardless of the outputs' priorities."""
 
     def record(self, subsystem: str, priority: int, text: str, when: int | None = None) -> None:
-        """when: nanoseconds since the epoch, now unless given.  Neither raises nor waits."""
+        """Record a line without raising or blocking. `when` is in nanoseconds since the epoch; default now.
+        """
 
 
 class LogError(Exception):
@@ -60,7 +61,7 @@ class LogError(Exception):
 
 
 class CallSite(NamedTuple):
-    """Where in the source a line was logged, for fileline and function_name."""
+    """The place in the source that logged a line, for the options fileline and function_name."""
 
     file: str
     line: int
@@ -68,7 +69,7 @@ class CallSite(NamedTuple):
 
 
 class _Route(NamedTuple):
-    """What is decided for a subsystem: least important priorities, and the outputs."""
+    """The outputs of one subsystem, and the least important priority that each takes."""
 
     tag: str
     threshold: int
@@ -80,7 +81,7 @@ class _Route(NamedTuple):
 
 
 class Logger:
-    """Writes log lines where logging{} says.  log() neither raises nor waits for a destination."""
+    """Writes log lines as the logging section says. log() never raises and never blocks on an output."""
 
     def __init__(
         self,
@@ -92,9 +93,9 @@ class Logger:
         syslog_path: str = "/dev/log",
         hostname: str | None = None,
     ) -> None:
-        """Opens the log files; raises LogError when one cannot be opened.
+        """Open the log files, or raise LogError.
 
-        ident: the program's name in the lines.  clock: seconds since the epoch.
+        `ident` is the program's name in the lines, and `clock` returns seconds since the epoch.
         """
         self.ident = ident
         self.hostname = hostname or socket.gethostname()
@@ -105,7 +106,7 @@ class Logger:
         self._syslog: SyslogOutput | None = None
         self._files: dict[str, FileOutput] = {}
         self._retiring: list[FileOutput] = []
-        """Files of earlier configurations whose last lines are still being written."""
+        """The files of earlier configurations whose last lines are still being written."""
         self._threaded = False
         self._second = -1
         self._second_text = ""
@@ -114,7 +115,7 @@ class Logger:
         self.reconfigure(config)
 
     def reconfigure(self, config: Logging) -> None:
-        """Take over a new logging{}.  Raises LogError and keeps the old one when a file cannot be opened."""
+        """Apply a new logging section. Raise LogError and keep the old one if a file cannot be opened."""
         files = self._open_files(config)
         self._retiring = [file for file in self._retiring if file.is_retiring]
         for path, file in self._files.items():
@@ -131,7 +132,9 @@ class Logger:
         self._routes: dict[str, _Route] = {}
 
     def log(self, subsystem: str, priority: int, text: str, site: CallSite | None = None) -> None:
-        """Log a line.  priority: 0 emergency to 7 debug, 8 trace.  subsystem: TOTEM, CPG, MAIN, ..."""
+        """Log a line for a subsystem such as TOTEM or CPG. `priority` is 0 (emerg) to 7 (debug), or 8
+        (trace).
+        """
         if self._recorder is not None:
             self._recorder.record(subsystem, priority, text)
         elif self._early is not None:
@@ -157,11 +160,12 @@ class Logger:
             route.syslog.write(_encode(f"{'  ' if stamp else ' '}{message}"), priority)
 
     def enabled(self, subsystem: str, priority: int) -> bool:
-        """Would a line be written anywhere?  For callers whose text is costly to make."""
+        """Return whether such a line would be written anywhere, so that callers can skip costly formatting.
+        """
         return priority <= (self._routes.get(subsystem) or self._route(subsystem)).threshold
 
     def record_with(self, recorder: Recorder | None) -> None:
-        """Hand every line to a flight recorder too, also those that were logged before; None: to nobody."""
+        """Pass every line, including those logged so far, to a flight recorder as well. None stops that."""
         self._recorder = recorder
         early, self._early = self._early, None
         if recorder is not None:
@@ -169,16 +173,13 @@ class Logger:
                 recorder.record(*line)
 
     def start_thread(self) -> None:
-        """Let threads write the files from now on; call it when the process will not fork any more."""
+        """Write the files from threads from now on. Call this after the last fork."""
         self._threaded = True
         for file in self._files.values():
             file.start_thread()
 
     def reopen(self) -> bool:
-        """Open the log files anew after rotation; one that cannot be opened is written on as it was.
-
-        False when there was such a one.
-        """
+        """Reopen the log files after rotation. Return False if one failed; its old file stays in use."""
         opened = True
         for path, file in self._files.items():
             try:
@@ -190,14 +191,14 @@ class Logger:
 
     @property
     def lost(self) -> Mapping[str, int]:
-        """Lines lost so far by destination: stderr, syslog and the paths of files."""
+        """The number of lines lost so far for each output: stderr, syslog and each file's path."""
         outputs: dict[str, Output] = {"stderr": self._stderr, **self._files}
         if self._syslog is not None:
             outputs["syslog"] = self._syslog
         return {name: output.lost for name, output in outputs.items()}
 
     def close(self) -> None:
-        """Write what is waiting and close the files."""
+        """Write the pending lines and close the files."""
         for file in (*self._files.values(), *(file for file in self._retiring if file.is_retiring)):
             file.close()
         self._files = {}
@@ -232,7 +233,7 @@ class Logger:
     def _route(self, subsystem: str) -> _Route:
         to = self._config.subsystems.get(subsystem.strip().upper(), self._config.default)
         file = self._files.get(to.logfile) if to.to_logfile and to.logfile else None
-        # In the journal a line would show twice when it also goes to the system log.
+        # A line that also goes to syslog would appear twice in systemd's journal.
         stderr = self._stderr if to.to_stderr and not (to.to_syslog and self._stderr_in_journal) else None
         syslog = self._syslog if to.to_syslog else None
         route = _Route(
@@ -268,7 +269,7 @@ class Logger:
 
 
 def caller(depth: int = 1) -> CallSite:
-    """The place `depth` calls up from the function that asks."""
+    """Return the call site `depth` frames above this function."""
     frame = sys._getframe(depth)
     code = frame.f_code
     return CallSite(os.path.basename(code.co_filename), frame.f_lineno, code.co_name)
@@ -287,7 +288,7 @@ def _threshold(
 
 
 def _one_line(text: str) -> str:
-    """A message cannot forge a further line, nor send commands to a terminal."""
+    """Escape unprintable characters, so that a message cannot forge a line or control a terminal."""
     text = text.rstrip("\n")
     if text.isprintable():
         return text

@@ -1,4 +1,4 @@
-"""Where log lines go: standard error, files, the system log.  None of them raises or waits."""
+"""The log's outputs: standard error, files and syslog. Writing to them never raises or blocks."""
 
 from __future__ import annotations
 
@@ -12,35 +12,35 @@ from collections.abc import Callable, Mapping
 from typing import Protocol
 
 LINE_MAX = 8192
-"""Bytes of a line; longer ones are cut."""
+"""The maximum size of a log line in bytes. Longer lines are truncated."""
 
 FILE_QUEUE_MAX = 4096
-"""Lines waiting for the writing thread; what comes after that is counted and lost."""
+"""The maximum number of lines queued for a file's writer thread. Further lines are counted and dropped."""
 
 DRAIN_SECONDS = 2.0
-"""How long close() waits for the writing thread."""
+"""The seconds that close() waits for the writer thread."""
 
 RECONNECT_SECONDS = 1.0
-"""Pause between attempts to reach a system log that is not there."""
+"""The seconds between attempts to connect to an unavailable syslog daemon."""
 
 PIPE_ATOMIC = select.PIPE_BUF
-"""Bytes that a pipe reported as writable takes without blocking."""
+"""The number of bytes that a writable pipe accepts without blocking."""
 
 
 class Output(Protocol):
-    """A destination.  `lost` counts the lines it could not take."""
+    """A destination of log lines. `lost` counts the lines that it had to drop."""
 
     lost: int
 
     def write(self, line: bytes, priority: int) -> None:
-        """Take a line without its newline; priority as in syslog."""
+        """Write a line, given without its newline, at a syslog priority."""
 
     def close(self) -> None:
-        """Give everything back."""
+        """Release the output's resources."""
 
 
 class StderrOutput:
-    """Standard error, skipped while whoever reads it does not."""
+    """Writes to standard error, and drops lines while its reader is not keeping up."""
 
     def __init__(self, descriptor: int = 2) -> None:
         self.descriptor = descriptor
@@ -49,7 +49,7 @@ class StderrOutput:
         self._poll.register(descriptor, select.POLLOUT)
 
     def write(self, line: bytes, priority: int) -> None:
-        # O_NONBLOCK would change the terminal or pipe for everybody who shares it.
+        # Poll first: O_NONBLOCK would affect every process that shares the terminal or pipe.
         try:
             if not any(events & select.POLLOUT for _, events in self._poll.poll(0)):
                 self.lost += 1
@@ -59,11 +59,11 @@ class StderrOutput:
             self.lost += 1
 
     def close(self) -> None:
-        """Standard error stays open."""
+        """Do nothing: standard error stays open."""
 
 
 def is_journal(descriptor: int, environ: Mapping[str, str] = os.environ) -> bool:
-    """Does the descriptor lead to the systemd journal (JOURNAL_STREAM of systemd.exec(5))?"""
+    """Return whether the descriptor leads to systemd's journal (JOURNAL_STREAM in systemd.exec(5))."""
     try:
         status = os.fstat(descriptor)
     except OSError:
@@ -72,13 +72,13 @@ def is_journal(descriptor: int, environ: Mapping[str, str] = os.environ) -> bool
 
 
 class FileOutput:
-    """A file that is appended to.  Survives a full disk: counts, and says so when it works again.
+    """Appends to a log file. Lines lost to a full disk are counted, and reported once writing works again.
 
-    After start_thread() a thread of its own writes, so that a slow disk does not hold the token.
+    After start_thread() a separate thread writes, so that a slow disk does not delay the token.
     """
 
     def __init__(self, path: str) -> None:
-        """Raises OSError when the file cannot be opened."""
+        """Open the file, or raise OSError."""
         self.path = os.path.abspath(path)  # the process changes its directory later
         self.lost = 0
         self._unreported = 0
@@ -92,7 +92,8 @@ class FileOutput:
         self._retired = False
 
     def start_thread(self) -> None:
-        """Write from a thread from now on.  Not before the process has forked into the background."""
+        """Write from a thread from now on. Call this only after the process has forked into the background.
+        """
         if self._thread is None:
             self._thread = threading.Thread(target=self._run, name=f"log {self.path}", daemon=True)
             self._thread.start()
@@ -109,9 +110,9 @@ class FileOutput:
             self._wake.notify()
 
     def reopen(self) -> None:
-        """Open the path anew (log rotation).  Raises OSError and keeps the old file on failure."""
+        """Reopen the path after log rotation. On failure, raise OSError and keep the old file."""
         descriptor = _open(self.path)
-        # dup2 swaps the file under a writing thread in one step.
+        # dup2 swaps the file atomically, even while the thread is writing.
         os.dup2(descriptor, self._descriptor, inheritable=False)
         os.close(descriptor)
 
@@ -122,11 +123,11 @@ class FileOutput:
                 self._wake.notify()
             self._thread.join(DRAIN_SECONDS)
             if self._retired or self._thread.is_alive():
-                return  # it still uses the descriptor; the process is about to end
+                return  # the thread still owns the descriptor, and the process is about to exit
         os.close(self._descriptor)
 
     def retire(self) -> None:
-        """Close it without waiting: the thread writes what it has and closes the file itself."""
+        """Close the file without waiting: the thread writes the pending lines and then closes it."""
         if self._thread is None:
             os.close(self._descriptor)
             return
@@ -136,7 +137,7 @@ class FileOutput:
 
     @property
     def is_retiring(self) -> bool:
-        """Retired, and not through yet."""
+        """True if the file is retired but its thread has not finished yet."""
         return self._retired and self._thread is not None and self._thread.is_alive()
 
     def _run(self) -> None:
@@ -179,7 +180,7 @@ class FileOutput:
 
 
 class SyslogOutput:
-    """The system log's datagram socket, in the form of syslog(3).  A log that is not there is retried."""
+    """Sends to syslog's datagram socket in the format of syslog(3), reconnecting when necessary."""
 
     def __init__(
         self,
@@ -197,7 +198,7 @@ class SyslogOutput:
         self._next_attempt = float("-inf")
 
     def write(self, line: bytes, priority: int) -> None:
-        # libqb sends debug and trace one step more important, so that daemons do not drop them.
+        # libqb raises debug and trace by one level, so that syslog daemons do not drop them.
         level = priority if priority <= 6 else priority - 1
         head = f"<{self.facility * 8 + level}>{_bsd_time()} {self.ident}[{os.getpid()}]: "
         if not self._send(head.encode() + line):
@@ -209,7 +210,7 @@ class SyslogOutput:
             self._socket = None
 
     def _send(self, datagram: bytes) -> bool:
-        for _ in range(2):  # the second time after the daemon was restarted
+        for _ in range(2):  # retry once, in case the syslog daemon has restarted
             connected = self._connected()
             if connected is None:
                 return False
@@ -238,7 +239,7 @@ class SyslogOutput:
 
 
 def _open(path: str) -> int:
-    # A program may name a pipe, through cmap: nobody waits for its reader, neither here nor when writing.
+    # A client can set the path to a FIFO through cmap, so neither opening nor writing may block.
     flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
     return os.open(path, flags, 0o666)
 

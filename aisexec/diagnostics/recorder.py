@@ -1,8 +1,8 @@
-"""The flight recorder: the last log records, down to trace, in a ring that outlives the process.
+"""The flight recorder: the latest log records, down to trace level, in a ring that survives a crash.
 
-The ring is a file in /dev/shm in the format of ipc.blackbox.  It goes when the executive ends in good
-order.  After a crash or SIGKILL it stays: corosync-blackbox(8) reads it, and the next executive of this
-state directory keeps it there before it begins its own.
+The ring is a file in /dev/shm in the format of ipc.blackbox, and a clean exit removes it. After a crash or
+SIGKILL it remains. corosync-blackbox(8) can read it, and the next executive saves it in the state directory
+before starting its own.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ from aisexec_ipc.blackbox import (
 )
 
 DUMPS_MAX: Final = 16
-"""Dumps kept in the state directory; the oldest goes when there is one more."""
+"""The number of dumps kept in the state directory. The oldest is removed first."""
 
 RESCUE_BYTES_MAX: Final = 80 * 1024 * 1024
-"""A file larger than this is no ring of ours."""
+"""At most this many bytes of a leftover ring are read; no real ring is larger."""
 
 DUMP_PREFIX: Final = "fdata-"
 NEWEST_DUMP: Final = "fdata"
@@ -43,7 +43,9 @@ _MODE: Final = 0o600
 
 
 class FlightRecorder:
-    """Records cost a few microseconds, so only what is a log line anyway is recorded."""
+    """Records log lines in the shared-memory ring. Each costs a few microseconds, so nothing else is
+    recorded.
+    """
 
     def __init__(
         self,
@@ -52,13 +54,13 @@ class FlightRecorder:
         run_dir: str = "/dev/shm",
         clock: Callable[[], int] = time.time_ns,
     ) -> None:
-        """size: bytes, rounded up to pages.  clock: nanoseconds since the epoch.
+        """Create a ring of `size` bytes, rounded up to pages, or raise OSError.
 
-        Raises OSError when the ring cannot be made.  An old one is removed: see rescue().
+        An existing ring is removed, so call rescue() first. `clock` returns nanoseconds since the epoch.
         """
         self.path = ring_path(state_dir, run_dir)
         self.records = 0
-        """Records so far, those that are gone again included."""
+        """The number of records so far, including those that have been overwritten."""
         self._state_dir = state_dir
         self._clock = clock
         words = -(-max(size, PAGE) // PAGE) * PAGE // WORD
@@ -68,7 +70,7 @@ class FlightRecorder:
         flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
         self._fd = os.open(self.path, flags, _MODE)
         try:
-            # Without room behind a mapped page the kernel ends the process when it is written.
+            # Allocate now: writing to a mapped page on a full file system would kill the process.
             os.posix_fallocate(self._fd, 0, self._size)
             self._map = mmap.mmap(self._fd, self._size)
         except OSError:
@@ -85,31 +87,31 @@ class FlightRecorder:
 
     @property
     def crash_descriptor(self) -> int:
-        """What is written here at the end of the process is read with the records."""
+        """The descriptor for a crash traceback, which is then read together with the records."""
         return self._fd
 
     def record(self, subsystem: str, priority: int, text: str, when: int | None = None) -> None:
-        """Record a line.  when: nanoseconds since the epoch, now unless given."""
+        """Record a line. `when` is in nanoseconds since the epoch and defaults to now."""
         self.records += 1
         append = self._ring.append
         for chunk in encode(subsystem, min(max(priority, 0), 255), text, when or self._clock()):
             append(chunk)
 
     def dump(self) -> str:
-        """Write all records to a file in the state directory; its path.  Raises OSError."""
+        """Write all records to a file in the state directory and return its path. May raise OSError."""
         return _keep(bytes(self._map), self._state_dir, os.getpid(), self._clock() // 1_000_000_000)
 
     def close(self) -> None:
-        """The end, in good order: nothing is left behind."""
+        """Remove the ring's file on a clean exit."""
         with suppress(FileNotFoundError):
             if os.path.samestat(os.stat(self.path), os.fstat(self._fd)):
                 os.unlink(self.path)
 
 
 def rescue(state_dir: str, run_dir: str = "/dev/shm") -> str | None:
-    """Keep the ring of an executive that did not end in good order; the text to log, None without one.
+    """Save the ring that a crashed executive left behind. Return a log message, or None if there is none.
 
-    Call it with the lock of the state directory held.  Raises OSError.
+    Call this with the state directory's lock held. May raise OSError.
     """
     path = ring_path(state_dir, run_dir)
     try:
@@ -119,7 +121,7 @@ def rescue(state_dir: str, run_dir: str = "/dev/shm") -> str | None:
     try:
         status = os.fstat(fd)
         if not stat.S_ISREG(status.st_mode) or status.st_uid != os.geteuid():
-            return None  # /dev/shm is everybody's
+            return None  # any user can create files in /dev/shm
         with open(fd, "rb", closefd=False) as file:
             data = file.read(RESCUE_BYTES_MAX)
     finally:
@@ -132,13 +134,14 @@ def rescue(state_dir: str, run_dir: str = "/dev/shm") -> str | None:
     kept = _keep(data, state_dir, pid, int(status.st_mtime))
     why = f" It crashed: {recording.crash.splitlines()[0]}." if recording.crash else ""
     return (
-        f"The executive before this one (process {pid}) ended without leaving.{why} Its last"
+        f"The previous daemon (process {pid}) did not shut down cleanly.{why} Its last"
         f" {len(recording.records)} log records are in {kept}: corosync-blackbox --file {kept}"
     )
 
 
 def _keep(data: bytes, state_dir: str, pid: int, seconds: int) -> str:
-    """Named as corosync names its dumps, with a link to the newest; complete when it appears."""
+    """Write a dump atomically under corosync's file name, point the `fdata` link to it, and return its path.
+    """
     stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.localtime(seconds))
     path = os.path.join(state_dir, f"{DUMP_PREFIX}{stamp}-{pid}")
     partial = f"{path}.partial"

@@ -1,4 +1,4 @@
-"""Why a start was refused, in the log too: for those who did not see the terminal."""
+"""Logs why the daemon refused to start, for operators who did not see the terminal."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from aisexec.totem.types import LOG_ERR
 
 
 def log_refusal(config: Logging, reasons: Iterable[str], status: ExitCode) -> None:
-    """Log each reason and the exit status; standard error has them already."""
+    """Log each reason and the exit status, except to standard error, which already has them."""
     default = replace(config.default, to_stderr=False)
     with_file = replace(config, default=default, subsystems={})
     without = replace(with_file, default=replace(default, to_logfile=False))
-    for each in (with_file, without):  # the file may be what the start has failed for
+    for each in (with_file, without):  # the log file may be why the start failed
         with suppress(LogError):
             logger = Logger(each)
             for reason in reasons:

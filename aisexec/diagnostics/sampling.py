@@ -1,13 +1,11 @@
-"""Where the executive's CPU time goes: a sampling profiler that a signal turns on and off.
+"""A sampling CPU profiler that SIGUSR1 turns on and off.
 
-SIGUSR1 starts it, the next one ends it and writes FILE_NAME into the working directory, which is the
-state directory.  Turned off it costs nothing.  The format is that of flame graph tools: a line for each
-stack, `outer;inner;innermost COUNT`, frames named `module:function`.
+The second signal writes FILE_NAME to the working directory, which is the state directory. The profiler costs
+nothing while it is off. The output is in the folded format of flame graph tools: one line per stack,
+`outer;inner;innermost COUNT`, with frames named `module:function`.
 
-A sample is taken each time that the process has used another INTERVAL of CPU time, in Python code or in
-what it called.  The interpreter looks at signals between its own instructions only, so time spent in C
-or in the kernel counts for the Python function that called it, or, in the event loop, for the callback
-that came next.
+A sample is taken after each INTERVAL of CPU time. Python handles signals only between bytecodes, so time in C
+or in the kernel is attributed to the calling Python function or, in the event loop, to the next callback.
 """
 
 from __future__ import annotations
@@ -22,13 +20,13 @@ from types import CodeType, FrameType
 
 FILE_NAME = "profile.folded"
 INTERVAL = 0.001
-"""Seconds of CPU time; the kernel rounds it up to its own ticks."""
+"""The seconds of CPU time between samples. The kernel rounds this up to its tick."""
 TIME_MAX = 300.0
-"""Seconds after which it ends by itself."""
+"""The profiler stops by itself after this many seconds."""
 DEPTH_MAX = 64
-"""Innermost frames of a stack that are kept."""
+"""The maximum number of frames recorded for a stack. The innermost are kept."""
 STACKS_MAX = 10_000
-"""Different stacks; what comes later counts as `other`."""
+"""The maximum number of distinct stacks. Samples of further ones count as `other`."""
 
 Frame = tuple[str, CodeType]
 Stack = tuple[Frame, ...]
@@ -37,9 +35,9 @@ OTHER: Stack = ()
 
 
 class Sampler:
-    """One for the process: it owns SIGPROF and its timer while it runs.
+    """The profiler. It owns SIGPROF and its timer while it runs, so a process can have only one.
 
-    log: gets a line when it starts and ends.
+    `log` gets a line when profiling starts and stops.
     """
 
     def __init__(self, log: Callable[[str], object], directory: Path | None = None) -> None:
@@ -50,14 +48,14 @@ class Sampler:
         self.running = False
 
     def toggle(self) -> None:
-        """Start, or end and write."""
+        """Start profiling, or stop it and write the profile."""
         if self.running:
             self.stop()
         else:
             self.start()
 
     def start(self) -> None:
-        """Begin to sample."""
+        """Start sampling."""
         self.running = True
         self._stacks.clear()
         self._ends_at = time.monotonic() + TIME_MAX
@@ -66,10 +64,10 @@ class Sampler:
         self._log("Profiling, until the next SIGUSR1.")
 
     def stop(self) -> None:
-        """End, and write what was sampled."""
+        """Stop sampling and write the profile."""
         self.running = False
         signal.setitimer(signal.ITIMER_PROF, 0)
-        # A signal may be on its way; the default would end the process.
+        # A signal may still be pending, and its default action would kill the process.
         signal.signal(signal.SIGPROF, signal.SIG_IGN)
         samples = sum(self._stacks.values())
         try:
@@ -93,11 +91,11 @@ class Sampler:
     def _write(self) -> None:
         lines = [f"{folded(stack)} {count}\n" for stack, count in self._stacks.most_common()]
         partial = self._path.with_suffix(".new")
-        # Whoever waits for the file finds all of it or nothing.
+        # Rename it into place, so that a reader never sees a partial file.
         partial.write_text("".join(lines))
         os.replace(partial, self._path)
 
 
 def folded(stack: Stack) -> str:
-    """Outermost first, as flame graph tools read it."""
+    """Return the stack as flame graph tools read it, outermost frame first."""
     return ";".join(f"{module}:{code.co_qualname}" for module, code in reversed(stack)) or "other"

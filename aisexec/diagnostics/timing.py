@@ -1,4 +1,4 @@
-"""What `_timing` finds out: how long the token was held and the loop was away, and what was to blame."""
+"""The statistics that `_timing` collects: durations of token visits and loop iterations, and their causes."""
 
 from __future__ import annotations
 
@@ -10,29 +10,29 @@ from typing import Final
 from aisexec_ipc._histogram import Histogram
 
 SAMPLE_AGE_MAX: Final = 0.001
-"""Seconds: processor time is asked for no more often than this, it costs a system call."""
+"""The minimum seconds between two readings of the CPU time, each of which costs a system call."""
 LONG: Final = 0.001
-"""Seconds from which on it is asked what took so long."""
+"""A token visit or loop iteration of at least this many seconds is attributed to a cause."""
 TOKENS_KEPT: Final = 100
-"""TOTEM_TOKEN_STATS_MAX of corosync: its means are of so many tokens."""
+"""Averages cover this many recent tokens, as with corosync's TOTEM_TOKEN_STATS_MAX."""
 
 
 class Cause(StrEnum):
-    """What took most of the time."""
+    """What took most of the time of a slow token visit or loop iteration."""
 
     COLLECTION = "collection"
-    """Garbage was collected."""
+    """A garbage collection ran."""
     NOT_SCHEDULED = "not scheduled"
-    """We had no processor: others ran, or we waited for the kernel."""
+    """The process was not running: other processes had the CPU, or it waited for the kernel."""
     HANDLER = "slow handler"
-    """We were at work."""
+    """The daemon's own code was running."""
 
 
 @dataclass(slots=True)
 class TokenStats:
-    """Under stats.srp; microseconds from the token's arrival in this process until it was passed on.
+    """The microseconds from the token's arrival until it was forwarded, published under stats.srp.
 
-    A token that an idle ring holds on purpose does not count.
+    A token that is held on purpose on an idle ring is not counted.
     """
 
     token_hold_us: Histogram = field(default_factory=Histogram)
@@ -41,7 +41,7 @@ class TokenStats:
 
 @dataclass(slots=True)
 class LoopStats:
-    """Under stats.loop; microseconds from one look at the sockets to the next, without the waiting."""
+    """The microseconds of work between two polls of the sockets, published under stats.loop."""
 
     gap_us: Histogram = field(default_factory=Histogram)
     gap_us_longest: Counter[Cause] = field(default_factory=Counter)

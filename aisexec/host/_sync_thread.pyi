@@ -1,20 +1,20 @@
 from aisexec.turn._environment import Environment
 
 class SyncThread:
-    """Writes into files and syncs them, one piece at a time, scheduled as the loop is, but behind it.
+    """A thread that writes and syncs one journal commit at a time, at a priority just below the event loop's.
 
-    done: an eventfd that is written to when a piece is done; finish() follows.  environment: of the turn that
-    must not go on waiting then.
+    When a write has finished, the thread sets `environment.called_away` and signals the eventfd `done`. The
+    caller then calls finish().
     """
 
     busy: bool
 
     def __init__(self, done: int, environment: Environment) -> None: ...
     def start(self, file: int, offset: int, data: bytes, confirmation: bytes) -> None:
-        """Write and sync the data, then write the confirmation behind it."""
+        """Start writing and syncing `data`, and then writing `confirmation` after it."""
 
     def finish(self) -> int:
-        """0, or the errno of what went wrong."""
+        """Acknowledge the finished write. Return 0, or its errno."""
 
     def close(self) -> None:
-        """End the thread; one that is busy ends with the process."""
+        """Stop the thread. A thread that is still writing ends with the process."""

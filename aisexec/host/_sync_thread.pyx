@@ -1,8 +1,8 @@
 # cython: language_level=3
-"""Writes and syncs a journal's commits (see _sync_thread.pyi).
+"""Writes and syncs the journal's commits (see _sync_thread.pyi).
 
-It never has the interpreter, so it cannot keep that from the loop.  It does next to nothing itself, but on a
-busy computer a program that waits for its change would wait for this thread to get a processor, twice.
+The thread never takes the GIL, so it cannot block the event loop. It uses almost no CPU time, but needs a
+high priority: on a busy machine a client would otherwise wait twice for it to be scheduled.
 """
 
 from libc.errno cimport EINTR, ENOSPC, errno
@@ -45,7 +45,7 @@ cdef extern from *:
     #include <pthread.h>
     #include <signal.h>
 
-    #define THREAD_STACK_SIZE (64 * 1024)  /* locked in memory, and the thread calls nothing deep */
+    #define THREAD_STACK_SIZE (64 * 1024)  /* small, because it is locked in memory */
 
     static int start_thread(void *(*run)(void *), void *argument)
     {
@@ -57,7 +57,7 @@ cdef extern from *:
             return error;
         pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);
         pthread_attr_setstacksize(&attributes, THREAD_STACK_SIZE);
-        sigfillset(&all);  /* they are the loop's */
+        sigfillset(&all);  /* signals are for the event loop */
         pthread_sigmask(SIG_SETMASK, &all, &before);
         error = pthread_create(&thread, &attributes, run, argument);
         pthread_sigmask(SIG_SETMASK, &before, NULL);
@@ -95,8 +95,10 @@ cdef int write_all(int file, const char *data, size_t size, off_t offset) noexce
             offset += written
     return 0
 
-cdef void schedule_behind(int loop) noexcept nogil:
-    """Before all ordinary programs if the loop is, but behind it; what is refused makes it slower."""
+cdef void schedule_below(int loop) noexcept nogil:
+    """Give this thread the lowest real-time priority if the loop is real-time, otherwise the loop's nice
+    value.
+    """
     cdef sched_param lowest
     if sched_getscheduler(loop) & ~SCHED_RESET_ON_FORK == SCHED_RR:
         lowest.sched_priority = sched_get_priority_min(SCHED_RR)
@@ -107,7 +109,7 @@ cdef void schedule_behind(int loop) noexcept nogil:
 cdef void *run(void *argument) noexcept nogil:
     cdef Job *job = <Job *>argument
     cdef uint64_t one = 1
-    schedule_behind(getpid())
+    schedule_below(getpid())
     while True:
         while sem_wait(&job.wanted) != 0:
             pass
@@ -117,7 +119,7 @@ cdef void *run(void *argument) noexcept nogil:
         if job.error == 0 and fdatasync(job.file) != 0:
             job.error = errno
         if job.error == 0:
-            # What is lost of it is not missed.
+            # Losing the confirmation is harmless, so errors are ignored.
             write_all(job.file, job.confirmation, job.confirmation_size, job.offset + <off_t>job.size)
         job.called_away[0] = True
         write(job.done, &one, sizeof(one))
@@ -148,8 +150,8 @@ cdef class SyncThread:
 
     def start(self, int file, off_t offset, bytes data, bytes confirmation):
         if self.job == NULL or self.busy:
-            raise ValueError("it is closed, or busy")
-        self.data, self.confirmation = data, confirmation  # they live until it is done
+            raise ValueError("the sync thread is closed or busy")
+        self.data, self.confirmation = data, confirmation  # keep them alive until the write ends
         self.job.file, self.job.offset = file, offset
         self.job.data, self.job.size = data, len(data)
         self.job.confirmation, self.job.confirmation_size = confirmation, len(confirmation)
@@ -162,11 +164,10 @@ cdef class SyncThread:
         return self.job.error
 
     def close(self):
-        """One that is busy with a disk that hangs ends with the process."""
         if self.job == NULL:
             return
         if self.busy:
-            Py_INCREF(self.environment)  # it will be written to
+            Py_INCREF(self.environment)  # the thread will still write to it
             return
         self.job.stop = True
         sem_post(&self.job.wanted)

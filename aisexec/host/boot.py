@@ -1,4 +1,4 @@
-"""Waiting for a network that is still coming up, when the machine has just been started."""
+"""Waits for the network while the machine is still booting."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from typing import Final
 from aisexec.host.systemd import Notifier
 
 BOOT_TIME: Final = 300.0
-"""Seconds after the machine's start, in which an address or a name server may still come."""
+"""For this many seconds after boot, a missing address or name server may still appear."""
 PAUSE: Final = 1.0
-"""Seconds between two looks."""
+"""The seconds between checks of the network."""
 
 
 def uptime() -> float:
-    """Seconds since the machine was started."""
+    """Return the seconds since the machine booted."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 class Boot:
-    """Tells once what it waits for, on standard error and to the service manager."""
+    """Waits for the network during boot, and reports that once on standard error and to systemd."""
 
     def __init__(
         self, uptime: Callable[[], float] = uptime, sleep: Callable[[float], None] = time.sleep
@@ -30,16 +30,17 @@ class Boot:
         self._uptime = uptime
         self._sleep = sleep
         self._notifier = Notifier(dict(os.environ))
-        self._told = False
+        self._reported = False
 
     def wait(self, reasons: Iterable[str]) -> bool:
-        """A moment, if the network may still cure `reasons`; False when the machine has run for too long."""
+        """Sleep briefly, in case the network resolves `reasons`. Return False at once if boot time is over.
+        """
         left = BOOT_TIME - self._uptime()
         if left <= 0:
             return False
-        if not self._told:
-            self._told = True
-            text = f"waiting for the network, as this machine is just starting, for {left:.0f} s at most"
+        if not self._reported:
+            self._reported = True
+            text = f"waiting up to {left:.0f} s for the network, because this machine is still booting"
             print(*reasons, f"aisexec: {text}", sep="\n", file=sys.stderr, flush=True)
             self._notifier.starting(text, left + PAUSE)
         self._sleep(PAUSE)

@@ -1,4 +1,4 @@
-"""Going into the background in such a way that the command's exit status still says whether it worked."""
+"""Forks into the background so that the command's exit status still shows whether the start succeeded."""
 
 from __future__ import annotations
 
@@ -24,42 +24,42 @@ class DaemonError(Exception):
 
 
 class Startup:
-    """The way back to the command that the operator typed, which waits to hear how starting went.
+    """The pipe to the foreground command, which waits for the result of the start.
 
-    In the foreground there is nobody to tell and nothing happens.
+    Without a pipe, when the daemon runs in the foreground, the methods do nothing.
     """
 
     def __init__(self, pipe: int | None = None) -> None:
         self._pipe = pipe
 
     def succeeded(self) -> None:
-        """Let the command end with status 0 and cut the ties to its terminal.  Raises DaemonError."""
+        """Detach from the terminal and make the command exit with status 0. May raise DaemonError."""
         if self._pipe is None:
             return
         try:
             _detach_standard_streams()
         finally:
-            self._tell(ExitCode.OK)
+            self._send_status(ExitCode.OK)
 
     def failed(self, exit_code: ExitCode) -> None:
-        """Let the command end with this status; the text has been written to its stderr before."""
+        """Make the command exit with this status. The error must already be on its standard error."""
         if self._pipe is not None:
-            self._tell(exit_code)
+            self._send_status(exit_code)
 
-    def _tell(self, exit_code: ExitCode) -> None:
+    def _send_status(self, exit_code: ExitCode) -> None:
         assert self._pipe is not None
-        with suppress(BrokenPipeError):  # somebody pressed Ctrl-C at the command
+        with suppress(BrokenPipeError):  # the command was interrupted with Ctrl-C
             os.write(self._pipe, bytes([exit_code]))
         os.close(self._pipe)
         self._pipe = None
 
 
 def go_to_background() -> Startup:
-    """Fork; returns in the daemon only, which must call succeeded() or failed() later.
+    """Fork, and return only in the daemon, which must later call succeeded() or failed().
 
-    The daemon leads no session, so that it never gets a controlling terminal, and keeps stderr
-    until it has succeeded.  The command that was typed waits here and ends with the status it is
-    told.  Call this before threads run.  Raises DaemonError.
+    The daemon is not a session leader, so it never gets a controlling terminal. It keeps standard error until
+    it has succeeded. The original process waits here and exits with the status that it is sent. Call this
+    before starting threads. May raise DaemonError.
     """
     for stream in (sys.stdout, sys.stderr):
         stream.flush()  # else both processes write what is buffered
@@ -96,7 +96,7 @@ def _wait_for_daemon(read_end: int, child: int) -> NoReturn:
     os.waitpid(child, 0)
     status = os.read(read_end, 1)
     if not status:
-        os.write(2, b"aisexec ended while starting up; the last lines of its log say why.\n")
+        os.write(2, b"aisexec exited during start-up; see the last lines of its log.\n")
         os._exit(ExitCode.FATAL_ERROR)
     os._exit(status[0])
 

@@ -1,4 +1,4 @@
-"""Signals that come before the loop listens to them: their default is to end this process in the middle."""
+"""Handles signals that arrive before the event loop runs, whose default action would kill the process."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from aisexec.exit_codes import ExitCode
 
 
 def take_early_signals() -> None:
-    """Who is told to end does so in order; what asks a running executive for something is passed over."""
+    """Exit cleanly on a termination signal, and ignore the signals meant for a running daemon."""
     for number in (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2):
-        signal.signal(number, _pass_over)  # not SIG_IGN, which programs that are started would inherit
+        signal.signal(number, _ignore)  # not SIG_IGN, which child processes would inherit
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
-        signal.signal(number, _end)
+        signal.signal(number, _exit)
 
 
-def _pass_over(number: int, frame: FrameType | None) -> None:
+def _ignore(number: int, frame: FrameType | None) -> None:
     pass
 
 
-def _end(number: int, frame: FrameType | None) -> None:
+def _exit(number: int, frame: FrameType | None) -> None:
     raise SystemExit(ExitCode.OK)

@@ -1,4 +1,4 @@
-"""By what the guard of a node is found on this machine."""
+"""The name and the record file by which a node's guard is found on this machine."""
 
 from __future__ import annotations
 
@@ -10,12 +10,14 @@ RUNTIME_DIRECTORY: Final = "/run"
 
 
 def name_of(state_dir: str) -> str:
-    """The guard's, which no other on this machine has."""
+    """Return the guard's name, which is unique on this machine because it derives from the state directory.
+    """
     status = os.stat(state_dir)
     return f"aisexec-{status.st_dev:x}-{status.st_ino:x}"
 
 
 def record_of(state_dir: str) -> Path:
-    """The guard's file."""
+    """Return the path of the guard's record: in /run if that is writable, otherwise in the state directory.
+    """
     place = RUNTIME_DIRECTORY if os.access(RUNTIME_DIRECTORY, os.W_OK) else state_dir
     return Path(place, f"{name_of(state_dir)}.json")

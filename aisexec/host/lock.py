@@ -1,4 +1,4 @@
-"""One executive per node: a lock on a file in the state directory, held as long as the process lives."""
+"""Ensures one executive per node by locking a file in the state directory for the life of the process."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ LOCK_FILE: Final = "aisexec.lock"
 
 
 class LockError(Exception):
-    """The lock is taken or cannot be made.  `text` says by whom or why."""
+    """A lock is held by another process or cannot be created. `text` says by which process, or why."""
 
     def __init__(self, text: str, exit_code: ExitCode) -> None:
         super().__init__(text)
@@ -22,10 +22,9 @@ class LockError(Exception):
 
 
 class NodeLock:
-    """The lock, with our process id in the file.  Take it after the last fork.
+    """The node's lock file, which contains this process's id. Acquire it after the last fork.
 
-    The file stays when the lock is released: removing it would let two processes hold a lock on
-    two files of the same name.
+    The file is not removed on release, because two processes could then lock two files of the same name.
     """
 
     def __init__(self, state_dir: str) -> None:
@@ -33,7 +32,7 @@ class NodeLock:
         self._fd = -1
 
     def acquire(self) -> None:
-        """Take the lock.  Raises LockError."""
+        """Take the lock, or raise LockError."""
         fd = -1
         try:
             fd = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o640)
@@ -59,7 +58,7 @@ class NodeLock:
         self._fd = fd
 
     def release(self) -> None:
-        """Give the lock back; may be called twice."""
+        """Release the lock. Calling this twice is harmless."""
         if self._fd >= 0:
             os.ftruncate(self._fd, 0)
             os.close(self._fd)

@@ -1,4 +1,4 @@
-"""The computer: what /proc tells, the watchdog device, and its end.  For the services mon and wd."""
+"""Gives services access to this machine: /proc, clocks, stored files, the watchdog device and reboot."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ WDIOC_GETTIMEOUT: Final = 0x80045707
 WDIOF_SETTIMEOUT: Final = 0x0080
 WDIOS_ENABLECARD: Final = 0x0002
 MAGIC_CLOSE: Final = b"V"
-"""Written before the device is closed: otherwise it would reset the computer."""
+"""The character that must be written before closing the watchdog, which would otherwise reset the machine."""
 
 _INFO = struct.Struct("=II32s")
 """struct watchdog_info: options, firmware version, identity."""
@@ -43,20 +43,21 @@ Ioctl = Callable[[int, int, Any], Any]
 
 
 class WatchdogDevice:
-    """An open device.  A thread talks to it: some (IPMI) take seconds, in which the token would be lost.
+    """An open watchdog device.
 
-    The thread does nothing by itself: if the loop stands still, so does the dog's food.
+    A thread sends the keepalives, because some devices (IPMI) take seconds, in which the token would be lost.
+    It sends one only on request, so a hung event loop still triggers the watchdog.
     """
 
     def __init__(self, path: str, ioctl: Ioctl = fcntl.ioctl) -> None:
-        """Opens and starts it.  Raises OSError."""
+        """Open and start the watchdog. May raise OSError."""
         self._ioctl = ioctl
         self._fd = os.open(path, os.O_WRONLY | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC)
         self._wanted = threading.Event()
         self._closing = False
         self.keep_alive_failures = 0
         info = bytearray(_INFO.size)
-        with suppress(OSError):  # not every driver knows all of it
+        with suppress(OSError):  # not every driver supports every ioctl
             ioctl(self._fd, WDIOC_GETSUPPORT, info)
         self._options, _, identity = _INFO.unpack(info)
         self.identity = identity.split(b"\0")[0].decode("utf-8", "replace") or "unknown watchdog"
@@ -67,21 +68,21 @@ class WatchdogDevice:
 
     @property
     def timeout(self) -> int:
-        """Seconds; 0 when the device does not tell."""
+        """The watchdog's timeout in seconds, or 0 if the device does not report it."""
         number = array.array("i", [0])
         with suppress(OSError):
             self._ioctl(self._fd, WDIOC_GETTIMEOUT, number)
         return number[0]
 
     def set_timeout(self, seconds: int) -> bool:
-        """False when the device has another one now."""
+        """Set the timeout. Return False if the device ends up with a different one."""
         if self._options & WDIOF_SETTIMEOUT:
             with suppress(OSError):
                 self._ioctl(self._fd, WDIOC_SETTIMEOUT, array.array("i", [seconds]))
         return self.timeout == seconds
 
     def keep_alive(self) -> None:
-        """Returns at once."""
+        """Have the thread send a keepalive, without waiting for it."""
         self._wanted.set()
 
     def close(self) -> None:
@@ -110,11 +111,11 @@ class WatchdogDevice:
 
 
 AGENTS_COMMANDS: Final = Path(__file__).parents[2] / "libais" / "ocf" / "bin"
-"""By the names that Pacemaker gives them, see libais.ocf."""
+"""The directory of the commands that OCF agents call, under Pacemaker's names (see libais.ocf)."""
 
 
 class LocalMachine:
-    """aisexec.services.machine.Machine."""
+    """The daemon's implementation of aisexec.services.machine.Machine."""
 
     def __init__(self, proc: str = "/proc", files: StoredFiles | None = None) -> None:
         self._proc = proc
@@ -130,36 +131,36 @@ class LocalMachine:
         self.returns = False
 
     def load(self, name: str) -> bytes:
-        """From the state directory, which is the current one."""
+        """Return the content of a file in the state directory."""
         return self._files.load(name)
 
     def store(self, name: str, content: bytes) -> str:
-        """Beside the loop: a busy disk may take seconds."""
+        """Write a file in the state directory in the background, because a busy disk may take seconds."""
         self._files.store(name, content)
         return ""
 
     def journal(self) -> Stored:
-        """Raises StateError."""
+        """Read the stored journal. May raise StateError."""
         return self.read_journal()
 
     def nanoseconds(self) -> int:
-        """CLOCK_MONOTONIC, as corosync and libsam write it."""
+        """Return CLOCK_MONOTONIC in nanoseconds, the unit that corosync and libsam use."""
         return time.monotonic_ns()
 
     def wall_time(self, now: float) -> int:
-        """CLOCK_REALTIME."""
+        """Return CLOCK_REALTIME in nanoseconds."""
         return time.time_ns()
 
     def boot_time(self) -> int:
-        """CLOCK_REALTIME less CLOCK_BOOTTIME: the time that the computer slept counts, too."""
+        """Return the boot time in nanoseconds since the epoch, allowing for time spent suspended."""
         return time.time_ns() - time.clock_gettime_ns(time.CLOCK_BOOTTIME)
 
     def name(self) -> str:
-        """As uname(2) has it."""
+        """Return the host name from uname(2)."""
         return os.uname().nodename
 
     def memory(self) -> Memory | None:
-        """From /proc/meminfo; the page cache counts as free, as corosync (libstatgrab) has it."""
+        """Return total and free memory including swap. As in corosync, the page cache counts as free."""
         try:
             with open(f"{self._proc}/meminfo", encoding="ascii", errors="replace") as file:
                 fields = dict(line.split(":", 1) for line in file if ":" in line)
@@ -172,7 +173,7 @@ class LocalMachine:
         return Memory(total, free)
 
     def load_15min(self) -> float | None:
-        """From /proc/loadavg."""
+        """Return the 15-minute load average, or None if /proc/loadavg cannot be read."""
         try:
             with open(f"{self._proc}/loadavg", encoding="ascii", errors="replace") as file:
                 return float(file.read().split()[2])
@@ -180,12 +181,12 @@ class LocalMachine:
             return None
 
     def open_watchdog(self, path: str) -> Watchdog:
-        """Raises OSError."""
+        """Open and start the watchdog device. May raise OSError."""
         self._watchdog = WatchdogDevice(path)
         return self._watchdog
 
     def close_watchdog(self, log: Callable[[int, str], object]) -> None:
-        """When the executive ends in good order, and only then: otherwise the computer is to be reset."""
+        """Stop the watchdog. Call this only on a clean exit: after any other, the machine must be reset."""
         watchdog, self._watchdog = self._watchdog, None
         if watchdog is None:
             return
@@ -196,7 +197,7 @@ class LocalMachine:
             log(LOG_ERR, f"The watchdog cannot be stopped and will reset this computer: {error.strerror}")
 
     def end(self, *, power_off: bool) -> None:
-        """reboot(2).  Raises OSError."""
+        """Reboot or power off the machine immediately with reboot(2). May raise OSError."""
         libc = ctypes.CDLL(None, use_errno=True)
         if libc.reboot(RB_POWER_OFF if power_off else RB_AUTOBOOT) < 0:
             number = ctypes.get_errno()

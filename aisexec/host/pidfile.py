@@ -1,4 +1,4 @@
-"""The file with our process id, where scripts look for corosync's.  Locked, as corosync does."""
+"""Writes and locks the pid file where scripts expect corosync's."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ PID_FILE: Final = "/run/corosync.pid"
 
 
 class PidFile:
-    """Holds the process id and a newline.  Write it after the last fork: the lock belongs to the process.
+    """The pid file. Write it after the last fork, because its lock belongs to the process.
 
-    path: asked for by the operator, who is told when it cannot be had.  Without one it is corosync's,
-    which of several executives on a machine the first one has.
+    If the operator gives a `path`, a failure to write it is an error. Otherwise corosync's path is used and
+    failures are ignored, so that several executives can run on one machine.
     """
 
     def __init__(self, path: str | None = None) -> None:
@@ -26,7 +26,7 @@ class PidFile:
         self._fd = -1
 
     def write(self) -> None:
-        """Raises LockError, for a path that was asked for."""
+        """Lock and write the file. Raise LockError on failure if the operator chose the path."""
         fd = -1
         try:
             fd = os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NONBLOCK, 0o640)
@@ -55,7 +55,7 @@ class PidFile:
         )
 
     def remove(self) -> None:
-        """Take the file away, if it is ours; may be called twice."""
+        """Remove the file if this process wrote it. Calling this twice is harmless."""
         if self._fd >= 0:
             with suppress(OSError):
                 os.unlink(self.path)

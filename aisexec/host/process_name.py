@@ -1,4 +1,4 @@
-"""The name in lists of processes: killall, pidof, ps and monitors look for corosync."""
+"""Names the process "corosync", which is what killall, pidof, ps and monitoring tools look for."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from typing import Final
 NAME: Final = "corosync"
 
 _ARG_START: Final = 45
-"""Position in /proc/PID/stat behind the name (proc(5) counts from 1, and that is the second)."""
+"""The index of arg_start among the fields of /proc/PID/stat that follow the process name."""
 
 
-def take_name(arguments: Sequence[str]) -> None:
-    """Be called corosync; in long lists the command that was typed follows."""
+def set_process_name(arguments: Sequence[str]) -> None:
+    """Set the process name to "corosync". In the command line, the original command follows it."""
     with suppress(OSError):
         Path("/proc/self/comm").write_text(NAME)
         _show(b"".join(os.fsencode(word) + b"\0" for word in (NAME, *arguments)))
 
 
 def _show(line: bytes) -> None:
-    """Write over the arguments where the kernel reads them; Python has copied them."""
+    """Overwrite the argument area that the kernel reports as the command line. Python has its own copy."""
     fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
-    # Emulators leave them out, and both are 0 for whom the kernel does not tell them.
+    # Emulators omit these fields, and the kernel shows 0 to readers without permission.
     start, end = [*map(int, fields[_ARG_START : _ARG_START + 2]), 0, 0][:2]
     if start:
         ctypes.memmove(start, line[: end - start - 1].ljust(end - start, b"\0"), end - start)

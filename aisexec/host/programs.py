@@ -1,7 +1,7 @@
-"""The guard, as the executive has it: started before memory is locked, and talked to without waiting.
+"""The executive's connection to the guard, which is started before memory is locked and never blocks it.
 
-If it dies, the next one first ends what it has left; services are told by `Clean`.  A guard that holds what
-an executive before this one has started is taken on; services are told by `Resumed`.
+If the guard dies, its replacement first stops what it left running, and services get `Clean`. A guard that
+still runs what a previous executive started is re-adopted, and services get `Resumed`.
 """
 
 from __future__ import annotations
@@ -25,25 +25,25 @@ from aisexec_guard.launch import launch
 from aisexec_guard.lines import decode_report, encode
 from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, Request
 
-ANSWER_TIME: Final = 5.0
-"""Seconds without an answer: then the guard hangs, and is replaced, while the lease still holds."""
+ANSWER_TIMEOUT: Final = 5.0
+"""A guard that does not answer for this many seconds is considered hung and is replaced within the lease."""
 
-BEGINNING_TIME: Final = 30.0
-"""The same for a guard that has just been started: it first ends what the one before has left."""
+STARTUP_TIMEOUT: Final = 30.0
+"""The answer timeout in seconds for a new guard, which first stops what its predecessor left running."""
 
-START_AGAIN: Final = 1.0
-"""Seconds between attempts, if a guard dies before it can do anything."""
+RESTART_DELAY: Final = 1.0
+"""The seconds before the next attempt if a guard cannot be started or dies before it is ready."""
 
 GONE_POLL: Final = 0.01
-"""Seconds between looks whether a killed guard has gone."""
+"""The seconds between checks whether a killed guard has exited."""
 
-LEAVE_TIME: Final = 15.0
-"""Seconds for the guard to end everything when the executive ends in good order."""
+SHUTDOWN_TIMEOUT: Final = 15.0
+"""The seconds that a clean shutdown waits for the guard to stop all processes."""
 
-HANGS: Final = "does not answer"
+HANGS: Final = "is not responding"
 
 NOT_EXECUTED: Final = 127
-"""The exit status that shells give."""
+"""The exit status with which shells report a command that could not be executed."""
 
 READ: Final = 1
 WRITE: Final = 2
@@ -52,7 +52,7 @@ Log = Callable[[int, str], object]
 
 
 class Watcher(Protocol):
-    """Of the gevent loop."""
+    """A watcher of the gevent loop."""
 
     def start(self, callback: Callable[[], object]) -> None: ...
     def stop(self) -> None: ...
@@ -60,14 +60,14 @@ class Watcher(Protocol):
 
 
 class Loop(Protocol):
-    """The gevent loop."""
+    """The part of the gevent loop that this module uses."""
 
     def io(self, fd: int, events: int) -> Watcher: ...
     def timer(self, after: float) -> Watcher: ...
 
 
 class Process(Protocol):
-    """That waits for the guard."""
+    """The process that supervises the guard; a subset of subprocess.Popen."""
 
     pid: int
 
@@ -77,36 +77,36 @@ class Process(Protocol):
 
 
 class OthersProcess:
-    """The same, started by an executive before this one."""
+    """A `Process` that a previous executive started, watched through a pidfd."""
 
     def __init__(self, pid: int) -> None:
-        """Raises OSError when it has ended."""
+        """Raise OSError if the process has already exited."""
         self.pid = pid
         self._fd = os.pidfd_open(pid)
         self._end = select.poll()
         self._end.register(self._fd, select.POLLIN)
 
     def poll(self) -> int | None:
-        """None as long as it lives."""
+        """Return None while the process is running, and 0 once it has exited."""
         return 0 if self._end.poll(0) else None
 
     def wait(self, timeout: float) -> int:
-        """Raises subprocess.TimeoutExpired."""
+        """Wait for the process to exit, or raise subprocess.TimeoutExpired."""
         if not self._end.poll(1000 * timeout):
             raise subprocess.TimeoutExpired("aisexec-guard", timeout)
         return 0
 
     def send_signal(self, number: int) -> None:
-        """If it lives."""
+        """Send a signal to the process if it is still running."""
         with suppress(ProcessLookupError):
             signal.pidfd_send_signal(self._fd, number)
 
 
 class GuardedPrograms:
-    """aisexec.services.programs.Programs."""
+    """Implements aisexec.services.programs.Programs by sending requests to the guard."""
 
     def __init__(self, state_dir: str, log: Log, clock: Callable[[], float] = time.monotonic) -> None:
-        """Starts the guard.  state_dir: no other executive on this machine has it."""
+        """Re-adopt or start the guard for `state_dir`, which no other executive on this machine uses."""
         self._name = name_of(state_dir)
         self._record = record_of(state_dir)
         self._log = log
@@ -118,21 +118,21 @@ class GuardedPrograms:
         self._slept = _slept(clock)
         self._closing = self._leaves_running = self._outlives = False
         self._lost_because = ""
-        """Why the guard before this one is gone."""
-        self._begin_anew()
-        if not self._take_on():
+        """Why the previous guard was lost."""
+        self._reset()
+        if not self._readopt():
             self._start()
 
-    def _begin_anew(self) -> None:
-        self._useful = self._writing = False
+    def _reset(self) -> None:
+        self._ready = self._writing = False
         self._incoming = b""
         self._unsent = bytearray()
         self._held: list[protocol.Held] = []
         self._unanswered: float | None = None
-        """When the guard was first told of a lease without answering."""
+        """When the oldest unanswered lease renewal was sent to the guard."""
 
-    def _take_on(self) -> bool:
-        """The guard that an executive before this one has left."""
+    def _readopt(self) -> bool:
+        """Connect to the guard that a previous executive left running. Return False if there is none."""
         found = find_guard(self._record)
         if found is None:
             return False
@@ -146,8 +146,8 @@ class GuardedPrograms:
         return True
 
     def _start(self) -> None:
-        """Raises OSError."""
-        self._begin_anew()
+        """Start a new guard. May raise OSError."""
+        self._reset()
         self._socket, other = socket.socketpair()
         self._socket.setblocking(False)
         with other:
@@ -160,7 +160,7 @@ class GuardedPrograms:
             )
 
     def connect(self, loop: Loop, deliver: Callable[[ProgramEvent], object]) -> None:
-        """From now on services can be told."""
+        """Pass the guard's events to `deliver` from now on."""
         self._loop, self._deliver = loop, deliver
         self._watch()
 
@@ -172,23 +172,24 @@ class GuardedPrograms:
         guard = self._process
 
         def look() -> None:
-            if guard is self._process and not (self._useful or self._closing):
+            if guard is self._process and not (self._ready or self._closing):
                 self._lost(HANGS)
 
-        self._later(BEGINNING_TIME, look)
+        self._later(STARTUP_TIMEOUT, look)
 
     def close(self) -> None:
-        """At the end: the guard ends everything, and then itself, unless that is to go on."""
+        """Disconnect from the guard, which stops all processes and exits unless leave_running() was called.
+        """
         self._closing = True
         if not self._leaves_running:
-            self._say(protocol.Lease(self._lease))
+            self._send(protocol.Lease(self._lease))
         self._disconnect()
         if self._leaves_running:
             return
         try:
-            self._process.wait(LEAVE_TIME)
+            self._process.wait(SHUTDOWN_TIMEOUT)
         except subprocess.TimeoutExpired:
-            self._log(LOG_WARNING, f"The guard (process {self._process.pid}) is still ending programs.")
+            self._log(LOG_WARNING, f"The guard (process {self._process.pid}) is still stopping services.")
 
     def _disconnect(self) -> None:
         if self._loop is not None:
@@ -197,17 +198,17 @@ class GuardedPrograms:
                 watcher.close()
         self._socket.close()
 
-    # To the guard.
+    # Requests to the guard.
 
-    def _say(self, request: Request) -> None:
-        if self._socket.fileno() >= 0:  # else Clean comes from the next one
+    def _send(self, request: Request) -> None:
+        if self._socket.fileno() >= 0:  # otherwise the next guard will report Clean
             self._unsent += encode(request)
             if not self._writing:
                 self._flush()
 
     def _begin(self, request: Request, failed: Callable[[str], ProgramEvent]) -> None:
         try:
-            self._say(request)
+            self._send(request)
         except ValueError as error:
             event = failed(f"command and environment are too long: {error}")
             self._later(0.0, lambda: self._deliver(event))
@@ -222,12 +223,12 @@ class GuardedPrograms:
                 self._writer.start(self._flush)
             return
         except OSError:
-            return  # the reader sees it, too
+            return  # the reader will notice the closed socket
         if self._writing:
             self._writing = False
             self._writer.stop()
 
-    # From the guard.
+    # Reports from the guard.
 
     def _receive(self) -> None:
         try:
@@ -245,7 +246,7 @@ class GuardedPrograms:
 
     def _handle(self, report: protocol.Report) -> None:
         if isinstance(report, protocol.Notice):
-            # One of an older version does not know WatchUnit, which nobody waits for.
+            # An older guard rejects WatchUnit, which is harmless because nothing waits for its answer.
             self._log(LOG_DEBUG if NOT_UNDERSTOOD in report.text else LOG_NOTICE, report.text)
             return
         self._unanswered = None
@@ -258,30 +259,32 @@ class GuardedPrograms:
             self._resume(report)
             return
         if isinstance(report, protocol.Clean):
-            self._useful = True
-            self._say(protocol.Heard())
-            self._say(protocol.Lease(self._lease, self._outlives))
+            self._ready = True
+            self._send(protocol.Heard())
+            self._send(protocol.Lease(self._lease, self._outlives))
             why, self._lost_because = self._lost_because, ""
             report = protocol.Clean(why or report.reason)
         self._deliver(report)
 
     def _resume(self, report: protocol.AllHeld) -> None:
-        if report.version != protocol.VERSION:  # the next one waits until this one has ended everything
-            self._lost("is of another version")
+        if report.version != protocol.VERSION:  # the next guard waits until this one has stopped all
+            self._lost("has an incompatible version")
             return
-        self._useful = True
+        self._ready = True
         held, self._held = tuple(self._held), []
-        self._log(LOG_NOTICE, f"The guard (process {self._process.pid}) goes on, with {len(held)} components")
+        pid = self._process.pid
+        self._log(LOG_NOTICE, f"Reconnected to the guard (process {pid}), which runs {len(held)} components")
         self._deliver(Resumed(held))
 
     def _lost(self, why: str) -> None:
         self._log(
-            LOG_WARNING, f"The guard (process {self._process.pid}) {why}: the next one ends its programs."
+            LOG_WARNING,
+            f"The guard (process {self._process.pid}) {why}: starting a new one, which stops its processes.",
         )
         self._lost_because = f"the guard {why}"
         self._disconnect()
-        self._process.send_signal(signal.SIGQUIT)  # it ends what was below the guard
-        self._later(GONE_POLL if self._useful else START_AGAIN, self._replace)
+        self._process.send_signal(signal.SIGQUIT)  # makes it kill the guard's descendants
+        self._later(GONE_POLL if self._ready else RESTART_DELAY, self._replace)
 
     def _replace(self) -> None:
         if self._closing:
@@ -292,8 +295,8 @@ class GuardedPrograms:
         try:
             self._start()
         except OSError as error:
-            self._log(LOG_WARNING, f"No guard can be started: {error.strerror}")
-            self._later(START_AGAIN, self._replace)
+            self._log(LOG_WARNING, f"Cannot start the guard: {error.strerror}")
+            self._later(RESTART_DELAY, self._replace)
         else:
             self._watch()
 
@@ -301,10 +304,9 @@ class GuardedPrograms:
         assert self._loop is not None
         self._loop.timer(seconds).start(callback)
 
-    # See Programs.
+    # The methods of Programs, which documents them.
 
     def run(self, number: int, component: str, command: Command, timeout: float) -> None:
-        """See Programs."""
         how = timeout, command.keeps, command.leased
         request = protocol.Run(
             number, component, *_parts(command), *how, *_identity(command), command.input, command.last
@@ -312,71 +314,58 @@ class GuardedPrograms:
         self._begin(request, lambda problem: protocol.Ran(number, NOT_EXECUTED, False, problem))
 
     def start(self, number: int, component: str, command: Command) -> None:
-        """See Programs."""
         request = protocol.Start(number, component, *_parts(command), *_identity(command))
         self._begin(request, lambda problem: protocol.Started(number, problem))
 
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
-        """See Programs."""
-        self._say(protocol.Stop(number, component, timeout, asked))
+        self._send(protocol.Stop(number, component, timeout, asked))
 
     def watch(self, number: int, component: str, pid: int, depth: int) -> None:
-        """See Programs."""
-        self._say(protocol.Watch(number, component, pid, depth))
+        self._send(protocol.Watch(number, component, pid, depth))
 
     def watch_unit(self, number: int, component: str, unit: str) -> None:
-        """See Programs."""
-        self._say(protocol.WatchUnit(number, component, unit))
+        self._send(protocol.WatchUnit(number, component, unit))
 
     def unwatch(self, number: int) -> None:
-        """See Programs."""
-        self._say(protocol.Unwatch(number))
+        self._send(protocol.Unwatch(number))
 
     def add_address(self, number: int, component: str, address: str, device: str) -> None:
-        """See Programs."""
-        self._say(protocol.AddAddress(number, component, address, device))
+        self._send(protocol.AddAddress(number, component, address, device))
 
     def remove_address(self, number: int, component: str, address: str) -> None:
-        """See Programs."""
-        self._say(protocol.RemoveAddress(number, component, address))
+        self._send(protocol.RemoveAddress(number, component, address))
 
     def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
-        """See Programs."""
-        self._say(protocol.Mount(number, component, *mount, timeout))
+        self._send(protocol.Mount(number, component, *mount, timeout))
 
     def unmount(self, number: int, component: str, directory: str, timeout: float) -> None:
-        """See Programs."""
-        self._say(protocol.Unmount(number, component, directory, timeout))
+        self._send(protocol.Unmount(number, component, directory, timeout))
 
     def announce(self) -> None:
-        """See Programs."""
-        self._say(protocol.Announce())
+        self._send(protocol.Announce())
 
     def keep(self, component: str, key: str) -> None:
-        """See Programs."""
-        self._say(protocol.Keep(component, key))
+        self._send(protocol.Keep(component, key))
 
     def leave_running(self) -> None:
-        """See Programs."""
         self._leaves_running = True
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
-        """See Programs."""
         self._outlives = outlives
-        # If the computer has just slept, `until` may come from before: the time that it slept counts.
+        # Use the previous offset: `until` may date from before a suspend, whose duration must count.
         slept, self._slept = self._slept, _slept(self._clock)
         self._lease = until + slept
         now = self._clock()
-        patience = ANSWER_TIME if self._useful else BEGINNING_TIME
-        if self._unanswered is not None and now - self._unanswered > patience:
+        timeout = ANSWER_TIMEOUT if self._ready else STARTUP_TIMEOUT
+        if self._unanswered is not None and now - self._unanswered > timeout:
             self._lost(HANGS)
         elif self._socket.fileno() >= 0:
             self._unanswered = self._unanswered or now
-            self._say(protocol.Lease(self._lease, outlives))
+            self._send(protocol.Lease(self._lease, outlives))
 
 
 def _slept(clock: Callable[[], float]) -> float:
-    """By how much the guard's clock is ahead of the executive's."""
+    """Return how far the guard's clock, which counts time spent suspended, is ahead of the executive's."""
     return time.clock_gettime(time.CLOCK_BOOTTIME) - clock()
 
 

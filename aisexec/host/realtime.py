@@ -1,6 +1,6 @@
-"""Being on time: real-time scheduling, locked memory, the cgroup that allows both, enough descriptors.
+"""Sets up real-time scheduling, locked memory, the cgroup that permits them, and the descriptor limit.
 
-None of it is needed to run; whatever the kernel refuses is a warning, and the executive goes on.
+None of these is required. If the kernel refuses one, the daemon logs a warning and continues.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ NICE_MAX_PRIORITY: Final = -20
 NICE_MIN_PRIORITY: Final = 19
 
 OPEN_FILES_WANTED: Final = 16384
-"""Descriptors: a client costs one for its socket and, while connecting, six for its rings."""
+"""The limit of open descriptors to request. A client needs one, and six more while it connects."""
 
 THREAD_STACK_SIZE: Final = 256 * 1024
-"""Bytes; the few helper threads call into libc and no deeper, and their stacks are locked too."""
+"""The stack size of helper threads in bytes. It is small because stacks are locked in memory too."""
 
 # sys/mman.h; powerpc and sparc count from another bit.
 _MCL_SHIFT: Final = 13 if os.uname().machine.startswith(("ppc", "sparc")) else 0
@@ -44,16 +44,16 @@ _CGROUP_V2_PROCS: Final = Path("/sys/fs/cgroup/cgroup.procs")
 
 @dataclass(frozen=True, slots=True)
 class Scheduling:
-    """system.sched_rr (or -r/-p), system.priority (or -P) and system.move_to_root_cgroup."""
+    """The scheduling settings: system.sched_rr (or -r/-p), system.priority (or -P), and the cgroup move."""
 
     realtime: bool = True
     nice: int | None = None
-    """Nice value -20..19 when `realtime` is off; None leaves it as it is."""
+    """The nice value (-20 to 19) to use if `realtime` is off. None leaves it unchanged."""
     move_to_root_cgroup: Literal["yes", "no", "auto"] = "auto"
 
 
 def parse_priority(text: str) -> int:
-    """The nice value that -P or system.priority names: a number, `max` or `min`.  Raises ValueError."""
+    """Return the nice value for -P or system.priority: a number, `max` or `min`. May raise ValueError."""
     if text == "max":
         return NICE_MAX_PRIORITY
     if text == "min":
@@ -65,9 +65,9 @@ def parse_priority(text: str) -> int:
 
 
 def apply_scheduling(wanted: Scheduling, log: Log) -> None:
-    """Schedule this process as asked; call it after the last fork, before threads run.
+    """Apply the scheduling settings. Call this after the last fork and before starting threads.
 
-    Without the right to real-time scheduling the highest ordinary priority is tried.
+    If real-time scheduling is refused, the highest ordinary priority is tried instead.
     """
     nice = wanted.nice
     if wanted.move_to_root_cgroup == "yes":
@@ -95,7 +95,7 @@ def _highest() -> int:
 
 def _set_round_robin() -> OSError | None:
     try:
-        # Helper threads and the programs we start are to be scheduled as usual.
+        # Helper threads and child processes must get normal scheduling.
         policy = os.SCHED_RR | os.SCHED_RESET_ON_FORK
         os.sched_setscheduler(0, policy, os.sched_param(_highest()))
     except OSError as error:
@@ -111,7 +111,7 @@ def _set_nice(nice: int, log: Log) -> None:
 
 
 def move_to_root_cgroup(log: Log) -> None:
-    """Leave the cgroup of the service manager, as system.move_to_root_cgroup asks."""
+    """Move this process from the service manager's cgroup to the root cgroup."""
     if _CGROUP_V1_CPU.exists():
         version, tasks = "v1", _CGROUP_V1_TASKS
     elif _CGROUP_V2_PROCS.exists():
@@ -127,20 +127,20 @@ def move_to_root_cgroup(log: Log) -> None:
 
 
 def lock_memory(log: Log) -> bool:
-    """Keep all memory resident, so that paging never delays the token.  False when refused.
+    """Lock all memory, so that paging never delays the token. Return False if that is refused.
 
-    What is mapped now (code, heap) is read in at once.  What is mapped later is locked page by
-    page as it is touched: MCL_FUTURE alone would fill each client's rings and each thread's stack,
-    megabytes that nobody may ever use.
+    Current mappings (code, heap) are read in at once. Later ones are locked page by page when touched:
+    MCL_FUTURE alone would populate every client's rings and every thread's stack, megabytes that may go
+    unused.
     """
     libc = ctypes.CDLL(None, use_errno=True)
     _keep_heap_small(libc)
     if not _may_lock_everything():
-        # Below the limit, locking would work now and make some later allocation fail.
+        # Under a limit, locking would succeed now and make a later allocation fail.
         log(
             LOG_WARNING,
             "Could not increase RLIMIT_MEMLOCK, not locking memory. Paging may delay the token; run the"
-            " executive as root, give it CAP_IPC_LOCK or set LimitMEMLOCK=infinity in its unit.",
+            " daemon as root, give it CAP_IPC_LOCK or set LimitMEMLOCK=infinity in its unit.",
         )
         return False
     refused = _mlockall(libc, MCL_CURRENT)
@@ -187,7 +187,7 @@ def _mlockall(libc: ctypes.CDLL, flags: int) -> int:
 
 
 def raise_open_files(log: Log) -> int:
-    """Raise the limit of open descriptors; hands back how many there may be now."""
+    """Raise the limit of open descriptors to OPEN_FILES_WANTED if possible, and return the new limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = OPEN_FILES_WANTED
     if soft == resource.RLIM_INFINITY or soft >= wanted:
@@ -198,7 +198,7 @@ def raise_open_files(log: Log) -> int:
         return wanted
     except (OSError, ValueError):
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-        log(LOG_WARNING, f"Only {hard} descriptors instead of {wanted}: fewer clients can connect.")
+        log(LOG_WARNING, f"RLIMIT_NOFILE is {hard} instead of {wanted}: fewer clients can connect.")
         return hard
 
 

@@ -1,9 +1,8 @@
-"""Stable storage, as corosync keeps it: the ring id, ``<state_dir>/ringid_<nodeid>``, eight bytes, and
-the most votes ever expected, ``<state_dir>/ev_tracking``, four bytes.
+"""Stores the ring id and the highest expected votes in corosync's files in the state directory.
 
-A ring sequence number that went backwards makes the others ignore our JOINs as stale, and lets
-frames of a former ring match a new one (Amir 1995, section 5: stable storage of the ring sequence
-number).
+``ringid_<nodeid>`` has eight bytes and ``ev_tracking`` has four. If the ring sequence number went backwards,
+other nodes would ignore this node's JOINs as stale, and frames of an old ring could match a new one (Amir
+1995, section 5).
 """
 
 from __future__ import annotations
@@ -17,16 +16,16 @@ from aisexec.exit_codes import ExitCode
 from aisexec.totem.limits import RING_SEQ_BEGIN_MAX, RING_SEQ_SKIP
 
 JOURNAL_FOLDER: Final = "journal"
-"""In the state directory; it may be a link to a folder on another disk."""
+"""The journal's directory in the state directory. It may be a link to another disk."""
 
 RING_SEQ_MAX: Final = 2**63 - 1
-"""A larger number can only be a damaged file; no ring ever gets that far in steps of four."""
+"""A stored ring sequence number above this means a corrupt file; no ring gets that far."""
 
-_SEQ = struct.Struct("=Q")  # host order, so that corosync and we can take over from each other
+_SEQ = struct.Struct("=Q")  # host byte order, as in corosync's file
 _VOTES = struct.Struct("=I")
 _MODE: Final = 0o600
 _FLAGS: Final = os.O_CLOEXEC | os.O_NONBLOCK
-"""A pipe in the file's place must not make the start hang."""
+"""O_NONBLOCK keeps a FIFO in the file's place from blocking the start."""
 
 
 class StateError(Exception):
@@ -43,7 +42,7 @@ def _reason(error: OSError) -> str:
 
 
 def enter_state_directory(path: str) -> str:
-    """Make the state directory the current one; hands back its absolute path.  Raises StateError."""
+    """Change to the state directory and return its absolute path. May raise StateError."""
     try:
         os.chdir(path)
         return os.getcwd()
@@ -58,14 +57,13 @@ def enter_state_directory(path: str) -> str:
 class RingIdFile:
     """The stored ring sequence number of one node.
 
-    Eight bytes are written over the old ones, in place: the file is never empty or short in
-    between, and a disk that has filled up since the file was created does not matter.  There is no
-    fsync: it can take seconds on a busy disk, and the ring waits for us meanwhile.  The number thus
-    outlives the process but perhaps not a power cut; then the others ignore our JOINs for one token
-    timeout at most (they take us for a straggler until their token is lost or we have caught up).
+    Its eight bytes are overwritten in place, so the file is never empty or short, and a full disk does not
+    matter. There is no fsync, which can take seconds while the ring waits. The number therefore survives a
+    crash of the process but perhaps not a power cut. Other nodes then ignore this node's JOINs as stale for
+    at most one token timeout.
 
-    Views of durable state are ordered by these numbers.  So a node that has a journal passes over those that
-    a power cut may have made it forget.  Not with a quorum device: there the numbers also stand for time
+    Views of durable state are ordered by these numbers, so a node with a journal skips those that it may have
+    lost in a power cut. It does not skip with a quorum device, where the numbers also measure time
     (aisexec.services.newest_quorum).
     """
 
@@ -74,11 +72,10 @@ class RingIdFile:
         self._journal = os.path.join(state_dir, JOURNAL_FOLDER)
 
     def load(self, *, has_device: bool = False) -> int:
-        """The stored number; a new one, and the file is created, when it is missing or short or says 0.
+        """Return the stored number. If the file is missing, short or zero, store and return a random one.
 
-        Others may remember rings that this node represented before it lost the file.  A new ring with the
-        id of one of these would be taken for it, so the new number is drawn from many.
-        Raises StateError when the file can be neither read nor created.
+        Other nodes may remember rings that this node represented before it lost the file, and a random start
+        avoids reusing their ids. Raise StateError if the file cannot be read or created, or is corrupt.
         """
         try:
             content = self._read()
@@ -94,20 +91,20 @@ class RingIdFile:
             ) from None
         if seq > RING_SEQ_MAX:
             raise StateError(
-                f"The ringid file '{self.path}' is damaged (it says {seq:#x}): remove it. The node then"
-                " begins with a new number and may have to wait one token timeout to be let in.",
+                f"The ringid file '{self.path}' is corrupt (it contains {seq:#x}): remove it. The node then"
+                " starts with a new number and may have to wait one token timeout to join.",
                 ExitCode.STORE_RINGID,
             )
         return seq + RING_SEQ_SKIP if not has_device and os.path.isdir(self._journal) else seq
 
     def store(self, seq: int) -> str | None:
-        """Write the number.  Returns None, or what went wrong, ready for the log; the ring can go on."""
+        """Write the number. Return None, or an error message for the log; a failure is not fatal."""
         try:
             self._write(seq)
         except OSError as error:
             return (
                 f"Couldn't store new ring id {seq:x} to stable storage ({self.path}): {_reason(error)}."
-                " Mend this before the node is restarted, or the others may ignore it for a while."
+                " Fix this before restarting the node, or the other nodes may ignore it for a while."
             )
         return None
 
@@ -119,18 +116,18 @@ class RingIdFile:
 
 
 class ExpectedVotesFile:
-    """The most votes that were ever expected here (quorum.expected_votes_tracking, votequorum(5)).
+    """The stored highest number of expected votes (quorum.expected_votes_tracking, votequorum(5)).
 
-    Written over in place, without fsync, as the ring id is.
+    Like the ring id, it is overwritten in place without fsync.
     """
 
     def __init__(self, state_dir: str) -> None:
         self.path = os.path.join(state_dir, "ev_tracking")
 
     def load(self) -> int:
-        """The stored number; 0, and the file is created, when it is missing or short.
+        """Return the stored number. If the file is missing or short, store and return 0.
 
-        Raises StateError when the file can be neither read nor created.
+        Raise StateError if the file cannot be read or created.
         """
         try:
             content = _read(self.path, _VOTES.size)
@@ -147,7 +144,7 @@ class ExpectedVotesFile:
         return votes
 
     def store(self, votes: int) -> str | None:
-        """Write the number.  Returns None, or what went wrong, ready for the log; the node can go on."""
+        """Write the number. Return None, or an error message for the log; a failure is not fatal."""
         try:
             _write(self.path, _VOTES.pack(votes))
         except OSError as error:

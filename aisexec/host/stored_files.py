@@ -1,5 +1,4 @@
-"""Small files of services in the state directory: written beside the loop, and synced, so that they outlive a
-power cut some moments later."""
+"""Persists the services' small files in the state directory, writing and syncing them in a thread."""
 
 from __future__ import annotations
 
@@ -9,21 +8,21 @@ from collections.abc import Callable
 from typing import Final
 
 CLOSE_TIMEOUT: Final = 5.0
-"""Seconds that the end of the executive waits for a slow disk."""
+"""The seconds that shutdown waits for pending writes."""
 
 
 class StoredFiles:
-    """In the current directory.  Of each only the newest content counts."""
+    """Files in the current directory. Of several pending writes to one file, only the newest is made."""
 
     def __init__(self, failed: Callable[[str], object] = lambda text: None) -> None:
-        """failed: called in a thread, with the name and what went wrong."""
+        """`failed` is called in the writer thread with the file's name and the error."""
         self._failed = failed
         self._waiting: dict[str, bytes] = {}
         self._changed = threading.Lock()
         self._thread: threading.Thread | None = None
 
     def load(self, name: str) -> bytes:
-        """Empty if there is no such file."""
+        """Return the file's content, including a pending write, or b"" if it cannot be read."""
         with self._changed:
             if name in self._waiting:
                 return self._waiting[name]
@@ -34,7 +33,7 @@ class StoredFiles:
             return b""
 
     def store(self, name: str, content: bytes) -> None:
-        """Soon."""
+        """Queue a write of the file and return at once."""
         with self._changed:
             self._waiting[name] = content
             if self._thread is None:
@@ -42,7 +41,7 @@ class StoredFiles:
                 self._thread.start()
 
     def close(self) -> None:
-        """What waits is written."""
+        """Wait up to CLOSE_TIMEOUT for the pending writes."""
         thread = self._thread
         if thread is not None:
             thread.join(CLOSE_TIMEOUT)
@@ -64,7 +63,7 @@ class StoredFiles:
 
 
 def _replace(name: str, content: bytes) -> None:
-    """The old content is there until the new one is."""
+    """Replace the file atomically, and sync it and its directory."""
     with open(f"{name}.new", "wb") as file:
         file.write(content)
         file.flush()

@@ -1,4 +1,4 @@
-"""Telling systemd how far we are: the sd_notify(3) protocol, one datagram a message."""
+"""Reports the daemon's state to systemd with the sd_notify(3) protocol."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from collections.abc import MutableMapping
 
 
 class Notifier:
-    """Sends how far we are when the service manager asked for it, else does nothing.
+    """Sends state notifications if the service manager has asked for them.
 
-    NOTIFY_SOCKET is taken out of the environment, so that programs we start do not answer for us.
+    Each method returns False if its message could not be sent. NOTIFY_SOCKET is removed from the environment,
+    so that child processes cannot notify in the daemon's name.
     """
 
     def __init__(self, environment: MutableMapping[str, str] = os.environ) -> None:
@@ -21,30 +22,30 @@ class Notifier:
 
     @property
     def wanted(self) -> bool:
-        """Somebody listens."""
+        """True if a service manager expects notifications."""
         return self._address[:1] in ("/", "\0")
 
     def ready(self, status: str) -> bool:
-        """Starting is finished.  False when the message could not be sent, in all four."""
+        """Report that start-up has finished."""
         return self._send(f"READY=1\nSTATUS={_one_line(status)}\nMAINPID={os.getpid()}")
 
-    def in_step(self, status: str) -> bool:
-        """Programs are served, with the others there are; starting is finished when it is said first."""
+    def synchronised(self, status: str) -> bool:
+        """Report that services have synchronised. The first call also reports that start-up has finished."""
         if self._ready:
             return self.status(status)
         self._ready = self.ready(status)
         return self._ready
 
     def status(self, text: str) -> bool:
-        """One line for systemctl status."""
+        """Set the line that systemctl status shows."""
         return self._send(f"STATUS={_one_line(text)}")
 
     def starting(self, status: str, seconds: float) -> bool:
-        """Starting goes on, for so long at least."""
+        """Report that start-up continues, and extend the start timeout by `seconds`."""
         return self._send(f"STATUS={_one_line(status)}\nEXTEND_TIMEOUT_USEC={round(1e6 * seconds)}")
 
     def stopping(self, status: str) -> bool:
-        """We are ending on purpose."""
+        """Report that the daemon is shutting down on purpose."""
         return self._send(f"STOPPING=1\nSTATUS={_one_line(status)}")
 
     def _send(self, message: str) -> bool:
@@ -52,7 +53,7 @@ class Notifier:
             return True
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sender:
-                # The ring does not wait for a service manager that does not read.
+                # The ring must not wait for a service manager that is not reading.
                 sender.setblocking(False)
                 sender.sendto(message.encode(), self._address)
         except OSError:

@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""A turn's clock, waiting and clients' sockets, of the kernel (see _kernel.pyi)."""
+"""The daemon's turn environment, based on system calls (see _kernel.pyi)."""
 
 from libc.stdint cimport uint32_t
 from posix.time cimport CLOCK_MONOTONIC, clock_gettime, timespec

@@ -1,5 +1,4 @@
-"""The daemon's loop: gevent wakes the runner up, which feeds the pure executive; what it wants of the machine
-is done here."""
+"""The daemon's event loop: gevent wakes the runner, and the driver carries out effects on this machine."""
 
 from __future__ import annotations
 
@@ -30,18 +29,18 @@ from aisexec.turn.runner import Loop, Runner
 from aisexec_ipc.server.server import Server
 
 DRAIN_TIME = 0.25
-"""Seconds that clients get at shutdown to read the events they have been sent."""
+"""The seconds that clients get at shutdown to read the events already sent to them."""
 
 
 class Storage(Protocol):
     """Stable storage of the ring id."""
 
     def store(self, seq: int) -> str | None:
-        """None, or why it could not be written."""
+        """Write the ring sequence number. Return None, or an error message."""
 
 
 class Watcher(Protocol):
-    """A watcher of the gevent loop, as a timer."""
+    """A watcher of the gevent loop, such as a timer."""
 
     def start(self, callback: Callable[[], object]) -> None: ...
     def stop(self) -> None: ...
@@ -49,7 +48,7 @@ class Watcher(Protocol):
 
 
 class Driver:
-    """One node's executive, alive."""
+    """Runs one node's executive on gevent, with real sockets and clients."""
 
     def __init__(
         self,
@@ -68,12 +67,13 @@ class Driver:
         look_beside: Callable[[], None] = lambda: None,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """on_membership: told in one line whenever services are in step on a new ring.
+        """Create the executive and its runner.
 
-        reopen_logs: opens the log files anew; False when one could not be opened.
-        store_expected_votes: None, or why they could not be written.
-        write_journal: does it beside the loop, which calls journal_written() later; look_beside: now, if it
-        is done.
+        * `on_membership` gets a status line whenever services have synchronised on a new ring.
+        * `reopen_logs` reopens the log files, and returns False if one could not be opened.
+        * `store_expected_votes` returns None or an error message.
+        * `write_journal` starts a background write, which ends with a call of journal_written().
+        * `look_beside` makes that call at once if the write has finished.
         """
         self._executive = executive = make_executive(self)
         self._transport = transport
@@ -91,7 +91,7 @@ class Driver:
             executive, configuration or NoConfiguration(), lambda: self.runner.carry_out()
         )
         self.environment = Kernel(clock)
-        """Of the turn."""
+        """The turn's clock and access to client sockets."""
         self.carry_out = HostEffects(executive, transport, self._reconfiguring, self).carry_out
         self.runner = runner = Runner(
             executive,
@@ -123,15 +123,15 @@ class Driver:
         """The executive's configuration map."""
         return self._executive.map
 
-    # Life.
+    # Start and shutdown.
 
     def start(self) -> None:
-        """Open network and client sockets and look for the others.
+        """Open the network and client sockets, and start looking for other nodes.
 
-        Raises NetError, or OSError with a text that says which IPC name is taken.
+        Raise NetError, or OSError with a message that says which IPC name is in use.
         """
         self._transport.start(self.runner.network_ready)
-        if self._stopping:  # told to end while waiting for a port or an address
+        if self._stopping:  # shut down while waiting for a port or an address
             self._transport.close()
             return
         self._started = True
@@ -144,14 +144,14 @@ class Driver:
         self.runner.start()
 
     def _watch_loop(self) -> None:
-        # First of all after the sockets were looked at, and last before they are looked at again.
+        # These run first after the loop has polled its sockets, and last before it polls again.
         wakes, sleeps = self._loop.check(ref=False, priority=2), self._loop.prepare(ref=False, priority=-2)
         wakes.start(self._timing.wakes)
         sleeps.start(self._timing.sleeps)
         self._stopwatches += wakes, sleeps
 
     def shut_down(self, reason: str, exit_code: int = 0, *, leave: bool = True) -> None:
-        """Leave the ring, close the clients, end."""
+        """Log `reason`, leave the ring unless `leave` is False, close the clients and set `finished`."""
         if self._stopping or self._leaving:
             return
         self.exit_code = exit_code
@@ -183,36 +183,36 @@ class Driver:
         self.finished.set()
 
     def failed(self, error: Exception) -> None:
-        """A mistake of ours in the middle of messages: what is known here may not be what the others know.
+        """Shut down after an internal error, because this node's state may now differ from the others'.
 
-        The loop would not call a watcher again whose callback has failed, and a node that is deaf but holds
-        its place is worse than one that is gone.
+        The loop would not call the failed watcher again, and an unresponsive member is worse than a missing
+        one.
         """
         gevent.get_hub().handle_error(self, type(error), error, error.__traceback__)
         self.shut_down(
-            "Internal error, see above: this node ends, and the others go on without it. Please report it.",
+            "Internal error (see above): exiting; the other nodes continue running. Please report it.",
             ExitCode.FATAL_ERROR,
             leave=False,
         )
 
     def shut_down_soon(self, reason: str, exit_code: int, *, leave: bool) -> None:
-        """See loop.effects.Surroundings."""
+        """Schedule shut_down() for the next iteration of the loop."""
         self._loop.run_callback(lambda: self.shut_down(reason, exit_code, leave=leave))
 
     def respond(self, answer: Respond) -> None:
-        """See loop.effects.Surroundings."""
-        self.runner.effects.tell_clients(answer)
+        """Send a response to a client."""
+        self.runner.effects.send_to_clients(answer)
 
     def program_event(self, event: ProgramEvent) -> None:
-        """What came of something that a service has asked of the guard."""
+        """Pass an event from the guard to the executive."""
         self.runner.program_event(event)
 
     def journal_written(self, error: str | None) -> None:
-        """A step of the journal is done; or why it could not be done."""
+        """Tell the executive that a journal write has finished; `error` says why it failed, if it did."""
         self.runner.journal_written(error)
 
     def counters(self) -> Iterator[tuple[str, int]]:
-        """All statistics, as keys and numbers."""
+        """Yield the key and value of every statistic."""
         yield from flatten("stats.srp", self._executive.totem.stats)
         yield from flatten("stats.srp", self._timing.token)
         yield from ((f"stats.srp.{name}", number) for name, number in self._timing.token_means())
@@ -227,16 +227,13 @@ class Driver:
         yield from flatten("stats.ipcs.global", self._server.stats)
         yield from self._executive.counters()
 
-    # Zero-copy buffers, for the services.
+    # Zero-copy buffers for the services (aisexec.node.context.Buffers).
 
     def open_buffer(self, client: int, path: str, size: int) -> None:
-        """Buffers of aisexec.node.executive."""
         self._server.connections[client].open_buffer(path, size)
 
     def read_buffer(self, client: int, cookie: int, offset: int, size: int) -> bytes:
-        """Buffers of aisexec.node.executive."""
         return self._server.connections[client].read_buffer(cookie, offset, size)
 
     def release_buffer(self, client: int, cookie: int) -> None:
-        """Buffers of aisexec.node.executive."""
         self._server.connections[client].release_buffer(cookie)

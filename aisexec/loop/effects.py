@@ -1,4 +1,4 @@
-"""What the executive wants done on its machine, beside sending frames and telling clients."""
+"""Carries out the executive's effects on this machine, other than frames and messages to clients."""
 
 from __future__ import annotations
 
@@ -24,60 +24,60 @@ from aisexec.node.executive import Executive
 from aisexec.totem.types import LOG_ERR, LOG_WARNING, InterfaceCheck, Log, PathCheck, StoreRingId
 
 LogLine = Callable[[str, int, str], None]
-"""subsystem, priority, text"""
+"""A function that logs a line, given its subsystem, priority and text."""
 
 
-class Surroundings(Protocol):
-    """What effects reach."""
+class Host(Protocol):
+    """The operations of the driver that effects need."""
 
     clock: Callable[[], float]
-    """That of the executive."""
+    """The executive's clock."""
 
     def log(self, subsystem: str, priority: int, text: str) -> None: ...
     def store_ring_id(self, seq: int) -> str | None:
-        """None, or why it could not be written."""
+        """Write the ring sequence number. Return None, or an error message."""
 
     def store_expected_votes(self, votes: int) -> str | None:
-        """None, or why they could not be written."""
+        """Write the highest expected votes. Return None, or an error message."""
 
     def write_journal(self, step: Step) -> None:
-        """Beside the loop; Runner.journal_written() follows."""
+        """Start a journal write in the background. Runner.journal_written() is called when it ends."""
 
     def reopen_logs(self) -> bool:
-        """False when one could not be opened."""
+        """Reopen the log files. Return False if one could not be opened."""
 
     def shut_down_soon(self, reason: str, exit_code: int, *, leave: bool) -> None: ...
     def respond(self, answer: Respond) -> None:
-        """To a client."""
+        """Send a response to a client."""
 
 
 class HostEffects:
-    """Carries them out, one by one."""
+    """Dispatches each host effect to the transport, the reconfiguration logic or the driver."""
 
     def __init__(
         self,
         executive: Executive,
         transport: Transport,
         reconfiguring: Reconfiguring,
-        surroundings: Surroundings,
+        host: Host,
     ) -> None:
         self._executive = executive
         self._transport = transport
         self._reconfiguring = reconfiguring
-        self._around = surroundings
+        self._host = host
 
     def carry_out(self, effect: ExecutiveEffect) -> None:
-        """One of them."""
-        around = self._around
+        """Carry out one effect."""
+        around = self._host
         match effect:
-            case WriteJournal():  # the only one that comes often
+            case WriteJournal():  # first, because it is the only frequent one
                 around.write_journal(effect.step)
             case Log(subsystem, priority, text):
                 around.log(subsystem, priority, text)
             case StoreRingId(seq):
-                self._complain("TOTEM", LOG_ERR, around.store_ring_id(seq))
+                self._log_problem("TOTEM", LOG_ERR, around.store_ring_id(seq))
             case StoreExpectedVotes(votes):
-                self._complain("VOTEQ", LOG_WARNING, around.store_expected_votes(votes))
+                self._log_problem("VOTEQ", LOG_WARNING, around.store_expected_votes(votes))
             case InterfaceCheck():
                 self._check_interface()
             case PathCheck(nodeid, suspected):
@@ -89,13 +89,13 @@ class HostEffects:
             case Shutdown(reason, exit_code, leave):
                 around.shut_down_soon(reason, exit_code, leave=leave)
 
-    def _complain(self, subsystem: str, priority: int, problem: str | None) -> None:
+    def _log_problem(self, subsystem: str, priority: int, problem: str | None) -> None:
         if problem is not None:
-            self._around.log(subsystem, priority, problem)
+            self._host.log(subsystem, priority, problem)
 
     def _check_interface(self) -> None:
         change = self._transport.check()
         if change is LinkChange.UP:
-            self._executive.interface_up(self._around.clock())
+            self._executive.interface_up(self._host.clock())
         elif change is LinkChange.DOWN:
             self._executive.interface_down()

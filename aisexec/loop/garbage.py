@@ -1,9 +1,8 @@
-"""When garbage is collected: right after the token has been passed on, and never otherwise.
+"""Runs garbage collections right after the token has been forwarded.
 
-A collection stops everything, the longer the more objects there are.  What start-up has made is
-frozen, so no collection looks at it any more.  What is made later is collected in small portions, at
-the moment at which the token will not be back for the longest time.  Python's own rule stays as a net
-below that, for a node that has no token for long.
+A collection stops the process for a time that grows with the number of objects. Objects from start-up are
+therefore frozen, and later ones are collected in small steps, when the token is farthest away. Python's own
+thresholds remain as a fallback for a node that has no token for a long time.
 """
 
 from __future__ import annotations
@@ -17,43 +16,42 @@ from typing import Final, Literal
 from aisexec_ipc._histogram import Histogram
 
 YOUNG: Final = 2_000
-"""Objects made and not freed since the last collection, at which the young ones are collected."""
+"""The young generation is collected after this many net allocations."""
 MIDDLE_EVERY: Final = 16
-"""Collections of young objects after which those that survived one are collected with them."""
+"""Every this many young collections, the middle generation is collected too."""
 FULL_EVERY: Final = 16
-"""Collections of these after which all is collected, ..."""
+"""Every this many middle collections, all generations are collected, subject to FULL_SHARE."""
 FULL_SHARE: Final = 0.002
-"""... but not so often that full collections take more than this share of the time."""
-NET: Final = (50_000, 50, 50)
-"""Python's own thresholds: it collects when this many objects have been made and no token has come."""
+"""Full collections may take at most this share of the time."""
+FALLBACK_THRESHOLDS: Final = (50_000, 50, 50)
+"""Python's own thresholds, which trigger a collection only if no token has come for a long time."""
 
 Phase = Literal["start", "stop"]
 
 
 @dataclass(slots=True)
 class GarbageStats:
-    """Of collections since start-up, Python's own ones included."""
+    """Statistics of all garbage collections since start-up."""
 
     collections: int = 0
     full: int = 0
     not_after_token: int = 0
-    """Python's own."""
+    """The number of collections that Python's own thresholds triggered."""
     objects: int = 0
-    """Found to be garbage in cycles."""
+    """The number of unreachable objects that were collected."""
     us: int = 0
-    """Microseconds in all."""
+    """The total time of all collections in microseconds."""
     longest_us: int = 0
     us_each: Histogram = field(default_factory=Histogram)
 
 
 class Garbage:
-    """Takes over from Python between `start` and `stop`."""
+    """Schedules garbage collections in Python's place between `start` and `stop`."""
 
     def __init__(self, clock: Callable[[], float] = time.perf_counter) -> None:
-        """clock: seconds."""
         self.stats = GarbageStats()
         self.seconds = 0.0
-        """Spent in collections so far."""
+        """The total seconds spent in collections so far."""
         self._clock = clock
         self._began = 0.0
         self._ours = False
@@ -65,17 +63,17 @@ class Garbage:
         self._running = False
 
     def start(self) -> None:
-        """At the end of start-up: keep what is there out of every later collection."""
+        """Freeze all existing objects and take over the scheduling. Call this at the end of start-up."""
         gc.collect()
         gc.freeze()
         self._thresholds = gc.get_threshold()
-        gc.set_threshold(*NET)
+        gc.set_threshold(*FALLBACK_THRESHOLDS)
         gc.callbacks.append(self._collection)
         self._full_ended = self._clock()
         self._running = True
 
     def stop(self) -> None:
-        """As it was before."""
+        """Restore Python's own garbage collection."""
         if self._running:
             self._running = False
             gc.callbacks.remove(self._collection)
@@ -83,7 +81,7 @@ class Garbage:
             gc.unfreeze()
 
     def token_passed(self) -> None:
-        """A good moment: collect if there is enough to collect."""
+        """Collect if enough objects have accumulated; the token has just left, so no node is waiting."""
         if self._running and gc.get_count()[0] >= YOUNG:
             self._collect()
 

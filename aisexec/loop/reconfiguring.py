@@ -1,4 +1,5 @@
-"""The driver's part in configuration at run time: files are read beside the loop, changes taken in turn."""
+"""Carries out configuration changes at run time: reads files in a thread and applies changes one at a time.
+"""
 
 from __future__ import annotations
 
@@ -19,53 +20,50 @@ from aisexec.services.reload import note_error
 from aisexec.totem.settings import Settings
 
 TOTEM_KEYS_PERIOD = 1.0
-"""Seconds ..."""
+"""The period in seconds to which TOTEM_KEYS_MAX applies."""
 
 TOTEM_KEYS_MAX = 20
-"""... in which Totem's keys in the map are looked at so often at most; later changes wait for the next."""
+"""Changes of totem keys in cmap are applied at most this often per period. Further ones are postponed."""
 
 READING_SWITCH_INTERVAL = 0.0005
-"""Seconds that the thread which reads the configuration may keep the interpreter from the loop."""
+"""The seconds for which the thread that reads the configuration may keep the GIL from the event loop."""
 
 LOGGING_KEYS_DELAY = 0.05
-"""Seconds after which changed keys of the log are in force, all that have changed meanwhile together."""
+"""Changes of logging keys in cmap are collected for this many seconds and then applied together."""
 
 ConfigurationEffect = ReadConfiguration | Reconfigured | TotemKeysChanged | LoggingKeysChanged
 
 
 class Configuration(Protocol):
-    """The configuration's files, and what outside the executive follows from them."""
+    """Reads the configuration files, and applies them to everything outside the executive."""
 
     def read(self) -> ConfigResult:
-        """Called in a thread of its own."""
+        """Read and check the configuration files. This runs in a separate thread."""
 
     def take_effect(self, world: object) -> list[str]:
-        """What `read()` has put into a reconfiguration is in force, but for what is returned, for people."""
+        """Apply a configuration that `read()` prepared. Return a message for each change that failed."""
 
     def totem_keys_changed(self, map: Icmap) -> Settings | None:
-        """What Totem goes on with, None to leave it as it is."""
+        """Return Totem's new settings after a change in cmap, or None to keep the current ones."""
 
     def logging_keys_changed(self, map: Icmap) -> None:
-        """Have the log follow."""
+        """Reconfigure the log after a change of logging keys in cmap."""
 
 
 class NoConfiguration:
-    """For executives that were not started from a file."""
+    """The `Configuration` of an executive that was not started from a file."""
 
     def read(self) -> ConfigResult:
-        """See Configuration."""
-        return ConfigResult(("this executive has no configuration file",), None)
+        return ConfigResult(("this daemon has no configuration file",), None)
 
     def take_effect(self, world: object) -> list[str]:
-        """See Configuration."""
         return []
 
     def totem_keys_changed(self, map: Icmap) -> Settings | None:
-        """See Configuration."""
         return None
 
     def logging_keys_changed(self, map: Icmap) -> None:
-        """See Configuration."""
+        pass
 
 
 class Reconfiguring:
@@ -74,14 +72,14 @@ class Reconfiguring:
     def __init__(
         self, executive: Executive, configuration: Configuration, turn: Callable[[], object]
     ) -> None:
-        """turn: carries out what the executive has to say after it was handed something."""
+        """`turn` carries out the executive's pending effects after it has been given input."""
         self._executive = executive
         self._configuration = configuration
         self._turn = turn
         self._loop = gevent.get_hub().loop
         self._now = time.monotonic
         self._readings: deque[int] = deque()
-        """Serials of readings; the first one is under way."""
+        """The serial numbers of the requested reads. The first is in progress."""
         self._keys_since = float("-inf")
         self._keys_count = 0
         self._keys_timer: Any = None
@@ -89,29 +87,29 @@ class Reconfiguring:
         self._stopped = False
 
     def carry_out(self, effect: ConfigurationEffect) -> None:
-        """One of them."""
+        """Carry out one configuration effect."""
         match effect:
             case ReadConfiguration(serial):
                 self._readings.append(serial)
                 if len(self._readings) == 1:
                     self._read()
             case Reconfigured(world):
-                if unsolved := self._configuration.take_effect(world):
-                    note_error(self._executive.map, unsolved)
+                if failures := self._configuration.take_effect(world):
+                    note_error(self._executive.map, failures)
             case TotemKeysChanged():
                 self._keys_changed()
             case LoggingKeysChanged():
                 self._logging_keys_changed()
 
     def stop(self) -> None:
-        """Nothing is handed to the executive any more."""
+        """Stop the timers and give the executive no more input."""
         self._stopped = True
         for timer in (self._keys_timer, self._logging_timer):
             if timer is not None:
                 timer.stop()
 
     def _read(self) -> None:
-        """In a thread: neither files nor name servers nor parsing may keep the token waiting."""
+        """Read the configuration in a thread, so that files, DNS and parsing do not delay the token."""
         interval = sys.getswitchinterval()
         sys.setswitchinterval(READING_SWITCH_INTERVAL)
 
@@ -134,7 +132,9 @@ class Reconfiguring:
         self._turn()
 
     def _keys_changed(self) -> None:
-        """At once, as corosync; but who keeps on changing them must not keep us busy."""
+        """Apply changed totem keys at once, as corosync does, but rate-limit a client that keeps changing
+        them.
+        """
         if self._keys_timer is not None:
             return
         now = self._now()

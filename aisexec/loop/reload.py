@@ -1,7 +1,7 @@
-"""Reading the configuration while the executive runs, and what follows from it outside the pure executive.
+"""Reloads the configuration, and applies it to the transport and the log.
 
-`read()` runs in a thread of its own: files, name servers and parsing may take their time, and the
-token does not wait for them.  `take_effect()` runs in the loop, when the executive has taken over.
+`read()` runs in a separate thread, so that files, DNS and parsing do not delay the token. `take_effect()`
+runs in the event loop, after the executive has applied its part.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from aisexec.totem.settings import Settings
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING
 
 CHANGES_LOGGED_MAX = 200
-"""Changed keys that a reload logs one by one."""
+"""The maximum number of changed keys that a reload logs individually."""
 
 FIXED_KEYS = frozenset(
     {
@@ -39,78 +39,78 @@ FIXED_KEYS = frozenset(
         "system.priority", "system.qb_ipc_type", "system.state_dir",
     }
 )  # fmt: skip
-"""Keys of the map that keep their value until a restart, as far as they stay in the file ..."""
+"""The cmap keys that keep their value until a restart, as long as they remain in the file."""
 
 KNET_CRYPTO_KEYS = frozenset(
     f"totem.{key}" for key in ("secauth", "crypto_cipher", "crypto_hash", "crypto_model", "keyfile", "key")
 )
-"""... but for these, with knet."""
+"""The FIXED_KEYS that a reload can change after all when the transport is knet."""
 
 Log = Callable[[int, str], None]
 
 
 @dataclass(frozen=True, slots=True)
-class InForce:
-    """A configuration and the files it comes from."""
+class ActiveConfig:
+    """A configuration and the files from which it was read."""
 
     loaded: Loaded
     config: Effective
     path: str
-    """Of the main file, absolute: the executive has another working directory than it was started in."""
+    """The main file's absolute path; the daemon changes its working directory after it starts."""
     keys: Mapping[str, Value] = field(default_factory=dict)
-    """Those of the map that the files have brought."""
+    """The cmap keys that come from the files."""
 
 
 class Reloader:
-    """Knows the configuration in force, and how to go over to another one."""
+    """Holds the current configuration and switches to a new one on a reload."""
 
     def __init__(
         self,
-        in_force: InForce,
+        active: ActiveConfig,
         options: Callable[[Effective], ExecutiveOptions],
         transport: Transport,
         logger: Logger,
         begin_programs: Callable[[], object] = lambda: None,
     ) -> None:
-        """begin_programs: called whenever there is an amf.conf; services can then have programs started."""
-        keys = configuration_keys(in_force.loaded, in_force.config)
-        self._in_force = replace(in_force, keys=keys)
-        self._started_with = in_force.loaded.root
+        """`begin_programs` starts the guard. It is called after each reload that finds an amf.conf."""
+        keys = configuration_keys(active.loaded, active.config)
+        self._active = replace(active, keys=keys)
+        self._started_with = active.loaded.root
         self._options = options
         self._transport = transport
-        self._on_knet = in_force.config.network.knet is not None
+        self._on_knet = active.config.network.knet is not None
         self._logger = logger
         self._begin_programs = begin_programs
 
     def read(self) -> ConfigResult:
-        """Read the files and check them against this machine and what cannot change.  Never raises."""
-        before = self._in_force
+        """Read the files, and check them against this machine and the fixed settings. Never raises."""
+        before = self._active
         loaded = load(before.path)
         config = effective(loaded, this_machine(interface_addresses()))
         if config is None:
             return ConfigResult(tuple(map(str, loaded.errors)), None)
         if config.network.knet is not None and config.network.knet.crypto is not None:
             with suppress(LibcryptoError):
-                library()  # loaded here, should encryption begin now, and not while the token waits
+                library()  # load it now, so that enabling encryption does not delay the token
         wrong = _moved(before, loaded, config)
         if wrong:
             return ConfigResult(tuple(wrong), None)
         keys = _keys(before.keys, loaded, config)
-        world = InForce(loaded, config, before.path, keys)
+        world = ActiveConfig(loaded, config, before.path, keys)
         return ConfigResult((), Reconfiguration(config.totem, self._options(config), keys, world))
 
     def take_effect(self, world: object) -> list[str]:
-        """Network and log follow; then the log tells what has become of each change."""
-        assert isinstance(world, InForce)
-        before, self._in_force = self._in_force, world
+        """Reconfigure the transport and the log, and log each change. Return the transport's failures."""
+        assert isinstance(world, ActiveConfig)
+        before, self._active = self._active, world
         network = world.config.network
-        unsolved = self._reconfigure_network(network, network.block_unlisted_ips)
-        for line in unsolved:
+        failures = self._reconfigure_network(network, network.block_unlisted_ips)
+        for line in failures:
             self._log(LOG_ERR, line)
         try:
             self._logger.reconfigure(world.config.logging)
         except LogError as error:
-            self._log(LOG_ERR, f"{error.text} The log stays as it was.")
+            self._log(LOG_ERR, f"{error.text} The logging settings were not changed.")
         if world.loaded.amf is not None:
             self._begin_programs()
         waiting = changes(self._started_with, world.loaded.root)
@@ -122,10 +122,10 @@ class Reloader:
         ]
         for priority, what in report(world.loaded, found):
             self._log(priority, what)
-        return unsolved
+        return failures
 
     def _reconfigure_network(self, network: Network, block_unlisted_ips: bool) -> list[str]:
-        """Another transport than the one we run on is for the next start.  Returns what could not be done."""
+        """Reconfigure the transport and return its failures. A change of transport needs a restart."""
         settings = network.knet if self._on_knet else network
         if settings is None:
             return []
@@ -135,13 +135,15 @@ class Reloader:
         self._logger.log("CFG", priority, text)
 
     def totem_keys_changed(self, map: Icmap) -> Settings | None:
-        """A program has changed keys of totem. in the map; None when they cannot be used."""
-        config = self._in_force.config
+        """Return Totem's settings after a client changed totem.* keys in cmap, or None if they are invalid.
+        """
+        config = self._active.config
         found = live_totem(written_keys(map), len(config.nodes))
         for problem in found.problems:
-            self._log(LOG_WARNING if problem.warning else LOG_ERR, f"Changed in cmap: {problem.what}")
+            priority = LOG_WARNING if problem.warning else LOG_ERR
+            self._log(priority, f"Problem with a value set in cmap: {problem.what}")
         if found.settings is None:
-            self._log(LOG_ERR, "Timeouts and limits stay as they were.")
+            self._log(LOG_ERR, "Totem's timeouts and limits were not changed.")
             return None
         for key, value in found.keys.items():
             map.set(key, value)
@@ -149,21 +151,21 @@ class Reloader:
         return found.settings
 
     def logging_keys_changed(self, map: Icmap) -> None:
-        """A program has changed keys of logging. in the map; what is wrong is said, the rest is in force."""
+        """Apply the logging.* keys that a client changed in cmap. Invalid ones are logged and ignored."""
         written = {key: value for key in map.keys("logging.") if (value := map.get(key)) is not None}
         logging, problems = live_logging(written, this_machine(interface_addresses()))
         for problem in problems[:CHANGES_LOGGED_MAX]:
-            self._log(LOG_WARNING, f"Changed in cmap: {problem.where.file}: {problem.what}")
+            self._log(LOG_WARNING, f"Problem with a value set in cmap: {problem.where.file}: {problem.what}")
         try:
             self._logger.reconfigure(logging)
         except LogError as error:
-            self._log(LOG_ERR, f"{error.text} The log stays as it was.")
+            self._log(LOG_ERR, f"{error.text} The logging settings were not changed.")
 
 
 def report(loaded: Loaded, found: list[Change]) -> list[tuple[int, str]]:
-    """What a reload has done: a summary, each change, each warning about the new file.
+    """Return the log lines for a reload: a summary, each change, and each warning about the new file.
 
-    What waits for a restart is told at every reload.
+    Changes that wait for a restart are repeated at every reload.
     """
     now = sum(change.effect is Effect.NOW for change in found)
     later = sum(change.effect is Effect.RESTART for change in found)
@@ -185,10 +187,10 @@ def report(loaded: Loaded, found: list[Change]) -> list[tuple[int, str]]:
 
 
 def _keys(old: Mapping[str, Value], loaded: Loaded, config: Effective) -> dict[str, Value]:
-    """As corosync has them after a reload.
+    """Return the cmap keys as corosync has them after a reload.
 
-    What cannot change at run time keeps its value, or does not come; the address of the interface, which
-    was put in at the start, goes.
+    A key that cannot change at run time keeps its old value, or stays absent. The bindnetaddr that was
+    derived at start is removed.
     """
     keys = configuration_keys(loaded, config)
     fixed = FIXED_KEYS if config.network.knet is None else FIXED_KEYS - KNET_CRYPTO_KEYS
@@ -202,15 +204,15 @@ def _keys(old: Mapping[str, Value], loaded: Loaded, config: Effective) -> dict[s
     return keys
 
 
-def _moved(before: InForce, loaded: Loaded, config: Effective) -> list[str]:
-    """Nodes that are still there under another address, and this node under another nodeid."""
+def _moved(before: ActiveConfig, loaded: Loaded, config: Effective) -> list[str]:
+    """Return an error for each remaining node whose address has changed, and for a change of this nodeid."""
     old, new = before.config.network, config.network
     wrong = []
     where = loaded.values.one("nodelist").where
     if new.nodeid != old.nodeid:
         wrong.append(
             f"{where}: this node's nodeid has changed from {old.nodeid} to {new.nodeid};"
-            " restart the executive to change it"
+            " restart the daemon to change it"
         )
     if old.knet is not None:
         return wrong if new.knet is None else wrong + _moved_links(old.knet, new.knet, loaded)
@@ -228,7 +230,7 @@ def _moved(before: InForce, loaded: Loaded, config: Effective) -> list[str]:
 
 
 def _moved_links(old: KnetSettings, new: KnetSettings, loaded: Loaded) -> list[str]:
-    """Addresses of links that stay, which must stay, too."""
+    """Return an error for each changed address on a remaining link, and if no link remains."""
     known = {(link.number, nodeid): at for link in old.links for nodeid, at in link.addresses.items()}
     nodelist = loaded.values.one("nodelist")
     sections = {node.value("nodeid"): node for node in nodelist.all("node")}
@@ -245,6 +247,7 @@ def _moved_links(old: KnetSettings, new: KnetSettings, loaded: Loaded) -> list[s
                 )
     if not {link.number for link in old.links} & {link.number for link in new.links}:
         wrong.append(
-            f"{nodelist.where}: no link stays as it is; add the new links, reload, then remove the old ones"
+            f"{nodelist.where}: all links would be replaced; add the new links, reload, then remove the old"
+            " ones"
         )
     return wrong

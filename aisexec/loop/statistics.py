@@ -1,4 +1,4 @@
-"""Where the statistics map of cmap gets its numbers from, and the numbers that nobody else works out."""
+"""Supplies the values of cmap's statistics map, including those that corosync derives from its counters."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from aisexec_ipc.server.connection import Connection as ServerConnection
 
 
 class Statistics:
-    """Source of aisexec.services.cmap.stats_map."""
+    """The daemon's implementation of aisexec.services.cmap.stats_map.Source, which documents the methods."""
 
     def __init__(self, counters: Callable[[], Iterator[tuple[str, int]]], runner: Runner) -> None:
         self.counters = counters
@@ -22,11 +22,9 @@ class Statistics:
         self._totem = runner.executive.totem
 
     def connections(self) -> Iterator[Connection]:
-        """See Source."""
         return map(_figures, self._connections.values())
 
     def connection(self, client: int) -> Connection | None:
-        """See Source."""
         closing = self._runner.closing
         if closing is not None and closing.id == client:
             return _figures(closing)
@@ -34,14 +32,12 @@ class Statistics:
         return None if found is None else _figures(found)
 
     def pauses(self) -> Sequence[tuple[int, float]]:
-        """See Source."""
         epoch = time.time() - time.monotonic()
         return [
             (round((epoch + at) * 1000), duration * 1000) for at, duration in self._totem.stats.pauses
         ]
 
     def forget_pauses(self) -> None:
-        """See Source."""
         self._totem.stats.pauses.clear()
 
 
@@ -51,7 +47,7 @@ def _figures(connection: ServerConnection) -> Connection:
 
 
 def derived(totem: Totem, now: float, send_failures: int) -> Iterator[tuple[str, int]]:
-    """What corosync makes of its counters every 1.5 seconds."""
+    """Yield the statistics that corosync derives from its counters every 1.5 seconds."""
     firewall = totem.stats.continuous_gather > CONTINUOUS_GATHER_WARNING
     yield "stats.srp.continuous_sendmsg_failures", send_failures
     yield "stats.srp.firewall_enabled_or_nic_failure", int(firewall)

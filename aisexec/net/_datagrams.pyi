@@ -10,95 +10,100 @@ UDP_SEGMENT: int
 UDP_GRO: int
 
 SEGMENTS_MAX: int
-"""Frames of one call: the limit of kernels before 6.9; newer ones take 128."""
+"""The maximum number of datagrams in one send call. This is the limit before Linux 6.9, which raised it to
+128.
+"""
 
 CALL_BYTES_MAX: int
-"""Bytes of one call."""
+"""The maximum number of bytes in one send call."""
 
 def receive(
     fd: int,
     buffer: bytearray,
     names: dict[bytes, str],
-    judge: Callable[[bytes, int], str | None],
+    check_sender: Callable[[bytes, int], str | None],
     *,
     frames_max: int,
     bytes_max: int,
 ) -> tuple[list[tuple[bytes, str]], int, int]:
-    """Read from a socket until nothing is left or much was read: the frames with their senders' names, their
-    bytes altogether, and the errno of what ended it other than that, or 0.
+    """Read from a socket until it is empty or a limit is reached.
 
-    names: of senders by `struct sockaddr`.  judge: called with the `struct sockaddr` of one that is not
-    among them, or of any whose frame fills the buffer, and that frame's size; gives the name, or None to
-    have the datagram thrown away.
+    Return the (frame, sender name) pairs, their total size, and the errno of a failed read or 0.
+
+    `names` caches sender names by `struct sockaddr`. `check_sender` is called with the address and the frame
+    size if the sender is not in `names` or the frame fills the buffer. It returns the sender's name, or None
+    to drop the datagram.
     """
 
 def runs(frames: list[bytes]) -> list[int]:
-    """How many frames go in each call of `send`: those of one size, then perhaps a shorter one."""
+    """Return how many frames `send` passes in each system call: equal sizes, then at most one shorter frame.
+    """
 
 def send(
     fd: int, frames: list[bytes], start: int, address: bytes, in_runs: bool
 ) -> tuple[int, int, int, int]:
-    """Send frames[start:] to a `struct sockaddr`, in runs of which each is one call, or one by one.
+    """Send frames[start:] to a `struct sockaddr`, in GSO batches if `in_runs` is set, otherwise one by one.
 
-    Returns the index of the first frame not sent, the bytes sent, and, when a call failed, its errno and
-    how many frames it had; 0 and 0 otherwise.
+    Return the index of the first unsent frame, the bytes sent, and the errno and frame count of the call that
+    failed (0 and 0 if none did).
     """
 
-def send_trains(fd: int, trains: list[tuple[bytes, int]], address: bytes) -> tuple[int, int, int, int]:
-    """Send datagrams that stand side by side already, each train with the size of its datagrams, of which the
-    last may be shorter: none is longer than a call takes, short ones go together.
+def send_batches(fd: int, batches: list[tuple[bytes, int]], address: bytes) -> tuple[int, int, int, int]:
+    """Send prebuilt GSO batches, each a (buffer, datagram size) pair that fits in one system call.
 
-    Returns how many trains were sent, and datagrams, their bytes, and the errno of a call that failed, or 0.
+    Short batches are combined where possible. Return the numbers of batches, datagrams and bytes sent, and
+    the errno of the call that failed or 0.
     """
 
 class Source:
-    """A socket that is read."""
+    """A socket from which frames are read, with its cache of accepted senders."""
 
     names: dict[bytes, str]
-    """Senders that were accepted, by `struct sockaddr`."""
+    """The names of accepted senders, by `struct sockaddr`."""
 
-    def __init__(self, fd: int, judge: Callable[[bytes, int], str | None]) -> None:
-        """judge: see `receive`; it may write into `names`."""
+    def __init__(self, fd: int, check_sender: Callable[[bytes, int], str | None]) -> None:
+        """`check_sender` is described at `receive`. It may add to `names`."""
 
 class Datagrams(FrameTransport):
-    """Frames as datagrams, plain or sealed: everything that happens at each visit of the token.
+    """The compiled send and receive path of the UDP transports, with or without encryption.
 
-    What seldom happens is left to methods of the class that is built upon this one.
+    Rare cases are left to methods that the Python subclass implements.
     """
 
     tokens: Source | None
-    """None: closed."""
+    """The socket on which tokens arrive, or None if the transport is closed."""
     messages: Source | None
-    """Where messages come in, if not where tokens do."""
+    """The socket on which messages arrive, if it differs from the one for tokens."""
     sender: int
-    """Descriptor that everything is sent from; -1: closed."""
+    """The descriptor from which everything is sent, or -1 if the transport is closed."""
     addresses: dict[int, bytes]
-    """Of the other nodes, by nodeid, as `struct sockaddr`."""
+    """The `struct sockaddr` of each other node, by nodeid."""
     orders: dict[int, list[bytes]]
-    """Made of them when it is needed; to be cleared when they change."""
-    everybody: bytes | None
-    """Address of all of them at once, if there is one."""
-    takes_runs: bool
-    """All destinations take many frames in one call, as far as is known."""
+    """A cache of `addresses` in ring order, by the token's next hop. Clear it when `addresses` changes."""
+    broadcast_address: bytes | None
+    """The multicast or broadcast address that reaches all nodes, if there is one."""
+    accepts_gso: bool
+    """True while no destination is known to reject GSO batches."""
     sealing: BatchSealer | None
     nodeid: int
     test_loss: TestLoss | None
     stats: NetStats
 
     def receive_failed(self, number: int) -> None:
-        """Reading ended with this errno."""
-    def survivors(self, frames: list[Received]) -> list[Received]:
-        """What `test_loss` leaves."""
+        """Handle a read that failed with errno `number`."""
+    def apply_test_loss(self, frames: list[Received]) -> list[Received]:
+        """Return the frames that `test_loss` does not drop."""
     def send_as_is(self, nodeid: int, datagram: bytes) -> None:
-        """A datagram that is sealed already."""
+        """Send a datagram that is already sealed."""
     def unicast_elsewhere(self, nodeid: int, frames: list[bytes]) -> None:
-        """To ourselves, or to a node without an address."""
+        """Handle frames addressed to this node itself or to a node without an address."""
     def send_with_care(self, datagrams: list[bytes], address: bytes) -> None:
-        """The first could not be sent, or runs are refused somewhere: once more, and know what to do."""
+        """Send datagrams with error handling and GSO fallback, when the fast path failed or cannot be used.
+        """
 
 def in_order(messages: list[Received], tokens: list[Received]) -> list[Received]:
-    """Messages, then tokens, then JOINs.
+    """Return the received frames in processing order: messages, then tokens, then JOINs.
 
-    A JOIN would take the ring apart before the token of the same batch was used; corosync drops it,
-    we take it last.
+    A JOIN would break up the ring before a token in the same batch was used. corosync drops such a JOIN; here
+    it is handled last.
     """

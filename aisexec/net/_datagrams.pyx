@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Many frames in one system call (see _datagrams.pyi)."""
+"""Sends and receives many frames in one system call (see _datagrams.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.list cimport PyList_GET_ITEM
@@ -63,39 +63,41 @@ SEGMENTS_MAX = C_SEGMENTS_MAX
 CALL_BYTES_MAX = C_CALL_BYTES_MAX
 
 
-def receive(int fd, bytearray buffer not None, dict names not None, judge, *,
+def receive(int fd, bytearray buffer not None, dict names not None, check_sender, *,
             Py_ssize_t frames_max, Py_ssize_t bytes_max):
     cdef Received received
-    frames = receive_frames(fd, buffer, names, judge, frames_max, bytes_max, False, None, 0, False, &received)
-    return frames, received.bytes, received.trouble
+    frames = receive_frames(fd, buffer, names, check_sender, frames_max, bytes_max, False, None, 0, False, &received)
+    return frames, received.bytes, received.errnum
 
 
-cdef list receive_frames(int fd, bytearray buffer, dict names, judge, Py_ssize_t frames_max,
+cdef list receive_frames(int fd, bytearray buffer, dict names, check_sender, Py_ssize_t frames_max,
                          Py_ssize_t bytes_max, bint until_token, BatchSealer sealing, uint32_t sealed_for,
                          bint wait, Received *received):
-    """until_token: one is mostly the last that there is; to look for more would cost a call.
-    sealing: opens them.  sealed_for: a frame for this node alone is mostly the last, too, if it is not 0.
-    wait: for the first one, as long as the socket's own time-out says.
+    """Read frames from a socket and, if `sealing` is given, authenticate and decrypt them.
+
+    `until_token` stops at a token: usually nothing follows it, and checking would cost a system call. A
+    non-zero `sealed_for` stops at a sealed frame addressed to that node, for the same reason. `wait` blocks
+    for the first frame, up to the socket's timeout.
     """
     cdef unsigned char *data = buffer
     cdef list frames = []
-    cdef Train train
+    cdef Batch batch
     cdef Py_ssize_t size, step, at
     cdef Py_ssize_t calls
     cdef object name
     received.frames = received.bytes = 0
-    received.trouble = 0
+    received.errnum = 0
     for calls in range(frames_max):
-        name = read_train(fd, buffer, names, judge, wait, &train)
+        name = read_batch(fd, buffer, names, check_sender, wait, &batch)
         wait = False
-        size, step = train.size, train.step
+        size, step = batch.size, batch.step
         if size < 0:
-            received.trouble = train.trouble
+            received.errnum = batch.errnum
             break
         if name is None:
             continue
         if sealing is not None:
-            sealing.open_train(data, size, step, name, frames)
+            sealing.open_batch(data, size, step, name, frames)
         elif step >= size:
             frames.append((PyBytes_FromStringAndSize(<char *>data, size), name))
         else:
@@ -114,7 +116,7 @@ cdef list receive_frames(int fd, bytearray buffer, dict names, judge, Py_ssize_t
     return frames
 
 
-cdef object read_train(int fd, bytearray buffer, dict names, judge, bint wait, Train *train):
+cdef object read_batch(int fd, bytearray buffer, dict names, check_sender, bint wait, Batch *batch):
     cdef size_t control[CONTROL_WORDS]
     cdef sockaddr_storage address
     cdef iovec part
@@ -127,25 +129,25 @@ cdef object read_train(int fd, bytearray buffer, dict names, judge, bint wait, T
     message.msg_iovlen = 1
     message.msg_control = control
     message.msg_controllen = CONTROL_SIZE
-    train.trouble = 0
+    batch.errnum = 0
     if wait:
         with nogil:
-            train.size = recvmsg(fd, &message, 0)
+            batch.size = recvmsg(fd, &message, 0)
     else:
-        train.size = recvmsg(fd, &message, MSG_DONTWAIT)
-    if train.size < 0:
-        train.step = 0
+        batch.size = recvmsg(fd, &message, MSG_DONTWAIT)
+    if batch.size < 0:
+        batch.step = 0
         if errno != EAGAIN and errno != EINTR:
-            train.trouble = errno
+            batch.errnum = errno
         return None
-    train.step = segment_size(&message, train.size)
+    batch.step = segment_size(&message, batch.size)
     raw = sender_of(<char *>&address, message.msg_namelen)
-    name = names.get(raw) if train.step < <Py_ssize_t>part.iov_len else None
-    return judge(raw, train.step) if name is None else name
+    name = names.get(raw) if batch.step < <Py_ssize_t>part.iov_len else None
+    return check_sender(raw, batch.step) if name is None else name
 
 
 cdef bytes sender_of(const char *address, Py_ssize_t size):
-    """Mostly that of the datagram before, whose hash is known."""
+    """Return the address as bytes, reusing the previous object if it is equal, because its hash is cached."""
     global _last_sender
     if size != PyBytes_GET_SIZE(_last_sender) or memcmp(address, PyBytes_AS_STRING(_last_sender), size):
         _last_sender = PyBytes_FromStringAndSize(address, size)
@@ -158,7 +160,7 @@ cdef inline bint is_token(const unsigned char *frame, Py_ssize_t size) noexcept:
 
 
 cdef Py_ssize_t segment_size(msghdr *message, Py_ssize_t size) noexcept:
-    """Bytes of each frame in a buffer of `size` bytes; the last one may be shorter."""
+    """Return the size of each datagram in a GRO buffer of `size` bytes. The last one may be shorter."""
     cdef cmsghdr *control = CMSG_FIRSTHDR(message)
     cdef int32_t step
     while control is not NULL:
@@ -173,24 +175,26 @@ cdef Py_ssize_t segment_size(msghdr *message, Py_ssize_t size) noexcept:
 def send(int fd, list frames not None, Py_ssize_t start, bytes address not None, bint in_runs):
     cdef Sent sent
     send_run(fd, frames, start, address, in_runs, &sent)
-    return sent.frames, sent.bytes, sent.trouble, sent.failed
+    return sent.frames, sent.bytes, sent.errnum, sent.failed
 
 
 cdef int send_run(int fd, list frames, Py_ssize_t start, bytes address, bint in_runs, Sent *sent) except -1:
-    """frames: the place of the first one that was not sent; failed: how many of them with `trouble`."""
+    """Send frames[start:]. Set `sent.frames` to the first unsent index, `sent.failed` to a failed call's
+    frame count.
+    """
     cdef Py_ssize_t count = len(frames)
     cdef Py_ssize_t done = max(start, 0)
     cdef Py_ssize_t length = 0
     cdef Py_ssize_t size
     cdef iovec parts[C_SEGMENTS_MAX]
     sent.bytes = 0
-    sent.trouble = 0
+    sent.errnum = 0
     sent.failed = 0
     while done < count:
         length = gather(frames, done, parts, C_SEGMENTS_MAX if in_runs else 1)
         size = send_parts(fd, address, parts, length, parts[0].iov_len if length > 1 else 0)
         if size < 0:
-            sent.trouble = errno
+            sent.errnum = errno
             sent.failed = length
             break
         sent.bytes += size
@@ -200,7 +204,7 @@ cdef int send_run(int fd, list frames, Py_ssize_t start, bytes address, bint in_
 
 
 cdef Py_ssize_t send_parts(int fd, bytes address, iovec *parts, Py_ssize_t count, Py_ssize_t step) noexcept:
-    """One call; step: bytes of each datagram, 0 when all parts together are one."""
+    """Make one sendmsg call. `step` is the GSO segment size, or 0 to send all parts as one datagram."""
     cdef uint16_t segment_size = <uint16_t>step
     cdef size_t control[CONTROL_WORDS]
     cdef Py_ssize_t size = -1
@@ -227,16 +231,16 @@ cdef Py_ssize_t send_parts(int fd, bytes address, iovec *parts, Py_ssize_t count
             return size
 
 
-def send_trains(int fd, list trains not None, bytes address not None):
+def send_batches(int fd, list batches not None, bytes address not None):
     cdef iovec parts[C_SEGMENTS_MAX]
-    cdef Py_ssize_t count = len(trains)
+    cdef Py_ssize_t count = len(batches)
     cdef Py_ssize_t done = 0
     cdef Py_ssize_t datagrams = 0
     cdef Py_ssize_t sent = 0
     cdef Py_ssize_t step = 0
     cdef Py_ssize_t length, size
     while done < count:
-        length = couple(trains, done, parts, &step)
+        length = combine_batches(batches, done, parts, &step)
         size = send_parts(fd, address, parts, length, step)
         if size < 0:
             return done, datagrams, sent, errno
@@ -246,14 +250,16 @@ def send_trains(int fd, list trains not None, bytes address not None):
     return done, datagrams, sent, 0
 
 
-cdef Py_ssize_t couple(list trains, Py_ssize_t start, iovec *parts, Py_ssize_t *step) except -1:
-    """How many trains make one whose datagrams have one size, but for the last; step: that size, 0 of a single one."""
+cdef Py_ssize_t combine_batches(list batches, Py_ssize_t start, iovec *parts, Py_ssize_t *step) except -1:
+    """Return how many batches fit in one GSO call, and set `step` to the segment size (0 for a single
+    datagram).
+    """
     cdef Py_ssize_t length = 0
     cdef Py_ssize_t total = 0
     cdef Py_ssize_t size, each
     cdef bytes data
-    while length < C_SEGMENTS_MAX and start + length < len(trains):
-        data, each = <tuple>PyList_GET_ITEM(trains, start + length)
+    while length < C_SEGMENTS_MAX and start + length < len(batches):
+        data, each = <tuple>PyList_GET_ITEM(batches, start + length)
         size = PyBytes_GET_SIZE(data)
         if length == 0:
             step[0] = max(1, each)
@@ -282,7 +288,7 @@ def runs(list frames not None):
 
 
 cdef Py_ssize_t gather(list frames, Py_ssize_t start, iovec *parts, Py_ssize_t most) except -1:
-    """A run: frames of one size, of which the last may be shorter; how many they are."""
+    """Fill `parts` with frames of equal size, of which the last may be shorter. Return their number."""
     cdef Py_ssize_t length = 0
     cdef Py_ssize_t size
     cdef Py_ssize_t first = 0
@@ -291,13 +297,13 @@ cdef Py_ssize_t gather(list frames, Py_ssize_t start, iovec *parts, Py_ssize_t m
     while length < most:
         frame = <object>PyList_GET_ITEM(frames, start + length)
         if not PyBytes_CheckExact(frame):
-            raise TypeError("frames are bytes")
+            raise TypeError("frames must be bytes")
         size = PyBytes_GET_SIZE(frame)
         if length == 0:
             first = size
             most = min(most, max(1, C_CALL_BYTES_MAX // max(1, first)))
         elif size > first or size == 0:
-            break  # an empty one would vanish in a run
+            break  # GSO would lose an empty datagram
         parts[length].iov_base = PyBytes_AS_STRING(frame)
         parts[length].iov_len = size
         length += 1
@@ -307,20 +313,20 @@ cdef Py_ssize_t gather(list frames, Py_ssize_t start, iovec *parts, Py_ssize_t m
 
 
 cdef class Source:
-    def __init__(self, int fd, judge):
+    def __init__(self, int fd, check_sender):
         self.fd = fd
-        self.judge = judge
+        self.check_sender = check_sender
         self.names = {}
 
 
 cdef class Datagrams(FrameTransport):
     def __cinit__(self, *arguments, **options):
-        # One byte more than the limit, so that a longer datagram shows.
+        # One byte more than the limit, so that an oversized datagram can be detected.
         self.buffer = bytearray(RECEIVE_SIZE_MAX + 1)
         self.sender = -1
         self.addresses = {}
         self.orders = {}
-        self.takes_runs = True
+        self.accepts_gso = True
 
     cpdef list receive(self, bint until_token=False, bint wait=False):
         cdef list frames
@@ -333,7 +339,7 @@ cdef class Datagrams(FrameTransport):
             frames += self.take_own()
         if self.messages is None:
             return frames
-        # Behind the token: whatever was sent before it is here by now.
+        # Read messages after the token, so that all that were sent before it have arrived.
         return in_order(self.read(self.messages, False, False), frames)
 
     cdef list read(self, Source source, bint until_token, bint wait):
@@ -341,25 +347,25 @@ cdef class Datagrams(FrameTransport):
         cdef FrameCounts stats = self.stats
         cdef BatchSealer sealing = self.sealing
         cdef list frames = receive_frames(
-            source.fd, self.buffer, source.names, source.judge, _frames_max, _bytes_max,
+            source.fd, self.buffer, source.names, source.check_sender, _frames_max, _bytes_max,
             until_token and sealing is None, sealing, self.nodeid if until_token and sealing is not None else 0,
             wait, &received,
         )
-        if received.trouble:
-            self.receive_failed(received.trouble)
+        if received.errnum:
+            self.receive_failed(received.errnum)
         if received.frames:
             stats.received_frames += received.frames
             stats.received_bytes += received.bytes
             if self.test_loss is not None:
-                frames = self.survivors(frames)
+                frames = self.apply_test_loss(frames)
         return frames
 
     cpdef object broadcast(self, list frames):
         self.send_to_all(frames if self.sealing is None else self.sealing.seal(frames, 0))
 
     cdef int send_to_all(self, list datagrams) except -1:
-        if self.everybody is not None:
-            return self.send_to(self.everybody, datagrams)
+        if self.broadcast_address is not None:
+            return self.send_to(self.broadcast_address, datagrams)
         for address in self.addresses.values():
             self.send_to(<bytes>address, datagrams)
         return 0
@@ -372,10 +378,10 @@ cdef class Datagrams(FrameTransport):
             self.send_to(<bytes>address, frames if self.sealing is None else self.sealing.seal(frames, nodeid))
 
     cpdef object broadcast_and_pass(self, list frames, nodeid, bytes token):
-        """The token goes with the messages to its node, as the shorter end of their run: one call for both.
+        """Multicast `frames` and forward the token, which shares one GSO call with the messages to its node.
 
-        That node comes first and the others in the order of the ring: each has the messages by the time
-        the token gets there, and the token does not wait until all have been sent to.
+        That node is served first and the others in ring order. Each then has the messages before the token
+        arrives, and the token does not wait until all nodes have been served.
         """
         cdef object address = self.addresses.get(nodeid)
         cdef list datagrams = frames
@@ -388,16 +394,18 @@ cdef class Datagrams(FrameTransport):
         if self.sealing is not None:
             datagrams = self.sealing.seal(frames, 0)
             last = self.sealing.seal(last, nodeid)
-        if self.everybody is not None:
-            self.send_to(self.everybody, datagrams)
+        if self.broadcast_address is not None:
+            self.send_to(self.broadcast_address, datagrams)
             self.send_to(<bytes>address, last)
             return
         self.send_to(<bytes>address, datagrams + last)
-        for other in self.order_behind(nodeid):
+        for other in self.ring_order_after(nodeid):
             self.send_to(<bytes>other, datagrams)
 
-    cdef list order_behind(self, nodeid):
-        """Addresses of all other nodes in the order in which the token comes to them."""
+    cdef list ring_order_after(self, nodeid):
+        """Return the addresses of the other nodes in the order in which the token reaches them after
+        `nodeid`.
+        """
         cdef list order = self.orders.get(nodeid)
         cdef list others
         if order is None:
@@ -410,8 +418,8 @@ cdef class Datagrams(FrameTransport):
         cdef Sent sent
         cdef FrameCounts stats
         if self.sender < 0:
-            return 0  # closed: the ring says its last words after us
-        if not self.takes_runs:
+            return 0  # closed: the ring's leave message may come later
+        if not self.accepts_gso:
             self.send_with_care(datagrams, address)
             return 0
         send_run(self.sender, datagrams, 0, address, len(datagrams) > 1, &sent)
@@ -420,7 +428,7 @@ cdef class Datagrams(FrameTransport):
             stats.sent_frames += sent.frames
             stats.sent_bytes += sent.bytes
             stats.continuous_send_failures = 0
-        if sent.trouble:
+        if sent.errnum:
             self.send_with_care(datagrams[sent.frames:], address)
         return 0
 

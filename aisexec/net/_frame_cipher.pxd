@@ -4,8 +4,8 @@ cdef class FrameCipher:
     cdef Aead aead
     cdef Hmac hmac
 
-    # The header is there already; frame and tag are put behind it.  False when OpenSSL fails.
+    # Append the sealed frame and its tag to the header in `datagram`. Return False if OpenSSL fails.
     cdef bint seal_datagram(self, unsigned char *datagram, const unsigned char *frame, int size) noexcept nogil
 
-    # size: of the frame; False when the datagram is not genuine, and `frame` has no meaning then.
+    # `size` is the frame's size. Return False if authentication fails; `frame` is then undefined.
     cdef bint open_datagram(self, const unsigned char *datagram, int size, unsigned char *frame) noexcept nogil

@@ -1,8 +1,7 @@
-"""Sealed frames by libcrypto; for compiled modules also whole datagrams, without the interpreter lock."""
+"""Seals frames with libcrypto. Compiled modules can also process whole datagrams without the GIL."""
 
 class FrameCipher:
-    """A `crypto_models.Cipher`.  algorithm: as `_libcrypto.Aead` or `_libcrypto.Hmac` call it; raises
-    LibcryptoError."""
+    """A `crypto_models.Cipher` for an algorithm of `_libcrypto.Aead` or `Hmac`. May raise LibcryptoError."""
 
     def __init__(self, algorithm: str, key: bytes) -> None: ...
     def seal(self, nonce: bytes, data: bytes, header: bytes) -> bytes: ...

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Sealed frames by libcrypto (see _frame_cipher.pyi)."""
+"""Seals and opens frames with libcrypto (see _frame_cipher.pyi)."""
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING

@@ -1,4 +1,4 @@
-# HMACs of many texts side by side, for compiled modules.
+# Multi-buffer HMAC for compiled modules.
 
 from aisexec.net._libcrypto cimport Hmac, Text
 
@@ -6,17 +6,17 @@ cdef class HmacBursts:
     cdef Hmac single
     cdef str algorithm
     cdef int number
-    # The library's, once it is loaded.
+    # The library's IMB_MGR, once it is loaded.
     cdef void *manager
-    # States of the hash behind the two blocks that are made of the key.
+    # The hash states after the key's ipad and opad blocks.
     cdef unsigned char inner[64]
     cdef unsigned char outer[64]
-    # A burst takes as long as so many texts of the length of its longest, one after the other; 0 when it is never
-    # quicker, -1 when nobody has tried.
+    # See _hmac_bursts.pyi.
     cdef readonly double cost
 
     cdef int prepare(self) except -1
-    # The digests of TEXTS_MAX texts at most, one behind the other; False when they are to be made one by one.
+    # Write the digests of at most TEXTS_MAX texts consecutively. Return False if the caller must hash them
+    # singly.
     cdef bint digests(self, const Text *texts, Py_ssize_t count, unsigned char *digests) except -1
     cdef bint is_worth_while(self, const Text *texts, Py_ssize_t count) noexcept
     cdef bint submit(self, const Text *texts, Py_ssize_t count, unsigned char *digests) noexcept

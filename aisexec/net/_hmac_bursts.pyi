@@ -1,8 +1,7 @@
-"""HMACs of many texts side by side, by Intel's ipsec-mb where it is installed (Debian's libipsec-mb1, -mb2).
+"""Computes many HMACs in parallel with Intel's ipsec-mb, if installed (Debian's libipsec-mb1 or -mb2).
 
-A processor with instructions for SHA hashes two texts in the time of one, and others eight in little more, by
-AVX2; OpenSSL's libcrypto takes one after the other.  The library is loaded for the first burst, since it
-takes 2 MB.
+A CPU with SHA instructions hashes two texts in the time of one, and AVX2 hashes eight in little more. OpenSSL
+hashes one at a time. The library takes 2 MB, so it is loaded for the first burst only.
 """
 
 from typing import Final
@@ -10,27 +9,29 @@ from typing import Final
 from aisexec.net._libcrypto import Hmac
 
 JOB_SIZES: Final[dict[tuple[int, int], int]]
-"""Bytes of its IMB_JOB, by the library's version: those whose layout is known."""
+"""The size of IMB_JOB in bytes, for each library version whose layout is known."""
 
 OFFSETS: Final[dict[str, int]]
-"""Where in IMB_MGR and IMB_JOB that stands which is used of them."""
+"""The offsets of the fields of IMB_MGR and IMB_JOB that this module uses."""
 
 class MultiBufferError(Exception):
-    """The library is missing, or of a version that is not known, or wants another processor."""
+    """The ipsec-mb library is missing, has an unknown version, or does not support this CPU."""
 
 def library() -> str:
-    """Its name and version; loaded for the first who wants to use it.  Raises MultiBufferError."""
+    """Load ipsec-mb on first use and return its name and version. Raise MultiBufferError if that fails."""
 
 class HmacBursts:
-    """What `single` does, for many texts in one call."""
+    """Computes the same HMAC as `single`, for many texts in one call."""
 
     cost: Final[float]
-    """A burst takes as long as so many texts of the length of its longest, one after the other; 0 when it is
-    never quicker, -1 when nobody has tried."""
+    """The time of a burst, as a multiple of the time to hash its longest text alone.
+
+    It is 0 if a burst is never faster, and -1 until it has been measured.
+    """
 
     def __init__(self, algorithm: str, key: bytes, single: Hmac) -> None: ...
-    def try_out(self) -> None:
-        """See what `cost` is on this machine."""
+    def measure_cost(self) -> None:
+        """Measure `cost` on this machine."""
 
     def digest_all(self, texts: list[bytes]) -> list[bytes] | None:
-        """Whatever it costs; 64 at most; None when the library refuses."""
+        """Return the digests of up to 64 texts, ignoring `cost`, or None if the library rejects them."""

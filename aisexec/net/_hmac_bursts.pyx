@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""HMACs side by side (see _hmac_bursts.pyi).
+"""Computes many HMACs in parallel (see _hmac_bursts.pyi).
 
-Layouts are those of intel-ipsec-mb.h of versions 1.3 to 2.0, which differ in the size of IMB_JOB alone.
+The layouts are those of intel-ipsec-mb.h 1.3 to 2.0, which differ only in the size of IMB_JOB.
 """
 
 from functools import cache
@@ -52,11 +52,11 @@ OFFSETS = {
     "IMB_JOB.u.HMAC._hashed_auth_key_xor_opad": OUTER,
 }
 
-# As /proc/cpuinfo calls what the library's ways need; where it is missing the library crashes.
+# The /proc/cpuinfo flags that each implementation needs. The library crashes if one is missing.
 BASE = {"sse4_2", "cmov", "aes", "pclmulqdq"}
 NEEDED = {"init_mb_mgr_sse": BASE | {"sha_ni"}, "init_mb_mgr_avx2": BASE | {"avx", "avx2", "bmi2"}}
-# With AVX-512 it hashes faster still, but processors lower their clock for it, and with it all else they do.
-WAYS = {
+# AVX-512 hashes faster still, but makes CPUs lower their clock, which slows everything else.
+IMPLEMENTATIONS = {
     "sha1": ("init_mb_mgr_sse", "init_mb_mgr_avx2"),
     "sha256": ("init_mb_mgr_sse", "init_mb_mgr_avx2"),
     "sha384": ("init_mb_mgr_avx2",),
@@ -68,7 +68,7 @@ NUMBERS = {"sha1": 1, "sha256": 3, "sha384": 4, "sha512": 5}
 
 cdef enum:
     BURST_MIN = 2
-    # What is tried: so many texts of so many bytes, the shortest of some times.
+    # The cost is measured with TRIED texts of TRIED_SIZE bytes, as the best of TRIALS runs.
     TRIED = 16
     TRIED_SIZE = 1400
     TRIALS = 4
@@ -76,17 +76,17 @@ cdef enum:
 ctypedef uint32_t (*Version)() noexcept nogil
 ctypedef void *(*Allocate)(uint64_t flags) noexcept nogil
 ctypedef void (*Initialize)(void *manager) noexcept nogil
-ctypedef int (*Trouble)(void *manager) noexcept nogil
+ctypedef int (*GetErrno)(void *manager) noexcept nogil
 ctypedef uint32_t (*SubmitHashBurst)(void *manager, void *jobs, uint32_t count, int number) noexcept nogil
 
 cdef void *_library = NULL
 cdef size_t _job_size = 0
-# One of each way for the process, as addresses: who uses it holds the interpreter lock.
+# The address of one manager per implementation, shared by the process and protected by the GIL.
 cdef dict _managers = {}
 
-LIBRARY = TROUBLE = ""
+LIBRARY = LOAD_ERROR = ""
 
-# What was found in trials, by algorithm.
+# The measured cost of each algorithm.
 cdef dict _tried = {}
 
 
@@ -95,14 +95,14 @@ class MultiBufferError(Exception):
 
 
 def library():
-    global LIBRARY, TROUBLE
-    if not LIBRARY and not TROUBLE:
+    global LIBRARY, LOAD_ERROR
+    if not LIBRARY and not LOAD_ERROR:
         try:
             LIBRARY = load()
         except MultiBufferError as error:
-            TROUBLE = str(error)
-    if TROUBLE:
-        raise MultiBufferError(TROUBLE)
+            LOAD_ERROR = str(error)
+    if LOAD_ERROR:
+        raise MultiBufferError(LOAD_ERROR)
     return LIBRARY
 
 
@@ -118,11 +118,11 @@ def load():
         raise MultiBufferError(f"cannot load {' or '.join(NAMES)}")
     cdef Version get_version = <Version>dlsym(found, b"imb_get_version")
     if get_version is NULL:
-        raise MultiBufferError(f"{name} lacks functions")
+        raise MultiBufferError(f"{name} lacks required functions")
     version = get_version()
     numbers = version >> 16, version >> 8 & 0xFF
     if numbers not in JOB_SIZES:
-        raise MultiBufferError(f"{name} is of version {numbers[0]}.{numbers[1]}, which is not known here")
+        raise MultiBufferError(f"{name} has the unsupported version {numbers[0]}.{numbers[1]}")
     _library = found
     _job_size = JOB_SIZES[numbers]
     return f"{name} {numbers[0]}.{numbers[1]}"
@@ -130,7 +130,7 @@ def load():
 
 @cache
 def processor():
-    """What it can do, in the kernel's words."""
+    """Return the CPU's feature flags from /proc/cpuinfo."""
     try:
         with open("/proc/cpuinfo") as lines:
             return next((set(line.split()) for line in lines if line.startswith("flags")), set())
@@ -139,28 +139,28 @@ def processor():
 
 
 cdef void *manager_of(str algorithm) except NULL:
-    """Of the fastest way that this processor can go: two texts by SHA instructions, or eight by AVX2."""
+    """Return the manager of the fastest implementation that this CPU supports: SHA instructions or AVX2."""
     able = processor()
-    for way in WAYS[algorithm]:
+    for way in IMPLEMENTATIONS[algorithm]:
         if NEEDED[way] <= able:
             if way not in _managers:
                 _managers[way] = <size_t>make_manager(way)
             return <void *><size_t>_managers[way]
-    raise MultiBufferError(f"{LIBRARY} wants a processor with AVX2 or SHA instructions")
+    raise MultiBufferError(f"{LIBRARY} needs a CPU with AVX2 or SHA instructions")
 
 
 cdef void *make_manager(str way) except NULL:
     cdef Allocate allocate = <Allocate>dlsym(_library, b"alloc_mb_mgr")
     cdef Initialize initialize = <Initialize>dlsym(_library, way.encode())
-    cdef Trouble trouble = <Trouble>dlsym(_library, b"imb_get_errno")
-    if allocate is NULL or initialize is NULL or trouble is NULL:
-        raise MultiBufferError(f"{LIBRARY} lacks functions")
+    cdef GetErrno get_errno = <GetErrno>dlsym(_library, b"imb_get_errno")
+    if allocate is NULL or initialize is NULL or get_errno is NULL:
+        raise MultiBufferError(f"{LIBRARY} lacks required functions")
     cdef void *manager = allocate(0)
     if manager is NULL:
         raise MemoryError
     initialize(manager)
-    if trouble(manager):
-        raise MultiBufferError(f"{LIBRARY}: {way} fails")
+    if get_errno(manager):
+        raise MultiBufferError(f"{LIBRARY}: {way} failed")
     return manager
 
 
@@ -177,7 +177,7 @@ cdef class HmacBursts:
         explicit_bzero(self.inner, sizeof(self.inner))
         explicit_bzero(self.outer, sizeof(self.outer))
 
-    def try_out(self):
+    def measure_cost(self):
         if self.cost >= 0:
             return
         try:
@@ -213,11 +213,11 @@ cdef class HmacBursts:
         if count < BURST_MIN:
             return False
         if self.cost < 0:
-            self.try_out()
+            self.measure_cost()
         return self.cost > 0 and self.is_worth_while(texts, count) and self.submit(texts, count, digests)
 
     cdef bint is_worth_while(self, const Text *texts, Py_ssize_t count) noexcept:
-        """A token among short packets is soon done alone: side by side, all would wait for the longest."""
+        """Return whether a burst is faster than single hashes. In a burst, all texts wait for the longest."""
         cdef Py_ssize_t together = 0
         cdef Py_ssize_t longest = 0
         cdef Py_ssize_t text
@@ -244,7 +244,8 @@ cdef class HmacBursts:
 
 
 cdef double cost_of(HmacBursts bursts) except -1:
-    """0 also when the two do not agree."""
+    """Measure and return the cost of a burst. Return 0 if it is slower or its digests differ from OpenSSL's.
+    """
     cdef unsigned char data[TRIED_SIZE + TRIED]
     cdef unsigned char one_by_one[TRIED * DIGEST_SIZE_MAX]
     cdef unsigned char digests[TRIED * DIGEST_SIZE_MAX]
@@ -265,7 +266,7 @@ cdef double cost_of(HmacBursts bursts) except -1:
 
 cdef double duration(HmacBursts bursts, bint together, const Text *texts, Py_ssize_t count,
                      unsigned char *digests) noexcept:
-    """In seconds; -1 when it does not work."""
+    """Return the shortest time in seconds to hash the texts, or -1 if hashing fails."""
     cdef double shortest = 1
     cdef double begin
     cdef bint done

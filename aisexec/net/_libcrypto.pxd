@@ -1,5 +1,5 @@
-# The ciphers and HMACs of OpenSSL, for compiled modules: objects hold a key, functions without the
-# interpreter lock use it.  One thread at a time may use an object.
+# OpenSSL's ciphers and HMACs for compiled modules. Objects hold a key, and functions use it without the GIL.
+# Only one thread at a time may use an object.
 #
 #     cdef Aead key = Aead("aes-256-gcm", secret)
 #     with nogil:
@@ -26,33 +26,34 @@ cdef class Aead:
     cdef EVP_CIPHER_CTX *sealing
     cdef EVP_CIPHER_CTX *opening
 
-# `out` has room for size + TAG_SIZE bytes; False when OpenSSL fails.
+# `out` must have room for size + TAG_SIZE bytes. Return False if OpenSSL fails.
 cdef bint aead_seal(EVP_CIPHER_CTX *sealing, const unsigned char *nonce, const unsigned char *header,
                     int header_size, const unsigned char *data, int size, unsigned char *out) noexcept nogil
 
-# `size` is that of the data, behind which the tag stands; False, and rubbish in `out`, when it is not genuine.
+# `size` excludes the tag that follows the data. Return False, leaving `out` undefined, if authentication
+# fails.
 cdef bint aead_open(EVP_CIPHER_CTX *opening, const unsigned char *nonce, const unsigned char *header,
                     int header_size, const unsigned char *sealed, int size, unsigned char *out) noexcept nogil
 
 cdef enum:
-    # Texts that are encrypted side by side.
+    # The maximum number of texts that are processed in one call.
     TEXTS_MAX = 64
 
 cdef struct Text:
     unsigned char *data
     Py_ssize_t size
 
-# Texts of different packets side by side take a fraction of the time that they take one after another.
+# Encrypting several packets in parallel takes a fraction of the time of encrypting them in turn.
 
 cdef class Cbc:
     cdef EVP_CIPHER_CTX *encrypting
     cdef EVP_CIPHER_CTX *decrypting
 
-# Each text is an IV, and behind it what is encrypted in place: whole blocks, the padding among them.
+# Each text is an IV followed by whole blocks, padding included, which are encrypted in place.
 cdef bint cbc_encrypt(EVP_CIPHER_CTX *encrypting, const Text *texts, Py_ssize_t count) noexcept nogil
 
-# Bytes of what stands encrypted behind its IV, without the padding; -1 when length or padding are wrong.  `out`
-# has room for `size`.  Check the HMAC first.
+# Decrypt the data that follows the IV. Return its size without padding, or -1 if length or padding is
+# invalid. `out` must have room for `size` bytes. Verify the HMAC first.
 cdef Py_ssize_t cbc_decrypt(EVP_CIPHER_CTX *decrypting, const unsigned char *data, Py_ssize_t size,
                             unsigned char *out) noexcept nogil
 
@@ -60,16 +61,16 @@ cdef class Hmac:
     cdef HMAC_CTX *context
     cdef readonly int size
 
-# `digest` has room for DIGEST_SIZE_MAX bytes, of which the first Hmac.size are written.
+# `digest` must have room for DIGEST_SIZE_MAX bytes; the first Hmac.size are written.
 cdef bint hmac_digest(HMAC_CTX *context, const unsigned char *data, size_t size,
                       unsigned char *digest) noexcept nogil
 
-# The same for many texts; their digests stand one behind the other.
+# Hash many texts and write their digests consecutively.
 cdef bint hmac_digests(Hmac hmac, const Text *texts, Py_ssize_t count, unsigned char *digests) noexcept nogil
 
-# What a hash has become behind the two blocks that HMAC makes of a key (RFC 2104): as many bytes as its state has,
-# 64 at most.  False where this libcrypto does not tell.
+# Write the hash states (at most 64 bytes each) after the key's ipad and opad blocks (RFC 2104). Return False
+# if this libcrypto does not expose them.
 cdef bint hmac_states(str algorithm, bytes key, unsigned char *inner, unsigned char *outer) except -1
 
-# In a time that tells nothing of the content.
+# Compare in constant time.
 cdef bint equal(const unsigned char *one, const unsigned char *other, size_t size) noexcept nogil

@@ -1,25 +1,27 @@
-"""OpenSSL's libcrypto, found when the program runs: neither its headers nor one certain version are needed
-to build.  For compiled modules, _libcrypto.pxd has the same without the interpreter lock."""
+"""Bindings to OpenSSL's libcrypto, loaded at run time, so that the build needs no headers or fixed version.
+
+_libcrypto.pxd offers the same functions to compiled modules, without the GIL.
+"""
 
 from collections.abc import Sequence
 from typing import Final
 
-TROUBLE: str
-"""Why libcrypto cannot be used, once somebody wanted to."""
+LOAD_ERROR: str
+"""Why libcrypto could not be loaded; empty until an attempt has failed."""
 
 class LibcryptoError(Exception):
-    """libcrypto is missing, or refuses an algorithm or a key."""
+    """libcrypto is missing, or rejects an algorithm or a key."""
 
 def load(names: Sequence[str]) -> str:
-    """Use the first of these libraries that is there; its name and version.
+    """Load the first available of these libraries and return its name and version.
 
-    Raises LibcryptoError, and goes on with what was used before.
+    On failure, raise LibcryptoError and keep the library that was loaded before.
     """
 
 def library() -> str:
-    """Its name and version; loaded for the first who wants to use it, since it takes 5 MB.
+    """Return libcrypto's name and version. It takes 5 MB, so it is loaded on first use.
 
-    Raises LibcryptoError when it cannot be used.
+    Raise LibcryptoError if it cannot be loaded.
     """
 
 class Aead:
@@ -28,27 +30,27 @@ class Aead:
 
     def __init__(self, algorithm: str, key: bytes) -> None: ...
     def seal(self, nonce: bytes, data: bytes, header: bytes) -> bytes:
-        """`data` encrypted, and a tag of 16 bytes; no nonce (12 bytes) may be used twice."""
+        """Return `data` encrypted, followed by a 16-byte tag. Never use a nonce (12 bytes) twice."""
 
     def open(self, nonce: bytes, sealed: bytes, header: bytes) -> bytes | None:
-        """What was sealed, None when it is not genuine."""
+        """Return the decrypted data, or None if authentication fails."""
 
 class Cbc:
     """Encryption with PKCS#7 padding and one key: "aes-128-cbc", "aes-192-cbc" or "aes-256-cbc"."""
 
     def __init__(self, algorithm: str, key: bytes) -> None: ...
     def encrypt(self, iv: bytes, data: bytes) -> bytes:
-        """iv: 16 bytes that nobody could foresee."""
+        """Return `data` padded and encrypted. `iv` must be 16 unpredictable bytes."""
 
     def decrypt(self, iv: bytes, data: bytes) -> bytes | None:
-        """None when length or padding are wrong."""
+        """Return the decrypted data, or None if its length or padding is invalid."""
 
 class Hmac:
     """Authentication (RFC 2104) with one key and "md5", "sha1", "sha256", "sha384" or "sha512"."""
 
     size: Final[int]
-    """Bytes of a digest."""
+    """The size of a digest in bytes."""
 
     def __init__(self, algorithm: str, key: bytes) -> None: ...
     def digest(self, data: bytes) -> bytes:
-        """All of its bytes."""
+        """Return the full-length HMAC of `data`."""

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""OpenSSL's libcrypto, found when the program runs (see _libcrypto.pyi).
+"""Bindings to OpenSSL's libcrypto, loaded at run time (see _libcrypto.pyi).
 
-Functions and constants are those that OpenSSL 1.1, 3 and 4 have in common, by evp.h, hmac.h and their manual
-pages EVP_EncryptInit(3), HMAC(3).
+Only functions and constants common to OpenSSL 1.1, 3 and 4 are used; see evp.h, hmac.h, EVP_EncryptInit(3)
+and HMAC(3).
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -38,18 +38,18 @@ cdef enum:
     # evp.h
     EVP_CTRL_AEAD_GET_TAG = 0x10
     EVP_CTRL_AEAD_SET_TAG = 0x11
-    # More than sha.h's SHA512_CTX, the longest of its kind.
+    # Larger than SHA512_CTX, the largest hash context in sha.h.
     HASH_CONTEXT_MAX = 256
     HASH_BLOCK_MAX = 128
 
 NAMES = ("libcrypto.so.3", "libcrypto.so.4", "libcrypto.so.1.1")
 
-# With the bytes of their keys.
+# Algorithms and their key sizes in bytes.
 AEADS = {"aes-128-gcm": 16, "aes-192-gcm": 24, "aes-256-gcm": 32, "chacha20-poly1305": 32}
 CBCS = {"aes-128-cbc": 16, "aes-192-cbc": 24, "aes-256-cbc": 32}
-# Ciphers of single blocks, which are chained here.
+# The ECB cipher for each CBC algorithm; this module does the chaining itself.
 BLOCKS = {"aes-128-cbc": "aes-128-ecb", "aes-192-cbc": "aes-192-ecb", "aes-256-cbc": "aes-256-ecb"}
-# Bytes of the blocks that they work on; of those whose state can be had.
+# The block sizes of the hashes whose internal state can be read.
 HASH_BLOCKS = {"sha1": 64, "sha256": 64, "sha384": 128, "sha512": 128}
 HASHES = ("md5", "sha1", "sha256", "sha384", "sha512")
 
@@ -134,37 +134,37 @@ def load(names):
     find(library, b"HMAC_Update", <void **>&found.HMAC_Update)
     find(library, b"HMAC_Final", <void **>&found.HMAC_Final)
     _library = library
-    crypto = found  # never unloaded: objects use it until the end
+    crypto = found  # never unloaded, because objects may still use it
     return crypto.OpenSSL_version(OPENSSL_VERSION).decode()
 
 
-LIBRARY = TROUBLE = ""
+LIBRARY = LOAD_ERROR = ""
 
 
 def library():
-    global LIBRARY, TROUBLE
-    if not LIBRARY and not TROUBLE:
+    global LIBRARY, LOAD_ERROR
+    if not LIBRARY and not LOAD_ERROR:
         try:
             LIBRARY = load(NAMES)
         except LibcryptoError as error:
-            TROUBLE = str(error)
-    if TROUBLE:
-        raise LibcryptoError(TROUBLE)
+            LOAD_ERROR = str(error)
+    if LOAD_ERROR:
+        raise LibcryptoError(LOAD_ERROR)
     return LIBRARY
 
 
 cdef int check(str algorithm, sizes, Py_ssize_t size) except -1:
-    """Also that there is a library at all."""
+    """Load the library, and check the algorithm's name and key size."""
     library()
     if algorithm not in sizes:
-        raise LibcryptoError(f"{algorithm} is none of {', '.join(sizes)}")
+        raise LibcryptoError(f"{algorithm} is not one of {', '.join(sizes)}")
     if size != sizes[algorithm]:
-        raise LibcryptoError(f"{algorithm} takes a key of {sizes[algorithm]} bytes, not of {size}")
+        raise LibcryptoError(f"{algorithm} needs a key of {sizes[algorithm]} bytes, not {size}")
     return 0
 
 
 cdef int check_size(bytes data) except -1:
-    """OpenSSL counts with `int`."""
+    """Reject data whose length does not fit the `int` that OpenSSL uses."""
     if PyBytes_GET_SIZE(data) > INT_MAX - DIGEST_SIZE_MAX:
         raise ValueError(f"{PyBytes_GET_SIZE(data)} bytes are too many for one call")
     return 0
@@ -175,7 +175,7 @@ cdef inline const unsigned char *content(bytes data) noexcept:
 
 
 cdef EVP_CIPHER_CTX *cipher_context(str algorithm, bytes key, CipherInit init) except NULL:
-    """The key's schedule is made here, once."""
+    """Return a new cipher context, with the key schedule computed once."""
     cdef const EVP_CIPHER *cipher = crypto.EVP_get_cipherbyname(algorithm.encode())
     cdef EVP_CIPHER_CTX *context = crypto.EVP_CIPHER_CTX_new()
     if context is NULL:
@@ -245,7 +245,7 @@ cdef bint aead_seal(EVP_CIPHER_CTX *sealing, const unsigned char *nonce, const u
 cdef bint aead_open(EVP_CIPHER_CTX *opening, const unsigned char *nonce, const unsigned char *header,
                     int header_size, const unsigned char *sealed, int size, unsigned char *out) noexcept nogil:
     cdef int written = 0
-    # ChaCha20-Poly1305 wants the tag before the nonce.
+    # ChaCha20-Poly1305 needs the tag to be set before the nonce.
     if (crypto.EVP_CIPHER_CTX_ctrl(opening, EVP_CTRL_AEAD_SET_TAG, TAG_SIZE, <void *>(sealed + size)) == 1
             and crypto.EVP_DecryptInit_ex(opening, NULL, NULL, NULL, nonce) == 1
             and crypto.EVP_DecryptUpdate(opening, NULL, &written, header, header_size) == 1
@@ -304,7 +304,7 @@ cdef inline void add_block(unsigned char *out, const unsigned char *one, const u
 
 
 cdef bint cbc_encrypt(EVP_CIPHER_CTX *encrypting, const Text *texts, Py_ssize_t count) noexcept nogil:
-    """Each block of a text waits for the one before it, those of different texts do not wait for each other."""
+    """Encrypt the texts in parallel, one block of each per call: CBC is sequential only within a text."""
     cdef unsigned char row[TEXTS_MAX * BLOCK_SIZE]
     cdef Py_ssize_t at = BLOCK_SIZE
     cdef Py_ssize_t text
@@ -395,7 +395,9 @@ cdef bint hmac_digests(Hmac hmac, const Text *texts, Py_ssize_t count, unsigned 
 
 
 cdef bint hmac_states(str algorithm, bytes key, unsigned char *inner, unsigned char *outer) except -1:
-    """By sha.h, whose functions are deprecated since OpenSSL 3 and may be missing: the state is the first member of each context."""
+    """Use sha.h, whose contexts start with the state. OpenSSL 3 deprecates its functions, so they may be
+    missing.
+    """
     cdef unsigned char block[HASH_BLOCK_MAX]
     cdef unsigned char context[HASH_CONTEXT_MAX]
     cdef Py_ssize_t size = HASH_BLOCKS.get(algorithm, 0)

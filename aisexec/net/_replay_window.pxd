@@ -11,7 +11,7 @@ cdef class ReplayWindow:
     cdef uint64_t floor
     cdef uint64_t next_floor
     cdef double rises_at
-    # The bit of a counter is at its remainder.
+    # A bitmap, indexed by counter modulo WINDOW.
     cdef uint64_t[WORDS] seen
 
     cpdef bint is_new(self, uint64_t counter, double now) noexcept nogil

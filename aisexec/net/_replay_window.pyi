@@ -1,23 +1,23 @@
-"""Which frames of a session may be taken: each once, and none that comes much too late.
+"""Replay protection: accepts each frame of a session once, and none that arrives far too late.
 
-The window of RFC 4303, section 3.4.3, with a floor that follows: what was sealed before something
-that arrived a while ago is not taken any more, though it may never have been seen (it was recorded
-where this node could not hear it).
+This is the window of RFC 4303, section 3.4.3, with a rising floor. A frame that is older than one received a
+while ago is rejected even if it was never seen, because an attacker may have recorded it while this node
+could not receive it.
 """
 
 class ReplayWindow:
-    """Takes every counter above `floor` once, in any order within REPLAY_WINDOW of the highest."""
+    """Accepts each counter above `floor` once, in any order within REPLAY_WINDOW of the highest one."""
 
     heard_at: float
-    """When a genuine frame came last."""
+    """When the last authentic frame arrived."""
     highest: int
 
     def __init__(self, floor: int, now: float) -> None: ...
     def is_new(self, counter: int, now: float) -> bool:
-        """May a frame with this counter be looked at?"""
+        """Return whether this counter is unseen and recent enough to be accepted."""
 
     def mark(self, counter: int, now: float) -> None:
-        """It was genuine; never again.  Call it for counters that are new only."""
+        """Record an authentic frame, so that its counter is rejected from now on. The counter must be new."""
 
     def is_silent(self, now: float) -> bool:
-        """Has the session not been heard for so long that it has to prove itself anew?"""
+        """Return whether the session has been silent for so long that it must answer a challenge again."""

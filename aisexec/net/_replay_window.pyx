@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Which frames of a session may be taken (see _replay_window.pyi)."""
+"""The replay protection window of a session (see _replay_window.pyi)."""
 
 cimport cython
 from libc.string cimport memset

@@ -1,4 +1,4 @@
-# The head of a sealed frame as C sees it; sealed_frame.py declares it.
+# The header of a sealed frame as a C struct; sealed_frame.py is the reference.
 from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
 
 cdef packed struct SealedHead:  # aisexec.net.sealed_frame.HEADER
@@ -18,10 +18,10 @@ cdef enum:
     HEADER_SIZE = 37
     TAG_SIZE = 16
     OVERHEAD = HEADER_SIZE + TAG_SIZE
-    # Frames that one key seals, less one: aisexec.net.limits.KEY_FRAMES_BITS
+    # The number of frames sealed with one key, minus one (aisexec.net.limits.KEY_FRAMES_BITS).
     KEY_FRAMES_MASK = (1 << 24) - 1
 
-# A frame for this node and no other, which is mostly the token; nothing of it has been verified.
+# Return whether the unauthenticated header addresses this node alone, which usually means a token.
 cdef inline bint is_for_me_alone(const unsigned char *datagram, Py_ssize_t size, uint32_t nodeid) noexcept nogil:
     cdef const SealedHead *head = <const SealedHead *>datagram
     return size >= OVERHEAD and head.magic == MAGIC and head.purpose == FRAME and head.target == nodeid

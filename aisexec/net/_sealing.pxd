@@ -1,4 +1,4 @@
-# Sealed frames in batches.  `is_for_me_alone` in _sealed_frame.pxd tells where a turn may stop reading.
+# Seals and opens frames in batches (see _sealing.pyi).
 from libc.stdint cimport uint32_t, uint64_t
 
 from aisexec.net._frame_cipher cimport FrameCipher
@@ -9,19 +9,18 @@ cdef class BatchSealer:
     cdef dict fast_path
     cdef object clock
     cdef object open_one
-    cdef object ask_silent
+    cdef object challenge_silent
     cdef double ask_at
     cdef bint working
-    # The key that frames are sealed with, and the header of one of them.
+    # The current sending key, and a header template for frames sealed with it.
     cdef FrameCipher cipher
     cdef SealedHead head
 
-    # Frames to datagrams, for all nodes (0) or for one.
     cpdef list seal(self, list frames, uint32_t target)
 
-    # Datagrams of `size` bytes side by side, of which the last may be shorter; the frames in them go behind `frames`,
-    # each with the name of its sender.
-    cdef int open_train(self, const unsigned char *data, Py_ssize_t total, Py_ssize_t size, sender,
+    # Open consecutive datagrams of `size` bytes (the last may be shorter) and append (frame, sender) to
+    # `frames`.
+    cdef int open_batch(self, const unsigned char *data, Py_ssize_t total, Py_ssize_t size, sender,
                         list frames) except -1
 
     cdef int start_work(self) except -1

@@ -1,7 +1,7 @@
-"""Sealed frames in batches: one call, which leaves the interpreter lock while it encrypts or decrypts.
+"""Seals and opens frames in batches, releasing the GIL during encryption and decryption.
 
-Opened here are frames of sessions that have proven themselves, when the key is at hand (`Sealer.fast_path`).
-Everything else is left to the `Sealer`, datagram by datagram and in order.
+This module opens only frames of verified sessions whose key is cached (`Sealer.fast_path`). It passes all
+other datagrams to the `Sealer`, one by one and in order.
 """
 
 from collections.abc import Callable
@@ -9,10 +9,11 @@ from collections.abc import Callable
 from aisexec.net.crypto import Sealer
 
 class BatchSealer:
-    """Batches for one `Sealer`.
+    """The batch interface of one `Sealer`.
 
-    clock: monotonic seconds.  open_one: takes a datagram that is not ordinary, its sender and the time, gives
-    the frame in it, if any.  ask_silent: called with the time now and then, says when to call it again.
+    `clock` returns monotonic seconds. `open_one(datagram, sender, now)` handles a datagram outside the fast
+    path and returns its frame, if any. `challenge_silent(now)` is called periodically and returns when to
+    call it next.
     """
 
     def __init__(
@@ -20,13 +21,13 @@ class BatchSealer:
         sealer: Sealer,
         clock: Callable[[], float],
         open_one: Callable[[bytes, str, float], bytes | None],
-        ask_silent: Callable[[float], float],
+        challenge_silent: Callable[[float], float],
     ) -> None: ...
     def seal(self, frames: list[bytes], target: int) -> list[bytes]:
-        """The datagrams, for all nodes (0) or for one."""
+        """Return the frames as sealed datagrams for node `target`, or for all nodes if it is 0."""
 
     def open(self, datagrams: bytes, size: int, sender: str) -> list[tuple[bytes, str]]:
-        """The frames in datagrams of `size` bytes side by side, of which the last may be shorter."""
+        """Return the frames in consecutive datagrams of `size` bytes, of which the last may be shorter."""
 
 def is_for_one(datagram: bytes, nodeid: int) -> bool:
-    """Does it say that it is a frame for this node and no other?  Nothing of it is verified."""
+    """Return whether the datagram's header, which is not authenticated here, addresses `nodeid` alone."""

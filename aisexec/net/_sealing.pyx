@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Sealed frames in batches (see _sealing.pyi)."""
+"""Seals and opens frames in batches (see _sealing.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.limits cimport INT_MAX
@@ -20,7 +20,7 @@ from aisexec.net._sealed_frame cimport (
 from aisexec.net._libcrypto import LibcryptoError
 
 cdef enum:
-    # Frames for which the interpreter lock is left once; as many as the kernel joins to one.
+    # The frames processed per release of the GIL; as many as the kernel puts in one GRO batch.
     RUN_MAX = 64
 
 cdef struct Job:
@@ -30,12 +30,12 @@ cdef struct Job:
 
 
 cdef class BatchSealer:
-    def __cinit__(self, sealer, clock, open_one, ask_silent):
+    def __cinit__(self, sealer, clock, open_one, challenge_silent):
         self.sealer = sealer
         self.fast_path = sealer.fast_path
         self.clock = clock
         self.open_one = open_one
-        self.ask_silent = ask_silent
+        self.challenge_silent = challenge_silent
         self.ask_at = float("-inf")
 
     cpdef list seal(self, list frames, uint32_t target):
@@ -59,7 +59,7 @@ cdef class BatchSealer:
         return datagrams
 
     cdef bint has_key(self, uint64_t first, uint64_t last) except -1:
-        """One key, in `cipher`, for frames with these counters?"""
+        """Return whether one key covers the counters `first` to `last`, and load it into `cipher` if so."""
         if (first ^ last) > KEY_FRAMES_MASK:
             return False
         if self.cipher is None or (first ^ self.head.counter) > KEY_FRAMES_MASK:
@@ -74,15 +74,15 @@ cdef class BatchSealer:
         if size < 1:
             raise ValueError(f"datagrams of {size} bytes")
         cdef list frames = []
-        self.open_train(content(datagrams), PyBytes_GET_SIZE(datagrams), size, sender, frames)
+        self.open_batch(content(datagrams), PyBytes_GET_SIZE(datagrams), size, sender, frames)
         return frames
 
-    cdef int open_train(self, const unsigned char *data, Py_ssize_t total, Py_ssize_t size, sender,
+    cdef int open_batch(self, const unsigned char *data, Py_ssize_t total, Py_ssize_t size, sender,
                         list frames) except -1:
         cdef double now = self.clock()
         cdef const unsigned char *end = data + total
         cdef Py_ssize_t opened
-        while True:  # an empty datagram is one, too
+        while True:  # an empty buffer counts as one datagram
             opened = self.open_run(data, end, size, sender, now, frames)
             data += opened * size
             if opened == 0:
@@ -94,11 +94,11 @@ cdef class BatchSealer:
             if data >= end:
                 break
         if now >= self.ask_at:
-            self.ask_at = self.ask_silent(now)
+            self.ask_at = self.challenge_silent(now)
         return 0
 
     cdef int seal_run(self, list frames, Py_ssize_t start, SealedHead *head, list datagrams) except -1:
-        """The first RUN_MAX of frames[start:]; `head` is that of the next frame."""
+        """Seal up to RUN_MAX frames from `start` on. `head` is the header for the next frame."""
         cdef Job[RUN_MAX] jobs
         cdef Py_ssize_t count = min(<Py_ssize_t>RUN_MAX, len(frames) - start)
         cdef Py_ssize_t index
@@ -120,7 +120,7 @@ cdef class BatchSealer:
 
     cdef Py_ssize_t open_run(self, const unsigned char *data, const unsigned char *end, Py_ssize_t size, sender,
                              double now, list frames) except -1:
-        """Open datagrams in a row that are of one session; how many were ordinary."""
+        """Open consecutive datagrams of one session on the fast path. Return how many were opened."""
         cdef SealedHead head, other
         if not read_head(data, min(size, end - data), &head):
             return 0
@@ -155,7 +155,7 @@ cdef class BatchSealer:
         return count
 
     cdef int start_work(self) except -1:
-        """A cipher serves one thread at a time."""
+        """Mark the ciphers as in use; only one thread at a time may use them."""
         if self.working:
             raise RuntimeError("another thread is sealing or opening frames with the same keys")
         self.working = True
@@ -168,14 +168,16 @@ cdef inline unsigned char *content(bytes data) noexcept:
 
 cdef inline Py_ssize_t sealed_size(bytes frame) except -1:
     if frame is None:
-        raise TypeError("frames are bytes")
+        raise TypeError("frames must be bytes")
     if PyBytes_GET_SIZE(frame) > INT_MAX - OVERHEAD:
         raise ValueError(f"a frame of {PyBytes_GET_SIZE(frame)} bytes cannot be sealed")
     return PyBytes_GET_SIZE(frame) + OVERHEAD
 
 
 cdef inline bint read_head(const unsigned char *datagram, Py_ssize_t size, SealedHead *head) noexcept:
-    """The head, with the first counter of its key: the same for all that go with one key and window."""
+    """Copy the header with its counter rounded down to its key's first, which is the lookup key of
+    `fast_path`.
+    """
     if not OVERHEAD <= size <= INT_MAX:
         return False
     memcpy(head, datagram, HEADER_SIZE)
@@ -184,7 +186,7 @@ cdef inline bint read_head(const unsigned char *datagram, Py_ssize_t size, Seale
 
 
 cdef Py_ssize_t seal_jobs(Job *jobs, Py_ssize_t count, FrameCipher cipher, SealedHead *head) noexcept nogil:
-    """How many could be sealed."""
+    """Seal the jobs in order and return how many succeeded."""
     cdef Py_ssize_t index
     for index in range(count):
         memcpy(jobs[index].datagram, head, HEADER_SIZE)
@@ -196,7 +198,7 @@ cdef Py_ssize_t seal_jobs(Job *jobs, Py_ssize_t count, FrameCipher cipher, Seale
 
 cdef Py_ssize_t open_jobs(Job *jobs, Py_ssize_t count, FrameCipher cipher, ReplayWindow window,
                           double now) noexcept nogil:
-    """How many were new and genuine, up to the first that was not."""
+    """Open the jobs up to the first replayed or unauthentic one, and return how many succeeded."""
     cdef Py_ssize_t index
     cdef uint64_t counter
     for index in range(count):

@@ -7,9 +7,9 @@ cdef class FrameCounts:
 
 
 cdef class FrameTransport:
-    # Frames sent to ourselves and not received yet, with a name for their sender.
+    # (frame, sender name) pairs that this node has sent to itself and not yet received.
     cdef public list own_frames
-    # Readable when frames have come; -1: ask, nothing can be waited for.
+    # A descriptor that is readable when frames have arrived, or -1 if the transport must be polled.
     cdef public int descriptor
 
     cpdef list receive(self, bint until_token=*, bint wait=*)

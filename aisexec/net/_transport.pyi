@@ -1,8 +1,8 @@
 Received = tuple[bytes, str]
-"""A frame and the address it came from, in text form for logs."""
+"""A frame and its sender's address as text, for logs."""
 
 class FrameCounts:
-    """The part of `base.NetStats` that each run of frames changes."""
+    """The counters of `base.NetStats` that every batch of frames updates."""
 
     received_frames: int
     received_bytes: int
@@ -11,24 +11,24 @@ class FrameCounts:
     continuous_send_failures: int
 
 class FrameTransport:
-    """What the loop's turn calls for each batch of frames; at C level where a transport is compiled."""
+    """The transport methods that a turn calls for each batch of frames. Compiled callers call them in C."""
 
     own_frames: list[Received]
-    """Sent to ourselves and not received yet."""
+    """The frames that this node has sent to itself and not yet received."""
     descriptor: int
-    """Readable when frames have come; -1 if there is none."""
+    """A descriptor that is readable when frames have arrived, or -1 if there is none."""
 
     def receive(self, until_token: bool = False, wait: bool = False) -> list[Received]:
-        """Frames that have arrived, in the order in which the core has to handle them.
+        """Return the frames that have arrived, in the order in which the core must handle them.
 
-        until_token: read no further than a token; there is mostly nothing behind it, and looking would cost
-        a call.  wait: for the first frame, for net.limits.TURN_PATIENCE at most.
+        `until_token` stops reading at a token: usually nothing follows it, and checking would cost a system
+        call. `wait` blocks for the first frame for at most net.limits.TURN_WAIT.
         """
     def take_own(self) -> list[Received]:
-        """Receive what we have sent to ourselves, and nothing else."""
+        """Return and clear the frames that this node has sent to itself."""
     def broadcast(self, frames: list[bytes]) -> None:
-        """Send to all other nodes."""
+        """Send the frames to all other nodes."""
     def unicast(self, nodeid: int, frames: list[bytes]) -> None:
-        """Send to one node; to ourselves: for take_own(), or receive() after a while."""
+        """Send the frames to one node. Frames to this node come back from take_own() or a later receive()."""
     def broadcast_and_pass(self, frames: list[bytes], nodeid: int, token: bytes) -> None:
-        """Send `frames` to all other nodes, then the token to one, who may be ourselves."""
+        """Send `frames` to all other nodes, then the token to `nodeid`, which may be this node."""

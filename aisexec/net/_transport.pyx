@@ -1,9 +1,9 @@
 # cython: language_level=3
-"""Frames in, frames out, in batches (see _transport.pyi)."""
+"""The base class for sending and receiving batches of frames (see _transport.pyi)."""
 
 
 cdef class FrameCounts:
-    # For the dataclass made of it: it has no room of its own for these.
+    # Stops the dataclass that derives from this class from creating slots of its own for these fields.
     __slots__ = ("received_frames", "received_bytes", "sent_frames", "sent_bytes", "continuous_send_failures")
 
 
@@ -22,10 +22,10 @@ cdef class FrameTransport:
         return taken
 
     cpdef object broadcast(self, list frames):
-        raise TypeError("a transport that cannot send")
+        raise TypeError("this transport cannot send")
 
     cpdef object unicast(self, nodeid, list frames):
-        raise TypeError("a transport that cannot send")
+        raise TypeError("this transport cannot send")
 
     cpdef object broadcast_and_pass(self, list frames, nodeid, bytes token):
         if frames:

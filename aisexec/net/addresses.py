@@ -1,4 +1,4 @@
-"""Socket addresses from numeric text."""
+"""Converts between numeric addresses as text and socket addresses."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ SockAddr = tuple[str, int] | tuple[str, int, int, int]
 
 
 def family_of(address: str) -> socket.AddressFamily:
-    """AF_INET or AF_INET6.  Raises ValueError when the text is no numeric address."""
+    """Return AF_INET or AF_INET6. Raise ValueError if the text is not a numeric address."""
     return socket.AF_INET if ipaddress.ip_address(address).version == 4 else socket.AF_INET6
 
 
 def is_link_local(address: str) -> bool:
-    """An IPv6 address that means nothing without an interface."""
+    """Return whether the address is IPv6 link-local, and therefore needs an interface."""
     parsed = ipaddress.ip_address(address)
     return parsed.version == 6 and parsed.is_link_local
 
 
 def canonical(address: str) -> str:
-    """The spelling in which the kernel hands the address back."""
+    """Return the address in the form in which the kernel reports it."""
     family = family_of(address)
     return socket.inet_ntop(family, socket.inet_pton(family, address))
 
 
 def sockaddr(address: str, port: int, interface_index: int) -> SockAddr:
-    """What bind() and sendto() take; link-local IPv6 addresses need the interface."""
+    """Return the address tuple for bind() and sendto(). Link-local IPv6 addresses get the interface index."""
     parsed = ipaddress.ip_address(address)
     if parsed.version == 4:
         return (str(parsed), port)
@@ -37,7 +37,7 @@ def sockaddr(address: str, port: int, interface_index: int) -> SockAddr:
 
 
 def show(address: SockAddr) -> str:
-    """For logs."""
+    """Return the address as host:port, for logs."""
     host, port = address[0], address[1]
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
@@ -49,7 +49,7 @@ _SCOPE = struct.Struct("=I")
 
 
 def raw(address: SockAddr) -> bytes:
-    """`struct sockaddr_in` or `sockaddr_in6` (ip(7), ipv6(7))."""
+    """Return the address as a `struct sockaddr_in` or `sockaddr_in6` (ip(7), ipv6(7))."""
     family = socket.AF_INET6 if len(address) == 4 else socket.AF_INET
     host = socket.inet_pton(family, address[0])
     head = _FAMILY.pack(family) + _PORT.pack(address[1])
@@ -59,7 +59,7 @@ def raw(address: SockAddr) -> bytes:
 
 
 def from_raw(packed: bytes) -> tuple[str, int]:
-    """Host and port of a `struct sockaddr`."""
+    """Return the host and port of a `struct sockaddr`."""
     (family,) = _FAMILY.unpack_from(packed)
     (port,) = _PORT.unpack_from(packed, 2)
     host = packed[8:24] if family == socket.AF_INET6 else packed[4:8]

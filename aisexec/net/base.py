@@ -1,4 +1,4 @@
-"""What a transport is: frames in, frames out, in batches.  Errors and counters shared by all."""
+"""The interface of a transport, and the errors and counters that all transports share."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from aisexec.net.knet.view import KnetLinks
 
 Log = Callable[[int, str], None]
-"""Takes a syslog priority (0..7, 8 trace) and a text; the subsystem is always TOTEM."""
+"""A function that logs a text at a syslog priority (0 to 7, or 8 for trace)."""
 
 Received = tuple[bytes, str]
-"""A frame and the address it came from, in text form for logs."""
+"""A frame and its sender's address as text, for logs."""
 
 
 class NetError(Exception):
@@ -34,76 +34,76 @@ class NetError(Exception):
 
 
 class LinkChange(Enum):
-    """What a look at the network interface found out."""
+    """The result of checking the network interface."""
 
     NONE = "none"
     DOWN = "down"
-    """The interface is down or has lost our address since the last look."""
+    """The interface has gone down or lost this node's address since the last check."""
     UP = "up"
-    """The interface is there again; group membership has been renewed."""
+    """The interface is back, and the multicast group has been joined again."""
 
 
 @dataclass(slots=True)
 class NetStats(FrameCounts):
-    """Counters since start."""
+    """A transport's counters since its start."""
 
     received_frames: int = 0
     received_bytes: int = 0
     sent_frames: int = 0
     sent_bytes: int = 0
     rejected_unlisted: int = 0
-    """Datagrams from addresses outside the nodelist."""
+    """Datagrams dropped because their sender's address is not in the nodelist."""
     rejected_oversized: int = 0
     receive_errors: int = 0
     own_echoes: int = 0
-    """Own broadcasts that the kernel handed back."""
+    """This node's own broadcasts that the kernel looped back."""
     test_dropped: int = 0
-    """Frames thrown away because AISEXEC_TEST_DROP_RX asked for it."""
+    """Frames dropped on purpose because AISEXEC_TEST_DROP_RX is set."""
     send_errors: int = 0
-    """Frames the kernel refused, dropped ones not counted."""
+    """Frames that the kernel rejected, not counting those in send_dropped."""
     send_dropped: int = 0
     """Frames lost because the send buffer or the device queue was full."""
     continuous_send_failures: int = 0
-    """Failed sends since the last one that went well."""
+    """The number of failed sends since the last successful one."""
     unknown_nodes: int = 0
-    """Frames for nodeids that have no address."""
+    """Frames not sent because their destination has no address in the nodelist."""
     refused: Counter[str] = field(default_factory=Counter)
-    """Datagrams that held no genuine frame, by `aisexec.net.crypto.Verdict`; handshakes are among them."""
+    """Datagrams that yielded no frame, handshakes included, by `aisexec.net.crypto.Verdict`."""
     handshakes_sent: int = 0
-    """Challenges and answers."""
+    """The number of challenges and answers sent."""
 
 
 class Transport(FrameTransport, ABC):
-    """A way to reach the other nodes.  Nothing here raises once start() has returned."""
+    """Carries frames between the nodes. No method raises an exception once start() has returned."""
 
     stats: NetStats
     links: KnetLinks | None = None
-    """What services and tools are told of links between nodes; None where there are none to tell of."""
+    """The link status for services and tools, or None if the transport has no links."""
 
     @abstractmethod
     def start(self, on_ready: Callable[[], None]) -> None:
-        """Open the sockets; `on_ready` is called from the hub when something can be received.
+        """Open the sockets. The gevent hub calls `on_ready` whenever frames can be received.
 
-        Waits for a port or address that is not there yet, for some seconds.  Raises NetError.
+        Retry for a few seconds if the port or address is not available yet, then raise NetError.
         """
 
     @abstractmethod
     def reconfigure(self, settings: NetworkSettings | KnetSettings) -> list[str]:
-        """Go on with other nodes, links, timers and keys, as far as these can change; what could not be done.
+        """Apply new nodes, links, timers and keys. Return a message for each change that was not possible.
 
-        Addresses of nodes that stay are the same.
+        The addresses of the nodes that remain must not change.
         """
 
     @abstractmethod
     def check(self) -> LinkChange:
-        """Look at the network interface and mend what its going away has broken."""
+        """Check the network interface, and restore the socket settings that were lost while it was down."""
 
     def check_path(self, nodeid: int, *, suspected: bool = False) -> None:
-        """Long frames get lost on the way to this node: log which length gets through and what to do.
+        """Probe the path MTU to a node that does not get long frames, and log the result with advice.
 
-        suspected: perhaps it is something else that is wrong; then nothing is said without a length.
+        If `suspected` is set, the cause may be something else, so log only if an MTU limit is found.
         """
 
     @abstractmethod
     def close(self) -> None:
-        """Close the sockets; may be called twice."""
+        """Close the sockets. Calling this twice is harmless."""

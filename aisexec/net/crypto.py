@@ -1,13 +1,12 @@
-"""Keeping strangers out: which sealed frames are taken, and how sessions prove that they are alive.
+"""Authenticates peers: decides which sealed frames are accepted, and verifies that their sessions are live.
 
-Every executive draws a random session id when it starts, and counts what it seals.  A receiver
-takes frames of a session only after that session has answered a challenge of the receiver's, and
-then only those sealed after the answer: whatever was recorded before, be it before a restart of
-the sender or of the receiver, stays without effect.  A session that has been silent for long has
-to answer anew.  No state is kept for sessions that have not answered; a challenge is computed a
-second time to judge its answer.  docs/protocol/encryption.md tells the whole story.
+Each executive draws a random session id at start and numbers the frames that it seals. A receiver accepts a
+session's frames only after the session has answered the receiver's challenge, and only those sealed after the
+answer. Recorded frames are therefore useless, even across a restart of the sender or the receiver. A session
+that has been silent for long must answer again. No state is kept for unverified sessions: the challenge is
+recomputed to check its answer. See docs/protocol/encryption.md.
 
-Pure: bytes and the time go in, frames and replies come out.
+This module does no I/O. It takes bytes and the time, and returns frames and replies.
 """
 
 from __future__ import annotations
@@ -28,9 +27,9 @@ from aisexec.net.limits import (
     DERIVATION_INTERVAL,
     DERIVATIONS_MAX,
     HANDSHAKE_INTERVAL,
+    KEEPALIVE_AFTER,
+    KEEPALIVE_CHECK_INTERVAL,
     REPEATED_AGE_MAX,
-    SILENCE_ASKED,
-    SILENCE_LOOKED,
     SILENCE_MAX,
 )
 from aisexec.net.sealed_frame import (
@@ -52,49 +51,49 @@ from aisexec_ipc.ratelimit import RateLimit
 
 
 class Verdict(Enum):
-    """Why a datagram held no frame for us."""
+    """Why a datagram yielded no frame. The values are statistics keys."""
 
     FOREIGN = "foreign"
-    """Not sealed, or of another version of the format."""
+    """The datagram is not sealed, or uses another version of the format."""
     ALGORITHM = "algorithm"
-    """Sealed in a way other than ours."""
-    STRANGER = "stranger"
-    """From a nodeid that is not in the nodelist."""
+    """The datagram is sealed with a different algorithm from this node's."""
+    UNKNOWN_NODE = "stranger"
+    """The sender's nodeid is not in the nodelist."""
     REFLECTED = "reflected"
-    """From our own nodeid."""
+    """The sender's nodeid is this node's own."""
     MISDIRECTED = "misdirected"
-    """To another node."""
+    """The datagram is addressed to another node."""
     REPLAYED = "replayed"
-    """Taken before, or too old to tell."""
+    """The datagram was accepted before, or is too old for the replay window."""
     OUTDATED = "outdated"
-    """Of a session that a later one of the same node has replaced."""
+    """The datagram belongs to a session that a later session of the same node has replaced."""
     INVALID = "invalid"
-    """Sealed with another key."""
+    """The datagram is sealed with a different key."""
     ALTERED = "altered"
-    """Not genuine, in the name of a session whose key is right."""
+    """The datagram fails authentication, although its session is known to have the right key."""
     UNPROVEN = "unproven"
-    """Genuine, of a session that has yet to prove (or to prove anew) that it is alive."""
+    """The datagram is authentic, but its session has not answered a challenge yet or must do so again."""
     HANDSHAKE = "handshake"
-    """Genuine, and meant for this layer."""
+    """The datagram is an authentic handshake, which this layer consumes."""
     UNREAD = "unread"
-    """Of an unknown session, when too many of these have been looked at in this moment."""
+    """The datagram needs a new key, and the rate limit for key derivations has been reached."""
 
 
 class _Peer:
-    """A node of the nodelist."""
+    """The session state of another node in the nodelist."""
 
     __slots__ = ("closed", "generation", "keys", "window")
 
     def __init__(self) -> None:
         self.keys: SessionKeys | None = None
-        """Of the session that has proven itself last."""
+        """The keys of the node's most recently verified session."""
         self.window = ReplayWindow(0, _LONG_AGO)
         self.generation = 0
-        """Proofs so far; challenges of one generation are void in the next."""
+        """The number of verifications so far. Each one invalidates all earlier challenges."""
         self.closed: deque[bytes] = deque(maxlen=CLOSED_SESSIONS_MAX)
 
     def trusts(self, session: bytes, now: float) -> bool:
-        """Has this session proven itself, and been heard since?"""
+        """Return whether `session` is verified and has not been silent for too long."""
         keys = self.keys
         return keys is not None and keys.session == session and not self.window.is_silent(now)
 
@@ -106,10 +105,10 @@ _PERIODS_VALID: Final = 2
 
 
 class Sealer:
-    """Seals what this node sends and opens what it receives.
+    """Seals the frames that this node sends and opens those that it receives.
 
-    members: nodeids of the nodelist; draw: random bytes, as os.urandom; proven: told the nodeid of
-    a session that has just proven itself, and whether it replaces an earlier one.
+    `members` are the nodeids in the nodelist. `draw` returns random bytes, like os.urandom. `proven` is
+    called with the nodeid of each newly verified session and whether it replaces an earlier one.
     """
 
     def __init__(
@@ -123,26 +122,26 @@ class Sealer:
         self.nodeid = nodeid
         self.session = draw(SESSION_SIZE)
         self.replies: list[tuple[int, bytes]] = []
-        """Nodeid and datagram, to be sent before anything else is opened."""
+        """The (nodeid, datagram) pairs that the caller must send before it opens another datagram."""
         self._all_keys = keys
         self._keys = SessionKeys(keys, nodeid, self.session)
         self.counter = 0
-        """Of the frame sealed last; `_sealing` counts its frames here, too."""
+        """The counter of the last sealed frame. `_sealing` advances it too."""
         self._peers: dict[int, _Peer] = {}
         self.fast_path: dict[bytes, tuple[FrameCipher, ReplayWindow]] = {}
-        """What `_sealing` opens: frames whose header is here, with the first counter of its key."""
+        """The cipher and window for each header that `_sealing` may open, with the key's first counter."""
         self.set_members(members)
         self._challenge_key = draw(CHALLENGE_SIZE)
         self._replies_limit = RateLimit(HANDSHAKE_INTERVAL)
-        self._look_at = _LONG_AGO
+        self._next_keepalive_check = _LONG_AGO
         self.last_to_all = b"", _LONG_AGO
-        """Frame and time."""
+        """The last frame sent to all nodes, and when it was sent."""
         self._proven = proven
         self._derivations = 0
         self._derivations_since = float("-inf")
 
     def set_members(self, members: Iterable[int]) -> None:
-        """The nodelist has changed: sessions of nodes that stay are kept, those of the others forgotten."""
+        """Apply a new nodelist, keeping the sessions of the nodes that remain."""
         known = self._peers
         self._peers = {
             member: known.get(member) or _Peer() for member in members if member != self.nodeid
@@ -152,7 +151,7 @@ class Sealer:
     # Sending.
 
     def seal(self, frame: bytes, now: float, target: int = TO_ALL) -> bytes:
-        """The datagram for all nodes, or for one of them."""
+        """Return the frame as a sealed datagram for `target`, or for all nodes."""
         if target == TO_ALL:
             self.last_to_all = frame, now
         return self._seal(Purpose.FRAME, target, frame)
@@ -168,7 +167,7 @@ class Sealer:
         )
 
     def frame_key(self, counter: int) -> tuple[bytes, FrameCipher] | None:
-        """Header and key of our frame with this counter, where `_sealing` can use it."""
+        """Return the header and cipher for sealing with `counter`, or None if `_sealing` cannot use it."""
         cipher = self._keys.cipher(Purpose.FRAME, counter)
         if not isinstance(cipher, FrameCipher):
             return None
@@ -177,7 +176,7 @@ class Sealer:
     # Receiving.
 
     def open(self, datagram: bytes, now: float) -> bytes | Verdict:
-        """The frame in a datagram, or why there is none; `replies` may have grown."""
+        """Return the frame in a datagram, or the reason why there is none. This may add to `replies`."""
         if len(datagram) < OVERHEAD:
             return Verdict.FOREIGN
         header = datagram[:HEADER_SIZE]
@@ -188,7 +187,7 @@ class Sealer:
             return Verdict.ALGORITHM
         peer = self._peers.get(sender)
         if peer is None:
-            return Verdict.REFLECTED if sender == self.nodeid else Verdict.STRANGER
+            return Verdict.REFLECTED if sender == self.nodeid else Verdict.UNKNOWN_NODE
         if target not in (TO_ALL, self.nodeid):
             return Verdict.MISDIRECTED
         keys = peer.keys
@@ -224,7 +223,7 @@ class Sealer:
         return self._unproven(peer, head, keys, data, now)
 
     def _may_derive(self, now: float) -> bool:
-        """Deriving a key costs more than anything else that a stranger can make us do."""
+        """Rate-limit key derivation, the most expensive work that an unauthenticated sender can cause."""
         if now - self._derivations_since >= DERIVATION_INTERVAL:
             self._derivations_since = now
             self._derivations = 0
@@ -245,36 +244,37 @@ class Sealer:
     def _handshake(
         self, peer: _Peer, head: SealedHeader, keys: SessionKeys, data: bytes, now: float
     ) -> Verdict:
-        """Judge an answer, answer a challenge.
+        """Verify the answer in a handshake, and answer its challenge.
 
-        Also of a session that has proven nothing: an answer tells nobody anything and changes
-        nothing here, so that the two sides need not wait for each other.
+        Unverified sessions get an answer too. It reveals nothing and changes no state, and the two sides then
+        need not wait for each other.
         """
         if len(data) < HANDSHAKE.size:
             return Verdict.ALTERED
-        said = HANDSHAKE.unpack(data)
-        if said.session != self.session:
-            return Verdict.HANDSHAKE  # for a former life of ours
-        if not peer.trusts(head.session, now) and self._answers(peer, head, said.answer, now):
+        handshake = HANDSHAKE.unpack(data)
+        if handshake.session != self.session:
+            return Verdict.HANDSHAKE  # addressed to an earlier session of this node
+        if not peer.trusts(head.session, now) and self._answers(peer, head, handshake.answer, now):
             self._prove(peer, head, keys, now)
-        if said.challenge != NOTHING and self._may_reply("answer", head, now):
-            self._reply(peer, head, said.challenge, now)
+        if handshake.challenge != NOTHING and self._may_reply("answer", head, now):
+            self._reply(peer, head, handshake.challenge, now)
             self._repeat_last(head.sender, now)
         return Verdict.HANDSHAKE
 
     def _repeat_last(self, nodeid: int, now: float) -> None:
-        """Who challenges us has dropped what we have just sent to all: a JOIN, when we are new.
+        """Resend the last broadcast to a challenging node, which has dropped it; usually it is the first
+        JOIN.
 
-        Totem bears duplicates, and would otherwise wait until it sends one again.
+        Totem tolerates duplicates, and would otherwise have to wait for the next JOIN.
         """
         frame, sent_at = self.last_to_all
         if now - sent_at <= REPEATED_AGE_MAX:
             self.replies.append((nodeid, self._seal(Purpose.FRAME, nodeid, frame)))
 
     def _prove(self, peer: _Peer, head: SealedHeader, keys: SessionKeys, now: float) -> None:
-        """From here on the session counts, with what it seals after its answer."""
+        """Mark a session as verified, accepting the frames that it sealed after its answer."""
         before = peer.keys
-        keys.cipher(Purpose.FRAME, head.counter)  # from here on a flood does not matter to it
+        keys.cipher(Purpose.FRAME, head.counter)  # derive it now, so that a flood cannot block it
         peer.keys = keys
         peer.window = ReplayWindow(head.counter, now)
         peer.generation += 1
@@ -285,7 +285,7 @@ class Sealer:
             self._proven(head.sender, before is not None)
 
     def _renew_fast_path(self) -> None:
-        """After a change of members, sessions or keys."""
+        """Rebuild `fast_path` after a change of members, sessions or keys."""
         self.fast_path.clear()
         for nodeid, peer in self._peers.items():
             if peer.keys is None:
@@ -300,28 +300,28 @@ class Sealer:
         return self._replies_limit.allow((what, head.sender, head.session), now) is not None
 
     def _reply(self, peer: _Peer, head: SealedHeader, answer: bytes, now: float) -> None:
-        """Give an answer, and ask in turn where the other side has proven nothing yet."""
+        """Send a handshake with `answer`, and with a challenge if the other session is not verified."""
         challenge = NOTHING
         if not peer.trusts(head.session, now):
             challenge = self._challenge(peer, head.sender, head.session, _period(now))
         self._send_handshake(head.sender, Handshake(head.session, challenge, answer))
 
     def ask_silent(self, now: float) -> float:
-        """Ask sessions that have not been heard for a while; says when to call it again.
+        """Challenge the sessions that have been silent for a while. Return when to call this again.
 
-        On an idle ring most nodes have nothing to say to each other.  Without this their first
-        frame after a pause would only bring about a challenge.
+        On an idle ring most nodes exchange no frames. Without this, their sessions would expire, and the
+        first frame after the pause would be dropped and only cause a challenge.
         """
-        if now < self._look_at:
-            return self._look_at
-        self._look_at = now + SILENCE_LOOKED
+        if now < self._next_keepalive_check:
+            return self._next_keepalive_check
+        self._next_keepalive_check = now + KEEPALIVE_CHECK_INTERVAL
         for nodeid, peer in self._peers.items():
             keys = peer.keys
-            if keys is None or not SILENCE_ASKED < now - peer.window.heard_at <= SILENCE_MAX:
+            if keys is None or not KEEPALIVE_AFTER < now - peer.window.heard_at <= SILENCE_MAX:
                 continue
             challenge = self._challenge(peer, nodeid, keys.session, _period(now))
             self._send_handshake(nodeid, Handshake(keys.session, challenge, NOTHING))
-        return self._look_at
+        return self._next_keepalive_check
 
     def _send_handshake(self, nodeid: int, content: Handshake) -> None:
         datagram = self._seal(Purpose.HANDSHAKE, nodeid, HANDSHAKE.pack(content))
@@ -336,7 +336,7 @@ class Sealer:
         )
 
     def _challenge(self, peer: _Peer, nodeid: int, session: bytes, period: int) -> bytes:
-        """Nobody can know it who has not been told, and it is good for one session only."""
+        """Return an unpredictable challenge that is valid for one session only."""
         text = session + _CHALLENGED.pack(nodeid, peer.generation, period)
         return hmac.digest(self._challenge_key, text, "sha256")[:CHALLENGE_SIZE]
 

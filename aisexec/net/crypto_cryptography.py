@@ -1,4 +1,4 @@
-"""AEAD by the package `cryptography`, which brings an OpenSSL of its own.  Raises ImportError without it."""
+"""AEAD using the `cryptography` package, which bundles OpenSSL. Importing fails if it is not installed."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ LIBRARY = f"cryptography {cryptography.__version__}"
 
 
 class CryptographyCipher:
-    """One key; OpenSSL keeps its schedule from frame to frame."""
+    """A `crypto_models.Cipher` whose key schedule OpenSSL reuses from frame to frame."""
 
     def __init__(self, algorithm: Algorithm, key: bytes) -> None:
         aead = ChaCha20Poly1305(key) if algorithm is Algorithm.CHACHA20_POLY1305 else AESGCM(key)
@@ -20,7 +20,6 @@ class CryptographyCipher:
         self._decrypt = aead.decrypt
 
     def open(self, nonce: bytes, sealed: bytes, header: bytes) -> bytes | None:
-        """See `crypto_models.Cipher`."""
         try:
             return self._decrypt(nonce, sealed, header)
         except InvalidTag:

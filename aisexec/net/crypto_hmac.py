@@ -1,4 +1,4 @@
-"""Authentication without encryption: HMAC (RFC 2104) of the standard library, cut to 16 bytes."""
+"""Authentication without encryption: the standard library's HMAC (RFC 2104), truncated to 16 bytes."""
 
 from __future__ import annotations
 
@@ -19,18 +19,16 @@ HASHES: Final = {
 
 
 class HmacCipher:
-    """The header has a fixed length and holds the nonce, so header and data need no separation."""
+    """A `crypto_models.Cipher` that only authenticates. The fixed-length header contains the nonce."""
 
     def __init__(self, algorithm: Algorithm, key: bytes) -> None:
         self._hash = HASHES[algorithm]
         self._key = key
 
     def seal(self, nonce: bytes, data: bytes, header: bytes) -> bytes:
-        """See `crypto_models.Cipher`."""
         return data + hmac.digest(self._key, header + data, self._hash)[:TAG_SIZE]
 
     def open(self, nonce: bytes, sealed: bytes, header: bytes) -> bytes | None:
-        """See `crypto_models.Cipher`."""
         data = sealed[:-TAG_SIZE]
         tag = hmac.digest(self._key, header + data, self._hash)[:TAG_SIZE]
         return data if hmac.compare_digest(tag, sealed[-TAG_SIZE:]) else None

@@ -1,4 +1,4 @@
-"""Which library seals: the values of totem.crypto_model, and the choice among those installed."""
+"""Chooses the crypto library according to totem.crypto_model and what is installed."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ALGORITHMS: Final = {
     "chacha20": Algorithm.CHACHA20_POLY1305,
     **{name: algorithm for algorithm, name in HASHES.items()},
 }
-"""By the names of totem.crypto_cipher, and of totem.crypto_hash where there is no cipher."""
+"""The algorithm for each value of totem.crypto_cipher, or of totem.crypto_hash if there is no cipher."""
 
 KEY_SIZES: Final = {
     Algorithm.AES128_GCM: 16,
@@ -29,7 +29,7 @@ KEY_SIZES: Final = {
     Algorithm.CHACHA20_POLY1305: 32,
     **dict.fromkeys(HASHES, 32),
 }
-"""Bytes."""
+"""The key size of each algorithm in bytes."""
 
 TITLES: Final = {
     Algorithm.AES128_GCM: "AES-128-GCM",
@@ -41,20 +41,20 @@ TITLES: Final = {
 
 
 class Cipher(Protocol):
-    """Seals and opens with one key."""
+    """Seals (encrypts and authenticates) and opens data with one key."""
 
     def seal(self, nonce: bytes, data: bytes, header: bytes) -> bytes:
-        """`data` sealed, with its tag of 16 bytes at the end; `header` is authenticated along with it.
+        """Return `data` sealed, followed by a 16-byte tag that also authenticates `header`.
 
-        No nonce (12 bytes) may be used twice.
+        Never use a nonce (12 bytes) twice.
         """
 
     def open(self, nonce: bytes, sealed: bytes, header: bytes) -> bytes | None:
-        """What was sealed; None when tag, data, header or key are not those of the sealing."""
+        """Return the original data, or None if the tag does not match the data, the header and the key."""
 
 
 class CipherMaker(NamedTuple):
-    """Makes ciphers of one algorithm from keys; `library` says with what, for the log."""
+    """A factory for ciphers of one algorithm. `library` names the implementation for the log."""
 
     algorithm: Algorithm
     model: str
@@ -67,15 +67,15 @@ _CIPHERS: Final = (
     ("openssl", "crypto_cryptography"),
     ("pycryptodome", "crypto_pycryptodome"),
 )
-"""crypto_model and module, the fastest first."""
+"""The (crypto_model, module) pairs that offer encryption, fastest first."""
 
 _HASHES: Final = (("openssl", "crypto_openssl"), ("python", "crypto_hmac"))
 
 
 def cipher_maker(algorithm: Algorithm, model: str | None = None) -> CipherMaker:
-    """The fastest library that offers the algorithm, among those of the model if one is named.
+    """Return a factory for the fastest library that offers the algorithm and belongs to `model`, if given.
 
-    Raises NetError when there is none.
+    Raise NetError if there is none.
     """
     reasons = []
     for name, module_name in _HASHES if algorithm in HASHES else _CIPHERS:

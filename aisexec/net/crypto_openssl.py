@@ -1,4 +1,4 @@
-"""Sealing by OpenSSL's libcrypto, called directly.  Raises ImportError where that cannot be loaded."""
+"""Seals frames by calling OpenSSL's libcrypto directly. Importing fails if libcrypto cannot be loaded."""
 
 from __future__ import annotations
 
@@ -26,5 +26,5 @@ _NAMES: Final = {
 
 
 def make(algorithm: Algorithm, key: bytes) -> FrameCipher:
-    """See `crypto_models.CipherMaker`."""
+    """Return a cipher for the algorithm and key."""
     return FrameCipher(_NAMES[algorithm], key)

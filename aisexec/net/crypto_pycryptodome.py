@@ -1,6 +1,6 @@
-"""AEAD by pycryptodome, which is always installed.
+"""AEAD using pycryptodome, which is always installed.
 
-Its cipher objects serve one message each, which makes it many times slower than OpenSSL.
+It needs a new cipher object for each message, which makes it many times slower than OpenSSL.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ LIBRARY = f"pycryptodome {Crypto.__version__}"
 
 
 class PycryptodomeCipher:
-    """One key."""
+    """A `crypto_models.Cipher` that uses pycryptodome."""
 
     def __init__(self, algorithm: Algorithm, key: bytes) -> None:
         self._key = key
@@ -32,12 +32,10 @@ class PycryptodomeCipher:
         return cipher
 
     def seal(self, nonce: bytes, data: bytes, header: bytes) -> bytes:
-        """See `crypto_models.Cipher`."""
         sealed, tag = self._message(nonce, header).encrypt_and_digest(data)
         return bytes(sealed + tag)
 
     def open(self, nonce: bytes, sealed: bytes, header: bytes) -> bytes | None:
-        """See `crypto_models.Cipher`."""
         try:
             message = self._message(nonce, header)
             return bytes(message.decrypt_and_verify(sealed[:-TAG_SIZE], sealed[-TAG_SIZE:]))

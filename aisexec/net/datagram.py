@@ -1,4 +1,4 @@
-"""What udp and udpu have in common besides sending and receiving: start-up with retries, errors, the link."""
+"""The Python part of the udp and udpu transports: start-up with retries, errors, and interface checks."""
 
 from __future__ import annotations
 
@@ -24,7 +24,14 @@ from aisexec.net.base import (
     Received,
     Transport,
 )
-from aisexec.net.hints import FIREWALL, MAY_PASS, NO_ROOM, bind_failed, no_such_address, send_hint
+from aisexec.net.hints import (
+    FIREWALL,
+    QUEUE_FULL_ERRORS,
+    RETRYABLE_BIND_ERRORS,
+    bind_failed,
+    no_such_address,
+    send_hint,
+)
 from aisexec.net.interfaces import ABSENT, Interface, find_interface
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.net.limits import (
@@ -35,13 +42,13 @@ from aisexec.net.limits import (
     RECEIVE_SIZE_MAX,
     SEND_FAILURES_WARNED,
     SENDERS_KNOWN_MAX,
-    TURN_PATIENCE,
+    TURN_WAIT,
 )
 from aisexec.net.path_probe import Path, PathProbes
 from aisexec.net.reports import Reports
-from aisexec.net.segmentation import REFUSALS, Refusers, ask_for_joined
+from aisexec.net.segmentation import REFUSALS, GsoFallback, enable_gro
 from aisexec.net.settings import NetworkSettings
-from aisexec.net.sockets import datagram_socket, device_mtu, set_patience
+from aisexec.net.sockets import datagram_socket, device_mtu, set_receive_timeout
 from aisexec.totem.types import LOG_DEBUG, LOG_ERR, LOG_NOTICE, LOG_WARNING
 
 if TYPE_CHECKING:
@@ -51,7 +58,7 @@ _READABLE: Final = 1  # libev's EV_READ
 
 
 class _NotYetError(Exception):
-    """The sockets cannot be opened now, but maybe in a moment."""
+    """The sockets cannot be opened now, but a retry may succeed."""
 
     def __init__(self, text: str, exit_code: ExitCode) -> None:
         super().__init__(text)
@@ -59,24 +66,24 @@ class _NotYetError(Exception):
 
 
 class Peer(NamedTuple):
-    """Where to send, and what to call it in the log."""
+    """A destination address and its name in the log."""
 
     name: str
     address: SockAddr
     raw: bytes
-    """The address as the kernel takes it."""
+    """The address as a `struct sockaddr`."""
 
     @classmethod
     def at(cls, name: str, address: SockAddr) -> Peer:
-        """The usual way to make one."""
+        """Return a peer whose `raw` is derived from `address`."""
         return cls(name, address, raw(address))
 
 
 class DatagramTransport(Datagrams, Transport):
-    """Base of the transports over UDP.
+    """The base class of the udp and udpu transports.
 
-    `log` gets what an operator should know (subsystem TOTEM), `clock` gives monotonic seconds.
-    Raises NetError on settings that cannot work.
+    `log` receives messages for the operator (subsystem TOTEM), and `clock` returns monotonic seconds. The
+    constructor raises NetError for settings that cannot work.
     """
 
     def __init__(
@@ -87,7 +94,7 @@ class DatagramTransport(Datagrams, Transport):
         self._log = log
         self._clock = clock
         self._reports = Reports(log, clock)
-        self._refusers = Refusers()
+        self._gso_fallback = GsoFallback()
         self._path_probes = PathProbes("netmtu", log, clock)
         self.test_loss = loss.TestLoss.from_environment(os.environ)
         self.nodeid = settings.nodeid
@@ -111,11 +118,11 @@ class DatagramTransport(Datagrams, Transport):
             family = family_of(self.settings.local_address)
             families = {family_of(address) for address in self.settings.members.values()}
         except ValueError as error:
-            raise NetError(f"{error}; transports take numeric addresses.", ExitCode.FATAL_ERROR) from None
+            raise NetError(f"{error}; the address must be numeric.", ExitCode.FATAL_ERROR) from None
         if families - {family}:
             raise NetError(
                 f"The nodelist mixes IPv4 and IPv6 addresses; transport {self.settings.transport}"
-                f" needs all of the family of {self.settings.local_address}.",
+                f" needs all of them in the same family as {self.settings.local_address}.",
                 ExitCode.FATAL_ERROR,
             )
         return family
@@ -123,25 +130,25 @@ class DatagramTransport(Datagrams, Transport):
     # Opening and closing
 
     def _open_sockets(self, link: Interface) -> list[socket.socket]:
-        """Open, set up and bind the sockets, tell `Datagrams` of them; hands back those to be read."""
+        """Open and bind the sockets and register them with `Datagrams`. Return those to read from."""
         raise NotImplementedError
 
-    def _link_is_back(self, link: Interface) -> None:
-        """Mend what got lost while the interface was away.  Raises OSError."""
+    def _restore_link(self, link: Interface) -> None:
+        """Restore the socket settings that were lost while the interface was down. May raise OSError."""
 
     def start(self, on_ready: Callable[[], None]) -> None:
-        """Open the sockets.  Raises NetError, after some seconds of retries where these could help."""
+        """Open the sockets, retrying for a few seconds where that may help. Raise NetError on failure."""
         if self.test_loss is not None:
             self._log(
                 LOG_WARNING,
-                f"TEST ONLY: {self.test_loss.percent:g} % of received frames are thrown away"
+                f"TEST ONLY: {self.test_loss.percent:g} % of received frames are dropped"
                 f" (seed {self.test_loss.seed}) because {loss.VARIABLE} is set.",
             )
         readable = self._open_with_retries()
         self._on_ready = on_ready
         loop = gevent.get_hub().loop
         for each in readable:
-            ask_for_joined(each)
+            enable_gro(each)
             watcher = loop.io(each.fileno(), _READABLE)
             watcher.start(on_ready)
             self._watchers.append(watcher)
@@ -155,15 +162,15 @@ class DatagramTransport(Datagrams, Transport):
         while True:
             try:
                 return self._open()
-            except _NotYetError as trouble:
+            except _NotYetError as error:
                 self._close_sockets()
                 attempt += 1
                 if attempt > BIND_RETRIES:
-                    raise NetError(str(trouble), trouble.exit_code) from None
+                    raise NetError(str(error), error.exit_code) from None
                 pause = BIND_PAUSE * attempt
-                # One warning; that each further try failed the same way is nothing new.
+                # Warn once; further attempts that fail in the same way add nothing.
                 priority = LOG_WARNING if attempt == 1 else LOG_DEBUG
-                self._log(priority, f"{trouble} Trying again, {BIND_RETRIES + 1 - attempt} times at most.")
+                self._log(priority, f"{error} Trying again, {BIND_RETRIES + 1 - attempt} times at most.")
                 gevent.sleep(pause)
             except NetError:
                 self._close_sockets()
@@ -180,12 +187,12 @@ class DatagramTransport(Datagrams, Transport):
         s = self.settings
         link = find_interface(s.local_address, s.interface_name, s.interface_index)
         if link is None:
-            if is_link_local(s.local_address):  # which cannot be bound without its interface
+            if is_link_local(s.local_address):  # it cannot be bound without its interface
                 raise _NotYetError(no_such_address(s), ExitCode.FATAL_ERROR)
-            self._log(LOG_WARNING, f"{no_such_address(s)} This node stays alone until it is there.")
+            self._log(LOG_WARNING, f"{no_such_address(s)} This node is isolated until the address exists.")
             link = ABSENT
         elif not link.up:
-            self._log(LOG_WARNING, f"Interface {link.name} is down; this node stays alone until it is up.")
+            self._log(LOG_WARNING, f"Interface {link.name} is down; this node is isolated until it is up.")
         self._link = link
         self._find_peers(link)
         return self._open_sockets(link)
@@ -201,7 +208,7 @@ class DatagramTransport(Datagrams, Transport):
         self.orders.clear()
 
     def reconfigure(self, settings: NetworkSettings | KnetSettings) -> list[str]:
-        """See Transport.  Nothing but the nodelist and what concerns strangers can change."""
+        """Apply a new nodelist and block_unlisted_ips. No other setting can change at run time."""
         assert isinstance(settings, NetworkSettings)
         before, members = self.settings.members, settings.members
         self.settings = replace(
@@ -209,7 +216,7 @@ class DatagramTransport(Datagrams, Transport):
         )
         for source in (self.tokens, self.messages):
             if source is not None:
-                source.names.clear()  # who was accepted may not be any more
+                source.names.clear()  # accepted senders must be checked again
         if self._security is not None:
             self._security.reconfigure(self.settings)
         if self._link is not None:
@@ -230,7 +237,7 @@ class DatagramTransport(Datagrams, Transport):
             made.bind(address)
         except OSError as error:
             text = bind_failed(error, address, purpose)
-            if error.errno in MAY_PASS:
+            if error.errno in RETRYABLE_BIND_ERRORS:
                 raise _NotYetError(text, ExitCode.FAILURE) from None
             raise NetError(text, ExitCode.FAILURE) from None
 
@@ -242,7 +249,7 @@ class DatagramTransport(Datagrams, Transport):
         self.sender = self.descriptor = -1
 
     def close(self) -> None:
-        """Close the sockets; frames not yet received are gone."""
+        """Close the sockets and discard the frames not yet received."""
         for watcher in self._watchers:
             watcher.stop()
             watcher.close()
@@ -261,29 +268,29 @@ class DatagramTransport(Datagrams, Transport):
     def _reads_tokens(
         self, receiver: socket.socket, accepts: Callable[[tuple[str, int]], bool] | None = None
     ) -> None:
-        set_patience(receiver, TURN_PATIENCE)
+        set_receive_timeout(receiver, TURN_WAIT)
         self.descriptor = receiver.fileno()
         self.tokens = self._source(receiver, accepts)
 
     def _source(
         self, receiver: socket.socket, accepts: Callable[[tuple[str, int]], bool] | None
     ) -> Source:
-        """`accepts` judges senders, counting what it refuses."""
+        """Return a Source for the socket. `accepts` filters the senders and counts those that it rejects."""
 
-        def judge(packed: bytes, size: int) -> str | None:
-            return self._judge(source.names, accepts, packed, size)
+        def check_sender(packed: bytes, size: int) -> str | None:
+            return self._check_sender(source.names, accepts, packed, size)
 
-        source = Source(receiver.fileno(), judge)
+        source = Source(receiver.fileno(), check_sender)
         return source
 
-    def _judge(
+    def _check_sender(
         self,
         names: dict[bytes, str],
         accepts: Callable[[tuple[str, int]], bool] | None,
         packed: bytes,
         size: int,
     ) -> str | None:
-        """The name of a sender that is not known yet, or of one whose frame is too long."""
+        """Return the name of a new sender, or None if it is rejected or its frame is too long."""
         sender = from_raw(packed)
         if size > RECEIVE_SIZE_MAX:
             self._oversized(sender[0])
@@ -295,8 +302,7 @@ class DatagramTransport(Datagrams, Transport):
         names[packed] = sender[0]
         return sender[0]
 
-    def survivors(self, frames: list[Received]) -> list[Received]:
-        """See Datagrams."""
+    def apply_test_loss(self, frames: list[Received]) -> list[Received]:
         assert self.test_loss is not None
         kept = [received for received in frames if not self.test_loss.loses()]
         self.stats.test_dropped += len(frames) - len(kept)
@@ -309,11 +315,10 @@ class DatagramTransport(Datagrams, Transport):
             sender,
             LOG_ERR,
             f"Received too big message from {sender}: more than {RECEIVE_SIZE_MAX} bytes."
-            " No node of a cluster sends that; check what else uses this port. Dropping packet.",
+            " No cluster node sends such packets; check what else uses this port. Dropping packet.",
         )
 
     def receive_failed(self, number: int) -> None:
-        """See Datagrams."""
         self.stats.receive_errors += 1
         self._reports.report(
             "receive",
@@ -325,34 +330,33 @@ class DatagramTransport(Datagrams, Transport):
     # Sending
 
     def send_with_care(self, datagrams: list[bytes], address: bytes) -> None:
-        """See Datagrams."""
-        peer = next(peer for peer in self._everybody() if peer.raw == address)
+        peer = next(peer for peer in self._destinations() if peer.raw == address)
         stats, fd, start = self.stats, self.sender, 0
-        in_runs = len(datagrams) > 1 and self._refusers.takes_runs(peer.raw, self._clock)
+        in_runs = len(datagrams) > 1 and self._gso_fallback.accepts_gso(peer.raw, self._clock)
         while start < len(datagrams):
-            end, size, trouble, count = send(fd, datagrams, start, peer.raw, in_runs)
+            end, size, errnum, count = send(fd, datagrams, start, peer.raw, in_runs)
             if end > start:
                 stats.sent_bytes += size
                 stats.sent_frames += end - start
                 stats.continuous_send_failures = 0
-            if not trouble:
+            if not errnum:
                 break
-            if count > 1 and trouble in REFUSALS:
-                self._refusers.refused(peer.raw, self._clock())
-                self.takes_runs = False
+            if count > 1 and errnum in REFUSALS:
+                self._gso_fallback.refused(peer.raw, self._clock())
+                self.accepts_gso = False
                 in_runs = False
                 start = end
             else:
-                self._send_failed(trouble, peer, count)
+                self._send_failed(errnum, peer, count)
                 start = end + count
-        self.takes_runs = not self._refusers
+        self.accepts_gso = not self._gso_fallback
 
-    def _everybody(self) -> Iterable[Peer]:
+    def _destinations(self) -> Iterable[Peer]:
         return self._peers.values()
 
     def _send_failed(self, number: int, peer: Peer, count: int) -> None:
         stats = self.stats
-        if number in NO_ROOM:
+        if number in QUEUE_FULL_ERRORS:
             stats.send_dropped += count
         else:
             stats.send_errors += count
@@ -368,14 +372,12 @@ class DatagramTransport(Datagrams, Transport):
             self._reports.report("send failures", "", LOG_WARNING, FIREWALL)
 
     def unicast_elsewhere(self, nodeid: int, frames: list[bytes]) -> None:
-        """See Datagrams."""
         if nodeid == self.settings.nodeid:
             self._queue_own(frames)
         else:
             self._unknown_node(nodeid, len(frames))
 
     def send_as_is(self, nodeid: int, datagram: bytes) -> None:
-        """See Datagrams."""
         peer = self._peers.get(nodeid)
         if peer is None:
             self._unknown_node(nodeid, 1)
@@ -388,11 +390,11 @@ class DatagramTransport(Datagrams, Transport):
             "unknown node",
             str(nodeid),
             LOG_WARNING,
-            f"Node {nodeid} is in the ring but not in the nodelist of this node, so it cannot be sent"
-            " the token: give all nodes the same nodelist.",
+            f"Cannot send the token to node {nodeid}: it is in the ring but not in the nodelist of this"
+            " node. Give all nodes the same nodelist.",
         )
 
-    # Frames to ourselves
+    # Frames to this node itself
 
     def _queue_own(self, frames: list[bytes]) -> None:
         room = OWN_FRAMES_MAX - len(self.own_frames)
@@ -421,7 +423,7 @@ class DatagramTransport(Datagrams, Transport):
     # Watching the interface
 
     def check(self) -> LinkChange:
-        """See whether the local address is still there; when it came back, renew what depends on it."""
+        """Check that the local address still exists, and restore the sockets if it has come back."""
         s = self.settings
         try:
             link = find_interface(s.local_address, s.interface_name, s.interface_index)
@@ -434,7 +436,7 @@ class DatagramTransport(Datagrams, Transport):
         if link == self._link:
             return LinkChange.NONE
         try:
-            self._link_is_back(link)
+            self._restore_link(link)
         except OSError as error:
             text = f"Cannot use interface {link.name} again: {error.strerror} ({error.errno})."
             self._reports.report("rejoin", link.name, LOG_ERR, text)
@@ -444,14 +446,13 @@ class DatagramTransport(Datagrams, Transport):
         return LinkChange.UP
 
     def check_path(self, nodeid: int, *, suspected: bool = False) -> None:
-        """See Transport."""
         peer, link = self._peers.get(nodeid), self._link
         if peer is None or link is None or not self._sockets:
             return
         local = sockaddr(self.settings.local_address, 0, link.number)
         with suppress(OSError):  # the interface has just gone
             mtu = device_mtu(self._sockets[0], link.name)
-            self._path_probes.look(Path(nodeid, peer.address[0], mtu, suspected), local, peer.address)
+            self._path_probes.probe(Path(nodeid, peer.address[0], mtu, suspected), local, peer.address)
 
     def _link_down(self) -> LinkChange:
         if self._link is None or not self._link.up:

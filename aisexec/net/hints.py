@@ -1,4 +1,4 @@
-"""What an operator should check when the kernel refuses to send or bind."""
+"""Advice for the operator when the kernel rejects a send or a bind."""
 
 from __future__ import annotations
 
@@ -8,40 +8,41 @@ from typing import Final
 from aisexec.net.addresses import SockAddr, show
 from aisexec.net.settings import NetworkSettings
 
-NO_ROOM: Final = frozenset({errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM})
-"""The frame is lost because a queue is full, nothing is wrong otherwise."""
+QUEUE_FULL_ERRORS: Final = frozenset({errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM})
+"""The errnos which mean only that a frame was lost because a queue was full."""
 
-MAY_PASS: Final = frozenset({errno.EADDRINUSE, errno.EADDRNOTAVAIL})
-"""Binding may work in a moment: the predecessor is still ending, the address is being configured."""
+RETRYABLE_BIND_ERRORS: Final = frozenset({errno.EADDRINUSE, errno.EADDRNOTAVAIL})
+"""The errnos after which a bind is retried: the old daemon may be exiting, or the address being configured.
+"""
 
-_LOCAL_TROUBLE: Final = frozenset(
+_LOCAL_ADDRESS_ERRORS: Final = frozenset(
     {errno.EINVAL, errno.EADDRNOTAVAIL, errno.ENETDOWN, errno.ENODEV, errno.ENXIO}
 )
 
 
 def send_hint(number: int, settings: NetworkSettings) -> str:
-    """What to check when sending failed with this errno."""
+    """Return advice for a send that failed with errno `number`."""
     local, port = settings.local_address, settings.port
-    if number in NO_ROOM:
+    if number in QUEUE_FULL_ERRORS:
         return "The frame is dropped: traffic is faster than the network, or net.core.wmem_max is too small."
     if number in (errno.EPERM, errno.EACCES):
         return f"A firewall rule or route of this node forbids it: allow outgoing UDP to port {port}."
     if number in (errno.ENETUNREACH, errno.EHOSTUNREACH):
         return f"There is no route from {local}: check that the interface is up (ip address, ip route)."
-    if number in _LOCAL_TROUBLE:
+    if number in _LOCAL_ADDRESS_ERRORS:
         return f"Check that {local} is still on an interface that is up (ip address)."
     if number == errno.EMSGSIZE:
-        return "The frame is longer than the interface takes: lower totem.netmtu."
+        return "The frame is longer than the interface's MTU allows: lower totem.netmtu."
     return "Check the network of this node."
 
 
 def bind_failed(error: OSError, address: SockAddr, purpose: str) -> str:
-    """Says why a socket cannot be bound and what to do."""
+    """Return an error message, with advice, for a failed bind."""
     text = f"Cannot bind UDP {show(address)} ({purpose}): {error.strerror} ({error.errno})."
     port = address[1]
     if error.errno == errno.EADDRINUSE:
         return (
-            f"{text} Another program has the port (ss -ulpn 'sport = :{port}' shows it; is corosync"
+            f"{text} Another program uses the port (ss -ulpn 'sport = :{port}' shows it; is corosync"
             " running?): stop it or choose another mcastport."
         )
     if error.errno == errno.EADDRNOTAVAIL:
@@ -52,7 +53,7 @@ def bind_failed(error: OSError, address: SockAddr, purpose: str) -> str:
 
 
 def no_such_address(settings: NetworkSettings) -> str:
-    """The local address is on no interface."""
+    """Return an error message for a local address that is not on any interface."""
     where = f"interface {settings.interface_name}" if settings.interface_name else "any interface"
     return (
         f"Address {settings.local_address} of node {settings.nodeid} is not on {where} of this machine:"

@@ -1,4 +1,4 @@
-"""HKDF with SHA-256 (RFC 5869): many keys from one secret."""
+"""Derives keys from one secret with HKDF-SHA-256 (RFC 5869)."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ _HASH_SIZE: Final = 32
 
 
 def extract(salt: bytes, secret: bytes) -> bytes:
-    """The pseudorandom key (32 bytes) of a secret of any length."""
+    """Return the 32-byte pseudorandom key for a secret of any length."""
     return hmac.digest(salt or bytes(_HASH_SIZE), secret, _HASH)
 
 
 def expand(key: bytes, info: bytes, size: int) -> bytes:
-    """`size` bytes (at most 255 * 32) that depend on the pseudorandom key and on `info`."""
+    """Return `size` bytes (at most 255 * 32) derived from the pseudorandom key and `info`."""
     assert size <= 255 * _HASH_SIZE
     output, block = b"", b""
     number = 1

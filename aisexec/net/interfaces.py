@@ -1,4 +1,4 @@
-"""Which network interface carries an address, asked from the kernel with getifaddrs(3)."""
+"""Finds the network interface that carries an address, using getifaddrs(3)."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ IFF_LOOPBACK: Final = 0x8
 
 _Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 _ADDRESS_PLACE: Final[dict[int, tuple[int, int]]] = {socket.AF_INET: (4, 4), socket.AF_INET6: (8, 16)}
-"""Offset and size of the address within a sockaddr, by family."""
+"""The offset and size of the address within a sockaddr, for each address family."""
 
 
 class Interface(NamedTuple):
-    """An interface that carries the address asked for."""
+    """A network interface, as find_interface() returns it."""
 
     name: str
     number: int
-    """What the kernel calls ifindex."""
+    """The kernel's interface index (ifindex)."""
     up: bool
 
 
 ABSENT: Final = Interface("", 0, up=False)
-"""Stands for the interface of an address that is on none yet."""
+"""The placeholder for the interface of an address that is not configured yet."""
 
 
 class InterfaceAddress(NamedTuple):
@@ -37,7 +37,7 @@ class InterfaceAddress(NamedTuple):
     flags: int
     address: _Address
     prefix: int
-    """Length of the network part, in bits."""
+    """The network prefix length in bits."""
 
 
 class _IfAddrs(ctypes.Structure):
@@ -65,7 +65,7 @@ def _packed(sockaddr: int) -> bytes | None:
 
 
 def interface_addresses() -> list[InterfaceAddress]:
-    """All IPv4 and IPv6 addresses of this machine.  Raises OSError."""
+    """Return all IPv4 and IPv6 addresses of this machine. May raise OSError."""
     head = ctypes.POINTER(_IfAddrs)()
     if _libc.getifaddrs(ctypes.byref(head)) != 0:
         number = ctypes.get_errno()
@@ -100,9 +100,9 @@ def _carries(candidate: InterfaceAddress, address: _Address) -> bool:
 def find_interface(
     address: str, name: str | None = None, index: int | None = None
 ) -> Interface | None:
-    """The interface that carries `address`; one that is up wins.  `name` and `index` narrow the search.
+    """Return the interface that carries `address`, preferring one that is up, or None.
 
-    Raises OSError when the kernel cannot be asked.
+    `name` and `index` restrict the search. Raise OSError if the interfaces cannot be listed.
     """
     wanted = ipaddress.ip_address(address)
     found: Interface | None = None
@@ -112,7 +112,7 @@ def find_interface(
         try:
             number = socket.if_nametoindex(candidate.name)
         except OSError:
-            continue  # gone since the list was made
+            continue  # removed since it was listed
         if index is not None and number != index:
             continue
         interface = Interface(candidate.name, number, bool(candidate.flags & IFF_UP))

@@ -1,4 +1,4 @@
-"""The keys of sealed frames, all derived from the content of the key file."""
+"""Derives the keys for sealed frames from the content of the key file."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ _SALT: Final = b"aisexec sealed frames"
 
 
 class Keys:
-    """Gives every sender, session, purpose and epoch a key of its own.
+    """Derives a separate key for each sender, session, purpose and epoch.
 
-    The cluster's name is no part of it: where it differs by mistake, a complaint about keys would
-    send the operator the wrong way.
+    The cluster name is not an input. If it differed by mistake, an error about keys would mislead the
+    operator.
     """
 
     def __init__(self, secret: bytes, maker: CipherMaker) -> None:
@@ -26,13 +26,13 @@ class Keys:
         self._root = extract(_SALT, secret)
 
     def cipher(self, purpose: int, sender: int, session: bytes, epoch: int) -> Cipher:
-        """epoch: counter of the frame, less its last KEY_FRAMES_BITS bits."""
+        """Derive a cipher. `epoch` is the frame counter without its low KEY_FRAMES_BITS bits."""
         context = KeyContext(VERSION, self.algorithm, purpose, sender, session, epoch)
         return self._make(expand(self._root, KEY_CONTEXT.pack(context), KEY_SIZES[self.algorithm]))
 
 
 class SessionKeys:
-    """The keys of one session of one sender, made when they are needed."""
+    """The ciphers of one session of one sender, derived on demand and cached."""
 
     __slots__ = ("_ciphers", "_keys", "_sender", "session")
 
@@ -43,11 +43,11 @@ class SessionKeys:
         self._ciphers: dict[tuple[int, int], Cipher] = {}
 
     def seal(self, purpose: Purpose, counter: int, header: bytes, data: bytes) -> bytes:
-        """The sealed data and the tag, behind their header."""
+        """Return the header, followed by the sealed data and the tag."""
         return header + self.cipher(purpose, counter).seal(header[-NONCE_SIZE:], data, header)
 
     def cipher(self, purpose: int, counter: int) -> Cipher:
-        """The key for frames with such counters, from now on at hand."""
+        """Return the cipher for this purpose and counter, deriving and caching it if necessary."""
         epoch = counter >> KEY_FRAMES_BITS
         cipher = self._ciphers.get((purpose, epoch))
         if cipher is None:
@@ -56,17 +56,17 @@ class SessionKeys:
         return cipher
 
     def ciphers(self, purpose: int) -> Iterator[tuple[int, Cipher]]:
-        """Those at hand, each with the first counter that it is for."""
+        """Yield (first counter, cipher) for each cached cipher of this purpose."""
         for (its_purpose, epoch), cipher in self._ciphers.items():
             if its_purpose == purpose:
                 yield epoch << KEY_FRAMES_BITS, cipher
 
     def has_key(self, purpose: int, counter: int) -> bool:
-        """Can `open` do without deriving a key?"""
+        """Return whether the key for this counter is cached, so that `open` need not derive it."""
         return (purpose, counter >> KEY_FRAMES_BITS) in self._ciphers
 
     def open(self, purpose: int, counter: int, header: bytes, sealed: bytes) -> bytes | None:
-        """What was sealed, None when it is not genuine; only genuine frames leave a key behind."""
+        """Return the original data, or None if it is not authentic. Only authentic frames cache a key."""
         epoch = counter >> KEY_FRAMES_BITS
         cipher = self._ciphers.get((purpose, epoch))
         if cipher is not None:
@@ -78,7 +78,7 @@ class SessionKeys:
         return data
 
     def _keep(self, purpose: int, epoch: int, cipher: Cipher) -> None:
-        # The last key stays: frames of its epoch may still be under way.
+        # Keep the previous epoch's key, because its frames may still be in flight.
         for key in [key for key in self._ciphers if key[1] < epoch - 1]:
             del self._ciphers[key]
         self._ciphers[purpose, epoch] = cipher

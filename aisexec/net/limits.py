@@ -3,91 +3,99 @@
 from typing import Final
 
 RECEIVE_SIZE_MAX: Final = 136192
-"""Bytes of the longest datagram taken in (corosync's 384 * (8 * 2 * 22) + 1024)."""
+"""The size in bytes of the longest datagram that is accepted (corosync's 384 * (8 * 2 * 22) + 1024)."""
 
 RECEIVE_FRAMES_MAX: Final = 1024
-"""Frames read from one socket in one turn of the loop, so that a flood cannot starve timers and clients."""
+"""The maximum number of frames read from a socket in one turn, so that a flood cannot starve timers and
+clients.
+"""
 
 RECEIVE_BYTES_MAX: Final = 4 * 1048576
-"""Bytes after which that turn ends; as much as the kernel keeps for a socket."""
+"""The maximum number of bytes read from a socket in one turn; about what its kernel buffer holds."""
 
 SENDERS_KNOWN_MAX: Final = 1024
-"""Senders remembered by address, of a whole cluster and a few more; then all are forgotten."""
+"""The size of the cache of sender addresses, enough for any cluster. A full cache is cleared."""
 
 UDP_BUFFER_SIZE: Final = 16 * 65536
-"""Bytes asked for as socket buffer, transport udp."""
+"""The socket buffer size in bytes that the udp transport requests."""
 
 UDPU_BUFFER_SIZE: Final = 16 * RECEIVE_SIZE_MAX
-"""Bytes asked for as socket buffer, transport udpu."""
+"""The socket buffer size in bytes that the udpu transport requests."""
 
 BIND_RETRIES: Final = 10
-"""How often opening the sockets is tried again at start."""
+"""How many times opening the sockets is retried at start."""
 
 BIND_PAUSE: Final = 0.1
-"""Seconds before the first retry; the n-th waits n times as long."""
+"""The seconds before the first retry of a bind. Retry n waits n times as long."""
 
 OWN_FRAMES_MAX: Final = 64
-"""Frames sent to ourselves and not yet taken back; a ring of one has a single token under way."""
+"""The maximum number of frames that a node has sent to itself and not yet received."""
 
 OWN_FRAMES_PAUSE: Final = 0.001
-"""Seconds after which frames to ourselves are received if nobody has taken them before: a ring of one that
-has nothing to say lets its token go round no faster."""
+"""Frames that a node sends to itself are received after this many seconds, unless a turn takes them earlier.
+
+This limits the token's speed on an idle single-node ring.
+"""
 
 SEND_FAILURES_WARNED: Final = 30
-"""Failed sends in a row after which the operator is told that the node cannot take part in a cluster."""
+"""After this many consecutive failed sends, the log warns that the node cannot form a cluster."""
 
 PATH_PROBE_INTERVAL: Final = 60.0
-"""Seconds between two searches for the length of packets that gets through to a node."""
+"""The minimum seconds between two ICMP searches for the path MTU to the same node."""
 
 PATH_PROBE_TIME: Final = 6.0
-"""Seconds that one may take."""
+"""The maximum duration in seconds of an ICMP search for a path MTU."""
 
 REPORT_INTERVAL: Final = 10.0
-"""Seconds between two log lines about the same trouble with the same peer."""
+"""The minimum seconds between log lines about the same kind of error with the same peer."""
 
 REPORT_SUBJECTS_MAX: Final = 1024
-"""(trouble, peer) pairs remembered for rate-limiting the log; later peers share one entry a trouble."""
+"""The (error kind, peer) pairs that the log's rate limiter tracks. Further peers share one entry per kind."""
 
 REPLAY_WINDOW: Final = 4096
-"""Counters behind the highest one in which a sealed frame may still arrive, more than one turn reads."""
+"""How far a sealed frame's counter may lag behind the highest one; more frames than one turn reads."""
 
 KEY_FRAMES_BITS: Final = 24
-"""Two to this power frames are sealed with one key: far below where AES-GCM wears out (RFC 8446, 5.5)."""
+"""One key seals 2 to the power of this many frames, far below the limit of AES-GCM (RFC 8446, 5.5)."""
 
 DERIVATIONS_MAX: Final = 50
-"""Keys derived, for frames of sessions that have not proven themselves, in one DERIVATION_INTERVAL: each
-takes 20 us with openssl and 200 us with pycryptodome, which a flood of forged frames must not multiply."""
+"""The maximum number of keys derived for unauthenticated frames in one DERIVATION_INTERVAL.
+
+Each takes 20 us with OpenSSL and 200 us with pycryptodome, which a flood of forged frames must not multiply.
+"""
 
 DERIVATION_INTERVAL: Final = 0.05
-"""Seconds."""
+"""The interval in seconds to which DERIVATIONS_MAX applies."""
 
 CLOSED_SESSIONS_MAX: Final = 8
-"""Earlier sessions of a node remembered as closed; older ones would have to prove themselves anew."""
+"""How many of a node's earlier sessions are remembered as closed. Older ones would be challenged again."""
 
 CHALLENGE_LIFETIME: Final = 10.0
-"""Seconds for which a challenge is the same; it can be answered until one more of these has passed."""
+"""A challenge stays the same for this many seconds, and its answer is accepted for one more such period."""
 
 HANDSHAKE_INTERVAL: Final = 0.02
-"""Seconds between two challenges to, and between two answers to, one session of a node."""
+"""The minimum seconds between two challenges, and between two answers, to the same session."""
 
 REPEATED_AGE_MAX: Final = 0.1
-"""Seconds for which the last frame to all is worth sending again to a node that had to drop it."""
+"""The last broadcast is resent to a challenging node if it is at most this many seconds old."""
 
 LATENESS_MAX: Final = 1.0
-"""Seconds after which nothing is taken any more that was sealed before a frame that has arrived; up to
-twice as long, since it is looked at in steps of this."""
+"""A frame is rejected if a later one arrived more than this many seconds ago.
 
-SILENCE_ASKED: Final = 5.0
-"""Seconds without a frame of a session after which it is asked whether it is alive."""
+The check advances in steps of this length, so the actual limit is up to twice as long.
+"""
+
+KEEPALIVE_AFTER: Final = 5.0
+"""A session is challenged as a keepalive after this many seconds without a frame."""
 
 SILENCE_MAX: Final = 15.0
-"""Seconds without a frame of a session after which it has to prove itself anew."""
+"""After this many seconds without a frame, a session's frames are dropped until it answers a challenge."""
 
-SILENCE_LOOKED: Final = 1.0
-"""Seconds between two looks at who has been silent."""
+KEEPALIVE_CHECK_INTERVAL: Final = 1.0
+"""The seconds between checks for silent sessions."""
 
-TURN_PATIENCE: Final = 0.001
-"""Seconds that a turn waits for the next frame while the token goes round; everything else waits with it."""
+TURN_WAIT: Final = 0.001
+"""The seconds for which a turn blocks for the next frame while the token circulates. All other work waits."""
 
 TURN_MAX: Final = 0.004
-"""Seconds after which a turn that is waited for looks after everything else."""
+"""A turn that keeps receiving frames returns to the event loop after this many seconds."""

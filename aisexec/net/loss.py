@@ -1,4 +1,4 @@
-"""Test only: throw away a share of the received frames, to see the protocol repair it on real sockets."""
+"""For tests only: drops a share of the received frames, to exercise retransmission on real sockets."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ VARIABLE: Final = "AISEXEC_TEST_DROP_RX"
 
 
 class TestLoss:
-    """Decides frame by frame, from a seed, which ones are lost.  `percent` is 0..100."""
+    """Decides from a seed which frames to drop. `percent` is between 0 and 100."""
 
-    __test__ = False  # not a test case, whatever pytest makes of the name
+    __test__ = False  # tells pytest that this is not a test class
 
     def __init__(self, percent: float, seed: int) -> None:
         self.percent = percent
@@ -25,7 +25,8 @@ class TestLoss:
 
     @classmethod
     def from_environment(cls, environment: Mapping[str, str]) -> TestLoss | None:
-        """What AISEXEC_TEST_DROP_RX="percent,seed" asks for; None when it is not set.  Raises NetError."""
+        """Parse AISEXEC_TEST_DROP_RX="percent,seed". Return None if it is unset; raise NetError if invalid.
+        """
         value = environment.get(VARIABLE)
         if not value:
             return None
@@ -42,5 +43,5 @@ class TestLoss:
         return cls(percent, seed)
 
     def loses(self) -> bool:
-        """Whether the next frame is lost."""
+        """Return whether to drop the next frame."""
         return self._random.random() * 100 < self.percent

@@ -1,4 +1,4 @@
-"""Which length gets through to a node that long frames do not reach: found out with pings (RFC 792, 4443)."""
+"""Finds the path MTU to a node that does not get long frames, using ICMP echo (RFC 792, 4443)."""
 
 from __future__ import annotations
 
@@ -19,14 +19,15 @@ from aisexec.net.sockets import forbid_fragments
 from aisexec.totem.types import LOG_WARNING
 
 _ECHO: Final = struct.Struct("!BBHHH")
-"""Type, code, checksum, identifier, sequence number; the last is the packet's size here."""
+"""The ICMP echo header: type, code, checksum, identifier and sequence number, which holds the packet's size.
+"""
 _READABLE: Final = 1  # libev's EV_READ
 _LATENCY: Final = 0.02
-"""Seconds that an answer may take in a cluster's network, generously."""
+"""A generous estimate, in seconds, of the round-trip time in a cluster's network."""
 
 
 class _Family:
-    """What differs between IPv4 and IPv6."""
+    """The ICMP parameters that differ between IPv4 and IPv6."""
 
     def __init__(self, address: SockAddr) -> None:
         six = len(address) == 4
@@ -35,13 +36,13 @@ class _Family:
         self.request, self.answer = (128, 129) if six else (8, 0)
         self.header = 40 if six else 20
         self.received_header = 0 if six else 20
-        """IPv4's comes with what is received."""
+        """The size of the IP header that a raw socket delivers; only IPv4 delivers one."""
         self.least = 1280 if six else 576
-        """Bytes of a packet that passes every network."""
+        """The packet size in bytes that every network supports."""
 
 
 class PathProbe:
-    """One search, which ends by itself.  `found` gets the length, None if no ping is answered."""
+    """One search for a path MTU. It ends by calling `found` with the MTU, or None if no ping was answered."""
 
     def __init__(
         self,
@@ -51,7 +52,7 @@ class PathProbe:
         clock: Callable[[], float],
         found: Callable[[int | None], object],
     ) -> None:
-        """Raises OSError; PermissionError without CAP_NET_RAW."""
+        """Start the search. Raise OSError on failure, which is PermissionError without CAP_NET_RAW."""
         self._of = _Family(remote)
         self._clock = clock
         self._found = found
@@ -76,7 +77,7 @@ class PathProbe:
         self._timer.start(self._tick)
 
     def close(self) -> None:
-        """Give up; twice is harmless."""
+        """Stop the search. Calling this twice is harmless."""
         for each in self._watcher, self._timer:
             each.stop()
             each.close()
@@ -95,7 +96,7 @@ class PathProbe:
     def _ask(self, size: int) -> None:
         body = bytes(size - self._of.header - _ECHO.size)
         head = _ECHO.pack(self._of.request, 0, 0, self._identifier, size)
-        # The kernel itself fills in that of ICMPv6.
+        # For ICMPv6 the kernel computes the checksum itself.
         head = _ECHO.pack(self._of.request, 0, _checksum(head), self._identifier, size)
         try:
             self._socket.send(head + body)
@@ -117,7 +118,7 @@ class PathProbe:
 
 
 def _checksum(head: bytes) -> int:
-    """Of a message whose body is zeros (RFC 1071)."""
+    """Return the Internet checksum (RFC 1071) of a message with this header and a body of zeros."""
     total = sum(struct.unpack(f"!{len(head) // 2}H", head))
     while total >> 16:
         total = (total & 0xFFFF) + (total >> 16)
@@ -125,7 +126,7 @@ def _checksum(head: bytes) -> int:
 
 
 class Path(NamedTuple):
-    """What is looked at, and whether it is only `suspected` that long frames get lost there."""
+    """A path to probe. `suspected` is set if the lost frames are not known to be long ones."""
 
     nodeid: int
     address: str
@@ -134,40 +135,41 @@ class Path(NamedTuple):
 
 
 class PathProbes:
-    """Searches for nodes that ask for long frames in vain, now and then one for each; results are logged."""
+    """Runs rate-limited path MTU searches for nodes that keep requesting long frames, and logs the results.
+    """
 
     def __init__(self, key: str, log: Log, clock: Callable[[], float]) -> None:
-        """key: of section totem, for the length."""
+        """`key` is the option in the totem section that the log advises setting to the MTU."""
         self._key = key
         self._log = log
         self._clock = clock
         self._begun: dict[str, float] = {}
         self._running: dict[str, PathProbe] = {}
-        """Both by the node's address."""
+        """The searches in progress, by the node's address."""
 
-    def look(self, path: Path, local: SockAddr, remote: SockAddr) -> None:
-        """Say which length gets through, unless that was done lately; see Transport.check_path()."""
+    def probe(self, path: Path, local: SockAddr, remote: SockAddr) -> None:
+        """Start a search for the path's MTU, unless one was started recently; see Transport.check_path()."""
         now = self._clock()
         if now - self._begun.get(path.address, float("-inf")) < PATH_PROBE_INTERVAL:
             return
         self._begun[path.address] = now
-        found = partial(self._tell, path)
+        found = partial(self._log_result, path)
         try:
             self._running[path.address] = PathProbe(local, remote, path.device_mtu, self._clock, found)
         except OSError as error:
-            self._advise(path, f"The length that passes cannot be looked for: {error.strerror}.")
+            self._advise(path, f"Cannot probe the path MTU: {error.strerror}.")
 
-    def _tell(self, path: Path, mtu: int | None) -> None:
+    def _log_result(self, path: Path, mtu: int | None) -> None:
         del self._running[path.address]
         if mtu is None:
-            self._advise(path, "It answers no ping.")
+            self._advise(path, "It does not answer pings.")
         elif mtu < path.device_mtu:
             self._log(
                 LOG_WARNING,
-                f"Packets of more than {mtu} bytes get lost between this node and node {path.nodeid} at"
-                f" {path.address}, while the interface takes {path.device_mtu}: write '{self._key}: {mtu}' in"
-                " section totem on all nodes and restart them, or correct the MTU of the interfaces or of the"
-                " network between.",
+                f"Packets of more than {mtu} bytes are lost between this node and node {path.nodeid} at"
+                f" {path.address}, but the interface's MTU is {path.device_mtu}: set '{self._key}: {mtu}' in"
+                " the totem section on all nodes and restart them, or correct the MTU of the interfaces or"
+                " the network.",
             )
 
     def _advise(self, path: Path, why: str) -> None:
@@ -175,11 +177,11 @@ class PathProbes:
             self._log(
                 LOG_WARNING,
                 f"Long packets seem to get lost on the way to node {path.nodeid} at {path.address}. {why} Try"
-                f" '{self._key}: 1280' in section totem on all nodes, and compare the MTU of all interfaces"
-                " and of the network between.",
+                f" '{self._key}: 1280' in the totem section on all nodes, and compare the MTU of all"
+                " interfaces and of the network.",
             )
 
     def close(self) -> None:
-        """End all searches."""
+        """Stop all searches."""
         while self._running:
             self._running.popitem()[1].close()

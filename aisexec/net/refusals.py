@@ -1,4 +1,4 @@
-"""What the log says of a datagram that was refused: what it is, from whom, and what to do about it."""
+"""Builds the log message for a rejected datagram: what it is, who sent it, and what to do."""
 
 from __future__ import annotations
 
@@ -19,22 +19,23 @@ def refusal(
     security: Security,
     session: bytes,
 ) -> str | None:
-    """The line; None for what happens in an orderly cluster too.  session: our own."""
+    """Return the log message, or None for verdicts that a healthy cluster has too. `session` is this node's.
+    """
     if verdict in (Verdict.HANDSHAKE, Verdict.UNPROVEN):
         return None
     if verdict is Verdict.UNREAD:
         return (
-            f"Received more sealed frames of unknown senders than are looked at, the last one from {sender}:"
-            " somebody floods this node with forged frames, or many nodes have another key. Ignoring."
+            f"Received too many encrypted frames from unverified senders, the last one from {sender}: this"
+            " is a flood of forged frames, or many nodes have a different key. Ignoring."
         )
     if verdict is Verdict.FOREIGN:
         return _foreign(datagram, sender)
     if verdict is Verdict.INVALID:
-        # corosync.conf(5) and corosync-keygen(8) promise the first words.
+        # corosync.conf(5) and corosync-keygen(8) quote the first sentence.
         return (
             f"Received message has invalid digest... ignoring. It came from {sender}, whose key differs from"
             f" the key of this node ({security.key_source}): copy the same key file to all nodes of the"
-            " cluster and start them anew."
+            " cluster and restart them."
         )
     head = HEADER.unpack(datagram)
     if verdict is Verdict.ALGORITHM:
@@ -43,28 +44,28 @@ def refusal(
             f"Incoming packet from {sender} has different crypto type ({other}), this node uses"
             f" {security.algorithm}: configure the same crypto_cipher and crypto_hash on all nodes. Ignoring."
         )
-    if verdict is Verdict.STRANGER:
+    if verdict is Verdict.UNKNOWN_NODE:
         return (
-            f"Received a frame from {sender} in the name of node {head.sender}, which is not in the nodelist"
-            " of this node: give all nodes the same nodelist. Ignoring."
+            f"Received a frame from {sender} that claims to be from node {head.sender}, which is not in the"
+            " nodelist of this node: give all nodes the same nodelist. Ignoring."
         )
     if verdict is Verdict.REFLECTED:
         return _reflected(sender, settings.nodeid, own=head.session == session)
     if verdict is Verdict.ALTERED:
         return (
-            f"Received message has invalid digest... ignoring. It came from {sender} in the name of node"
-            f" {head.sender}, which has our key: the frame was damaged on its way, or somebody forges frames."
+            f"Received message has invalid digest... ignoring. It came from {sender} as node {head.sender},"
+            " which has the right key: the frame was corrupted in transit or forged."
         )
     if verdict is Verdict.OUTDATED:
         return (
-            f"Received a frame from {sender} that node {head.sender} sealed before it was started anew: two"
-            " executives run with the same nodeid, or somebody replays frames. Ignoring."
+            f"Received a frame from {sender} that node {head.sender} sent before its last restart: two"
+            " daemons run with the same nodeid, or frames are being replayed. Ignoring."
         )
     what = {
         Verdict.MISDIRECTED: f"a frame meant for node {head.target}",
         Verdict.REPLAYED: f"a frame of node {head.sender} that was received before or is too old",
     }[verdict]
-    return f"Received {what} from {sender}: the network repeats frames, or somebody replays them. Ignoring."
+    return f"Received {what} from {sender}: frames are being duplicated or replayed. Ignoring."
 
 
 def _foreign(datagram: bytes, sender: str) -> str:
@@ -72,7 +73,7 @@ def _foreign(datagram: bytes, sender: str) -> str:
         what = "it is too short"
         if datagram[2] != VERSION:
             what = f"its format has version {datagram[2]}, this node uses {VERSION}"
-        return f"Received a sealed frame from {sender} that cannot be used: {what}. Ignoring."
+        return f"Received an encrypted frame from {sender} that cannot be used: {what}. Ignoring."
     return (
         f"Received a frame from {sender} that cannot be used: {name_format(datagram).text}, while this node"
         " encrypts or authenticates (totem.secauth, crypto_cipher, crypto_hash): configure all nodes alike."
@@ -82,8 +83,8 @@ def _foreign(datagram: bytes, sender: str) -> str:
 
 def _reflected(sender: str, nodeid: int, *, own: bool) -> str:
     why = (
-        "the network sends it back, or somebody does"
+        "this node's own frames are being reflected back to it"
         if own
-        else "another node has the same nodeid, or somebody replays what this node sent earlier"
+        else "another node has the same nodeid, or this node's old frames are being replayed"
     )
     return f"Received a frame with the nodeid of this node ({nodeid}) from {sender}: {why}. Ignoring."

@@ -1,9 +1,9 @@
-"""The form of a frame that is encrypted or authenticated (docs/protocol/encryption.md).
+"""The format of a sealed (encrypted or authenticated) frame (docs/protocol/encryption.md).
 
     header | sealed frame | tag
 
-The header is in the clear and authenticated: it says who sent what to whom in which session, and
-tells the receiver which key to take.
+The header is authenticated but not encrypted. It names the sender, the target and the session, from which the
+receiver selects the key.
 """
 
 from __future__ import annotations
@@ -20,22 +20,23 @@ TAG_SIZE: Final = 16
 SESSION_SIZE: Final = 16
 CHALLENGE_SIZE: Final = 16
 NONCE_SIZE: Final = 12
-"""Bytes of the header's end that are the nonce: the end of the session id, which the key is bound to
-anyway, and the counter, which makes it unique."""
+"""The nonce is this many bytes at the end of the header: the end of the session id, and the unique counter.
+"""
 
 TO_ALL: Final = 0
-"""Target of a frame that all nodes may take."""
+"""The target of a frame that is addressed to all nodes."""
 
 
 class Purpose(IntEnum):
-    """What a frame is for; each purpose has keys of its own."""
+    """Whether a datagram carries a Totem frame or a handshake. Each purpose has its own keys."""
 
     FRAME = 1
     HANDSHAKE = 2
 
 
 class Algorithm(IntEnum):
-    """How a frame is sealed: AEAD ciphers, and from 16 on authentication alone (RFC 2104)."""
+    """The algorithm that seals a frame: an AEAD cipher, or from 16 on an HMAC without encryption (RFC 2104).
+    """
 
     AES128_GCM = 1
     AES192_GCM = 2
@@ -49,20 +50,20 @@ class Algorithm(IntEnum):
 
 
 class SealedHeader(NamedTuple):
-    """Head of every sealed frame, the associated data of its seal."""
+    """The header of every sealed frame, which is authenticated as associated data."""
 
     magic: U16
     version: U8
     algorithm: U8
     purpose: U8
     sender: U32
-    """Nodeid of who put the frame on the wire; a message sent again was perhaps another node's."""
+    """The node that sent this datagram. A retransmitted message may originate from another node."""
     target: U32
-    """Nodeid of the only node that may take it, or TO_ALL."""
+    """The only node that may accept the frame, or TO_ALL."""
     session: Annotated[bytes, Chars(SESSION_SIZE)]
-    """Random, drawn by the sender when it starts."""
+    """The random session id that the sender drew when it started."""
     counter: U64
-    """Counts what the session has sealed, whatever its purpose or target; the first frame is 1."""
+    """The frame's number in its session, counted from 1 across all purposes and targets."""
 
 
 HEADER = Layout(SealedHeader)
@@ -73,14 +74,14 @@ assert OVERHEAD == 53
 
 
 class Handshake(NamedTuple):
-    """Content of a frame of purpose HANDSHAKE; zeros where there is nothing to say."""
+    """The content of a HANDSHAKE frame. Unused fields are zero."""
 
     session: Annotated[bytes, Chars(SESSION_SIZE)]
-    """The session of the target that this is about."""
+    """The target's session to which this handshake is addressed."""
     challenge: Annotated[bytes, Chars(CHALLENGE_SIZE)]
-    """To be sent back, in proof that the target's session is alive."""
+    """A value that the target must echo to prove that its session is live."""
     answer: Annotated[bytes, Chars(CHALLENGE_SIZE)]
-    """A challenge of the target's, sent back."""
+    """The echo of a challenge that the target sent."""
 
 
 HANDSHAKE = Layout(Handshake)
@@ -88,7 +89,7 @@ NOTHING: Final = bytes(CHALLENGE_SIZE)
 
 
 class KeyContext(NamedTuple):
-    """What a key is bound to: the `info` of its derivation (RFC 5869)."""
+    """The inputs to which a derived key is bound: HKDF's `info` (RFC 5869)."""
 
     version: U8
     algorithm: U8
@@ -96,7 +97,7 @@ class KeyContext(NamedTuple):
     sender: U32
     session: Annotated[bytes, Chars(SESSION_SIZE)]
     epoch: U64
-    """Counter divided by the frames a key may seal."""
+    """The frame counter divided by the number of frames that one key may seal."""
 
 
 KEY_CONTEXT = Layout(KeyContext)

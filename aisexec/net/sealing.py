@@ -1,4 +1,4 @@
-"""Between a transport and the `Sealer`: batches, counters, and what the log says of refused frames."""
+"""Connects a transport to the `Sealer`: batching, counters, and logging of rejected frames."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ from aisexec.totem.types import LOG_INFO, LOG_NOTICE, LOG_WARNING
 
 
 class Sealing:
-    """Seals and opens the frames of one transport.  Raises NetError when the library is missing."""
+    """Seals and opens one transport's frames. The constructor raises NetError if no crypto library is found.
+    """
 
     def __init__(
         self,
@@ -37,10 +38,10 @@ class Sealing:
         self._sealer = Sealer(
             Keys(security.key, maker), settings.nodeid, settings.members, os.urandom, self._proven
         )
-        self.batches = BatchSealer(self._sealer, clock, self._open_one, self._ask_silent)
-        """Seals and opens, once `reply` is set."""
+        self.batches = BatchSealer(self._sealer, clock, self._open_one, self._challenge_silent)
+        """The batch interface for the transport. Set `reply` before using it."""
         self.reply: Callable[[int, bytes], None] = lambda nodeid, datagram: None
-        """Sends a datagram to a node, as it is."""
+        """The function that sends an already sealed datagram to a node."""
         self._announce(maker)
 
     def _announce(self, maker: CipherMaker) -> None:
@@ -52,11 +53,11 @@ class Sealing:
         )
 
     def _proven(self, nodeid: int, replaces: bool) -> None:
-        again = ", with a new session: it has been started anew" if replaces else ""
-        self._log(LOG_INFO, f"Node {nodeid} has our key{again}.")
+        again = " with a new session (it has restarted)" if replaces else ""
+        self._log(LOG_INFO, f"Node {nodeid} authenticated{again}.")
 
     def reconfigure(self, settings: NetworkSettings) -> None:
-        """Another nodelist; nodes in both go on with the sessions they have."""
+        """Apply a new nodelist. The nodes that remain keep their sessions."""
         self._settings = settings
         self._sealer.set_members(settings.members)
 
@@ -67,7 +68,7 @@ class Sealing:
         self._send_replies()
         return frame if isinstance(frame, bytes) else None
 
-    def _ask_silent(self, now: float) -> float:
+    def _challenge_silent(self, now: float) -> float:
         next_time = self._sealer.ask_silent(now)
         self._send_replies()
         return next_time

@@ -1,9 +1,8 @@
-"""Many frames in one system call: UDP segmentation and receive offload (udp(7), linux/udp.h).
+"""UDP segmentation and receive offload (GSO and GRO; udp(7)), which move many frames in one system call.
 
-A run of frames of one size, of which the last may be shorter, is handed to the kernel as one buffer
-that it cuts into datagrams; on the way back it hands up what arrived together as one buffer.  What is on
-the wire does not differ, and a receiver without it sees ordinary datagrams.  Kernels, devices and routes
-differ in what they can do, so every destination is tried and falls back by itself.
+Frames of equal size, of which the last may be shorter, go to the kernel as one buffer that it splits into
+datagrams. On reception the kernel merges datagrams that arrive together. The wire format is unchanged, so the
+receiver needs no support. Kernels, devices and routes differ, so each destination falls back separately.
 """
 
 from __future__ import annotations
@@ -16,14 +15,14 @@ from typing import Final
 from aisexec.net._datagrams import SOL_UDP, UDP_GRO
 
 RETRY_AFTER: Final = 60.0
-"""Seconds until a destination that refused a run is given one again: its route may have changed."""
+"""GSO is retried after this many seconds for a destination that rejected it, since its route may change."""
 
 REFUSALS: Final = frozenset({errno.EMSGSIZE, errno.EINVAL, errno.EIO, errno.ENOPROTOOPT, errno.EOPNOTSUPP})
-"""What a kernel says that cannot do it here: frames longer than the MTU, no checksum offload, ..."""
+"""The errnos with which the kernel rejects GSO, as for frames above the MTU or without checksum offload."""
 
 
-def ask_for_joined(receiver: socket.socket) -> bool:
-    """Let the kernel hand up frames that arrived together in one buffer; False when it cannot."""
+def enable_gro(receiver: socket.socket) -> bool:
+    """Enable UDP GRO on the socket. Return False if the kernel does not support it."""
     try:
         receiver.setsockopt(SOL_UDP, UDP_GRO, 1)
     except OSError:
@@ -31,22 +30,22 @@ def ask_for_joined(receiver: socket.socket) -> bool:
     return True
 
 
-class Refusers:
-    """Destinations to which frames go one by one for a while."""
+class GsoFallback:
+    """The destinations that rejected GSO, and to which frames are sent one by one for a while."""
 
     def __init__(self) -> None:
         self._until: dict[bytes, float] = {}
 
     def __bool__(self) -> bool:
-        """There are any."""
+        """Return whether any destination has rejected GSO."""
         return bool(self._until)
 
     def refused(self, address: bytes, now: float) -> None:
-        """The kernel would not cut a run for it."""
+        """Record that the kernel rejected a GSO batch for `address`."""
         self._until[address] = now + RETRY_AFTER
 
-    def takes_runs(self, address: bytes, clock: Callable[[], float]) -> bool:
-        """Is it worth trying?"""
+    def accepts_gso(self, address: bytes, clock: Callable[[], float]) -> bool:
+        """Return whether GSO should be tried for `address`."""
         until = self._until.get(address)
         if until is None:
             return True

@@ -1,4 +1,4 @@
-"""What the transports udp and udpu run with; `aisexec.net.knet.settings` has those of knet."""
+"""The settings of the udp and udpu transports. Those of knet are in `aisexec.net.knet.settings`."""
 
 from __future__ import annotations
 
@@ -11,38 +11,38 @@ class Security:
     """How frames are encrypted or authenticated, the same on all nodes of the cluster."""
 
     algorithm: str
-    """A cipher (aes256, aes192, aes128, chacha20), or a hash (sha256 ...) that only authenticates."""
+    """A cipher (aes256, aes192, aes128, chacha20), or a hash such as sha256 for authentication only."""
     key: bytes = field(repr=False)
     """The content of the key file."""
     key_source: str
     """Where the key comes from, for logs."""
     model: str | None = None
-    """openssl or pycryptodome; None takes the fastest there is."""
+    """The crypto library, openssl or pycryptodome. None selects the fastest that is installed."""
 
 
 @dataclass(frozen=True, slots=True)
 class NetworkSettings:
-    """Where this node and its peers are.  Addresses are numeric text, IPv4 or IPv6, all of one family."""
+    """The addresses of this node and its peers, as numeric text, either all IPv4 or all IPv6."""
 
     transport: Literal["knet", "udp", "udpu"]
     nodeid: int
     local_address: str
     port: int = 5405
-    """UDP port frames are sent to; udp sends from the one below it."""
+    """The UDP port to which frames are sent. The udp transport sends from the port below it."""
     ttl: int = 1
-    """Hops a multicast frame may go (udp)."""
+    """The TTL of multicast frames (udp only)."""
     mcast_address: str = ""
-    """The group (udp); not used with `broadcast`."""
+    """The multicast group (udp only). It is not used with `broadcast`."""
     broadcast: bool = False
-    """Use 255.255.255.255 instead of a group (udp, IPv4)."""
+    """Whether to send to 255.255.255.255 instead of a multicast group (udp over IPv4 only)."""
     members: dict[int, str] = field(default_factory=dict)
-    """Address of every node by nodeid, in the order of the nodelist, ourselves included."""
+    """The address of every node, this one included, by nodeid and in nodelist order."""
     block_unlisted_ips: bool = True
-    """Drop datagrams from addresses that are no member's (udpu)."""
+    """Whether to drop datagrams from addresses outside the nodelist (udpu only)."""
     dscp: int = 0
-    """Class of service in the IP headers; 0 leaves it to the system."""
+    """The DSCP value for the IP headers; 0 keeps the system's default."""
     interface_name: str | None = None
-    """The interface to use; None is the one that carries the local address."""
+    """The interface to use. None selects the one that carries the local address."""
     interface_index: int | None = None
     security: Security | None = None
-    """None: frames travel as they are."""
+    """The encryption settings, or None for an unencrypted cluster."""

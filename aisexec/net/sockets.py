@@ -1,4 +1,4 @@
-"""Making UDP sockets: buffers, priority, multicast options.  Raw standard library sockets, non-blocking."""
+"""Creates non-blocking standard library UDP sockets and sets their buffer, priority and multicast options."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ _TIMEVAL = struct.Struct("@ll")
 
 
 def datagram_socket(family: socket.AddressFamily, tos: int = 0) -> socket.socket:
-    """An unbound one.  tos: type of service in its IP headers.  Raises OSError."""
+    """Return an unbound UDP socket with IP type of service `tos`. May raise OSError."""
     made = socket.socket(family, socket.SOCK_DGRAM)
     made.setblocking(False)
-    made.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)  # the address may come later than we do
+    made.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)  # the address may be configured later
     if family == socket.AF_INET6:
         made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
     if tos and family == socket.AF_INET6:
@@ -43,7 +43,7 @@ def datagram_socket(family: socket.AddressFamily, tos: int = 0) -> socket.socket
 
 
 def forbid_fragments(made: socket.socket) -> None:
-    """Packets go out whole or not at all, whatever the kernel thinks of the path."""
+    """Disable IP fragmentation, and ignore the kernel's idea of the path MTU."""
     if made.family == socket.AF_INET6:
         made.setsockopt(socket.IPPROTO_IPV6, IPV6_MTU_DISCOVER, PMTUDISC_PROBE)
     else:
@@ -51,20 +51,20 @@ def forbid_fragments(made: socket.socket) -> None:
 
 
 def device_mtu(made: socket.socket, interface: str) -> int:
-    """MTU of an interface.  Raises OSError."""
+    """Return the MTU of an interface. May raise OSError."""
     request = struct.pack("16si16x", interface.encode(), 0)
     return int(struct.unpack_from("16si", fcntl.ioctl(made, SIOCGIFMTU, request))[1])
 
 
-def set_patience(made: socket.socket, seconds: float) -> None:
-    """How long a call waits for a datagram if it does not say MSG_DONTWAIT; the kernel counts in ticks."""
+def set_receive_timeout(made: socket.socket, seconds: float) -> None:
+    """Make reads without MSG_DONTWAIT block for up to `seconds`, which the kernel rounds to ticks."""
     made.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, _TIMEVAL.pack(0, round(1e6 * seconds)))
     os.set_blocking(made.fileno(), True)
 
 
 def _ask_for_buffer(made: socket.socket, forced: int, plain: int, size: int) -> int:
     try:
-        # Past rmem_max and wmem_max, which needs CAP_NET_ADMIN.
+        # Exceed rmem_max or wmem_max; this needs CAP_NET_ADMIN.
         made.setsockopt(socket.SOL_SOCKET, forced, size)
     except OSError:
         made.setsockopt(socket.SOL_SOCKET, plain, size)
@@ -72,7 +72,7 @@ def _ask_for_buffer(made: socket.socket, forced: int, plain: int, size: int) -> 
 
 
 def set_receive_buffer(made: socket.socket, size: int, name: str, log: Log) -> None:
-    """Ask for `size` bytes; a smaller grant is logged with what to do about it."""
+    """Request a receive buffer of `size` bytes, and log advice if the kernel grants less."""
     granted = _ask_for_buffer(made, SO_RCVBUFFORCE, socket.SO_RCVBUF, size)
     log(LOG_DEBUG, f"Receive buffer of the {name} socket: {granted} bytes.")
     if granted < size:
@@ -84,7 +84,7 @@ def set_receive_buffer(made: socket.socket, size: int, name: str, log: Log) -> N
 
 
 def set_send_buffer(made: socket.socket, size: int, name: str, log: Log) -> None:
-    """Ask for `size` bytes; a smaller grant is logged with what to do about it."""
+    """Request a send buffer of `size` bytes, and log advice if the kernel grants less."""
     granted = _ask_for_buffer(made, SO_SNDBUFFORCE, socket.SO_SNDBUF, size)
     log(LOG_DEBUG, f"Send buffer of the {name} socket: {granted} bytes.")
     if granted < size:
@@ -96,10 +96,10 @@ def set_send_buffer(made: socket.socket, size: int, name: str, log: Log) -> None
 
 
 def set_priority(made: socket.socket, log: Log) -> None:
-    """Queue our frames ahead of bulk traffic.
+    """Queue the socket's frames ahead of bulk traffic.
 
-    All frames leave through sockets with the same priority: a token that overtakes the messages
-    sent before it would make every receiver ask for them again.
+    All sending sockets must have the same priority. A token that overtook the messages sent before it would
+    make every receiver request them again.
     """
     try:
         made.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, TC_PRIO_INTERACTIVE)
@@ -108,7 +108,7 @@ def set_priority(made: socket.socket, log: Log) -> None:
 
 
 def _mreqn(group: str, address: str, index: int) -> bytes:
-    # struct ip_mreqn: the index decides, the address is for kernels without it.
+    # struct ip_mreqn: the index selects the interface; the address is for kernels that ignore it.
     return socket.inet_aton(group) + socket.inet_aton(address) + _INT.pack(index)
 
 
@@ -117,7 +117,7 @@ def _mreq6(group: str, index: int) -> bytes:
 
 
 def set_multicast_sender(made: socket.socket, address: str, index: int, ttl: int) -> None:
-    """Send multicast out of one interface, `ttl` hops far, not back to this machine.  Raises OSError."""
+    """Send multicast through one interface, with this TTL and without loopback. May raise OSError."""
     if made.family == socket.AF_INET:
         made.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 0)
         made.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, ttl)
@@ -129,7 +129,7 @@ def set_multicast_sender(made: socket.socket, address: str, index: int, ttl: int
 
 
 def join_group(made: socket.socket, group: str, address: str, index: int) -> None:
-    """Receive the group on one interface and, unlike the kernel's default, on no other.  Raises OSError."""
+    """Join the multicast group, receiving it on this interface only. May raise OSError."""
     if made.family == socket.AF_INET:
         made.setsockopt(socket.IPPROTO_IP, IP_MULTICAST_ALL, 0)
         made.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, _mreqn(group, address, index))

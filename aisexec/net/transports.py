@@ -1,4 +1,4 @@
-"""Choosing the transport that the configuration names."""
+"""Creates the transport that the configuration selects."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ def create_transport(
     clock: Callable[[], float] = time.monotonic,
     knet_log: Log | None = None,
 ) -> Transport:
-    """The transport, not yet started, and no code of the others.  Raises NetError on wrong settings.
+    """Return the configured transport, not yet started, without importing the others.
 
-    knet_log: takes what stock logs as KNET.
+    `knet_log` receives the messages that corosync logs as KNET. Raise NetError for invalid settings.
     """
     if isinstance(settings, KnetSettings):
         from aisexec.net.knet.transport import KnetTransport

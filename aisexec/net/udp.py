@@ -1,4 +1,4 @@
-"""Transport udp: messages by multicast or broadcast, tokens by unicast (what corosync calls udp)."""
+"""The udp transport: messages are sent by multicast or broadcast, and tokens by unicast."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _BROADCAST: Final = "255.255.255.255"
 
 
 class UdpTransport(DatagramTransport):
-    """Three sockets: multicast in, tokens in, and one that sends everything, from the port below."""
+    """Uses three sockets: one receives multicast, one receives tokens, and one sends from mcastport - 1."""
 
     def __init__(
         self, settings: NetworkSettings, log: Log, clock: Callable[[], float] = time.monotonic
@@ -49,7 +49,7 @@ class UdpTransport(DatagramTransport):
             raise NetError(f"mcastaddr {self._group!r} is not an IP address.", ExitCode.FATAL_ERROR) from None
         if not fits:
             raise NetError(
-                f"{'broadcast' if s.broadcast else 'mcastaddr'} {self._group} does not fit the address"
+                f"{'broadcast' if s.broadcast else 'mcastaddr'} {self._group} does not match the address"
                 f" {s.local_address} of this node: one is IPv4, the other IPv6.",
                 ExitCode.FATAL_ERROR,
             )
@@ -61,8 +61,8 @@ class UdpTransport(DatagramTransport):
         send_address = sockaddr(s.local_address, s.port - 1, link.number)
         self._send_address = send_address[:2]
 
-        # No SO_REUSEADDR on the unicast sockets, unlike stock: it would let a second executive take
-        # over our frames in silence.
+        # Unlike corosync, do not set SO_REUSEADDR on the unicast sockets: a second daemon could then silently
+        # take over this one's frames.
         self._sender = self._socket()
         self._bind(self._sender, send_address, "sending")
         self._token_receiver = self._socket()
@@ -79,7 +79,7 @@ class UdpTransport(DatagramTransport):
         elif link is not ABSENT:
             self._join(link)
         self._bind(self._group_receiver, self._all.address, "multicast")
-        self.sender, self.everybody = self._sender.fileno(), self._all.raw
+        self.sender, self.broadcast_address = self._sender.fileno(), self._all.raw
         self._reads_tokens(self._token_receiver)
         self.messages = self._source(self._group_receiver, self._accepts)
         return [self._token_receiver, self._group_receiver]
@@ -90,7 +90,7 @@ class UdpTransport(DatagramTransport):
         join_group(self._group_receiver, self._group, local, link.number)
         self._joined = link
 
-    def _link_is_back(self, link: Interface) -> None:
+    def _restore_link(self, link: Interface) -> None:
         if self.settings.broadcast:
             return
         if self._joined is not None:
@@ -104,11 +104,11 @@ class UdpTransport(DatagramTransport):
         self._join(link)
 
     def _is_foreign(self, sender: tuple[str, int]) -> bool:
-        # IP_MULTICAST_LOOP does not concern broadcasts: the kernel hands us our own.
+        # IP_MULTICAST_LOOP does not apply to broadcasts, so the kernel delivers our own.
         if sender != self._send_address:
             return True
         self.stats.own_echoes += 1
         return False
 
-    def _everybody(self) -> Iterable[Peer]:
-        return [self._all, *super()._everybody()]
+    def _destinations(self) -> Iterable[Peer]:
+        return [self._all, *super()._destinations()]

@@ -1,4 +1,4 @@
-"""Transport udpu: everything by unicast, messages once per node, for networks without multicast."""
+"""The udpu transport for networks without multicast: each message is sent to every node by unicast."""
 
 from __future__ import annotations
 
@@ -18,11 +18,10 @@ from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
 
 class UdpuTransport(DatagramTransport):
-    """One socket for everything.
+    """Uses one socket for all sending and receiving.
 
-    Stock sends messages from a socket of their own per member.  Peers do not look at the source
-    port, and from one socket messages and the token behind them are one flow, which neither a
-    queue of the kernel nor a multi-path network puts out of order.
+    corosync sends messages from a separate socket for each member, but peers ignore the source port. From one
+    socket, messages and the token form one flow, which kernel queues and multi-path networks keep in order.
     """
 
     def __init__(
@@ -45,10 +44,9 @@ class UdpuTransport(DatagramTransport):
         return [made]
 
     def reconfigure(self, settings: NetworkSettings | KnetSettings) -> list[str]:
-        """See Transport."""
-        unsolved = super().reconfigure(settings)
+        failures = super().reconfigure(settings)
         self._listed = frozenset(canonical(address) for address in self.settings.members.values())
-        return unsolved
+        return failures
 
     def _is_listed(self, sender: tuple[str, int]) -> bool:
         if sender[0] in self._listed or not self.settings.block_unlisted_ips:

@@ -1,7 +1,8 @@
 from libc.stdint cimport uint8_t, uint32_t
 
 cdef class Sink:
-    # Takes a whole message (1), or leaves it to Python (0); the bytes are its own only during the call.
+    # Return 1 if the message was consumed, 0 to pass it on to Python. `message` is valid only during the
+    # call.
     cdef int take(self, uint32_t nodeid, const unsigned char *message, size_t size) except -1
 
 
@@ -16,7 +17,7 @@ cdef class OpenMessage:
 
 cdef class Assembly:
     cdef object upper
-    cdef object complain
+    cdef object on_malformed
     cdef public Sink sink
     cdef dict opened
     cdef OpenMessage spare
@@ -26,5 +27,5 @@ cdef class Assembly:
     cdef object take_packet(self, uint32_t nodeid, const unsigned char *packet, size_t size)
     cdef int whole(self, uint32_t nodeid, const unsigned char *message, size_t size) except -1
     cdef int begin(self, uint32_t nodeid, const unsigned char *piece, size_t size, uint8_t fragment) except -1
-    cdef object go_on(self, uint32_t nodeid, const unsigned char *piece, size_t size, uint8_t continuation,
+    cdef object continue_message(self, uint32_t nodeid, const unsigned char *piece, size_t size, uint8_t continuation,
                       uint8_t fragmented)

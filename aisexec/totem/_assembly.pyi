@@ -1,43 +1,46 @@
-"""Putting a sender's messages together again from packets (totempg; docs/protocol/totem.md 7.5, 7.6)."""
+"""Reassembles each sender's messages from packets (totempg; docs/protocol/totem.md 7.5, 7.6)."""
 
 from collections.abc import Callable
 
 from aisexec_ipc.layout import Buffer
 
 class PacketError(ValueError):
-    """A packet whose counts and lengths do not fit its size."""
+    """The piece count and lengths in a packet do not match the packet's size."""
 
 class Sink:
-    """Base of compiled receivers, which take messages before they become Python objects."""
+    """Base class of compiled receivers, which consume messages before Python objects are made of them."""
 
 class Assembly:
-    """One set of assembly buffers, one for each sender.
+    """A set of reassembly buffers, one for each sender.
 
-    A head piece whose beginning we do not have belongs to a message sent before we came: it
-    is thrown away, and only it.  (Stock throws away the complete messages behind it, too.)
+    A leading fragment without its beginning belongs to a message that was sent before this node joined. Only
+    that fragment is discarded; corosync also discards the complete messages that follow it.
     """
 
     stop: bool
-    """Set from within a delivery: frames() ends behind the present frame."""
+    """A delivery callback sets this flag to make frames() return after the current frame."""
     sink: Sink | None
 
     def __init__(
         self,
         deliver: Callable[[int, bytes], object],
-        complain: Callable[[int, str], object] | None = None,
+        on_malformed: Callable[[int, str], object] | None = None,
         sink: Sink | None = None,
     ) -> None:
-        """deliver: gets what the sink does not take; complain: told of malformed packets in frames()."""
+        """`deliver` gets the messages that `sink` declines; frames() reports bad packets to `on_malformed`.
+        """
 
     @property
     def open_sizes(self) -> dict[int, int]:
-        """By sender, the bytes of the message whose end has not come yet."""
+        """The bytes received so far of each sender's incomplete message."""
 
     def forget(self, nodeid: int) -> None:
-        """The node left: what it began will not be finished."""
+        """Discard the incomplete message of a node that has left."""
 
     def packet(self, nodeid: int, payload: Buffer) -> None:
-        """Take a packet of `nodeid` in total order; raises PacketError when it is malformed."""
+        """Process the next packet from `nodeid`, in total order. Raise PacketError if it is malformed."""
 
     def frames(self, frames: list[bytes], start: int = 0) -> int:
-        """Take the packets of whole mcast frames; returns the index of the first one not looked at."""
+        """Process the packets in mcast frames from `start` on. Return the index of the first unprocessed
+        frame.
+        """

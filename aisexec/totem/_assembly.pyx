@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Putting a sender's messages together again from packets (see _assembly.pyi)."""
+"""Reassembles each sender's messages from packets (see _assembly.pyi)."""
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer, Py_buffer
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -20,7 +20,7 @@ cdef enum:
 
 
 class PacketError(ValueError):
-    """A packet whose counts and lengths do not fit its size."""
+    """The piece count and lengths in a packet do not match the packet's size."""
 
 
 cdef class Sink:
@@ -35,7 +35,7 @@ cdef class OpenMessage:
     cdef int append(self, const unsigned char *piece, size_t size) except -1:
         cdef size_t capacity = self.capacity
         cdef unsigned char *data
-        if self.data is NULL or self.size + size > capacity:  # an empty piece needs an address, too
+        if self.data is NULL or self.size + size > capacity:  # memcpy needs a valid pointer even for 0 bytes
             capacity = max(2 * capacity, self.size + size, <size_t>FIRST_CAPACITY)
             data = <unsigned char *>realloc(self.data, capacity)
             if data is NULL:
@@ -48,9 +48,9 @@ cdef class OpenMessage:
 
 
 cdef class Assembly:
-    def __init__(self, deliver, complain=None, Sink sink=None):
+    def __init__(self, deliver, on_malformed=None, Sink sink=None):
         self.upper = deliver
-        self.complain = complain
+        self.on_malformed = on_malformed
         self.sink = sink
         self.opened = {}
         self.spare = None
@@ -59,7 +59,7 @@ cdef class Assembly:
     def __deepcopy__(self, memo):
         cdef Assembly copied = Assembly.__new__(Assembly)
         memo[id(self)] = copied
-        copied.__init__(*copy.deepcopy((self.upper, self.complain, self.sink), memo))
+        copied.__init__(*copy.deepcopy((self.upper, self.on_malformed, self.sink), memo))
         for nodeid, message in self.opened.items():
             copied.begin(nodeid, (<OpenMessage>message).data, (<OpenMessage>message).size,
                          (<OpenMessage>message).fragment)
@@ -95,17 +95,17 @@ cdef class Assembly:
             frame = <bytes?>frames[i]
             i += 1
             if PyBytes_GET_SIZE(frame) < <Py_ssize_t>sizeof(McastHead):
-                raise ValueError("no mcast frame")
+                raise ValueError("frame is shorter than an mcast header")
             data = <const unsigned char *>PyBytes_AS_STRING(frame)
             nodeid = (<const McastHead *>data).nodeid
             problem = self.take_packet(
                 nodeid, data + sizeof(McastHead), PyBytes_GET_SIZE(frame) - sizeof(McastHead))
             if problem is not None:
-                self.complain(nodeid, problem)
+                self.on_malformed(nodeid, problem)
         return i
 
     cdef object take_packet(self, uint32_t nodeid, const unsigned char *packet, size_t size):
-        # What is wrong with it, or None.
+        # Return an error text if the packet is malformed, otherwise None.
         cdef const PacketHead *head = <const PacketHead *>packet
         cdef const unsigned char *lengths = packet + sizeof(PacketHead)
         cdef const unsigned char *piece
@@ -132,7 +132,7 @@ cdef class Assembly:
         i = 0
         if continuation:
             memcpy(&length, lengths, 2)
-            problem = self.go_on(nodeid, piece, length, continuation,
+            problem = self.continue_message(nodeid, piece, length, continuation,
                                  0 if count > 1 or fragmented == 0 else fragmented)
             if problem is not None:
                 return problem
@@ -168,7 +168,7 @@ cdef class Assembly:
         self.opened[nodeid] = message
         return 0
 
-    cdef object go_on(self, uint32_t nodeid, const unsigned char *piece, size_t size, uint8_t continuation,
+    cdef object continue_message(self, uint32_t nodeid, const unsigned char *piece, size_t size, uint8_t continuation,
                       uint8_t fragmented):
         cdef OpenMessage message = self.opened.get(nodeid)
         if message is None:

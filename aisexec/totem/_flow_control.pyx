@@ -1,5 +1,5 @@
 # cython: language_level=3, cdivision=True
-"""How many messages a visit of the token may send (see _flow_control.pyi)."""
+"""Computes how many messages a token visit may send (see _flow_control.pyi)."""
 
 
 cdef class FlowControl:
@@ -8,8 +8,8 @@ cdef class FlowControl:
 
     cpdef int64_t allowance(self, int64_t fcc, uint32_t backlog, int64_t queued, int64_t window_size,
                             int64_t max_messages) except? -1:
-        # A sum above the window can only be wrong, and would never come down again if it silenced
-        # everybody; stock's unsigned subtraction lets members go on as well.
+        # An fcc above the window is invalid, and would never fall again if it stopped all senders. corosync's
+        # unsigned subtraction also lets members keep sending.
         cdef int64_t allowed = min(max_messages, window_size - fcc) if fcc <= window_size else max_messages
         cdef uint32_t total = <uint32_t>(backlog + queued - self.queued_last_visit)
         cdef int64_t share = window_size * self.queued_last_visit // total if total else 0

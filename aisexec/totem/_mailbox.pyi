@@ -4,22 +4,22 @@ from aisexec.totem._packing import Packer
 from aisexec.totem.core import Core
 
 class Mailbox:
-    """Takes what is to be said in total order, and hands it to the packer.
+    """Accepts messages for totally ordered multicast and passes them to the packer.
 
-    On a ring of one nobody else has to get it, and it needs no token: it goes to `Core.loopback_queue`, as
-    long as nothing is under way that it would overtake.  `Core.deliver` sees to it that nothing overtakes it.
+    On a single-node ring a message needs no token. It goes to `Core.loopback_queue`, provided that it would
+    not overtake a message in flight. `Core.deliver` ensures that no later message overtakes it.
     """
 
     def __init__(self, core: Core, packer: Packer, wake: Callable[[], object]) -> None:
-        """wake: called when something is about to be handed to the packer."""
+        """`wake` is called just before a message is passed to the packer, to request a held token."""
     def submit(
         self, group: bytes, parts: Sequence[bytes], *, safe: bool = False, tentative: bool = False
     ) -> bool:
-        """Queue one message, its parts joined, for the total order; False when there is no room.
+        """Queue the concatenation of `parts` as one message. Return False if the send queue is full.
 
-        tentative: a token that rests is not asked for it yet, see Packer.  Raises ValueError for a message
-        longer than EXECUTIVE_MESSAGE_MAX.
+        A `tentative` message does not request a held token yet (see Packer). Raise ValueError if the message
+        is longer than EXECUTIVE_MESSAGE_MAX.
         """
 
     def take_back(self, group: bytes, parts: Sequence[bytes]) -> bool:
-        """Unsay what was submitted last; False when it is on its way, or something was said after it."""
+        """Cancel the last submitted message. Return False if it is in flight or is no longer the last."""

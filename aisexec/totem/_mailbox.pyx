@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What is to be said, on its way down to the ring (see _mailbox.pyi)."""
+"""Passes submitted messages down to the ring (see _mailbox.pyi)."""
 
 from cpython.bytes cimport PyBytes_GET_SIZE
 
@@ -41,7 +41,7 @@ cdef class Mailbox:
         for part in parts:
             size += PyBytes_GET_SIZE(<bytes?>part)
         if size > _message_max:
-            raise ValueError(f"message of {size} bytes, limit {_message_max}")
+            raise ValueError(f"message of {size} bytes exceeds the limit of {_message_max}")
         if not core.has_room(size):
             return False
         if (not tentative and core.take_loopback is not None and self.alone()
@@ -58,7 +58,8 @@ cdef class Mailbox:
         return self.packer.take_back(b"".join([_one_group(1, len(group)), group, *parts]))
 
     cdef bint alone(self) except -1:
-        """Nobody else has to get our messages, and none is under way that the next one could overtake."""
+        """Return whether this node is the only member and has no message in flight that could be overtaken.
+        """
         cdef CoreState core = self.core
         return (len(core.memb) == 1 and core.state is OPERATIONAL and not core.waiting_trans_ack
                 and not core.send_queue and self.packer.count == 0 and core.my_high_delivered == core.my_high_seq)

@@ -12,8 +12,9 @@ def number_queued(
     this_seqno: int,
     ring_id: RingId,
 ) -> list[bytes]:
-    """Take up to `allowed` packets off the queue and make mcast frames of them.
+    """Remove up to `allowed` packets from the queue and return them as numbered mcast frames.
 
-    The first gets the number behind `seq`; `this_seqno` counts frames of this node, of any ring.
-    `open_message` is told what it has to remember.  Raises ValueError for a packet without a head.
+    The first frame is numbered `seq` + 1. `this_seqno` counts this node's frames across all rings. The
+    packets of a partly sent message are recorded in `open_message`. Raise ValueError for a packet without a
+    header.
     """

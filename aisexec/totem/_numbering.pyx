@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Packets of the send queue into numbered frames (see _numbering.pyi)."""
+"""Turns packets from the send queue into numbered frames (see _numbering.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int32_t, uint32_t, uint64_t
@@ -57,7 +57,7 @@ cdef list number(pending, Py_ssize_t allowed, open_message, uint32_t me, uint32_
 
 
 cdef int remember(open_message, list taken) except -1:
-    """What sent() would remember of each in turn, told in one call or none: most runs end with a whole message."""
+    """Update `open_message` as a call of sent() for each packet would, but with at most one Python call."""
     cdef Py_ssize_t last = len(taken) - 1
     cdef Py_ssize_t whole = last
     cdef Py_ssize_t begins = last

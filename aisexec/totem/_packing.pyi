@@ -3,39 +3,43 @@ from collections.abc import Callable, Sequence
 from aisexec.totem._state import CoreState
 
 class Packer:
-    """The staging buffer of one sender.
+    """The staging buffer in which a sender packs messages into packets.
 
-    enqueue: takes finished packets and their guarantee, or the core into whose send queue they go.
-    net_mtu: bytes of the longest packet; ValueError when it is none of NET_MTU_MIN to NET_MTU_MAX.
-    Compiled code adds messages without making objects of them (`add_vector` in _packing.pxd).
+    `enqueue` receives each finished packet and its guarantee; if it is a core, packets go to its send queue.
+    `net_mtu` is the maximum packet size; outside NET_MTU_MIN to NET_MTU_MAX it raises ValueError. Compiled
+    code adds messages without creating objects (`add_vector` in _packing.pxd).
     """
 
     def __init__(self, net_mtu: int, enqueue: Callable[[bytes, int], object] | CoreState) -> None: ...
     tentative: bool
-    """What was staged last may be taken back in a moment: no token that rests is asked for it yet."""
+    """True if the last staged message may still be cancelled, so that it does not request a held token yet.
+    """
 
     @property
     def staged(self) -> bool:
-        """Something waits for the token or for more messages."""
+        """True if the buffer holds data that waits for the token or for more messages."""
 
     @property
     def firm(self) -> bool:
-        """Something waits that is certainly to be said."""
+        """True if the buffer holds data and the last message is not tentative."""
 
-    def in_doubt(self) -> bool:
-        """Who spoke last may take it back, or has done so since this was asked last: he is not done yet."""
+    def may_cancel(self) -> bool:
+        """Return whether the last message is tentative, or a message was cancelled since the previous call.
+        """
 
     def add(self, parts: Sequence[bytes], guarantee: int) -> None:
-        """Stage one message; its parts matter, as stock never cuts a part that fits.
+        """Stage one message. Part boundaries affect packing, because corosync never splits a part that fits.
 
-        Raises ValueError for more than PARTS_MAX parts.
+        Raise ValueError for more than PARTS_MAX parts.
         """
 
     def take_back(self, message: bytes) -> bool:
-        """Unstage it; False unless it is the last one, and whole."""
+        """Remove `message` from the buffer. Return False unless it is the last one staged and is
+        unfragmented.
+        """
 
     def flush(self) -> None:
-        """The token is here: what is staged goes out with it."""
+        """Enqueue the staged data as a packet, so that it is sent with the next token."""
 
 NET_MTU_MIN: int
 NET_MTU_MAX: int

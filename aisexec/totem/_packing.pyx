@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Messages into packets (see _packing.pyi); where a piece is cut follows stock exactly."""
+"""Packs messages into packets, fragmenting them where corosync does (see _packing.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport uint16_t
@@ -13,7 +13,7 @@ from aisexec.totem._wire cimport PacketHead
 cdef enum:
     C_PARTS_MAX = 16
     C_NET_MTU_MIN = 64
-    # Lengths of pieces are 16 bits wide.
+    # The length of a piece is a 16-bit field.
     C_NET_MTU_MAX = 65536
     HEAD_SIZE = sizeof(PacketHead)
     LENGTH_SIZE = sizeof(uint16_t)
@@ -26,7 +26,7 @@ NET_MTU_MAX = C_NET_MTU_MAX
 cdef class Packer:
     def __cinit__(self, Py_ssize_t net_mtu, enqueue):
         if not C_NET_MTU_MIN <= net_mtu <= C_NET_MTU_MAX:
-            raise ValueError(f"packets of {net_mtu} bytes")
+            raise ValueError(f"packet size {net_mtu} is outside {C_NET_MTU_MIN} to {C_NET_MTU_MAX}")
         if isinstance(enqueue, CoreState):
             self.core = enqueue
         else:
@@ -34,7 +34,7 @@ cdef class Packer:
         self.room = self.packet_size = net_mtu - HEAD_SIZE
         self.next_fragment = 1
         self.data = <unsigned char *>malloc(self.room)
-        # Each piece takes its length and a byte at least.
+        # Each piece uses up its length field and at least one byte, so this is large enough.
         self.lengths = <uint16_t *>malloc(self.room)
         if self.data is NULL or self.lengths is NULL:
             raise MemoryError
@@ -68,7 +68,7 @@ cdef class Packer:
     def firm(self):
         return self.count > 0 and not self.tentative
 
-    def in_doubt(self):
+    def may_cancel(self):
         cdef bint taken_back = self.taken_back
         self.taken_back = False
         return self.tentative or taken_back
@@ -84,14 +84,14 @@ cdef class Packer:
         for i in range(count):
             part = kept[i]
             if not PyBytes_CheckExact(part):
-                raise TypeError("parts of a message are bytes")
+                raise TypeError("the parts of a message must be bytes")
             vector[i].iov_base = PyBytes_AS_STRING(part)
             vector[i].iov_len = PyBytes_GET_SIZE(part)
         self.add_vector(vector, <int>count, guarantee)
 
     def take_back(self, bytes message not None):
         cdef Py_ssize_t size = PyBytes_GET_SIZE(message)
-        # The first piece may be the rest of a message whose beginning has gone.
+        # The first piece may be the tail of a message whose earlier fragments are already queued.
         if (not size or self.count <= (self.pending_continuation != 0) or self.lengths[self.count - 1] != size
                 or memcmp(self.data + self.used - size, PyBytes_AS_STRING(message), size)):
             return False
@@ -132,8 +132,8 @@ cdef class Packer:
             size = <Py_ssize_t>parts[index].iov_len
             base = 0
             while base < size:
-                # Stock compares the whole part, of whose beginning a piece may be gone already, and so
-                # sends the end of a long message alone.
+                # corosync compares the size of the whole part even if some of it is already sent, and
+                # therefore sends the tail of a long message in a packet of its own.
                 if size - base + self.used < limit - LENGTH_SIZE:
                     taken = size - base
                     memcpy(self.data + self.used, part + base, taken)
@@ -141,7 +141,7 @@ cdef class Packer:
                     piece += taken
                     self.next_fragment = 1
                     break
-                # A packet has at least one byte of room behind what was staged by the rule above.
+                # The condition above always leaves at least one free byte in the packet.
                 taken = min(size - base, limit - self.used)
                 memcpy(self.data + self.used, part + base, taken)
                 self.used += taken

@@ -1,17 +1,18 @@
 from aisexec.totem.core import Core
 
 def receive(core: Core, frames: list[tuple[bytes, str]], place: int, now: float) -> int:
-    """Handle frames from `place` on, as they came with their senders' names; the place of the next one.
+    """Handle (frame, sender name) pairs from index `place` on. Return the index of the first unhandled one.
 
-    It stops behind a token, which everybody waits for: it has to leave before anything else is done; and
-    before a frame that can change more than queues, if messages are due for delivery.
-    In OPERATIONAL, messages of our own ring that follow each other are taken in one go, and tokens go to
-    `core.visit` at once; what is said of messages in `ring._mcast` and `_keep` holds here.  Every other frame
-    goes to `core.one_frame`.
+    Handling stops after a token, which must be forwarded first because the whole ring waits for it. If
+    deliveries are due, it also stops before any frame that can change more than the queues.
+
+    In OPERATIONAL, consecutive messages of the current ring are stored as a batch, under the rules of
+    `ring._on_mcast` and `_store_mcast`, and tokens go straight to `core.visit`. All other frames go to
+    `core.on_frame`.
     """
 
 def deliver(core: Core) -> None:
-    """Hand up what is due, and say that the token has passed if that is wanted."""
+    """Deliver the messages that are due, then run the token-passed callback if it was requested."""
 
 def holds_token(frames: list[tuple[bytes, str]]) -> bool:
-    """Is a token among these frames?"""
+    """Return whether one of the frames is a token."""

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Frames to where they belong (see _reception.pyi)."""
+"""Dispatches received frames (see _reception.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_GET_SIZE
 
@@ -28,7 +28,7 @@ cdef Py_ssize_t receive_frames(CoreState core, list frames, Py_ssize_t place, do
                 if core.delivery_due:
                     break
                 received = <tuple>frames[place]
-                core.one_frame(received[0], received[1])
+                core.on_frame(received[0], received[1])
                 token = is_some_token(received[0])
                 place += 1
             if core.own_frames:
@@ -39,7 +39,7 @@ cdef Py_ssize_t receive_frames(CoreState core, list frames, Py_ssize_t place, do
 
 
 cdef bint take_ordinary(CoreState core, list frames, Py_ssize_t *place, bint *token) except -1:
-    """Messages of our ring that follow each other, or its token."""
+    """Handle a token or a run of messages of the current ring. Return False for any other frame."""
     cdef Py_ssize_t taken
     cdef object frame
     cdef tuple received

@@ -1,52 +1,51 @@
-"""Frames of one ring by sequence number, until every member has them."""
+"""Stores a ring's frames by sequence number until every member has received them."""
 
 from collections.abc import Sequence
 
 class SortQueue:
     """A window of SORT_QUEUE_SIZE sequence numbers that starts at `head`.
 
-    Also counts, for each missing number, at how many token visits it was missed.
+    For each missing number, the queue also counts the token visits at which it was missing.
     """
 
     head: int
-    """May be set while nothing is kept."""
+    """The first sequence number of the window. It may be set only while the queue is empty."""
 
     @property
     def frames(self) -> dict[int, bytes]:
-        """A copy, in order, for tests and dumps."""
+        """A copy of the stored frames in sequence order, for tests and dumps."""
 
     @property
     def miss_count(self) -> int:
-        """Numbers that have been missed at some visit."""
+        """How many sequence numbers were missing at a token visit and have not arrived since."""
 
     def __contains__(self, seq: int) -> bool: ...
     def __len__(self) -> int: ...
     def in_range(self, seq: int) -> bool:
-        """`seq` lies in the window."""
+        """Return whether `seq` lies in the window."""
 
     def get(self, seq: int) -> bytes | None:
-        """The frame, or None when it is missing."""
+        """Return the frame numbered `seq`, or None if it is missing."""
 
     def add(self, seq: int, frame: bytes) -> bool:
-        """Keep a frame; False when it is there already or lies outside the window."""
+        """Store a frame. Return False if it is a duplicate or lies outside the window."""
 
     def add_run(self, seq: int, frames: list[bytes]) -> None:
-        """Keep frames numbered from `seq` on."""
+        """Store consecutively numbered frames, the first of which is `seq`."""
 
     def miss(self, seq: int) -> int:
-        """Count one more visit at which `seq` was missing; returns the count."""
+        """Count another token visit at which `seq` was missing, and return the count."""
 
     def contiguous_from(self, aru: int) -> int:
-        """The highest number up to which everything behind `aru` is present."""
+        """Return the highest sequence number up to which all frames after `aru` are present."""
 
     def release(self, first: int, last: int) -> None:
-        """Drop first..last and move the window behind them."""
+        """Drop the frames from `first` to `last` and move the window past them."""
 
     def ordered(self, after: int, to: int, safe_only: bool, safe: int) -> list[bytes]:
-        """What may be delivered of after+1 .. to: up to the first hole.
+        """Return the deliverable frames from `after` + 1 to `to`, stopping at the first gap.
 
-        With `safe_only` it ends as well before a message that asks for safe delivery and has a
-        number behind `safe`.
+        With `safe_only`, also stop before a message that requires safe delivery and is numbered above `safe`.
         """
 
     def take_run(
@@ -59,8 +58,8 @@ class SortQueue:
         size_max: int,
         high: int,
     ) -> tuple[int, int]:
-        """Keep ordinary mcast frames of a ring from frames[start] on, up to the first other frame.
+        """Store the ordinary mcast frames of a ring from frames[start] on, stopping at the first other frame.
 
-        Returns how many they were, those that were there already included, and the new high_seq.
-        Ordinary are plain messages of at most size_max bytes, sent by a member for itself.
+        Return their number, duplicates included, and the new high_seq. An ordinary frame is not a recovery
+        frame, has at most `size_max` bytes, and originates from a member.
         """

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Frames of one ring by sequence number, until every member has them (see _sort_queue.pyi)."""
+"""Stores a ring's frames by sequence number until every member has them (see _sort_queue.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_GET_SIZE
 from cpython.list cimport PyList_GET_ITEM
@@ -48,7 +48,7 @@ cdef class SortQueue:
 
     @head.setter
     def head(self, uint32_t first):
-        assert self.kept == 0, "the window moves by release()"
+        assert self.kept == 0, "only release() may move the window of a non-empty queue"
         self.first = first
 
     @property
@@ -105,7 +105,7 @@ cdef class SortQueue:
         cdef Py_ssize_t i
         for i in range(len(frames)):
             if not PyBytes_CheckExact(<object>PyList_GET_ITEM(frames, i)):
-                raise TypeError("frames are bytes")
+                raise TypeError("frames must be bytes")
             self.put(seq, <PyObject *>PyList_GET_ITEM(frames, i))
             seq += 1
 

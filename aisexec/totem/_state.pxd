@@ -15,7 +15,7 @@ cdef class VisitCounts:
 
 cdef class CoreState:
     cdef object chosen
-    # Of the settings, for every visit.
+    # Copies of the settings that every token visit reads.
     cdef double token
     cdef double token_warning
     cdef double token_retransmit
@@ -33,16 +33,16 @@ cdef class CoreState:
     cdef bint heartbeat
     cdef bint cancel_token_hold_on_retransmit
 
-    # What Ring does with a token that may be ordinary, with any other frame, and with those left for ourselves.
+    # Ring's handlers for a token, for any other frame, and for the frames in own_frames.
     cdef public object visit
-    cdef public object one_frame
+    cdef public object on_frame
     cdef public object take_own_frames
-    # A frame is being handled or a message delivered: what is left for ourselves is looked at afterwards.
+    # True while a frame is handled or a message delivered; own_frames is processed afterwards.
     cdef public bint busy
 
     cdef public object state
     cdef object ring
-    # The same, for comparisons.
+    # The fields of `ring`, for fast comparison.
     cdef uint32_t ring_rep
     cdef uint64_t ring_seq
     cdef public object user
@@ -61,7 +61,7 @@ cdef class CoreState:
     cdef public object q_trans
     cdef public object interrupted
     cdef public object interrupted_trans
-    # What is handed down goes there, and what a change has cut of it; see waiting_trans_ack.
+    # The active send queue and its partly sent message; waiting_trans_ack selects them.
     cdef readonly object send_queue
     cdef readonly object cut_message
     cdef public Py_ssize_t queue_slots
@@ -98,10 +98,10 @@ cdef class CoreState:
     cdef public uint32_t sent_early
     cdef public uint32_t sent_early_with
     cdef public bint token_held
-    cdef public bint rests_here
-    cdef public bint taken_up
+    cdef public bint held_here
+    cdef public bint token_reclaimed
     cdef public bytes own_token
-    cdef public long long last_word
+    cdef public long long last_sent_seq
     cdef public bint old_saved
     cdef public bint discard_token
     cdef public bint token_callback_wanted
@@ -113,7 +113,7 @@ cdef class CoreState:
     cpdef void widen(self, bint wide) except *
     cpdef void restart_pause_check(self) except *
     cpdef void note_running(self) except *
-    cpdef void look_for_others(self) except *
+    cpdef void schedule_merge_detect(self) except *
     cpdef bint keeps_token(self, uint32_t seq) except -1
     cpdef void adapt(self, uint32_t aru) except *
     cpdef double resend_delay(self) except? -1

@@ -14,7 +14,7 @@ from aisexec.totem.timers import Timer, Timers
 from aisexec.totem.types import Effect, RingId
 
 class VisitCounts:
-    """The part of `stats.Stats` that each visit changes."""
+    """The counters of `stats.Stats` that every token visit updates."""
 
     orf_token_tx: int
     orf_token_rx: int
@@ -22,20 +22,20 @@ class VisitCounts:
     mcast_rx: int
 
 class CoreState:
-    """The part of `core.Core` that the compiled leaves read and write; see there for each name.
+    """The fields of `core.Core` that compiled modules read and write. Core describes most of them.
 
-    Sequence numbers, nodeids and counts raise OverflowError when their 32 bits do not hold what is given.
+    Assigning a sequence number, nodeid or count that does not fit in 32 bits raises OverflowError.
     """
 
     settings: Settings
     visit: Callable[[Core, bytes, str], bool]
-    """What the ring does with a token, ..."""
-    one_frame: Callable[[bytes, str], object]
-    """... with any other frame, ..."""
+    """The ring's handler for a token."""
+    on_frame: Callable[[bytes, str], object]
+    """The ring's handler for any frame that the fast path does not take."""
     take_own_frames: Callable[[], object]
-    """... and with those that were left for ourselves."""
+    """The ring's handler for the frames that this node has queued for itself in `own_frames`."""
     busy: bool
-    """A frame is being handled or a message delivered: what is left for ourselves is looked at afterwards."""
+    """True while a frame is handled or a message delivered; `own_frames` is processed afterwards."""
     state: State
     ring_id: RingId
     user: RingUser
@@ -49,23 +49,23 @@ class CoreState:
     memb_set: frozenset[int]
     regular_q: SortQueue
     assembly: Assembly
-    """Puts together what is handed up; a delivery may change it."""
+    """The reassembly buffers in use. A delivery callback may replace them."""
     staging: Packer | None
-    """Whose packets `user.token_received()` hands down; asked first whether there are any."""
+    """The packer that `user.token_received()` flushes; a token visit checks it directly to save the call."""
     q_new: deque[tuple[bytes, int]]
     q_trans: deque[tuple[bytes, int]]
     interrupted: InterruptedMessage
     interrupted_trans: InterruptedMessage
     queue_slots: int
     frame_room: int
-    """Bytes of messages that are counted for a frame when room is looked for."""
+    """The payload bytes that one frame is assumed to hold when checking for space in the send queue."""
     packet_size: int
-    """Bytes of the longest packet made from now on."""
+    """The maximum size in bytes of the packets that are built from now on."""
     last_token_frame: bytes
     now: float
     last_token_at: float
     rotation_began_at: float
-    """When the token left us that has come back since, by way of all other members."""
+    """When this node forwarded the token that has since returned through all other members."""
     last_pause_check: float
     global_seqno: int
     my_seq_unchanged: int
@@ -85,92 +85,98 @@ class CoreState:
     sent_early: int
     sent_early_with: int
     token_held: bool
-    """The ring is idle: the token rests somewhere."""
-    rests_here: bool
-    taken_up: bool
+    """True while the ring is idle, so that one of the members holds the token."""
+    held_here: bool
+    token_reclaimed: bool
     own_token: bytes | None
-    """The token that rested here was taken up: it is on its way to ourselves, or that is still to be sent."""
-    last_word: int
-    """Number of our last message on this ring, -1 if there is none."""
+    """The token that this node held and has reclaimed, until it is sent to this node itself."""
+    last_sent_seq: int
+    """The sequence number of this node's last message on this ring, or -1 if it has sent none."""
     old_saved: bool
     discard_token: bool
     token_callback_wanted: bool
     token_has_passed: bool
-    """Since the callback was wanted."""
+    """True if the token has been forwarded since the callback was requested."""
     delivery_due: bool
-    """Something may be handed up: Ring.deliver() is wanted before anything else happens to the ring."""
+    """True if messages may be deliverable. Ring.deliver() must then run before any other input."""
     loopback_queue: list[tuple[bytes, bytes]]
-    """Groups and messages of a ring of one that went past the packets (see Mailbox)."""
+    """The (group, message) pairs of a single-node ring that bypass packing (see Mailbox)."""
     take_loopback: Callable[[], object] | None
-    """Delivers them; None: nothing goes past the packets."""
+    """The callback that delivers `loopback_queue`. None disables the bypass."""
 
     @property
     def waiting_trans_ack(self) -> bool:
-        """Services are being synchronised: what is handed down goes to a queue of its own (totem.md 7.6)."""
+        """True while services synchronise; new messages then use a separate queue (totem.md 7.6)."""
     @waiting_trans_ack.setter
     def waiting_trans_ack(self, waiting: bool) -> None: ...
     @property
     def send_queue(self) -> deque[tuple[bytes, int]]:
-        """Where what is handed down goes: q_trans or q_new."""
+        """The queue for new packets: q_trans while services synchronise, otherwise q_new."""
     @property
     def cut_message(self) -> InterruptedMessage:
-        """Of that queue: interrupted_trans or interrupted."""
+        """The partly sent message of `send_queue`: interrupted_trans or interrupted."""
     wide: bool
-    """All members are executives of our kind: see widen()."""
+    """True if all members run aisexec, which enables the optimisations that widen() describes."""
     grown: int
-    """By how many messages a visit may be longer than max_messages now."""
+    """How many messages a token visit may currently send in excess of max_messages."""
     passed_on: int
-    """Seq of the token when it was passed on last."""
+    """The seq field of the token when this node last forwarded it."""
     sent_by_all: int
-    """Messages of the last rotation, as that token said."""
+    """The number of messages in the last rotation: the fcc of the token that this node last forwarded."""
     resend_after: float
-    """Seconds after which a token that goes round is sent again."""
+    """The token retransmission timeout in seconds while the ring is not idle."""
     def widen(self, wide: bool) -> None:
-        """May visits of the token grow?  corosync's nodes would get less than their share beside such."""
-    def restart_pause_check(self) -> None:
-        """This process runs now: look again in a fifth of the token time-out."""
-    def note_running(self) -> None:
-        """At a visit of the token: this process is not paused, so no timer has to wake it up to see that.
+        """Enable or disable adaptive token visits, and reset their state.
 
-        A pause that is over by now is left to the timer, which tells of it.
+        They are only for rings in which all members run aisexec: corosync nodes would get less than their
+        share.
         """
-    def look_for_others(self) -> None:
-        """At a visit that finds the ring idle: plan the next MERGE DETECT, if it is ours to send.
+    def restart_pause_check(self) -> None:
+        """Record that the process is running, and check again after a fifth of the token timeout."""
+    def note_running(self) -> None:
+        """Postpone the pause check at a token visit, which proves that the process is running.
 
-        While the token rests it waits for it, so that the others are woken up once and not twice.
+        An overdue check is left to its timer, which reports the pause.
+        """
+    def schedule_merge_detect(self) -> None:
+        """Schedule the next MERGE DETECT at an idle token visit, if this node is to send it.
+
+        While the token is held, the frame is delayed until the hold ends, so that other nodes wake up only
+        once.
         """
     def keeps_token(self, seq: int) -> bool:
-        """Is it here that the token of an idle ring rests?  Its `seq` says whose message was the last.
+        """Return whether this node is to hold the token of an idle ring. `seq` is the token's seq.
 
-        On a ring of our kind it rests with who spoke last, who can then speak again at once.  Elsewhere, and
-        if that member does not keep it, with the representative.
+        If all members run aisexec, the last sender holds it and can therefore send again at once. Otherwise,
+        or if the last sender does not hold it, the representative does.
         """
     def adapt(self, aru: int) -> None:
-        """When the token comes, with its `aru`: who cannot send all may send more, until some is lost.
+        """Adapt the visit size and the token retransmission timeout when a token with this `aru` arrives.
 
-        What was sent at the last visit is behind the aru if somebody lacks it after a whole rotation.
-
-        How long a rotation takes also says when a token that does not come back is missed.
+        A node that cannot empty its queue may send more at each visit, until messages are lost. Loss shows as
+        an aru below what was sent a whole rotation ago. The timeout follows the rotation time.
         """
     def visit_max(self) -> int:
-        """Messages that a visit may send now."""
+        """Return how many messages one token visit may currently send."""
     def window(self) -> int:
-        """Messages that all members may send in one rotation now."""
+        """Return how many messages all members together may currently send in one rotation."""
     def resend_delay(self) -> float:
-        """`resend_after` of a token that has just been passed on; more on an idle ring, where it is held."""
+        """Return the retransmission timeout for a token that was just forwarded; it is longer on an idle
+        ring.
+        """
     def slots_free(self) -> int:
-        """Slots of the send queue that may still be filled."""
+        """Return the number of free slots in the send queue."""
     def wants_staged(self) -> bool:
-        """Could what is staged leave with this token?  If not, more may yet come into its packet."""
+        """Return whether staged data could be sent at this visit. If not, it stays staged to fill its packet.
+        """
     def has_room(self, size: int) -> bool:
-        """Would a message of `size` bytes be taken?"""
+        """Return whether the send queue has space for a message of `size` bytes."""
     def deliver(self, to: int, safe_only: bool) -> None:
-        """Hand up my_high_delivered+1 .. `to`, stopping at the first hole.
+        """Deliver the messages from my_high_delivered + 1 to `to`, stopping at the first gap.
 
-        With `safe_only` it stops as well at a message that asks for safe delivery and is not known
-        to be at all members.  The total order then holds back what comes behind it.
-
-        What went past the packets comes first: it was sent before all that is not delivered yet.
+        With `safe_only`, also stop at a message that requires safe delivery and is not known to have reached
+        all members; total order then holds back all later ones. Loopback messages are delivered first,
+        because they were sent before any undelivered frame.
         """
     def hand_up(self, frames: list[bytes]) -> None:
-        """Mcast frames in total order."""
+        """Reassemble and deliver mcast frames that are already in total order."""

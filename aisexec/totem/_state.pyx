@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What each visit of the token looks at, side by side in memory (see _state.pyi)."""
+"""The state that every token visit reads, as C fields (see _state.pyi)."""
 
 from libc.math cimport INFINITY
 
@@ -12,7 +12,7 @@ from aisexec.totem.limits import (
 from aisexec.totem.timers import Timer
 
 cdef enum:
-    # Of the send queue, as stock does.
+    # Slots of the send queue that stay unused, as in corosync.
     SLOTS_KEPT = 2
 
 cdef list _kinds = list(Timer)
@@ -28,7 +28,7 @@ cdef double _resend_min = RESEND_MIN
 
 
 cdef class VisitCounts:
-    # For the dataclass made of it: it has no room of its own for these.
+    # Stops the dataclass that derives from this class from creating slots of its own for these fields.
     __slots__ = ("orf_token_tx", "orf_token_rx", "mcast_tx", "mcast_rx")
 
 
@@ -52,8 +52,8 @@ cdef class CoreState:
         self.window_size = settings.window_size
         self.max_messages = settings.max_messages
         self.widest_visit = settings.widest_visit
-        # That many at once are too many for sockets, not one after the other; another member has to have room
-        # in the window for a visit of its own.
+        # Sent in one burst, this many would overflow socket buffers; early sends are spread out. The window
+        # must keep room for one visit of another member.
         self.max_early = max(settings.max_messages, settings.window_size - settings.max_messages)
         self.accelerated_window = settings.accelerated_window
         self.heartbeat = settings.heartbeat_failures_allowed > 0
@@ -82,12 +82,12 @@ cdef class CoreState:
     cpdef void widen(self, bint wide) except *:
         self.wide = wide
         self.grown = 0
-        self.last_word = -1
+        self.last_sent_seq = -1
         self.resend_after = self.token_retransmit
         self.packet_size = self.chosen.packet_size
         if not wide and 0 < self.chosen.uncut_packet < self.packet_size:
             self.packet_size = self.chosen.uncut_packet
-        # The queue takes as many bytes of short packets as of long ones.
+        # The queue holds the same number of bytes whatever the packet size.
         self.queue_slots = _queue_bytes // <Py_ssize_t>self.chosen.net_mtu
         self.queue_slots *= <Py_ssize_t>self.chosen.packet_size // self.packet_size
         self.frame_room = self.packet_size - _frame_overhead
@@ -100,7 +100,7 @@ cdef class CoreState:
         if self.now < self.timers.deadlines[PAUSE] < INFINITY:
             self.restart_pause_check()
 
-    cpdef void look_for_others(self) except *:
+    cpdef void schedule_merge_detect(self) except *:
         cdef double delay = self.merge
         if self.timers.deadlines[MERGE] < INFINITY or (self.ring_rep != self.me and not self.connectivity.excluded):
             return
@@ -111,10 +111,10 @@ cdef class CoreState:
     cpdef bint keeps_token(self, uint32_t seq) except -1:
         if not self.wide:
             return self.ring_rep == self.me
-        # By now all others know that it is about to rest.
-        if self.last_word == seq:
+        # By now all other members know that the token is about to be held.
+        if self.last_sent_seq == seq:
             return self.my_seq_unchanged > self.seqno_unchanged_const
-        # Who spoke last would have kept it by now.
+        # The last sender would have held the token by now.
         return (self.ring_rep == self.me and self.my_seq_unchanged > self.seqno_unchanged_const + 1
                 and self.now - self.last_token_at < self.hold / 2)
 
@@ -122,7 +122,7 @@ cdef class CoreState:
         cdef double rotation = self.now - self.last_token_at
         if not self.wide:
             return
-        # One that took long because the token was lost says nothing of the next one.
+        # Use the shorter of two rotations: one that was slow because of a lost token predicts nothing.
         self.resend_after = min(
             self.token_retransmit, max(_resend_min, _resend_rotations * min(rotation, self.last_rotation)))
         self.last_rotation = rotation

@@ -4,23 +4,23 @@ from typing import Generic, TypeVar
 Kind = TypeVar("Kind")
 
 class Timers(Generic[Kind]):
-    """Deadlines in seconds; at most one of each kind.
+    """A set of deadlines in seconds, at most one of each kind.
 
-    Of two that fall together, the kind named first runs first.
+    If two deadlines are equal, the kind that is listed first expires first.
     """
 
     def __init__(self, kinds: Iterable[Kind]) -> None:
-        """Raises ValueError for more kinds than there is room for."""
+        """Raise ValueError if `kinds` has duplicates or more than KINDS_MAX entries."""
     def start(self, timer: Kind, deadline: float) -> None:
-        """Arm or re-arm."""
+        """Start or restart a timer."""
     def stop(self, *timers: Kind) -> None:
-        """Disarm; unarmed ones are left alone."""
+        """Stop the timers; those that are not running are ignored."""
     def running(self, timer: Kind) -> bool:
-        """Is it armed?"""
+        """Return whether the timer is running."""
     @property
     def armed(self) -> dict[Kind, float]:
-        """What is armed, and for when."""
+        """The running timers and their deadlines."""
     def next(self) -> float | None:
-        """The earliest deadline."""
+        """Return the earliest deadline, or None if no timer is running."""
     def pop_due(self, now: float) -> Kind | None:
-        """Disarm and return the earliest timer whose deadline has come, if any."""
+        """Stop and return the earliest timer that has expired, if any."""

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Deadlines, one of each kind (see _timers.pyi)."""
+"""A set of deadlines, one of each kind (see _timers.pyi)."""
 
 from libc.math cimport INFINITY
 

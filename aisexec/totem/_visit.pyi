@@ -1,22 +1,24 @@
 from aisexec.totem.core import Core
 
 def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
-    """The whole procedure of one visit of the token, in OPERATIONAL and in RECOVERY.
+    """Process one token visit in OPERATIONAL or RECOVERY.
 
-    False, with nothing changed but counters, if it is not the next one of our ring.  ValueError: it is none.
+    Return False, changing only counters, if the token is not the next one of the current ring. Raise
+    ValueError if the frame is not a token.
     """
 
 def send_early(core: Core, frame: bytes, reserve: int) -> bool:
-    """Number and multicast all that is queued, while the token that has come with `frame` is held for more.
+    """Number and multicast all queued packets while the token in `frame` is delayed for more messages.
 
-    The visit itself has to follow, with the same frame; what is sent here counts as part of it.  False, with
-    nothing sent, if nothing is queued, if the visit would then have room for fewer than `reserve` frames, or
-    if it is not the moment: messages are missing, or other members have something to send.
+    The caller must then run the visit with the same frame; the packets sent here count as part of it. Return
+    False and send nothing if the queue is empty, the visit would have room for fewer than `reserve` more
+    frames, messages are missing, or other members have something to send.
     """
 
-def take_up_token(core: Core) -> bool:
-    """Something is about to be handed down: if the token of an idle ring rests here, it is wanted again.
+def reclaim_token(core: Core) -> bool:
+    """Reclaim the token that this node holds on an idle ring, because a message is about to be queued.
 
-    It comes to us as if it had gone round. The others have nothing to say: they would have asked for it.
-    False, with nothing done, if it rests elsewhere, or if somebody still lacks messages.
+    The token is sent to this node as if it had completed a rotation. That is safe because a member with
+    something to send would have requested it. Return False and do nothing if another node holds the token or
+    a member is still missing messages.
     """

@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""What a member does while it has the token (see _visit.pyi).
+"""The token visit: what a member does while it has the token (see _visit.pyi).
 
-Paper: Operational protocol; docs/protocol/totem.md 5.1 to 5.10.  What is rare, or costs little beside what it
-does, stands in token_visit.py.
+See the paper's operational protocol and docs/protocol/totem.md 5.1 to 5.10. Steps that are rare or gain
+little from compilation are in token_visit.py.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -43,11 +43,11 @@ cdef enum Verdict:
     UNWANTED
     OTHER_RING
     SECOND_TOKEN
-    STRANGERS_ARU
+    NON_MEMBER_ARU
     OUT_OF_WINDOW
 
 cdef struct Visit:
-    # The token while it is here: what it says when it goes on, ...
+    # The fields of the outgoing token.
     uint32_t seq
     uint32_t aru
     uint32_t aru_addr
@@ -55,7 +55,7 @@ cdef struct Visit:
     uint32_t rtr[RTR_MAX]
     uint32_t fcc
     uint32_t backlog
-    # ... how many messages have been sent with it, new and old ones, and how many more may be.
+    # Messages sent in this visit, retransmissions included, and how many more are allowed.
     uint32_t sent
     int64_t allowed
 
@@ -71,7 +71,7 @@ cdef uint32_t _before_first = BEFORE_FIRST
 
 
 cdef inline tuple effect(type kind, first, second=None):
-    """A named tuple of one or two values, without the way through its constructor."""
+    """Build a named tuple of one or two values without calling its slow constructor."""
     cdef Py_ssize_t size = 1 if second is None else 2
     cdef tuple made = PyType_GenericAlloc(kind, size)
     Py_INCREF(first)
@@ -88,13 +88,13 @@ cdef inline uint32_t earlier(uint32_t a, uint32_t b) noexcept:
 
 def token_arrived(CoreState core not None, bytes frame not None, sender):
     if not is_token(frame):
-        raise ValueError(f"{len(frame)} bytes that are no token")
+        raise ValueError(f"frame of {len(frame)} bytes is not a token")
     return visit(core, frame, sender)
 
 
 cdef bint visit(CoreState core, bytes frame, sender) except -1:
     cdef const OrfTokenHead *token = <const OrfTokenHead *>PyBytes_AS_STRING(frame)
-    cdef Verdict verdict = _judge(core, token)
+    cdef Verdict verdict = _classify(core, token)
     core.stats.orf_token_rx += 1
     if verdict != DUE:
         _note_refusal(core, token, verdict, sender)
@@ -103,8 +103,8 @@ cdef bint visit(CoreState core, bytes frame, sender) except -1:
     return True
 
 
-cdef Verdict _judge(CoreState core, const OrfTokenHead *token) except *:
-    """Is it the next one of our ring?"""
+cdef Verdict _classify(CoreState core, const OrfTokenHead *token) except *:
+    """Return DUE if the token is the next one of the current ring, otherwise the reason to drop it."""
     cdef uint32_t seq = token.seq + _sent_early(core, token)
     cdef uint32_t passes = token.token_seq - core.my_token_seq
     cdef tuple members
@@ -116,11 +116,11 @@ cdef Verdict _judge(CoreState core, const OrfTokenHead *token) except *:
         return UNWANTED  # a retransmitted copy
     members = _members(core)
     if passes < <uint32_t>len(members) and core.my_token_seq != _before_first:
-        # Each member counts it on by one.  Two tokens on one ring would undo each other's work for ever.
+        # Each member increments token_seq. Two tokens on one ring would undo each other's work for ever.
         return SECOND_TOKEN
     if token.aru_addr and token.aru_addr != core.me and token.aru_addr not in members:
-        # Only who lowered the aru raises it again: of a stranger's the ring would never get rid.
-        return STRANGERS_ARU
+        # Only the node that lowered the aru raises it again, so a non-member's aru would stay for ever.
+        return NON_MEMBER_ARU
     if lt(seq, core.my_aru) or <uint32_t>(seq - core.my_aru) >= SORT_QUEUE_SIZE:
         return OUT_OF_WINDOW
     return DUE
@@ -131,11 +131,11 @@ cdef int _note_refusal(CoreState core, const OrfTokenHead *token, Verdict verdic
         core.stats.dropped["token of another ring"] += 1
     elif verdict == SECOND_TOKEN:
         core.anomaly("second token", sender, f"token {token.token_seq:x}, after {core.my_token_seq:x}")
-    elif verdict == STRANGERS_ARU:
-        core.anomaly("nodeid", sender, f"token whose aru is held down by node {token.aru_addr}, no member")
+    elif verdict == NON_MEMBER_ARU:
+        core.anomaly("nodeid", sender, f"token whose aru was lowered by non-member {token.aru_addr}")
     elif verdict == OUT_OF_WINDOW:
         core.anomaly("seq_range", sender,
-                     f"token with seq {token.seq:x}, out of the window behind {core.my_aru:x}")
+                     f"token with seq {token.seq:x}, outside the window after {core.my_aru:x}")
     return 0
 
 
@@ -144,7 +144,7 @@ cdef inline tuple _members(CoreState core):
 
 
 cdef inline int _hand_down(CoreState core) except -1:
-    # Totem.token_received
+    # An inlined Totem.token_received.
     cdef object staging = core.staging
     if type(staging) is not Packer:
         core.user.token_received()
@@ -154,11 +154,11 @@ cdef inline int _hand_down(CoreState core) except -1:
 
 
 cdef inline uint32_t _sent_early(CoreState core, const OrfTokenHead *token) noexcept:
-    """Messages that we have sent since this token came: they are part of its visit."""
+    """Return how many messages were sent early with this token; they count as part of its visit."""
     return core.sent_early if core.sent_early_with == token.token_seq else 0
 
 
-cdef bint _others_are_silent(CoreState core, const OrfTokenHead *token) noexcept:
+cdef bint _others_are_idle(CoreState core, const OrfTokenHead *token) noexcept:
     return (core.my_aru == token.seq + _sent_early(core, token) and token.fcc == core.flow.sent_last_visit
             and token.backlog == core.flow.queued_last_visit)
 
@@ -166,8 +166,8 @@ cdef bint _others_are_silent(CoreState core, const OrfTokenHead *token) noexcept
 cdef bint is_for_us_alone(CoreState core, bytes frame) except -1:
     return (core.state is OPERATIONAL and not core.token_held and not core.accelerated_window
             and PyBytes_GET_SIZE(frame) == sizeof(OrfTokenHead) and is_token(frame)
-            and _judge(core, <const OrfTokenHead *>PyBytes_AS_STRING(frame)) == DUE
-            and _others_are_silent(core, <const OrfTokenHead *>PyBytes_AS_STRING(frame)))
+            and _classify(core, <const OrfTokenHead *>PyBytes_AS_STRING(frame)) == DUE
+            and _others_are_idle(core, <const OrfTokenHead *>PyBytes_AS_STRING(frame)))
 
 
 def send_early(CoreState core not None, bytes frame not None, Py_ssize_t reserve):
@@ -195,14 +195,14 @@ def send_early(CoreState core not None, bytes frame not None, Py_ssize_t reserve
     return True
 
 
-def take_up_token(CoreState core not None):
+def reclaim_token(CoreState core not None):
     return take_up(core)
 
 
 cdef bint take_up(CoreState core) except -1:
     cdef bytes frame
     cdef OrfTokenHead *token
-    if not (core.token_held and core.rests_here and core.wide and core.state is OPERATIONAL):
+    if not (core.token_held and core.held_here and core.wide and core.state is OPERATIONAL):
         return False
     frame = core.last_token_frame
     token = <OrfTokenHead *>PyBytes_AS_STRING(frame)
@@ -212,35 +212,35 @@ cdef bint take_up(CoreState core) except -1:
     token = <OrfTokenHead *>PyBytes_AS_STRING(frame)
     token.token_seq += <uint32_t>(len(core.memb) - 1)
     core.own_token = frame
-    core.taken_up = True
-    core.last_token_frame = b""  # sent again now, it would be a second one
-    core.token_held = core.rests_here = False
+    core.token_reclaimed = True
+    core.last_token_frame = b""  # retransmitting it now would create a second token
+    core.token_held = core.held_here = False
     core.my_seq_unchanged = 0
     core.timers.deadlines[HOLD] = INFINITY
     return True
 
 
 cdef inline int64_t _respect_window(CoreState core, uint32_t seq, int64_t allowed) except? -1:
-    """Never number a message that some member's sort queue could not take."""
+    """Return `allowed`, or 0 if that many messages could overflow a member's sort queue."""
     cdef uint32_t limit = core.last_released
     limit += <uint32_t>(SORT_QUEUE_SIZE - allowed - core.window())
     return 0 if lt(limit, seq) else allowed
 
 
 cdef list _number(CoreState core, int64_t allowed, uint32_t seq):
-    """Frames of what is queued, behind `seq`, and in our own queue."""
+    """Number the queued packets from `seq` + 1, store them in the sort queue and return the frames."""
     cdef list frames = number(
         core.send_queue, allowed, core.cut_message, core.me, seq, core.global_seqno, core.ring_rep, core.ring_seq,
     )
     core.regular_q.add_run(<uint32_t>(seq + 1), frames)
     core.global_seqno += len(frames)
     core.stats.mcast_tx += len(frames)
-    core.last_word = core.my_high_seq = <uint32_t>(seq + len(frames))
+    core.last_sent_seq = core.my_high_seq = <uint32_t>(seq + len(frames))
     return frames
 
 
 cdef int _visit(CoreState core, bytes frame, const OrfTokenHead *came) except -1:
-    """The whole procedure; the numbers in stock's order are in docs/protocol/totem.md 5.1."""
+    """Run the token visit. docs/protocol/totem.md 5.1 lists the steps in corosync's order."""
     cdef bint recovers = core.state is RECOVERY
     cdef SortQueue queue = core.recovery_q if recovers else core.regular_q
     cdef FlowControl flow = core.flow
@@ -251,9 +251,9 @@ cdef int _visit(CoreState core, bytes frame, const OrfTokenHead *came) except -1
     cdef list behind
     cdef Visit visit
 
-    if not recovers and not core.taken_up:
+    if not recovers and not core.token_reclaimed:
         core.rotation_began_at = core.last_token_at
-    core.taken_up = False
+    core.token_reclaimed = False
     core.note_running()
     _notice_idleness(core, came.seq)
     holding = core.token_held and core.keeps_token(came.seq)
@@ -276,7 +276,8 @@ cdef int _visit(CoreState core, bytes frame, const OrfTokenHead *came) except -1
     visit.allowed = _respect_window(core, visit.seq, visit.allowed)
     behind = _send_new(core, queue, &visit, recovers)
     if holding and visit.seq != came.seq:
-        # No idle ring: stock keeps the token for a whole hold time, and what it could not send yet.
+        # The ring is not idle after all. corosync would hold the token, and its unsent messages, for the
+        # whole hold time.
         core.token_held = holding = False
     visit.fcc = flow.account_sent(came.fcc, visit.sent)
     visit.backlog = flow.account_queued(came.backlog, queued)
@@ -298,13 +299,14 @@ cdef int _visit(CoreState core, bytes frame, const OrfTokenHead *came) except -1
 
 
 cdef int _notice_idleness(CoreState core, uint32_t seq) except -1:
-    """On an idle ring one member keeps the token a while; the others only know that it does."""
+    """Detect an idle ring. One member then holds the token for a while, and the others know that it is held.
+    """
     cdef int64_t limit = core.seqno_unchanged_const
-    # Stock does this for every token. Then an old copy that comes late stops the hold timer of the
-    # representative, and the token it holds stays where it is until the retransmit timer finds it.
+    # corosync does this for duplicate tokens too. A late duplicate then stops the representative's hold
+    # timer, and the held token does not move until the retransmit timer fires.
     if seq == core.my_last_seq:
         core.my_seq_unchanged += 1
-        core.look_for_others()
+        core.schedule_merge_detect()
     else:
         core.timers.deadlines[MERGE] = INFINITY
         core.timers.deadlines[HOLD] = INFINITY
@@ -315,9 +317,9 @@ cdef int _notice_idleness(CoreState core, uint32_t seq) except -1:
 
 
 cdef int _release(CoreState core, SortQueue queue, uint32_t token_aru) except -1:
-    """Drop what everybody has: the aru seen at two consecutive visits covers it.
+    """Drop the frames that all members have: those covered by the aru at two consecutive visits.
 
-    The same two visits make a message safe in the sense of safe delivery.
+    The same condition makes a message eligible for safe delivery.
     """
     cdef uint32_t everywhere = earlier(token_aru, core.my_last_aru)
     cdef uint32_t release_to, released
@@ -332,7 +334,9 @@ cdef int _release(CoreState core, SortQueue queue, uint32_t token_aru) except -1
 
 
 cdef bint _retransmit(CoreState core, SortQueue queue, bytes frame, const OrfTokenHead *came, Visit *visit) except -1:
-    """Answer requests that we can answer, then add our own; True if there was any of the two."""
+    """Serve the token's retransmission requests and add this node's. Return True if any was served or
+    remains.
+    """
     cdef const RtrItem *items = <const RtrItem *>(<const char *>came + sizeof(OrfTokenHead))
     cdef list asked = [
         items[i].seq for i in range(<int>came.rtr_list_entries)
@@ -362,7 +366,7 @@ cdef bint _retransmit(CoreState core, SortQueue queue, bytes frame, const OrfTok
 
 
 cdef int _request_missing(CoreState core, SortQueue queue, Visit *visit) except -1:
-    """Ask for what was missed at miss_count_const visits: until then it may just be late."""
+    """Request the frames that were missing at miss_count_const visits; before that they may just be late."""
     cdef uint32_t seq = core.my_aru
     while lt(seq, visit.seq) and visit.requests < RTR_MAX:
         seq += 1
@@ -385,7 +389,8 @@ cdef inline bint _is_requested(const Visit *visit, uint32_t seq) noexcept:
 
 
 cdef list _send_new(CoreState core, SortQueue queue, Visit *visit, bint recovers):
-    """Number and multicast what is queued, as far as flow control allows; the frames that go behind the token."""
+    """Number and multicast queued packets as flow control allows. Return the frames to send after the token.
+    """
     cdef list frames = None
     cdef list behind = None
     cdef uint32_t sent = 0
@@ -406,7 +411,7 @@ cdef list _send_new(CoreState core, SortQueue queue, Visit *visit, bint recovers
 
 
 cdef int _update_aru(CoreState core, const OrfTokenHead *came, uint32_t last_aru, Visit *visit) except -1:
-    """Lower the token's aru to ours; only who lowered it may raise it again."""
+    """Lower the token's aru to this node's. Only the node that lowered it may raise it again."""
     visit.aru, visit.aru_addr = came.aru, came.aru_addr
     if lt(core.my_aru, came.aru) or came.aru_addr == core.me or came.aru_addr == 0:
         visit.aru = core.my_aru
@@ -419,7 +424,7 @@ cdef int _update_aru(CoreState core, const OrfTokenHead *came, uint32_t last_aru
 
 
 cdef bytes _pack(CoreState core, const OrfTokenHead *came, const Visit *visit, uint32_t retrans_flg):
-    """The token as it goes on."""
+    """Return the outgoing token as a frame."""
     cdef bytes frame = PyBytes_FromStringAndSize(NULL, sizeof(OrfTokenHead) + visit.requests * sizeof(RtrItem))
     cdef OrfTokenHead *token = <OrfTokenHead *>PyBytes_AS_STRING(frame)
     cdef RtrItem *items = <RtrItem *>(<char *>token + sizeof(OrfTokenHead))
@@ -459,7 +464,7 @@ cdef int _pass_on(CoreState core, bint holding, list behind) except -1:
     timers.deadlines[TOKEN_RETRANSMIT] = core.now + core.resend_delay()
     if core.heartbeat:
         restart_heartbeat(core, holding)
-    core.rests_here = holding
+    core.held_here = holding
     if holding:
         timers.deadlines[HOLD] = core.now + core.hold
     core.token_has_passed = core.token_callback_wanted
@@ -467,6 +472,6 @@ cdef int _pass_on(CoreState core, bint holding, list behind) except -1:
 
 
 cdef tuple _split(list frames, Py_ssize_t window):
-    """What goes before the token, and what behind it."""
+    """Split the frames into those to send before the token and those to send after it."""
     cdef Py_ssize_t before = max(0, len(frames) - window)
     return frames[:before], frames[before:]

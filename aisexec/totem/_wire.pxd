@@ -1,5 +1,5 @@
-# The heads of frames and packets as C sees them; tests/unit/test_compiled_layouts.py compares them with
-# the declarations in wire.py and packing.py.
+# Frame and packet headers as C structs. tests/unit/test_compiled_layouts.py compares them with the
+# declarations in wire.py and packing.py.
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_GET_SIZE
 from libc.stdint cimport int32_t, uint8_t, uint16_t, uint32_t, uint64_t
 
@@ -69,7 +69,7 @@ cdef enum:
     RTR_MAX = 30
 
 cdef inline bint is_token(frame) noexcept:
-    """A whole one, that we understand."""
+    """Return whether the frame is a complete token of a supported version."""
     cdef const OrfTokenHead *token
     if not PyBytes_CheckExact(frame) or PyBytes_GET_SIZE(frame) < <Py_ssize_t>sizeof(OrfTokenHead):
         return False

@@ -1,7 +1,4 @@
-"""Packets from the wire: what holds them together, and what is in them.
-
-totempg; docs/protocol/totem.md 7.5, 7.6.
-"""
+"""Reassembly and parsing of received packets (totempg; docs/protocol/totem.md 7.5, 7.6)."""
 
 from __future__ import annotations
 
@@ -14,7 +11,8 @@ __all__ = ["Assembly", "PacketError", "Sink", "split"]
 
 
 def split(payload: memoryview) -> tuple[int, int, list[memoryview]]:
-    """(fragmented, continuation, pieces); raises PacketError unless all lengths fit exactly."""
+    """Return a packet's (fragmented, continuation, pieces). Raise PacketError if its lengths do not add up.
+    """
     if len(payload) < PACKET_HEAD.size:
         raise PacketError(f"packet of {len(payload)} bytes")
     _, _, fragmented, continuation, count = PACKET_HEAD.struct.unpack_from(payload)

@@ -1,7 +1,7 @@
-"""Which direction between which nodes does not work, for statistics and for the operator.
+"""Finds the broken links between nodes, for the statistics and the log.
 
-A link that is broken is named by its direction: who speaks, and who does not hear it. What is known
-of it comes from the JOINs of a survey (survey.py), in which each node names those it hears itself.
+A broken link has a direction: a sender, and a receiver that does not get its frames. The data comes from the
+JOINs of a probe round (probe_round.py), in which each node lists the nodes that it receives from directly.
 """
 
 from __future__ import annotations
@@ -18,43 +18,43 @@ from aisexec.totem.limits import (
 from aisexec.totem.stats import Stats
 
 Direction = tuple[int, int]
-"""Who speaks, and who does not hear it."""
+"""One direction of a link, as (sender, receiver)."""
 
 
-class ConfigResult(NamedTuple):
-    """What one survey says about links."""
+class LinkStates(NamedTuple):
+    """The link states that one probe round has found."""
 
     broken: list[Direction]
     works: frozenset[Direction]
-    """Directions of which it is known that they work: the others were not looked at."""
+    """The directions that are known to work. Directions in neither field were not tested."""
 
 
-def compare(rows: Mapping[int, Collection[int]], deaf_to: Iterable[Direction]) -> ConfigResult:
-    """From whom each node hears.
+def compare(rows: Mapping[int, Collection[int]], unanswered: Iterable[Direction]) -> LinkStates:
+    """Derive link states from `rows`, which maps each node to the nodes that it receives from.
 
-    `deaf_to` are directions known from elsewhere: a node that speaks and never answers. A node that
-    nobody hears does not exist as far as anybody knows, so nothing is said about it.
+    `unanswered` lists directions known to be broken because a node sends but never answers. A node that no
+    other node receives from is unknown to all of them, so it is not reported.
     """
     talking = set(rows).union(*rows.values())
-    works = frozenset((speaker, listener) for listener, row in rows.items() for speaker in row)
-    silent = {(speaker, listener) for listener in rows for speaker in talking if speaker != listener}
-    broken = sorted((silent - works).union(deaf_to))
-    return ConfigResult(broken[:BROKEN_PAIRS_FOUND_MAX], works)
+    works = frozenset((sender, receiver) for receiver, row in rows.items() for sender in row)
+    silent = {(sender, receiver) for receiver in rows for sender in talking if sender != receiver}
+    broken = sorted((silent - works).union(unanswered))
+    return LinkStates(broken[:BROKEN_PAIRS_FOUND_MAX], works)
 
 
 class BrokenLinks:
-    """Keeps what was found and what was said about it."""
+    """Tracks which links are broken and which of them have been logged."""
 
     def __init__(self, stats: Stats) -> None:
         self._stats = stats
         self._logged: dict[Direction, float] = {}
         self._before: frozenset[Direction] = frozenset()
-        """Found by the last survey: what one survey finds may be a node that was slow."""
+        """The broken directions of the last probe round. One round alone may only show a slow node."""
 
-    def report(self, findings: ConfigResult, now: float) -> str | None:
-        """Statistics; the text that names what was not named lately, or None."""
-        found = [way for way in findings.broken if way in self._before]
-        self._before = frozenset(findings.broken)
+    def report(self, link_states: LinkStates, now: float) -> str | None:
+        """Update the statistics. Return a description of the broken links not logged recently, or None."""
+        found = [way for way in link_states.broken if way in self._before]
+        self._before = frozenset(link_states.broken)
         new = [
             way for way in found if now - self._logged.get(way, float("-inf")) >= BROKEN_PAIR_LOG_INTERVAL
         ]
@@ -64,17 +64,17 @@ class BrokenLinks:
             return None
         for way in list(self._logged):
             if way not in found:
-                del self._logged[way]  # to be named again when it breaks again, with the others
+                del self._logged[way]  # so that it is logged if it breaks again
         self._logged.update((way, now) for way in new)
-        return _text(new, found, findings.works)
+        return _text(new, found, link_states.works)
 
     @property
     def any_broken(self) -> bool:
-        """The last survey found something."""
+        """True if the last probe round found a broken link."""
         return bool(self._before)
 
     def forget(self) -> bool:
-        """All links work, or what was known is too old; True when something was called broken."""
+        """Forget all broken links. Return True if the statistics listed any."""
         was = bool(self._stats.broken_pairs)
         self._stats.broken_pairs = ()
         self._before = frozenset()
@@ -84,19 +84,19 @@ class BrokenLinks:
 
 def _text(new: list[Direction], broken: Collection[Direction], works: Collection[Direction]) -> str:
     sentences: list[str] = []
-    said: set[Direction] = set()
+    seen: set[Direction] = set()
     for way in new:
-        if way in said:
+        if way in seen:
             continue
-        speaker, listener = way
-        back = (listener, speaker)
-        said |= {way, back}
+        sender, receiver = way
+        back = (receiver, sender)
+        seen |= {way, back}
         if back in broken:
-            sentences.append(f"nodes {speaker} and {listener} do not hear each other")
+            sentences.append(f"nodes {sender} and {receiver} cannot reach each other")
         elif back in works:
-            sentences.append(f"node {listener} does not hear node {speaker}, only the other way round")
+            sentences.append(f"node {sender} cannot reach node {receiver} (the reverse direction works)")
         else:
-            sentences.append(f"node {listener} does not hear node {speaker}")
+            sentences.append(f"node {sender} cannot reach node {receiver}")
     text = "; ".join(sentences[:BROKEN_PAIRS_LOGGED])
     if len(sentences) > BROKEN_PAIRS_LOGGED:
         text += f"; and {len(sentences) - BROKEN_PAIRS_LOGGED} more"

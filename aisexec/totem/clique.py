@@ -1,9 +1,9 @@
-"""The largest set of nodes that all hear each other: a maximum clique, by its complement's edges.
+"""Finds the largest set of nodes that can all reach each other (a maximum clique).
 
-Broken links are few where nodes are many, so the search works on conflicts: pairs that cannot be in
-one ring. Every node that searches the same graph finds the same set, and so do nodes that know only
-their own neighbourhood, as far as the set lies within it: candidates are ordered by size, then by
-the lowest nodeid in which they differ.
+Broken links are few compared with nodes, so the search works on conflicts: pairs that cannot share a ring.
+Cliques are ordered by size, then by the lowest nodeid in which they differ. All nodes that search the same
+graph therefore find the same set, and so does a node that knows only its own neighbourhood, provided that the
+set lies within it.
 """
 
 from __future__ import annotations
@@ -13,27 +13,27 @@ from collections.abc import Collection, Mapping
 from aisexec.totem.limits import CLIQUE_SEARCH_STEPS
 
 Conflicts = Mapping[int, Collection[int]]
-"""For each node those it cannot share a ring with; symmetric."""
+"""Maps each node to the nodes that it cannot share a ring with. The relation is symmetric."""
 
 
 def largest_clique(nodes: Collection[int], conflicts: Conflicts) -> frozenset[int]:
-    """The best set of `nodes` without a conflict; beyond CLIQUE_SEARCH_STEPS a good one."""
+    """Return the best conflict-free subset of `nodes`, or the best found within CLIQUE_SEARCH_STEPS."""
     graph = {n: {m for m in conflicts.get(n, ()) if m in nodes and m != n} for n in nodes}
-    chosen = {n for n, hostile in graph.items() if not hostile}
-    for component in _components({n: hostile for n, hostile in graph.items() if hostile}):
+    chosen = {n for n, opponents in graph.items() if not opponents}
+    for component in _components({n: opponents for n, opponents in graph.items() if opponents}):
         chosen |= _Search(component).best
     return frozenset(chosen)
 
 
 def better(a: frozenset[int], b: frozenset[int]) -> bool:
-    """Does `a` come before `b`?  A total order, so that all prefer the same."""
+    """Return whether clique `a` is preferred to `b`. The order is total, so all nodes prefer the same one."""
     if len(a) != len(b):
         return len(a) > len(b)
     return a != b and min(a ^ b) in a
 
 
 def _components(graph: dict[int, set[int]]) -> list[dict[int, set[int]]]:
-    """What is decided in one part does not matter in another, and the order of sets respects it."""
+    """Return the connected components of the conflict graph, which can be solved independently."""
     left = set(graph)
     found = []
     while left:
@@ -48,7 +48,7 @@ def _components(graph: dict[int, set[int]]) -> list[dict[int, set[int]]]:
 
 
 class _Search:
-    """Branch and bound: the node with most conflicts is either left out, or all it conflicts with are."""
+    """A branch-and-bound search that drops either the node with the most conflicts or all its opponents."""
 
     def __init__(self, graph: dict[int, set[int]]) -> None:
         self.best = self._greedy(graph)
@@ -57,10 +57,10 @@ class _Search:
 
     @staticmethod
     def _greedy(graph: dict[int, set[int]]) -> frozenset[int]:
-        left = {n: set(hostile) for n, hostile in graph.items()}
+        left = {n: set(opponents) for n, opponents in graph.items()}
         while worst := max(((len(h), n) for n, h in left.items() if h), default=None):
-            for hostile in left.values():
-                hostile.discard(worst[1])
+            for opponents in left.values():
+                opponents.discard(worst[1])
             del left[worst[1]]
         return frozenset(left)
 

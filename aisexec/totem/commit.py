@@ -1,6 +1,6 @@
-"""COMMIT: the commit token's first round collects the members' old-ring state.
+"""The COMMIT state, in which the commit token's first rotation collects each member's old-ring state.
 
-docs/protocol/totem.md 4.6, 4.7.
+See docs/protocol/totem.md 4.6, 4.7.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _EMPTY_ENTRY = wire.CommitEntry(RingId(0, 0), 0, 0, 0)
 
 
 def create_commit_token(core: Core) -> wire.CommitToken:
-    """The representative-to-be numbers the new ring."""
+    """Return the commit token, with a new ring id, that the future representative sends."""
     core.log(LOG_DEBUG, "Creating commit token because I am the rep.")
     members = tuple(sorted(core.believed_alive()))
     ring = RingId(core.me, _next_number(core))
@@ -24,7 +24,8 @@ def create_commit_token(core: Core) -> wire.CommitToken:
 
 
 def _next_number(core: Core) -> int:
-    """Above all that were seen, and none that we gave to another ring before we lost our state."""
+    """Return a ring sequence number above all seen, skipping any this node may have used before a state loss.
+    """
     highest, ours = core.token_ring_seq, core.numbered
     if highest - ours > RING_SEQ_GAP:
         highest += RING_SEQ_SKIP + ours % (8 * RING_SEQ_SKIP)
@@ -33,7 +34,7 @@ def _next_number(core: Core) -> int:
 
 
 def acceptable(core: Core, token: wire.CommitToken) -> bool:
-    """In GATHER: a commit token for exactly the members we believe in, of a ring newer than ours."""
+    """Return whether a commit token in GATHER is for a newer ring of exactly the nodes believed alive."""
     return (
         set(token.addr) == set(core.believed_alive())
         and token.ring_id.seq > core.ring_id.seq
@@ -43,14 +44,14 @@ def acceptable(core: Core, token: wire.CommitToken) -> bool:
 
 
 def enter_commit(core: Core, token: wire.CommitToken) -> None:
-    """Add our entry and pass the commit token on."""
+    """Enter COMMIT: add this node's entry to the commit token and forward it."""
     core.save_old_ring()
     core.new_memb = token.addr
     index = token.memb_index + 1
     core.next_hop = token.addr[index % len(token.addr)]
     core.timers.stop(Timer.JOIN, Timer.SEND_JOIN, Timer.CONSENSUS)
     core.connectivity.agreed(core.failed)
-    core.story.agreed(core.now)
+    core.change_report.on_commit(core.now)
     core.ring_id = token.ring_id
     core.token_ring_seq = token.ring_id.seq
     core.effects.append(StoreRingId(core.ring_id.seq))
@@ -63,19 +64,22 @@ def enter_commit(core: Core, token: wire.CommitToken) -> None:
 
 
 def _fill_entry(core: Core, token: wire.CommitToken) -> tuple[wire.CommitEntry, ...]:
-    """Who has all of its old ring's messages?  Nobody whose aru is behind that of a ring mate."""
+    """Return the token's entries with this node's filled in.
+
+    received_flg is cleared for each node whose aru is below that of another member of the same old ring.
+    """
     mine = token.memb_index
     core.received_flg = core.my_aru == core.my_high_seq
     entries = list(token.memb)
     entries[mine] = wire.CommitEntry(
         core.old_ring_id, core.old_aru, core.my_high_delivered, int(core.received_flg)
     )
-    mates = [i for i in range(mine + 1) if entries[i].ring_id == core.old_ring_id]
-    highest = entries[mates[0]].aru
-    for i in mates:
+    same_old_ring = [i for i in range(mine + 1) if entries[i].ring_id == core.old_ring_id]
+    highest = entries[same_old_ring[0]].aru
+    for i in same_old_ring:
         if lt(highest, entries[i].aru):
             highest = entries[i].aru
-    for i in mates:
+    for i in same_old_ring:
         if lt(entries[i].aru, highest):
             entries[i] = entries[i]._replace(received_flg=0)
             if i == mine:
@@ -84,7 +88,8 @@ def _fill_entry(core: Core, token: wire.CommitToken) -> tuple[wire.CommitEntry, 
 
 
 def complete(core: Core, token: wire.CommitToken) -> bool:
-    """In COMMIT: our token has been with everybody and still says of us what we have written."""
+    """Return whether the commit token has visited all members and still carries this node's entry unchanged.
+    """
     if (token.ring_id, token.addr) != (core.ring_id, core.new_memb) or token.memb_index != len(token.addr):
         return False
     ours = token.memb[token.addr.index(core.me)]
@@ -92,7 +97,7 @@ def complete(core: Core, token: wire.CommitToken) -> bool:
 
 
 def send_commit_token(core: Core, token: wire.CommitToken) -> None:
-    """Pass it to the next member and keep it for retransmission."""
+    """Forward the commit token to the next member and keep it for retransmission."""
     token_seq = (token.token_seq + 1) & 0xFFFFFFFF
     core.last_token_frame = token._replace(token_seq=token_seq, nodeid=core.me).pack()
     core.stats.memb_commit_token_tx += 1

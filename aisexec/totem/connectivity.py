@@ -1,12 +1,12 @@
-"""Partial connectivity: noticing it, and leaving those alone with whom no ring can be formed.
+"""Detects partial connectivity and temporarily excludes the nodes with which no ring can be formed.
 
-Totem assumes that who hears one hears all.  With a link that works in one direction only, or nodes
-that share a neighbour but do not hear each other, membership never ends (corosync issues 750, 760,
-659): rings form and are torn down by whoever is left out.  What is here is idle until the protocol
-has failed in that way more than once; nothing on the wire or in time differs until then.
+Totem assumes that connectivity is symmetric and transitive. With a one-way link, or with two nodes that reach
+a third but not each other, the membership protocol never settles (corosync issues 750, 760, 659): each ring
+is torn down by the node that was left out. This module does nothing until the protocol has failed in that way
+repeatedly; until then frames and timing are those of corosync.
 
-`Connectivity` keeps the evidence, and the list of excluded nodes with their back-off.  How the
-members are chosen is in survey.py.
+`Connectivity` keeps the evidence and the excluded nodes with their back-off. probe_round.py chooses the
+members.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
-from aisexec.totem.broken_links import BrokenLinks, ConfigResult, compare
+from aisexec.totem.broken_links import BrokenLinks, LinkStates, compare
 from aisexec.totem.limits import (
     BACKOFF_LEVEL_MAX,
+    CONSENSUS_FAILURES_MAX,
     LOST_ATTEMPTS_MAX,
+    PROBE_ROUNDS_MAX,
     PROCESSOR_COUNT_MAX,
-    QUARRELS_MAX,
     SHORT_RINGS_MAX,
-    SURVEYS_MAX,
     UNANSWERED_MAX,
     UNHEARD_MAX,
 )
@@ -31,33 +31,34 @@ from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 from aisexec.totem.wire import CommitToken, Join
 
 EVIDENCE_ATTEMPTS = 6
-"""Older evidence than this many failed attempts take does not count."""
+"""Evidence of broken links expires after the duration of this many failed attempts to form a ring."""
 
-SURVEY_ATTEMPTS = 20
-"""The time in which SURVEYS_MAX surveys are too many, in attempts."""
+PROBE_WINDOW_ATTEMPTS = 20
+"""The window in which PROBE_ROUNDS_MAX probe rounds are too many, in durations of a failed attempt."""
 
 CALM_ATTEMPTS = 8
-"""A ring that lives as long as this many failed attempts ends all suspicion."""
+"""A ring that lasts for the duration of this many failed attempts clears the evidence of broken links."""
 
 EARLY_SHARE = 8
-"""News that a broken direction works again shorten a back-off to this part of it."""
+"""A back-off is divided by this number when a broken direction is found to work again."""
 
-GIVING_UP_JOINS = 3
-"""Intervals of JOINs for which one that gives somebody up tells that its sender still forms that ring."""
+FAILED_LIST_JOINS = 3
+"""For this many JOIN intervals after a JOIN with a failed list, its sender is assumed to be forming a ring.
+"""
 
 LISTEN_JOINS = 10
-"""JOINs of one sender that may be lost in a row without taking it for one we do not hear."""
+"""This many consecutive JOINs from one sender may be lost before the sender counts as unreachable."""
 
 
 class Tally:
-    """Occurrences by node; says when there were `limit` of them within a time."""
+    """Counts events for each node and detects when `limit` of them fall within a time window."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self._times: dict[int, list[float]] = {}
 
     def note(self, nodeid: int, now: float, window: float) -> bool:
-        """One more; is the limit reached?"""
+        """Count one event and return whether the node has reached the limit within `window` seconds."""
         if nodeid not in self._times and len(self._times) >= PROCESSOR_COUNT_MAX:
             return False
         times = [at for at in self._times.get(nodeid, ()) if at >= now - window]
@@ -65,152 +66,151 @@ class Tally:
         return len(times) == self._limit
 
     def clear(self) -> None:
-        """Forget them all."""
         self._times.clear()
 
 
 @dataclass(slots=True)
 class Exclusion:
-    """Why and for how long a node outside our ring is not listened to."""
+    """The back-off state of a node outside the ring whose frames are being ignored."""
 
     level: int
     since: float
     opens_at: float
     early_at: float
     hears_us: bool
-    """It said that it hears us."""
+    """True if the excluded node reported that it receives this node's frames."""
     last_heard: float
     unanswered: int
-    """Surveys in a row in which it was heard and did not take part."""
+    """The number of consecutive probe rounds in which the node sent frames but did not answer."""
 
 
 @dataclass(slots=True)
-class Survey:
-    """One attempt to find out who hears whom; see survey.py."""
+class ProbeRound:
+    """The state of one attempt to find out which nodes can reach each other (see probe_round.py)."""
 
     began: float
     deadline: float = 0.0
     changed: float = 0.0
-    """When we last learnt something about who hears whom."""
+    """When the last new connectivity information arrived."""
     choosing: bool = False
     waiting_for_rep: bool = False
     expected: set[int] = field(default_factory=set)
-    """Who ought to be heard: the ring that was."""
+    """The nodes whose JOINs the round waits for, initially the members of the previous ring."""
     gone: set[int] = field(default_factory=set)
-    """Left in good order."""
+    """The nodes that sent a leave message."""
     alive: dict[int, float] = field(default_factory=dict)
-    """Whoever was heard directly, first time."""
+    """The time of the first frame received directly from each node."""
     known: set[int] = field(default_factory=set)
-    """Whoever was named in a JOIN."""
+    """All nodes that were named in a JOIN."""
     rows: dict[int, set[int]] = field(default_factory=dict)
-    """For each node that sends JOINs: whom it hears, as far as it said."""
+    """For each sender of JOINs, the nodes that it has reported receiving from."""
     last_join: dict[int, float] = field(default_factory=dict)
-    told: dict[int, float] = field(default_factory=dict)
-    """When a node first said whom it hears and gave nobody up: only that tells of links."""
+    first_report_at: dict[int, float] = field(default_factory=dict)
+    """When each node first sent a JOIN without a failed list. Only such JOINs describe links."""
     latecomers: set[int] = field(default_factory=set)
-    """First heard after the choice, which was put off for each of them once."""
+    """The nodes whose first JOIN came after the members were chosen. Each may reopen the choice once."""
     disagreed: dict[int, int] = field(default_factory=dict)
-    """Rounds in which a chosen node was of another opinion."""
+    """For each chosen node, the number of rounds in which it did not agree."""
     offered: tuple[float, CommitToken] | None = None
-    """The commit token of others that came last before we chose, and when."""
+    """The arrival time and content of the last commit token received before this node chose the members."""
 
 
 class Connectivity:
-    """Evidence and exclusions of one node."""
+    """One node's evidence of broken links, and the nodes that it has excluded."""
 
     def __init__(self, me: int, settings: Settings, stats: Stats) -> None:
         self._me = me
         self.settings = settings
         self._stats = stats
         self.suspected = False
-        """Links are broken as far as we know: memberships are formed by survey."""
-        self.survey: Survey | None = None
-        """The one that goes on, in GATHER."""
-        self._concluded: Survey | None = None
+        """True while links are believed to be broken, so that memberships are formed by probe rounds."""
+        self.probe: ProbeRound | None = None
+        """The probe round in progress, if any. There is one only in GATHER."""
+        self._concluded: ProbeRound | None = None
         self.excluded: dict[int, Exclusion] = {}
         self.silent: set[int] = set()
-        """Not heard by us in the last survey: the next one need not wait for them."""
+        """The nodes that sent nothing in the last probe round. The next round does not wait for them."""
         self._heard: dict[int, float] = {}
-        self._quarrels = Tally(QUARRELS_MAX)
+        self._consensus_failures = Tally(CONSENSUS_FAILURES_MAX)
         self._short_rings = Tally(SHORT_RINGS_MAX)
         self._lost_attempts = Tally(LOST_ATTEMPTS_MAX)
         self._unheard = Tally(UNHEARD_MAX)
-        self._given_up: frozenset[int] = frozenset()
+        self._failed: frozenset[int] = frozenset()
         self._members: frozenset[int] = frozenset()
-        self._surveys = Tally(SURVEYS_MAX)
+        self._probe_rounds = Tally(PROBE_ROUNDS_MAX)
         self._pauses = 0
         self._paused_until = float("-inf")
         self._left_out: frozenset[int] = frozenset()
         self._installed_at = float("-inf")
-        self._surveyed_at = float("-inf")
+        self._probed_at = float("-inf")
         self._announced_at = float("-inf")
-        self._gave_up_at = float("-inf")
+        self._failures_seen_at = float("-inf")
         self._links = BrokenLinks(stats)
 
-    # Times, all from corosync.conf's.
+    # Durations, all derived from the timeouts in corosync.conf.
 
     @property
     def attempt(self) -> float:
-        """Seconds one failed attempt takes: the token lost, then no consensus."""
+        """The duration in seconds of one failed attempt to form a ring: token plus consensus timeout."""
         return self.settings.token + self.settings.consensus
 
     @property
     def pace(self) -> float:
-        """Seconds between two JOINs in a survey; not slower where `join` is very long."""
+        """The seconds between JOINs in a probe round, capped in case `join` is very long."""
         return min(self.settings.join, self.settings.consensus / 24)
 
     @property
     def listening(self) -> float:
-        """Seconds without news after which all that can be heard has been heard."""
+        """The seconds without new information after which all reachable nodes are assumed to have sent."""
         spread = self.pace + self.settings.send_join
         return min(LISTEN_JOINS * spread, self.settings.consensus / 2)
 
     @property
-    def patience(self) -> float:
-        """Seconds to wait for who ought to be there: those who do not survey wait a little longer."""
+    def wait_limit(self) -> float:
+        """The seconds to wait for expected nodes: a little less than nodes that do not probe will wait."""
         return 0.9 * self.settings.consensus
 
     def backoff(self, level: int) -> float:
-        """Seconds an excluded node is left alone: doubled each time, up to a limit."""
+        """Return the seconds for which an excluded node is ignored. Each level doubles it, up to a limit."""
         return self.attempt * 2.0 ** min(level, BACKOFF_LEVEL_MAX)
 
     @property
     def rejoin_bound(self) -> float:
-        """Seconds after which, all links whole, an excluded node is tried again."""
+        """The longest time in seconds until an excluded node is retried after all links are repaired."""
         return self.backoff(BACKOFF_LEVEL_MAX) + 2 * self.attempt
 
     # Evidence.
 
     def heard(self, nodeid: int, now: float) -> None:
-        """A frame straight from this node: JOIN, merge detect, or an mcast of another ring."""
+        """Record a JOIN, a merge detect or another ring's mcast that came directly from `nodeid`."""
         self._heard.pop(nodeid, None)
         if len(self._heard) >= PROCESSOR_COUNT_MAX:
-            del self._heard[next(iter(self._heard))]  # heard longest ago
+            del self._heard[next(iter(self._heard))]  # the oldest entry
         self._heard[nodeid] = now
         self.silent.discard(nodeid)
         entry = self.excluded.get(nodeid)
         if entry is not None:
             entry.last_heard = now
-        if self.survey is not None and len(self.survey.alive) < PROCESSOR_COUNT_MAX:
-            self.survey.alive.setdefault(nodeid, now)
+        if self.probe is not None and len(self.probe.alive) < PROCESSOR_COUNT_MAX:
+            self.probe.alive.setdefault(nodeid, now)
 
-    def quarrelled(self, disagreeing: Iterable[int], now: float) -> None:
-        """Consensus timed out; a node that talks all the time and does not agree is strange."""
+    def on_consensus_timeout(self, disagreeing: Iterable[int], now: float) -> None:
+        """Count a consensus timeout as evidence against each node that keeps sending but does not agree."""
         recently = now - self.settings.consensus / 2
         for nodeid in disagreeing:
             if self._heard.get(nodeid, float("-inf")) > recently:
-                self._weigh(self._quarrels, nodeid, now)
+                self._weigh(self._consensus_failures, nodeid, now)
 
     def heard_since(self, when: float) -> frozenset[int]:
-        """Who has sent a JOIN, merge detect or mcast of another ring."""
+        """Return the nodes that have sent a JOIN, a merge detect or another ring's mcast since `when`."""
         return frozenset(n for n, at in self._heard.items() if at > when)
 
-    def attempt_lost(self, now: float) -> None:
-        """The token did not make it round a ring that all had agreed on."""
+    def on_attempt_lost(self, now: float) -> None:
+        """Count as evidence that the token was lost on a ring that all members had agreed on."""
         self._weigh(self._lost_attempts, self._me, now)
 
-    def disturbed(self, nodeid: int, now: float) -> None:
-        """The ring is about to be given up because of this node."""
+    def on_disturbance(self, nodeid: int, now: float) -> None:
+        """Count as evidence that `nodeid` is about to end the ring, if it was left out of that ring."""
         if nodeid in self._left_out:
             self._weigh(self._short_rings, nodeid, now)
 
@@ -218,45 +218,48 @@ class Connectivity:
         if tally.note(nodeid, now, EVIDENCE_ATTEMPTS * self.attempt) and now >= self._paused_until:
             self.suspected = True
 
-    def ring_ends(self, now: float) -> None:
-        """From OPERATIONAL to GATHER: a ring that has lived long disproves what was suspected before."""
+    def on_ring_ended(self, now: float) -> None:
+        """Clear old evidence at the transition from OPERATIONAL to GATHER, if the ring was long-lived."""
         if now - self._installed_at < CALM_ATTEMPTS * self.attempt:
             return
-        self._quarrels.clear()
+        self._consensus_failures.clear()
         self._short_rings.clear()
         self._lost_attempts.clear()
         self._unheard.clear()
         long_ago = now - 2 * self.backoff(BACKOFF_LEVEL_MAX)
         self._expire(long_ago)
-        if self._surveyed_at < long_ago:
+        if self._probed_at < long_ago:
             self._links.forget()
         if not self.excluded and not self._links.any_broken:
             self.suspected = False
             self._pauses = 0
 
     def _expire(self, long_ago: float) -> None:
-        """Who has not been heard for so long is gone."""
+        """Drop the exclusions of the nodes that have sent nothing since `long_ago`."""
         for nodeid, entry in list(self.excluded.items()):
             if entry.last_heard < long_ago:
                 del self.excluded[nodeid]
 
-    # Who is listened to while a ring is up.
+    # Which frames from outside are ignored while a ring is operational.
 
-    def gives_up(self, now: float) -> None:
-        """Somebody forms a ring, and has given up us or others."""
-        self._gave_up_at = now
+    def on_join_with_failures(self, now: float) -> None:
+        """Record a JOIN with a failed list: its sender is forming a ring without some nodes."""
+        self._failures_seen_at = now
 
-    def too_early(self, now: float) -> bool:
-        """Shall others wait who would have us gather?
+    def is_merge_too_early(self, now: float) -> bool:
+        """Return whether to postpone a merge because another node is still forming a ring without some nodes.
 
-        Nobody from outside can agree with who has given somebody up: they would give each other up, too, and
-        pass that on to the next who gather.  Many rings can keep each other from merging like that.
+        An outsider cannot reach consensus with a node that has a failed list. Each would declare the other
+        failed and spread that to the next gather, so that many rings could keep each other from merging.
         """
         pace = self.settings.join + self.settings.send_join
-        return now - self._gave_up_at < GIVING_UP_JOINS * pace and now - self._installed_at < self.attempt
+        return (
+            now - self._failures_seen_at < FAILED_LIST_JOINS * pace
+            and now - self._installed_at < self.attempt
+        )
 
     def shuts_out(self, nodeid: int, now: float) -> bool:
-        """Is this frame of another ring to be ignored?  Counted if so."""
+        """Return whether to ignore another ring's frame from `nodeid`, and count the frame if so."""
         entry = self.excluded.get(nodeid)
         if entry is None or now >= entry.opens_at:
             return False
@@ -264,9 +267,9 @@ class Connectivity:
         return True
 
     def shuts_out_join(self, join: Join, now: float) -> bool:
-        """Is this JOIN to be ignored?
+        """Return whether to ignore a JOIN because its sender is excluded, and count it if so.
 
-        It is an attempt of its sender, whose back-off began about when ours did: half is enough.
+        The sender's own back-off began at about the same time, so its retry is accepted after half of ours.
         """
         entry = self.excluded.get(join.system_from)
         if entry is None or now >= (entry.since + entry.opens_at) / 2:
@@ -275,15 +278,15 @@ class Connectivity:
         if wants_us and not entry.hears_us and now >= entry.early_at:
             return False
         if join.leave:
-            del self.excluded[join.system_from]  # what comes after a restart is worth another try
+            del self.excluded[join.system_from]  # retry at once if the node restarts
         self._stats.excluded_ignored += 1
         return True
 
     def may_announce(self, i_am_rep: bool, now: float) -> bool:
-        """Shall this merge detect be sent?
+        """Return whether this node should send a merge detect now.
 
-        While nodes are excluded it would only disturb them; a few let everybody, not only the
-        representative, be heard when a link works again.
+        Frequent ones would only disturb excluded nodes. While there are any, every member, and not only the
+        representative, sends one occasionally, so that a repaired link is noticed.
         """
         if not self.excluded:
             return i_am_rep
@@ -293,13 +296,13 @@ class Connectivity:
         self._announced_at = now
         return True
 
-    # Surveys.
+    # Probe rounds.
 
     def survey_begins(self, known: Collection[int], now: float) -> bool:
-        """In GATHER; False when there is nothing to suspect or a survey goes on already."""
-        if not self.suspected or self.survey is not None:
+        """Start a probe round in GATHER. Return False if none is needed or allowed, or one is in progress."""
+        if not self.suspected or self.probe is not None:
             return False
-        if self._surveys.note(self._me, now, SURVEY_ATTEMPTS * self.attempt):
+        if self._probe_rounds.note(self._me, now, PROBE_WINDOW_ATTEMPTS * self.attempt):
             self._pause(now)
             return False
         deaf = {n for n, entry in self.excluded.items() if not entry.hears_us}
@@ -307,15 +310,16 @@ class Connectivity:
         expected = set(known) - self.silent - {self._me}
         recently = now - self.listening
         alive = {n: at for n, at in self._heard.items() if at >= recently}
-        self.survey = Survey(now, now + self.listening, now, expected=expected, alive=alive)
+        self.probe = ProbeRound(now, now + self.listening, now, expected=expected, alive=alive)
         self._concluded = None
         self._stats.surveys += 1
         return True
 
     def _pause(self, now: float) -> None:
-        """Surveys lead to nothing: somebody who does not take part disturbs each ring, as stock has to.
+        """Suspend probing for a while and behave like corosync.
 
-        Then it is better to do as stock does, and to try again later.
+        Probe rounds achieve nothing while a node that does not probe, such as a corosync node, breaks each
+        ring.
         """
         self.suspected = False
         self.excluded.clear()
@@ -324,66 +328,68 @@ class Connectivity:
         self._pauses += 1
 
     def agreed(self, failed: Iterable[int]) -> None:
-        """GATHER is over: a ring without these is being formed."""
-        self._concluded, self.survey = self.survey, None
-        self._given_up = frozenset(failed)
+        """Record the end of GATHER: a ring without the `failed` nodes is being formed."""
+        self._concluded, self.probe = self.probe, None
+        self._failed = frozenset(failed)
 
     # Results.
 
     def installed(self, members: Collection[int], now: float, leavers: Collection[int]) -> None:
-        """A ring is up: whoever was heard and is not in it is excluded if links are suspected."""
+        """Record a new ring, and note the nodes that sent frames recently but are not members."""
         self._installed_at = now
         recently = now - self.attempt
         for nodeid in members:
             self.excluded.pop(nodeid, None)
         self._stats.excluded = len(self.excluded)
         if self._members.issuperset(members):
-            # A node that comes from another ring also names those it has just lost there.
-            self._miss(self._given_up.difference(self._members, leavers), recently, now)
+            # Not after a merge: a node from another ring also lists the nodes that it has just lost there.
+            self._miss(self._failed.difference(self._members, leavers), recently, now)
         self._members = frozenset(members)
         outside = {n for n, at in self._heard.items() if at > recently} - set(members) - set(leavers)
         self._left_out = frozenset(outside)
         self._heard = {n: at for n, at in self._heard.items() if at > recently}
 
     def _miss(self, named: Iterable[int], recently: float, now: float) -> None:
-        """Members name them again, so they are alive, and we have yet to hear them."""
+        """Count as evidence each node that other members have named but that has sent this node nothing."""
         for nodeid in named:
             if self._heard.get(nodeid, float("-inf")) < recently:
                 self._weigh(self._unheard, nodeid, now)
 
-    def settle(self, members: Collection[int], now: float) -> tuple[int, str] | None:
-        """The ring of a survey is up: exclude the others; priority and text for the log."""
-        survey, self._concluded = self._concluded, None
-        if survey is None:
+    def apply_probe_result(self, members: Collection[int], now: float) -> tuple[int, str] | None:
+        """Exclude the non-members once a probe round's ring is installed. Return (priority, text) to log."""
+        probe, self._concluded = self._concluded, None
+        if probe is None:
             return None
-        self._surveyed_at = now
-        findings = self._findings(survey, now)
-        self._exclude_others(survey, members, now)
-        if not findings.broken and not self.excluded:
+        self._probed_at = now
+        link_states = self._link_states(probe, now)
+        self._exclude_others(probe, members, now)
+        if not link_states.broken and not self.excluded:
             if self._links.forget():
-                return LOG_NOTICE, f"All nodes hear each other again: {_list(members)}."
+                return LOG_NOTICE, f"All nodes can reach each other again: {_list(members)}."
             return None
-        named = self._links.report(findings, now)
+        named = self._links.report(link_states, now)
         if named is None:
             return None
-        outside = set(self.excluded).union(*findings.broken).difference(members)
+        outside = set(self.excluded).union(*link_states.broken).difference(members)
         again = min((entry.opens_at for entry in self.excluded.values()), default=now) - now
         later = f", trying again in {again:.0f} s" if again > 0 else ""
         return LOG_WARNING, (
-            f"The network is only partly connected: {named}. A ring needs nodes that all hear each other:"
-            f" going on with {_list(members)}, without {_list(outside) or 'losing anybody'}{later}."
+            f"The network is only partly connected: {named}. All members of a ring must reach each other."
+            f" Continuing with {_list(members)}, excluding {_list(outside) or 'no node'}{later}."
             " Check the switch ports, firewall rules and cables of the nodes named."
         )
 
-    def _findings(self, survey: Survey, now: float) -> ConfigResult:
+    def _link_states(self, probe: ProbeRound, now: float) -> LinkStates:
         settled = now - self.listening
-        rows = {n: survey.rows[n] for n, at in survey.told.items() if n in survey.rows and at <= settled}
-        rows[self._me] = set(survey.alive) | {self._me}
-        # One that is heard and does not answer our JOINs may be in its own back-off, once.
+        rows = {
+            n: probe.rows[n] for n, at in probe.first_report_at.items() if n in probe.rows and at <= settled
+        }
+        rows[self._me] = set(probe.alive) | {self._me}
+        # A node that sends but does not answer our JOINs may just be in its own back-off, so allow retries.
         deaf = [
             (self._me, nodeid)
-            for nodeid, since in survey.alive.items()
-            if nodeid not in survey.rows
+            for nodeid, since in probe.alive.items()
+            if nodeid not in probe.rows
             and since <= settled
             and self._unanswered(nodeid) + 1 >= UNANSWERED_MAX
         ]
@@ -393,34 +399,34 @@ class Connectivity:
         entry = self.excluded.get(nodeid)
         return 0 if entry is None else entry.unanswered
 
-    def _exclude_others(self, survey: Survey, members: Collection[int], now: float) -> None:
-        known = set(survey.alive)
-        for row in survey.rows.values():
+    def _exclude_others(self, probe: ProbeRound, members: Collection[int], now: float) -> None:
+        known = set(probe.alive)
+        for row in probe.rows.values():
             known |= row
-        known -= survey.gone
+        known -= probe.gone
         known -= set(members)
         known.discard(self._me)
-        self.silent = (known | survey.expected) - set(survey.alive) - set(members)
-        # Who is only known from others cannot disturb us, and is news when it is heard.
-        for nodeid in sorted(known.intersection(survey.alive)):
-            self._exclude(nodeid, survey, now)
+        self.silent = (known | probe.expected) - set(probe.alive) - set(members)
+        # A node known only through others cannot disturb this ring, and a frame from it means a repair.
+        for nodeid in sorted(known.intersection(probe.alive)):
+            self._exclude(nodeid, probe, now)
         self._stats.excluded = len(self.excluded)
 
-    def _exclude(self, nodeid: int, survey: Survey, now: float) -> None:
+    def _exclude(self, nodeid: int, probe: ProbeRound, now: float) -> None:
         entry = self.excluded.get(nodeid)
         level = 0
-        hears_us = self._me in survey.rows.get(nodeid, ())
+        hears_us = self._me in probe.rows.get(nodeid, ())
         if entry is not None:
             level = entry.level
             if now >= (entry.since + entry.opens_at) / 2 or hears_us > entry.hears_us:
                 level = min(level + 1, BACKOFF_LEVEL_MAX)
-            elif nodeid not in survey.rows:
-                return  # not asked, as its time has not come
+            elif nodeid not in probe.rows:
+                return  # the node was not probed, because its back-off has not expired
         elif len(self.excluded) >= PROCESSOR_COUNT_MAX:
             del self.excluded[min(self.excluded, key=lambda n: self.excluded[n].last_heard)]
         wait = self.backoff(level)
         early = now + max(self.backoff(0), wait / EARLY_SHARE)
-        unanswered = self._unanswered(nodeid) + 1 if nodeid not in survey.rows else 0
+        unanswered = self._unanswered(nodeid) + 1 if nodeid not in probe.rows else 0
         self.excluded[nodeid] = Exclusion(level, now, now + wait, early, hears_us, now, unanswered)
         self._stats.exclusions += 1
 

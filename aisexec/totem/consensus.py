@@ -1,55 +1,57 @@
-"""Agreement on the next membership (paper: Gather state, consensus; docs/protocol/totem.md 4.3 to 4.5)."""
+"""Consensus on the next membership (the paper's Gather state; docs/protocol/totem.md 4.3 to 4.5)."""
 
 from __future__ import annotations
 
 from aisexec.totem.commit import create_commit_token, enter_commit
-from aisexec.totem.core import Core, Gathering, State
+from aisexec.totem.core import Core, GatherReason, State
 from aisexec.totem.gather import add_failed, add_proc, enter_gather
 from aisexec.totem.limits import PROCESSOR_COUNT_MAX
-from aisexec.totem.survey import join_in_survey, survey_timeout
+from aisexec.totem.probe_round import on_probe_join, on_probe_timeout
 from aisexec.totem.types import LOG_DEBUG
 from aisexec.totem.wire import Join
 
 
 def ignored_in_operational(core: Core, join: Join) -> bool:
-    """A JOIN of somebody who has given up on us, or one sent before the present ring was formed."""
+    """Return whether to ignore a JOIN in OPERATIONAL: it lists this node as failed, is stale, or is too
+    early.
+    """
     if core.me in join.failed:
         return True
     if join.system_from in core.memb:
         return join.ring_seq < core.ring_id.seq
-    return core.connectivity.too_early(core.now)
+    return core.connectivity.is_merge_too_early(core.now)
 
 
 def process_join(core: Core, join: Join) -> None:
-    """Compare the sender's lists with ours: agree, wait, or learn and gather again."""
+    """Compare a JOIN's lists with this node's, then agree, wait, or merge the lists and gather again."""
     sender = join.system_from
     if join.leave and join.failed:
         if len(core.leavers) < PROCESSOR_COUNT_MAX:
             core.leavers.add(join.failed[-1])
-            core.story.said_goodbye(join.failed[-1])
+            core.change_report.on_leave(join.failed[-1])
         core.log(LOG_DEBUG, f"Received LEAVE message from {join.failed[-1]}")
-    survey = core.connectivity.survey
-    if survey is not None:
-        join_in_survey(core, survey, join)
+    probe = core.connectivity.probe
+    if probe is not None:
+        on_probe_join(core, probe, join)
         return
     proc, failed = set(core.proc), set(core.failed)
     if set(join.proc) == proc and set(join.failed) == failed:
         _same_lists(core, join)
     elif proc.issuperset(join.proc) and failed.issuperset(join.failed):
-        pass  # nothing new; the sender has yet to hear from us
+        pass  # nothing new; the sender has not yet received our JOIN
     elif sender in failed:
-        pass  # we gave up on the sender: what it believes does not count
+        pass  # the lists of a failed node do not count
     else:
-        # All of them may fail in the end, so all count.
+        # Any of these nodes may end up in the failed list, so all count towards the limit.
         if len(proc.union(failed, join.proc, join.failed, (sender,))) > PROCESSOR_COUNT_MAX:
             detail = f"join would make more than {PROCESSOR_COUNT_MAX} processors"
             core.anomaly("limit", f"node {sender}", detail)
             return
         if _learn(core, join):
-            enter_gather(core, Gathering.MERGE_JOIN)
+            enter_gather(core, GatherReason.MERGE_JOIN)
             return
     if core.state is State.OPERATIONAL:
-        enter_gather(core, Gathering.JOIN_OPERATIONAL)
+        enter_gather(core, GatherReason.JOIN_OPERATIONAL)
 
 
 def _same_lists(core: Core, join: Join) -> None:
@@ -60,7 +62,7 @@ def _same_lists(core: Core, join: Join) -> None:
     if not core.agreed():
         return
     if core.failed_to_recv:
-        # We excluded ourselves; the others agree. Go on alone and merge back later.
+        # This node excluded itself and the others agree. Form a ring alone and merge later.
         core.failed_to_recv = False
         core.proc = [core.me]
         core.failed = []
@@ -72,29 +74,31 @@ def _same_lists(core: Core, join: Join) -> None:
 
 
 def _learn(core: Core, join: Join) -> bool:
-    """Take over what the sender knows; False when our lists stay as they were.
+    """Merge a JOIN's lists into this node's. Return False if nothing changed.
 
-    Stock gathers again in any case: two nodes that disagree then answer each other's JOINs as fast
-    as the network carries them, until one of them runs into the consensus timeout.
+    corosync gathers again even then, so two nodes that disagree answer each other's JOINs at network speed
+    until the consensus timeout expires.
     """
     known = len(core.proc), len(core.failed)
     for nodeid in join.proc:
         add_proc(core, nodeid)
     if core.me in join.failed:
-        add_failed(core, join.system_from)  # it gave up on us: be symmetric
-        core.story.gave_us_up(join.system_from)
+        add_failed(core, join.system_from)  # it declared us failed, so do the same to it
+        core.change_report.on_marked_us_failed(join.system_from)
     elif join.system_from in core.memb:
-        for nodeid in join.failed:  # believe only those who shared our ring
+        for nodeid in join.failed:  # trust only the members of our ring
             add_failed(core, nodeid)
-        core.story.given_up(join.system_from, join.failed)
+        core.change_report.on_reported_failed(join.system_from, join.failed)
     return known != (len(core.proc), len(core.failed))
 
 
 def consensus_timeout(core: Core) -> None:
-    """Those who did not agree in time are failed; with agreement the commit token is overdue."""
-    survey = core.connectivity.survey
-    if survey is not None:
-        survey_timeout(core, survey)
+    """Declare the nodes that have not agreed failed. If all agreed, wait a token timeout for the commit
+    token.
+    """
+    probe = core.connectivity.probe
+    if probe is not None:
+        on_probe_timeout(core, probe)
         return
     core.stats.consensus_timeouts += 1
     if core.agreed():
@@ -102,9 +106,9 @@ def consensus_timeout(core: Core) -> None:
         core.arm_token()
         return
     disagreeing = [n for n in core.believed_alive() if n not in core.consensus]
-    core.connectivity.quarrelled(disagreeing, core.now)
+    core.connectivity.on_consensus_timeout(disagreeing, core.now)
     heard = core.connectivity.heard_since(core.now - core.settings.consensus / 2)
-    core.story.no_consensus(disagreeing, heard, core.settings.consensus)
+    core.change_report.on_consensus_timeout(disagreeing, heard, core.settings.consensus)
     for nodeid in disagreeing:
         add_failed(core, nodeid)
-    enter_gather(core, Gathering.CONSENSUS_TIMEOUT)
+    enter_gather(core, GatherReason.CONSENSUS_TIMEOUT)

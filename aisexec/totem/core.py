@@ -1,8 +1,7 @@
-"""State of one node in the single-ring protocol, and the few things it can do to the outside.
+"""One node's state in the single-ring protocol, and the effects that it can emit.
 
-The procedures live in one file for each part of the paper: gather, consensus, commit, recovery,
-operational, token_visit.  They change this state and leave effects behind; nothing here reads a
-clock, a socket or a file.
+The procedures are in one module for each part of the paper: gather, consensus, commit, recovery, operational
+and token_visit. They change this state and append effects. None reads a clock, a socket or a file.
 """
 
 from __future__ import annotations
@@ -15,10 +14,10 @@ from aisexec.totem import wire
 from aisexec.totem._flow_control import FlowControl
 from aisexec.totem._state import CoreState
 from aisexec.totem.anomalies import Anomalies
-from aisexec.totem.change_story import ChangeStory
 from aisexec.totem.connectivity import Connectivity
 from aisexec.totem.interrupted import InterruptedMessage
 from aisexec.totem.limits import OWN_FRAMES_MAX, RESEND_MIN
+from aisexec.totem.membership_report import MembershipReport
 from aisexec.totem.retransmit_report import RetransmitReport
 from aisexec.totem.sequence import BEFORE_FIRST
 from aisexec.totem.settings import Settings
@@ -44,11 +43,11 @@ class State(Enum):
     COMMIT = "COMMIT"
     RECOVERY = "RECOVERY"
 
-    __hash__ = object.__hash__  # members are single objects; Enum's own takes a call of Python code
+    __hash__ = object.__hash__  # members are singletons, and Enum.__hash__ is slow Python code
 
 
-class Gathering(Enum):
-    """Why a node entered GATHER: corosync's number and wording, for logs."""
+class GatherReason(Enum):
+    """Why a node entered GATHER, with corosync's number and wording for the log."""
 
     CONSENSUS_TIMEOUT = (0, "consensus timeout")
     TOKEN_LOST_OPERATIONAL = (2, "The token was lost in the OPERATIONAL state.")
@@ -68,23 +67,23 @@ class Gathering(Enum):
 
 
 class RingUser(Protocol):
-    """Who sits above the ring: the packer of messages into frames."""
+    """The layer above the ring, which packs messages into frames and reassembles them."""
 
     def configuration(self, change: Configuration) -> None:
-        """Transitional or regular configuration, in its place in the total order."""
+        """Deliver a transitional or regular configuration at its place in the total order."""
 
     def recovered(self) -> None:
-        """All old-ring messages were delivered: from here on the new ring's are put together."""
+        """Switch to the new ring's messages: all messages of the old ring have been delivered."""
 
     def token_received(self) -> None:
-        """The token is here: hand down what is staged."""
+        """Flush staged messages to the send queue, because the token has arrived."""
 
     def token_passed(self) -> None:
-        """The token has gone."""
+        """Handle the requested notification that the token has been forwarded."""
 
 
 class Core(CoreState):
-    """See docs/protocol/totem.md 3 for each name; lists of nodeids keep the order they were learnt in."""
+    """One node's protocol state (docs/protocol/totem.md 3). Lists of nodeids are in order of discovery."""
 
     def __init__(self, settings: Settings, nodeid: int, ring_seq: int, user: RingUser) -> None:
         assert nodeid > 0
@@ -98,21 +97,21 @@ class Core(CoreState):
         self.stats = Stats()
         self.anomalies = Anomalies(self.stats)
         self.connectivity = Connectivity(nodeid, settings, self.stats)
-        self.story = ChangeStory()
+        self.change_report = MembershipReport()
         self.retransmits = RetransmitReport(nodeid)
 
         self.change_state(State.OPERATIONAL)
-        self._without_members(ring_seq)
-        self._without_messages()
-        self._without_token()
-        self._without_old_ring()
+        self._init_membership(ring_seq)
+        self._init_queues()
+        self._init_token()
+        self._init_old_ring()
 
-    def _without_members(self, ring_seq: int) -> None:
-        """Nobody is known, and `ring_seq` was the last ring's number."""
+    def _init_membership(self, ring_seq: int) -> None:
+        """Initialise the membership state. `ring_seq` is the sequence number of the last ring."""
         self.ring_id = RingId(self.me, ring_seq + 1)
         self.previous_ring_id = RingId(0, 0)
         self.token_ring_seq = self.numbered = self.ring_id.seq
-        """The highest number of a ring that was seen, and that this node has given to one."""
+        """The highest ring sequence number seen, and the highest that this node has assigned."""
         self.proc: list[int] = []
         self.failed: list[int] = []
         self.consensus: set[int] = set()
@@ -122,8 +121,7 @@ class Core(CoreState):
         self.leavers: set[int] = set()
         self.failed_to_recv = False
 
-    def _without_messages(self) -> None:
-        """Nothing is to be sent, and nothing was received."""
+    def _init_queues(self) -> None:
         self.regular_q = SortQueue()
         self.my_aru = 0
         self.my_high_seq = 0
@@ -133,30 +131,29 @@ class Core(CoreState):
         self.q_new = deque()
         self.q_trans = deque()
         self.interrupted = InterruptedMessage()
-        """Of q_new ..."""
+        """The partly sent message of q_new."""
         self.interrupted_trans = InterruptedMessage()
-        """... and of q_trans, which a change may cut as well while services are being synchronised."""
+        """The partly sent message of q_trans; a second change can interrupt the synchronisation."""
         self.waiting_trans_ack = True
         self.loopback_queue = []
         self.take_loopback = None
         self.delivery_due = False
         self.usual_size = self.settings.net_mtu + 3 * wire.MCAST_SIZE
-        """Bytes of the longest frame that a node with our netmtu sends, in recovery too."""
+        """The size of the longest frame that a node with this netmtu sends, recovery frames included."""
         self.global_seqno = 0
 
-    def _without_token(self) -> None:
-        """It has not been here yet."""
+    def _init_token(self) -> None:
         self.my_last_aru = 0
         self.my_token_seq = BEFORE_FIRST
         self.my_last_seq = 0
-        self.asked_after = BEFORE_FIRST
-        """Number of the token after whose visit we have asked for the next one."""
+        self.hold_cancelled_after = BEFORE_FIRST
+        """The token_seq of the visit after which this node sent a HOLD CANCEL."""
         self.my_seq_unchanged = 0
         self.sent_early_with = 0
-        """Number of the token with which `sent_early` messages were sent (`_visit.send_early`)."""
+        """The token_seq of the token with which `sent_early` messages were sent (`_visit.send_early`)."""
         self.token_held = False
         self.hold_cancels = 0
-        """Received since the token was here."""
+        """The number of HOLD CANCEL frames received since the last token visit."""
         self.aru_count = 0
         self.flow = FlowControl()
         self.last_token_frame = b""
@@ -169,22 +166,22 @@ class Core(CoreState):
         self.last_token_at = self.rotation_began_at = 0.0
         self.retransmit_logged_at = float("-inf")
 
-    def _without_old_ring(self) -> None:
-        """There is nothing to recover."""
+    def _init_old_ring(self) -> None:
         self.old_ring_id = RingId(0, 0)
         self.old_saved = False
         self.old_aru = 0
         self.old_high = 0
         self.ring_ended_at = self.last_rotation_at = 0.0
-        """When the token of the last ring was here for the last time."""
+        """The values of last_token_at and rotation_began_at when the previous ring ended."""
         self.recovery_q = SortQueue()
         self.q_retrans: dict[int, bytes] = {}
-        """Old-ring frames to send again, by their old sequence number, in order."""
+        """The old-ring frames that recovery still has to send, in order of their old sequence number."""
         self.trans_memb: tuple[int, ...] = ()
         self.deliver_memb: frozenset[int] = frozenset()
-        self.obliged: frozenset[int] = frozenset()
-        """Members of recoveries of the old ring that were complete here when they ended: others may have
-        installed the ring, and delivered whatever these have sent."""
+        self.obligation_set: frozenset[int] = frozenset()
+        """The obligation set: the transitional members of recoveries that were complete here but were
+        aborted. Other nodes may have installed such a ring and delivered all that these members sent.
+        """
         self.recovered_safe_aru = 0
         self.received_flg = True
         self.set_retrans_flg = False
@@ -192,37 +189,37 @@ class Core(CoreState):
         self.rotation_counter = 0
         self.install_seq = 0
 
-    # What the node can do.
+    # Effects and timers.
 
     def unicast(self, nodeid: int, frame: bytes) -> None:
-        """Send to one member, possibly ourselves."""
+        """Send a frame to one member, which may be this node."""
         self.effects.append(Unicast(nodeid, frame))
 
     def broadcast(self, frame: bytes) -> None:
-        """Send to all others."""
+        """Send a frame to all other nodes."""
         self.effects.append(Broadcast(frame))
 
     def broadcast_and_own(self, frame: bytes) -> None:
-        """Send to all others, and handle it ourselves after what is going on now.
+        """Send a frame to all other nodes, and queue it for this node to handle after the current input.
 
-        Stock does this with a socket pair; our own JOIN takes part in consensus and the
-        representative's HOLD CANCEL frees its own token (docs/protocol/totem.md 8.3).
+        corosync uses a socket pair for this. A node's own JOIN counts towards consensus, and the
+        representative's own HOLD CANCEL releases the token that it holds (docs/protocol/totem.md 8.3).
         """
         self.effects.append(Broadcast(frame))
         self.own_frames.append(frame)
 
     def log(self, priority: int, text: str) -> None:
-        """A line of subsystem TOTEM."""
+        """Log a line under the TOTEM subsystem."""
         self.effects.append(Log("TOTEM", priority, text))
 
     def anomaly(self, kind: str, sender: str, detail: str) -> None:
-        """A frame was dropped."""
+        """Count a dropped frame and log it, subject to the rate limit."""
         text = self.anomalies.note(kind, sender, detail, self.now)
         if text is not None:
             self.log(LOG_WARNING, text)
 
     def arm(self, timer: Timer, after: float) -> None:
-        """(Re)start a timer; `after` in seconds."""
+        """Start or restart a timer that expires in `after` seconds."""
         self.timers.start(timer, self.now + after)
 
     def arm_token_timers(self) -> None:
@@ -238,26 +235,26 @@ class Core(CoreState):
             self.arm(Timer.TOKEN_WARNING, settings.token * settings.token_warning / 100)
 
     def enter(self, state: State) -> None:
-        """Another state, and a line about it."""
+        """Change the state and log the change."""
         self.change_state(state)
         self.log(LOG_DEBUG, f"entering {state.value} state.")
 
     def change_state(self, state: State) -> None:
-        """The one place where the state changes."""
+        """Change the state. All state changes go through this method."""
         self.state = state
         self.sent_early = 0
-        self.rests_here = self.taken_up = False
+        self.held_here = self.token_reclaimed = False
         self.own_token = None
 
-    # What follows from the state.
+    # Derived values.
 
     @property
     def i_am_rep(self) -> bool:
-        """We are the representative of the ring."""
+        """True if this node is the representative of the ring."""
         return self.ring_id.rep == self.me
 
     def queued(self) -> int:
-        """Messages this member has waiting, as flow control counts them."""
+        """Return the number of messages waiting to be sent, as flow control counts them."""
         if self.state is State.RECOVERY:
             return len(self.q_retrans)
         if self.state is State.OPERATIONAL:
@@ -265,21 +262,22 @@ class Core(CoreState):
         return 0
 
     def sort_queue(self) -> SortQueue:
-        """The queue that aru and retransmission are about."""
+        """Return the sort queue to which the aru and retransmissions refer in the current state."""
         return self.recovery_q if self.state is State.RECOVERY else self.regular_q
 
     def believed_alive(self) -> list[int]:
-        """proc - failed, in the order learnt."""
+        """Return the nodes in `proc` that are not in `failed`, in order of discovery."""
         return [n for n in self.proc if n not in self.failed]
 
     def agreed(self) -> bool:
-        """Everybody believed alive has sent a JOIN equal to our lists."""
+        """Return whether every node believed alive has sent a JOIN with the same lists as this node's."""
         return all(n in self.consensus for n in self.believed_alive())
 
-    # Old-ring state (docs/protocol/totem.md 6.1): that of the last installed ring survives failed attempts.
+    # Old-ring state (docs/protocol/totem.md 6.1). The state of the last installed ring survives failed
+    # attempts.
 
     def save_old_ring(self) -> None:
-        """On entering COMMIT, unless an earlier attempt has saved it."""
+        """Save the old ring's state on entering COMMIT, unless an earlier attempt has saved it."""
         if self.old_saved:
             return
         self.old_ring_id = self.ring_id
@@ -289,7 +287,7 @@ class Core(CoreState):
         self.log(LOG_DEBUG, f"Saving state aru {self.my_aru:x} high seq received {self.my_high_seq:x}")
 
     def restore_old_ring(self) -> None:
-        """Recovery failed."""
+        """Restore the old ring's sequence numbers after a failed recovery."""
         self.my_aru = self.old_aru
         self.my_high_seq = self.old_high
         self.log(LOG_DEBUG, f"Restoring my_aru {self.my_aru:x} my high seq received {self.my_high_seq:x}")
@@ -297,8 +295,8 @@ class Core(CoreState):
     # Sending on the current ring.
 
     def resend_token(self) -> None:
-        """Send the last token once more, or for the first time, if it rests here."""
-        self.rests_here = False
+        """Retransmit the last token, or forward it for the first time if this node holds it."""
+        self.held_here = False
         if self.last_token_frame:
             if self.last_token_frame[3] == wire.FrameType.ORF_TOKEN:
                 self.stats.orf_token_tx += 1
@@ -307,21 +305,21 @@ class Core(CoreState):
             self.unicast(self.next_hop, self.last_token_frame)
 
     def cancel_hold(self) -> None:
-        """Something wants to be sent: free a held token (docs/protocol/totem.md 5.2)."""
+        """Request a held token because there is something to send (docs/protocol/totem.md 5.2)."""
         if self.token_held:
             self.token_held = False
-            self.asked_after = self.my_token_seq
+            self.hold_cancelled_after = self.my_token_seq
             if self.wide:
                 self.resend_after = RESEND_MIN
                 self.arm(Timer.TOKEN_RETRANSMIT, self.resend_after)
-            self._ask_for_token()
+            self._send_hold_cancel()
 
-    def ask_again(self) -> None:
-        """Who was to free the token may not have heard of it."""
-        if self.wide and self.asked_after == self.my_token_seq:
-            self._ask_for_token()
+    def repeat_hold_cancel(self) -> None:
+        """Repeat a HOLD CANCEL that has not brought the token, since the holder may have missed it."""
+        if self.wide and self.hold_cancelled_after == self.my_token_seq:
+            self._send_hold_cancel()
 
-    def _ask_for_token(self) -> None:
+    def _send_hold_cancel(self) -> None:
         self.stats.token_hold_cancel_tx += 1
         head = wire.header(wire.FrameType.HOLD_CANCEL, self.me)
         self.broadcast_and_own(wire.HOLD_CANCEL.pack(wire.HoldCancelFrame(head, self.ring_id)))

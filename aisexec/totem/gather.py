@@ -1,54 +1,54 @@
-"""GATHER: finding out who is there.
+"""The GATHER state, in which nodes discover each other.
 
-Paper: membership protocol, Gather state; docs/protocol/totem.md 4.2, 4.9.
+See the paper's membership protocol and docs/protocol/totem.md 4.2, 4.9.
 """
 
 from __future__ import annotations
 
 from aisexec.totem import wire
-from aisexec.totem.change_story import Trigger
-from aisexec.totem.core import Core, Gathering, State
+from aisexec.totem.core import Core, GatherReason, State
+from aisexec.totem.membership_report import Trigger
 from aisexec.totem.operational import take_recovered_messages
 from aisexec.totem.sequence import lte
 from aisexec.totem.timers import Timer
 from aisexec.totem.types import LOG_DEBUG
 
 _TRIGGERS = {
-    Gathering.TOKEN_LOST_OPERATIONAL: Trigger.TOKEN_LOST,
-    Gathering.FAILED_TO_RECEIVE: Trigger.NOT_RECEIVING,
-    Gathering.FOREIGN_MESSAGE_OPERATIONAL: Trigger.FOREIGN,
-    Gathering.MERGE_OPERATIONAL: Trigger.FOREIGN,
-    Gathering.INTERFACE_CHANGE: Trigger.INTERFACE,
+    GatherReason.TOKEN_LOST_OPERATIONAL: Trigger.TOKEN_LOST,
+    GatherReason.FAILED_TO_RECEIVE: Trigger.NOT_RECEIVING,
+    GatherReason.FOREIGN_MESSAGE_OPERATIONAL: Trigger.FOREIGN,
+    GatherReason.MERGE_OPERATIONAL: Trigger.FOREIGN,
+    GatherReason.INTERFACE_CHANGE: Trigger.INTERFACE,
 }
 
 
-def enter_gather(core: Core, reason: Gathering) -> None:
-    """Tell everybody whom we know and start collecting agreement."""
+def enter_gather(core: Core, reason: GatherReason) -> None:
+    """Enter GATHER: multicast a JOIN with the known nodes and start collecting consensus."""
     if core.state is State.RECOVERY:
-        # Whatever ends it, also what stock forgets: an interface that comes up, failing to receive.
-        # The next commit token must not tell the numbers of the attempt as those of the old ring.
-        # Mates may have installed the new ring, and delivered messages as safe because we had said that
-        # we have them: so we keep what we got (paper: obligation set).
+        # Restore the old ring's state whatever ends the recovery, so that the next commit token does not
+        # report the attempt's numbers as the old ring's. corosync omits this when an interface comes up or
+        # the node fails to receive. Keep the recovered messages: other members may have installed the new
+        # ring and delivered them as safe because this node acknowledged them (the paper's obligation set).
         take_recovered_messages(core)
         if core.retrans_flg_count >= 2 and lte(core.install_seq, core.my_aru):
-            core.obliged |= frozenset(core.trans_memb)
+            core.obligation_set |= frozenset(core.trans_memb)
         core.old_aru = core.regular_q.contiguous_from(core.old_aru)
         core.restore_old_ring()
     core.discard_token = True
     core.originated_orf = False
     connectivity = core.connectivity
     if core.state is State.OPERATIONAL:
-        connectivity.ring_ends(core.now)
+        connectivity.on_ring_ended(core.now)
         core.ring_ended_at, core.last_rotation_at = core.last_token_at, core.rotation_began_at
         trigger = _TRIGGERS.get(reason, Trigger.JOIN)
-        core.story.ring_lost(trigger, core.last_token_at, core.settings.token / 2, core.now)
+        core.change_report.on_ring_lost(trigger, core.last_token_at, core.settings.token / 2, core.now)
     if not core.failed_to_recv and connectivity.survey_begins({*core.proc, *core.memb}, core.now):
         core.proc, core.failed = [], []
-    survey = connectivity.survey
+    probe = connectivity.probe
     add_proc(core, core.me)
     schedule_join(core)
-    core.arm(Timer.JOIN, core.settings.join if survey is None else connectivity.pace)
-    core.arm(Timer.CONSENSUS, core.settings.consensus if survey is None else survey.deadline - core.now)
+    core.arm(Timer.JOIN, core.settings.join if probe is None else connectivity.pace)
+    core.arm(Timer.CONSENSUS, core.settings.consensus if probe is None else probe.deadline - core.now)
     core.timers.stop(
         Timer.TOKEN,
         Timer.TOKEN_WARNING,
@@ -59,7 +59,7 @@ def enter_gather(core: Core, reason: Gathering) -> None:
     )
     core.consensus = {core.me}
     core.stats.gather_entered += 1
-    if reason is Gathering.CONSENSUS_EXPIRED:
+    if reason is GatherReason.CONSENSUS_EXPIRED:
         core.stats.continuous_gather += 1
     number, text = reason.value
     core.log(LOG_DEBUG, f"entering GATHER state from {number}({text}).")
@@ -67,37 +67,37 @@ def enter_gather(core: Core, reason: Gathering) -> None:
 
 
 def add_proc(core: Core, nodeid: int) -> None:
-    """Consider a node for the next ring."""
+    """Add a node to the candidates for the next ring."""
     if nodeid not in core.proc:
         core.proc.append(nodeid)
 
 
 def add_failed(core: Core, nodeid: int) -> None:
-    """Consider a node failed."""
+    """Add a node to the failed list."""
     if nodeid not in core.failed:
         core.failed.append(nodeid)
 
 
 def schedule_join(core: Core) -> None:
-    """Send a JOIN now, or with send_join spread over that time so that large clusters do not burst."""
+    """Send a JOIN now, or after a delay of up to send_join, which avoids bursts in large clusters."""
     spread = core.settings.send_join
     if spread <= 0:
         send_join(core)
     elif not core.timers.running(Timer.SEND_JOIN):
-        # The core has no randomness: nodes differ by nodeid, attempts by the count of JOINs sent.
+        # The core has no random source, so derive the delay from the nodeid and the number of JOINs sent.
         mixed = (core.me * 2654435761 + core.stats.memb_join_tx * 40503) & 0xFFFF
         core.arm(Timer.SEND_JOIN, spread * mixed / 0x10000)
 
 
 def send_join(core: Core) -> None:
-    """Multicast our lists, also to ourselves."""
+    """Multicast a JOIN with this node's lists, and queue a copy for this node."""
     join = wire.Join(core.me, core.me, tuple(core.proc), tuple(core.failed), core.ring_id.seq)
     core.stats.memb_join_tx += 1
     core.broadcast_and_own(join.pack())
 
 
 def send_leave(core: Core) -> None:
-    """Orderly exit: header nodeid 0, ourselves last in the failed list."""
+    """Multicast a leave message: a JOIN with header nodeid 0 and this node last in the failed list."""
     proc = tuple(n for n in core.proc if n != core.me)
     failed = tuple(n for n in core.failed if n != core.me)
     join = wire.Join(0, core.me, proc, (*failed, core.me), core.ring_id.seq)

@@ -1,10 +1,10 @@
-"""A message of ours that a membership change cut in two.
+"""Restarts a fragmented message of this node that a membership change has interrupted.
 
-Its first fragments were ordered on the old ring; those who join now never see them, and could not
-put the message together although the veterans can: two members of the same configurations would
-deliver different messages.  So it is sent again from its beginning.  First comes a packet that makes
-every receiver forget what it has: continuation that fits nothing, fragmented 0 (docs/protocol/totem.md 7.5:
-stock discards the packet and drops the sender's state).
+Its first fragments were ordered on the old ring. Joining nodes never see them, so old and new members of the
+same configuration would deliver different messages. The message is therefore sent again from its beginning,
+after a packet that makes every receiver discard the fragments it has. That packet has a continuation number
+that matches nothing and fragmented 0; corosync discards it and drops the sender's state
+(docs/protocol/totem.md 7.5).
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ Queued = tuple[bytes, int]
 
 
 class InterruptedMessage:
-    """Remembers the packets of the one message that is only partly sent."""
+    """Keeps the sent packets of the one message that is only partly sent."""
 
     def __init__(self) -> None:
         self.packets: list[Queued] = []
-        """From its first piece on; `_numbering` appends what only continues it."""
+        """The message's packets from its first fragment on. `_numbering` appends continuations directly."""
 
     def sent(self, packet: bytes, guarantee: int) -> None:
-        """A packet of the regular queue has been numbered."""
+        """Record a packet from the send queue that has just been numbered."""
         fragmented = packet[4]
         if not fragmented:
             if self.packets:
@@ -37,7 +37,7 @@ class InterruptedMessage:
             self.packets = [(_only_last_piece(packet, count), guarantee)]
 
     def restart(self) -> list[Queued]:
-        """What has to be queued before the rest of the message; empty when none is open."""
+        """Return the packets to queue before the rest of the message; none if no message is partly sent."""
         packets, self.packets = self.packets, []
         if not packets:
             return []
@@ -51,7 +51,7 @@ def _packet(fragmented: int, continuation: int, piece: bytes) -> bytes:
 
 
 def _only_last_piece(packet: bytes, count: int) -> bytes:
-    """The packet without the complete messages in front of the open one."""
+    """Return the packet without the complete messages that precede its last fragment."""
     at = PACKET_HEAD.size + LENGTH_SIZE * (count - 1)
     length = packet[at] | packet[at + 1] << 8
     return _packet(packet[4], 0, packet[len(packet) - length :])

@@ -3,148 +3,162 @@
 from typing import Final
 
 PROCESSOR_COUNT_MAX: Final = 384
-"""Members of a ring, and entries of any membership list on the wire."""
+"""The maximum number of ring members, and of entries in any membership list on the wire."""
 
 FRAME_SIZE_MAX: Final = 65536
-"""Bytes of the longest mcast frame a node stores; stock peers abort on a longer one."""
+"""The size in bytes of the longest mcast frame that a node stores. corosync aborts on a longer one."""
 
 OVERSIZED_FRAMES_MAX: Final = 1024
-"""Frames kept in a sort queue beyond which one longer than our own netmtu allows is dropped."""
+"""Once a sort queue holds this many frames, frames longer than the local netmtu allows are dropped."""
 
 WIDE_VISITS: Final = 3
-"""Messages that the window of a rotation has more for each that a visit has more (Settings.widest_visit)."""
+"""The rotation window grows by this many messages for each message that a visit grows
+(Settings.widest_visit).
+"""
 
 WIDE_ROTATION: Final = 0.002
-"""Seconds of a rotation for each member from which on visits get shorter again: who has one message waits for
-a whole one."""
+"""Visits shrink again when a rotation takes more seconds than this per member, because a node with a single
+message has to wait for a whole rotation.
+"""
 
 RESEND_ROTATIONS: Final = 4
-"""Rotations after which a token that goes round without a pause is lost and is sent again ..."""
+"""On a busy ring, the token is retransmitted after this many rotation times."""
 
 RESEND_MIN: Final = 0.005
-"""... but not before so many seconds: a program of the ring may have to wait for a processor."""
+"""The minimum token retransmission timeout in seconds. It allows for a member that waits for a CPU."""
 
 RETRANSMIT_ENTRIES_MAX: Final = 30
-"""Entries of a token's retransmit list."""
+"""The maximum number of entries in a token's retransmit list."""
 
 SORT_QUEUE_SIZE: Final = 16384
-"""Sequence numbers between the oldest unreleased message and the newest."""
+"""The maximum span of sequence numbers from the oldest unreleased message to the newest."""
 
 RECOVERY_QUEUE_SIZE: Final = 16384
-"""Old-ring messages a member may have to send again in one recovery."""
+"""The maximum number of old-ring messages that a member resends in one recovery."""
 
 SEND_QUEUE_BYTES: Final = 4 * 1048576
-"""Bytes the send queue is dimensioned for; its slots are this divided by the net MTU."""
+"""The capacity of the send queue in bytes. Its number of slots is this divided by the net MTU."""
 
 MESSAGE_SIZE_MAX: Final = 1048576
-"""Bytes of the biggest message an application may hand down in one piece."""
+"""The size in bytes of the largest message that an application may submit in one piece."""
 
 ASSEMBLY_SIZE_MAX: Final = MESSAGE_SIZE_MAX + 65536
-"""Bytes of one message being put together from fragments; stock peers abort beyond it."""
+"""The maximum size in bytes of a reassembled message. corosync aborts on a larger one."""
 
 EXECUTIVE_MESSAGE_MAX: Final = MESSAGE_SIZE_MAX + 1024
-"""Bytes of the longest message that may be submitted: the biggest application message and headers.
+"""The size in bytes of the longest message that may be submitted: MESSAGE_SIZE_MAX plus headers.
 
-Stock peers abort on messages near ASSEMBLY_SIZE_MAX.
+corosync aborts on messages near ASSEMBLY_SIZE_MAX.
 """
 
 FRAME_OVERHEAD: Final = 24
-"""Bytes of a frame that are not counted for messages when room is looked for."""
+"""The bytes of each frame that count as overhead when checking for space in the send queue."""
 
 GROUP_ROOM: Final = 16
-"""Bytes that are counted for the name of a group in front of a message."""
+"""The bytes reserved for a message's group name when checking for space in the send queue."""
 
 OWN_MESSAGES_MAX: Final = 64
-"""Messages of a ring of one that are delivered without its token, in a turn; others wait for it."""
+"""A single-node ring delivers at most this many messages per turn without the token; further ones wait for
+it.
+"""
 
 OWN_ANSWERS_MAX: Final = 64
-"""How often in a row such messages bring about new ones; then these wait for the token, and time goes on."""
+"""Loopback messages may trigger new ones this many times in a row. After that the new ones wait for the
+token, so that the event loop keeps running.
+"""
 
 RING_SEQ_STEP: Final = 4
 """A new ring's sequence number is the highest one seen plus this."""
 
 OWN_FRAMES_MAX: Final = 1024
-"""Own JOIN and HOLD CANCEL frames waiting to be handled by ourselves in one turn."""
+"""The maximum number of its own JOIN and HOLD CANCEL frames that a node queues for itself in one turn."""
 
 ANOMALY_SENDERS_MAX: Final = 1024
-"""(kind, sender) pairs remembered for rate-limiting the log."""
+"""The maximum number of (kind, sender) pairs that the rate limiter for dropped frames tracks."""
 
 ANOMALY_LOG_INTERVAL: Final = 10.0
-"""Seconds between two log lines about the same kind of bad frame from the same sender."""
+"""The minimum seconds between log lines about the same kind of bad frame from the same sender."""
 
 RETRANSMIT_LOG_INTERVAL: Final = 1.0
-"""Seconds between two log lines about retransmit lists."""
+"""The minimum seconds between "Retransmit List" log lines."""
 
-PASSES_EVERYWHERE: Final = 512
-"""Bytes of a frame that any network takes in one packet."""
+SAFE_FRAME_SIZE: Final = 512
+"""A frame of at most this many bytes fits in one packet on any network."""
 
 GROUPS_MAX: Final = 32
-"""Group names in front of one message; stock sends one."""
+"""The maximum number of group names in front of one message. corosync sends one."""
 
 RING_SEQ_JUMP_MAX: Final = 1 << 32
-"""How far a ring sequence number may be ahead of all we have seen: memberships count in steps of four."""
+"""The most by which a received ring sequence number may exceed the highest one seen so far."""
 
 RING_SEQ_BEGIN_MAX: Final = 1 << 30
-"""A node that remembers no ring begins with any number up to it, so that no ring gets an id that it gave away
-before it forgot.  There is room left up to 32 bits: DLM keeps no more of it, and waits for ever beyond.
+"""A node without a stored ring id starts at a random sequence number up to this, so that it does not reuse an
+id from before it lost its state. Numbers must stay within 32 bits: DLM keeps only that many, and hangs
+beyond.
 """
 
 RING_SEQ_GAP: Final = 1 << 16
-"""A number further ahead of ours was counted without us: we may have begun anew (RING_SEQ_BEGIN_MAX)."""
+"""If the highest ring sequence number seen exceeds this node's own by more than this, the node may have lost
+its state and restarted its count (RING_SEQ_BEGIN_MAX).
+"""
 
 RING_SEQ_SKIP: Final = 1 << 12
-"""Then so many numbers are passed over, and up to eight times as many more, before we number a ring: we may
-have given them to rings that those who are here have not seen."""
+"""After a RING_SEQ_GAP, a node skips this many ring sequence numbers, plus up to eight times as many. It may
+have assigned them to rings that the current members never saw.
+"""
 
 RING_SEQ_MAX: Final = 1 << 62
-"""Ring sequence numbers beyond it are refused: a forged one would leave no room to count on."""
+"""Ring sequence numbers above this are rejected, because a forged one would leave no room to count on."""
 
 # Partial connectivity.
 
 CLIQUE_SEARCH_STEPS: Final = 2000
-"""Branches looked at for one part of the graph of broken links; beyond it a good set must do."""
+"""The maximum number of branches that the clique search explores in one component of the conflict graph."""
 
-QUARRELS_MAX: Final = 3
-"""Consensus timeouts with the same node, heard but of another opinion, that make us suspect links.
+CONSENSUS_FAILURES_MAX: Final = 3
+"""Broken links are suspected after this many consensus timeouts with the same reachable node.
 
-A partition alone can bring two: when it begins, and when it ends while nodes still gather, with lists
-of failed nodes that its sides have made of each other."""
+A plain partition can cause two: one when it starts, and one if it heals while both sides are still gathering
+and list each other as failed.
+"""
 
 LOST_ATTEMPTS_MAX: Final = 4
-"""Commit or recovery tokens lost, no lasting ring between, that make us suspect links."""
+"""Broken links are suspected after this many lost commit or recovery tokens without a lasting ring between.
+"""
 
 UNHEARD_MAX: Final = 3
-"""Rings formed without the same node, named by others and not heard by us, that make us suspect links."""
+"""Broken links are suspected after this many rings without a node that others name but that sends us nothing.
+"""
 
 SHORT_RINGS_MAX: Final = 4
-"""Rings broken soon by the same node, left out of them though heard, that make us suspect links."""
+"""Broken links are suspected after this many short-lived rings ended by the same reachable non-member."""
 
 BROKEN_PAIRS_MAX: Final = 64
-"""Directions between two nodes that statistics name as broken."""
+"""The maximum number of broken link directions that the statistics list."""
 
 BROKEN_PAIRS_FOUND_MAX: Final = 1024
-"""Directions between two nodes that one survey finds broken; more are not looked at."""
+"""The maximum number of broken link directions that one probe round records."""
 
 UNANSWERED_MAX: Final = 3
-"""Surveys in a row in which a node that is heard must not answer to be called deaf."""
+"""A node that sends frames but answers none of this many consecutive probe rounds counts as unreachable."""
 
 BROKEN_PAIRS_LOGGED: Final = 8
-"""Directions named in one go in the log."""
+"""The maximum number of broken links that one log line names."""
 
 BROKEN_PAIR_LOG_INTERVAL: Final = 600.0
-"""Seconds between two log lines about the same direction."""
+"""The minimum seconds between log lines about the same broken link direction."""
 
 BACKOFF_LEVEL_MAX: Final = 6
-"""The back-off of an excluded node is doubled so often."""
+"""The back-off of an excluded node is doubled at most this many times."""
 
-SURVEYS_MAX: Final = 36
-"""Surveys within the time of twenty attempts after which we leave them alone for a while."""
+PROBE_ROUNDS_MAX: Final = 36
+"""Probing is suspended after this many probe rounds within the duration of twenty failed attempts."""
 
-SURVEY_ROUNDS_MAX: Final = 12
-"""Rounds in which a node may be of another opinion before it is left out of the choice."""
+DISAGREEMENTS_MAX: Final = 12
+"""A node that has disagreed with this many choices of members in one probe round is no longer chosen."""
 
 RETRANSMIT_REPORT_INTERVAL: Final = 10.0
-"""Seconds between two lines that explain retransmits; the first comes after RETRANSMIT_LOG_INTERVAL."""
+"""The seconds between retransmission reports. The first report comes after RETRANSMIT_LOG_INTERVAL."""
 
 RETRANSMIT_REPORT_SEQS_MAX: Final = 256
-"""Messages told apart in such a line."""
+"""The maximum number of distinct messages that a retransmission report counts."""

@@ -1,6 +1,6 @@
-"""Installing a ring: the last old messages, the two configurations, then OPERATIONAL.
+"""Installs a ring: delivers the last old messages and both configurations, then enters OPERATIONAL.
 
-docs/protocol/totem.md 6.5.
+See docs/protocol/totem.md 6.5.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from aisexec.totem.types import LOG_NOTICE, Configuration
 
 
 def enter_operational(core: Core) -> None:
-    """Every member is known to have all that can be had of the old ring's messages."""
+    """Install the new ring, once every member is known to have all recoverable messages of the old ring."""
     core.consensus = set()
     core.old_saved = False
     core.originated_orf = False
     core.safe_aru = core.recovered_safe_aru
     take_recovered_messages(core)
     new_aru, core.my_aru = core.my_aru, core.old_aru
-    # Paper, delivery of safe messages: one that is not known to be everywhere must wait for the
-    # transitional configuration, and with it all that is ordered behind it.
+    # A safe message that is not known to have reached all members must wait for the transitional
+    # configuration, and so must all messages after it (see the paper on safe delivery).
     core.deliver(core.old_high, safe_only=True)
 
     old, new = set(core.memb), core.new_memb
@@ -34,7 +34,7 @@ def enter_operational(core: Core) -> None:
     core.user.configuration(Configuration(True, trans, left, (), core.ring_id))
     core.waiting_trans_ack = True
     core.deliver(core.old_high, safe_only=False)
-    _deliver_behind_holes(core)
+    _deliver_after_gaps(core)
     core.user.recovered()
     core.my_aru = new_aru
     core.user.configuration(Configuration(False, new, (), joined, core.ring_id))
@@ -44,15 +44,15 @@ def enter_operational(core: Core) -> None:
     core.failed = []
     core.enter(State.OPERATIONAL)
     _log_membership(core, joined, left, old)
-    core.story.installed(new, left, core.now)
+    core.change_report.on_installed(new, left, core.now)
     core.connectivity.installed(new, core.now, core.leavers)
-    connectivity_report = core.connectivity.settle(new, core.now)
+    connectivity_report = core.connectivity.apply_probe_result(new, core.now)
     if connectivity_report is not None:
         core.log(*connectivity_report)
-        core.story.left_out(left, core.connectivity.silent)
+        core.change_report.on_excluded(left, core.connectivity.silent)
     core.leavers.clear()
     core.received_flg = True
-    core.obliged = frozenset()
+    core.obligation_set = frozenset()
     core.previous_ring_id, core.old_ring_id = core.old_ring_id, core.ring_id
     core.stats.operational_entered += 1
     core.stats.continuous_gather = 0
@@ -64,7 +64,7 @@ def enter_operational(core: Core) -> None:
 
 
 def take_recovered_messages(core: Core) -> None:
-    """Old-ring messages that ring mates sent again go where they belong."""
+    """Move the old-ring messages received during recovery into the old ring's sort queue."""
     seq = 0
     while seq != core.my_aru:
         seq = following(seq)
@@ -78,13 +78,14 @@ def take_recovered_messages(core: Core) -> None:
         if (key.rep, key.ring_seq) != core.old_ring_id:
             continue
         if key.system_from not in core.memb or key.nodeid != key.system_from:
-            core.stats.dropped["nodeid"] += 1  # said by a member of a node that was none
+            core.stats.dropped["nodeid"] += 1  # a member forwarded a message from a non-member
         elif core.regular_q.add(key.seq, inner):
             core.old_high = later(core.old_high, key.seq)
 
 
-def _deliver_behind_holes(core: Core) -> None:
-    """Messages after a hole may depend on what was lost: only those of transitional members count."""
+def _deliver_after_gaps(core: Core) -> None:
+    """Deliver the messages after a gap, but only from transitional members: others may depend on lost ones.
+    """
     seq = core.my_high_delivered
     while seq != core.old_high and lt(seq, core.old_high):
         seq = following(seq)
@@ -95,7 +96,7 @@ def _deliver_behind_holes(core: Core) -> None:
 
 
 def _start_regular_queue(core: Core) -> None:
-    """The recovery messages are the new ring's first; they are never delivered themselves."""
+    """Make the recovery queue the regular queue. Its frames open the new ring and are never delivered."""
     core.regular_q, core.recovery_q = core.recovery_q, SortQueue()
     core.my_last_aru = 0
     high = core.my_high_seq

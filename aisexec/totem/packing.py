@@ -1,9 +1,9 @@
-"""Packing messages into frames and cutting large ones (totempg; docs/protocol/totem.md 7.2, 7.3).
+"""Packs small messages into frames and fragments large ones (totempg; docs/protocol/totem.md 7.2, 7.3).
 
-A packet is a fixed head, the lengths of its pieces, then the pieces.  Only the first piece may
-continue a message of the sender's previous packet, only the last may go on in the next one.
-Where a piece is cut follows stock, but for one thing: the end of a message that was cut shares its packet
-with the next ones.  Stock sends it alone, up to half as many frames more, and of two sizes.
+A packet consists of a fixed header, the lengths of its pieces, and the pieces. Only the first piece may
+continue a message from the sender's previous packet, and only the last may be continued in the next.
+Fragmentation follows corosync, except that the tail of a fragmented message shares its packet with the
+following messages. corosync sends the tail alone, which makes up to 50 % more frames, of two sizes.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ __all__ = ["LENGTH_SIZE", "PACKET_HEAD", "Packer", "PacketHead"]
 
 
 class PacketHead(NamedTuple):
-    """Head of the payload of a plain mcast frame."""
+    """The header at the start of a plain mcast frame's payload."""
 
     version: U16
     type: U16
     fragmented: U8
-    """0: the last piece ends here; otherwise the number of the fragment that goes on."""
+    """The fragment number of the last piece if the next packet continues it, otherwise 0."""
     continuation: U8
-    """0: the first piece starts a message; otherwise the number of the fragment it continues."""
+    """The number of the fragment that the first piece continues, or 0 if that piece starts a message."""
     msg_count: U16
 
 

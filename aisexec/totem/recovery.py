@@ -1,6 +1,6 @@
-"""RECOVERY: members of one old ring even out their messages.
+"""The RECOVERY state, in which members of the same old ring exchange the messages that some have missed.
 
-Paper: Recovery state; docs/protocol/totem.md 6.2 to 6.4.
+See the paper's Recovery state and docs/protocol/totem.md 6.2 to 6.4.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from aisexec.totem.types import LOG_DEBUG, LOG_WARNING
 
 
 def enter_recovery(core: Core, token: wire.CommitToken) -> None:
-    """The commit token came back complete: everybody's old-ring state is known."""
+    """Enter RECOVERY: the commit token has returned with the old-ring state of all members."""
     core.discard_token = False
     core.recovery_q = SortQueue()
     core.q_retrans.clear()
@@ -29,8 +29,8 @@ def enter_recovery(core: Core, token: wire.CommitToken) -> None:
     _queue_old_messages(core, entries)
     core.recovered_safe_aru = core.safe_aru
     for nodeid in core.trans_memb:
-        # What one of us delivered in the old configuration, all of us deliver there: a safe message
-        # that was known to be everywhere to one must not wait for the transitional one elsewhere.
+        # A message that one transitional member delivered in the old configuration must be delivered there by
+        # all. It must not wait for the transitional configuration on some nodes.
         core.recovered_safe_aru = later(core.recovered_safe_aru, entries[nodeid].high_delivered)
     core.my_aru = core.my_high_seq = 0
     core.aru_count = core.my_seq_unchanged = 0
@@ -43,10 +43,10 @@ def enter_recovery(core: Core, token: wire.CommitToken) -> None:
 
 
 def _queue_old_messages(core: Core, entries: dict[int, wire.CommitEntry]) -> None:
-    """Every survivor sends again what it has above the lowest aru; duplicates are dropped by receivers."""
+    """Queue all old-ring messages above the lowest aru for resending. Receivers drop duplicates."""
     if all(entries[n].received_flg for n in core.trans_memb):
         return
-    core.deliver_memb = _heard_behind_holes(core)
+    core.deliver_memb = _senders_after_gap(core)
     low = core.old_high
     for nodeid in core.trans_memb:
         low = earlier(low, entries[nodeid].aru)
@@ -67,17 +67,18 @@ def _queue_old_messages(core: Core, entries: dict[int, wire.CommitEntry]) -> Non
     core.log(LOG_DEBUG, f"Originated {len(core.q_retrans)} messages in RECOVERY.")
 
 
-def _heard_behind_holes(core: Core) -> frozenset[int]:
-    """Whose messages are delivered although others before them are lost: the same for all who come along.
+def _senders_after_gap(core: Core) -> frozenset[int]:
+    """Return the senders whose messages are delivered after a gap, the same set on all transitional members.
 
-    The commit token does not tell them of each other's obligations, so only who is alone can meet his.
+    The commit token does not carry obligation sets, so a node can honour its own only if it is the sole
+    transitional member.
     """
     members = frozenset(core.trans_memb)
-    return members | core.obliged if members == {core.me} else members
+    return members | core.obligation_set if members == {core.me} else members
 
 
 def first_token(core: Core) -> wire.OrfToken:
-    """The representative starts the new ring."""
+    """Return the token with which the representative starts the new ring."""
     retrans = bool(core.q_retrans)
     core.set_retrans_flg = retrans
     head = wire.header(wire.FrameType.ORF_TOKEN, core.me)
@@ -85,28 +86,28 @@ def first_token(core: Core) -> wire.OrfToken:
 
 
 def visit_in_recovery(core: Core, *, seq: int, aru: int, retrans_flg: int) -> int:
-    """Decide, in step with all members, when the ring is installed; returns the new retrans_flg.
+    """Install the ring at this visit if recovery is complete. Return the token's new retrans_flg.
 
-    Only the member that raised the flag lowers it, or the representative when nobody does.  Two
-    visits with it down fix what must have arrived, two more with everybody's aru beyond that install
-    the ring.
+    Only the member that set the flag clears it, or the representative if no member does. The second visit
+    with the flag clear fixes the sequence number that all must reach. Two more visits with the token's aru at
+    or above that number install the ring.
     """
     if core.q_retrans:
         if retrans_flg == 0:
             retrans_flg = 1
             core.set_retrans_flg = True
-    elif retrans_flg != 0 and (core.set_retrans_flg or _nobodys_flag(core)):
+    elif retrans_flg != 0 and (core.set_retrans_flg or _is_flag_orphaned(core)):
         retrans_flg = 0
         core.set_retrans_flg = False
 
     core.retrans_flg_count = core.retrans_flg_count + 1 if retrans_flg == 0 else 0
     if core.retrans_flg_count == 2:
         core.install_seq = seq
-    # Numbers do not go back: a larger one is from a forged token, and nobody would ever get that far.
+    # seq never decreases, so a larger install_seq came from a forged token and would never be reached.
     core.install_seq = earlier(core.install_seq, seq)
     if core.retrans_flg_count >= 2 and not core.received_flg and lte(core.install_seq, core.my_aru):
         core.received_flg = True
-        core.deliver_memb = _heard_behind_holes(core)
+        core.deliver_memb = _senders_after_gap(core)
     if core.retrans_flg_count >= 3 and lte(core.install_seq, aru):
         core.rotation_counter += 1
     else:
@@ -117,11 +118,10 @@ def visit_in_recovery(core: Core, *, seq: int, aru: int, retrans_flg: int) -> in
     return retrans_flg
 
 
-def _nobodys_flag(core: Core) -> bool:
-    """The flag is up, but no member has numbered an old message for as long as it takes to call a ring idle.
+def _is_flag_orphaned(core: Core) -> bool:
+    """Return whether the representative should clear retrans_flg because the ring is idle although it is set.
 
-    A forged or damaged token has raised it.  No member would lower it, and with the token going round
-    no timer ends it: corosync stays in RECOVERY for ever.  Whoever does have old messages left raises
-    it again.
+    A forged or corrupt token has set the flag. No member would clear it and no timer expires while the token
+    circulates, so corosync stays in RECOVERY for ever. A member that does have old messages sets it again.
     """
     return core.i_am_rep and core.my_seq_unchanged > core.settings.seqno_unchanged_const

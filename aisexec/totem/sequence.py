@@ -1,8 +1,8 @@
-"""Comparison of 32-bit sequence numbers that wrap (docs/protocol/totem.md 2.2).
+"""Compares 32-bit sequence numbers that wrap around (docs/protocol/totem.md 2.2).
 
-Numbers are compared as they are, unless one lies in the upper half: then both are shifted down by
-`WINDOW`, so that 0xffffffff ranks before 0 (the start values rely on it) and numbers just after a
-wrap rank above those just before it.
+Numbers are compared directly unless one lies in the upper half. Then both are shifted down by `WINDOW`, so
+that 0xffffffff ranks before 0 (the start values rely on this) and numbers just after a wrap rank above those
+just before it.
 """
 
 from typing import Final
@@ -12,38 +12,38 @@ HALF: Final = 0x80000000
 WINDOW: Final = 0x10000
 
 BEFORE_FIRST: Final = MASK
-"""The number before 0: aru of a ring's first token, token_seq before any token was accepted."""
+"""The number before 0: the aru of a ring's first token, and my_token_seq before any token is accepted."""
 
 
 def lt(a: int, b: int) -> bool:
-    """a comes before b."""
+    """Return whether sequence number `a` comes before `b`."""
     if a > HALF or b > HALF:
         return (a - WINDOW) & MASK < (b - WINDOW) & MASK
     return a < b
 
 
 def lte(a: int, b: int) -> bool:
-    """a comes before b or equals it."""
+    """Return whether sequence number `a` comes before `b` or equals it."""
     if a > HALF or b > HALF:
         return (a - WINDOW) & MASK <= (b - WINDOW) & MASK
     return a <= b
 
 
 def earlier(a: int, b: int) -> int:
-    """The one that comes first."""
+    """Return the earlier of two sequence numbers."""
     return a if lte(a, b) else b
 
 
 def later(a: int, b: int) -> int:
-    """The one that comes last."""
+    """Return the later of two sequence numbers."""
     return b if lte(a, b) else a
 
 
 def following(a: int) -> int:
-    """The next number."""
+    """Return the sequence number after `a`."""
     return (a + 1) & MASK
 
 
 def distance(a: int, b: int) -> int:
-    """How many steps lead from a to b, 0 when b is not after a."""
+    """Return the number of steps from `a` to `b`, or 0 if `b` is not after `a`."""
     return (b - a) & MASK if lt(a, b) else 0

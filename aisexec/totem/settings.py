@@ -1,4 +1,4 @@
-"""The numbers the protocol runs with.  Times are in seconds; corosync.conf has them in milliseconds."""
+"""The protocol's settings. Times are in seconds here and in milliseconds in corosync.conf."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """Effective values of section totem{} (corosync.conf(5)); the defaults are those of a ring of two."""
+    """The effective values of the totem section (corosync.conf(5)). The defaults are for a two-node ring."""
 
     token: float = 3.0
     token_retransmit: float = 0.714
     token_warning: int = 75
-    """Percent of `token` after which its absence is logged; 0 is never."""
+    """A missing token is logged after this percentage of the token timeout; 0 disables the warning."""
     hold: float = 0.561
     join: float = 0.05
     send_join: float = 0.0
@@ -23,24 +23,24 @@ class Settings:
     seqno_unchanged_const: int = 30
     miss_count_const: int = 5
     window_size: int = 50
-    """Messages a whole ring may send in one rotation."""
+    """The number of messages that the whole ring may send in one rotation."""
     max_messages: int = 17
-    """Messages one member may send in one token visit."""
+    """The number of messages that one member may send in one token visit."""
     widest_visit: int = 0
-    """The same where all members are executives of our kind and nothing is lost; 0: it stays as it is."""
+    """max_messages may grow to this if all members run aisexec and nothing is lost; 0 disables growth."""
     net_mtu: int = 1410
-    """Bytes of a frame behind its mcast header: netmtu less two headers of 45 bytes."""
+    """The maximum payload of an mcast frame in bytes: netmtu minus two headers of 45 bytes."""
     own_mtu: int = 65536
-    """The same of frames that this node makes, if that is less."""
+    """The maximum payload of the frames that this node builds, if it is less than net_mtu."""
     uncut_packet: int = 0
-    """The same beside executives of another kind, if these lose frames of several datagrams; or 0."""
+    """The maximum payload on a ring with corosync nodes that lose multi-datagram frames; 0 for no limit."""
     heartbeat_failures_allowed: int = 0
     max_network_delay: float = 0.05
     cancel_token_hold_on_retransmit: bool = False
     accelerated_window: int = 0
-    """Last messages of a visit, sent after the token, whose seq counts them already; 0 sends all before."""
+    """How many of a visit's messages are sent after the token, whose seq already counts them."""
 
     @property
     def packet_size(self) -> int:
-        """Bytes of the longest packet that this node makes."""
+        """The size in bytes of the longest packet that this node builds."""
         return min(self.net_mtu, self.own_mtu)

@@ -1,4 +1,4 @@
-"""The compiled sort queue, open to deliberate faults."""
+"""A Python subclass of the compiled sort queue, which the simulator's mutations can patch."""
 
 from aisexec.totem._sort_queue import SortQueue as _SortQueue
 

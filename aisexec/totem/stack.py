@@ -1,7 +1,7 @@
-"""Totem as the executive sees it: named groups of messages in total order, and configurations.
+"""The executive's interface to Totem: totally ordered messages to named groups, and configuration changes.
 
-Puts packing, reassembly and group names on top of the ring.  Like the ring it is fed with bytes and
-time and leaves effects behind.
+This module adds packing, reassembly and group names to the ring. Like the ring, it takes frames and time as
+input and returns effects.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class Totem:
         self._upper = upper
         self.ring = Ring(settings, nodeid, ring_seq, self)
         self.core = self.ring.core
-        # Doors that are used for every frame, and nothing but the way to the ring's.
+        # These run for every frame, so bind the ring's methods directly and save a call.
         self.receive = self.ring.receive
         self.receive_next = self.ring.receive_next
         self.deliver = self.ring.deliver
@@ -40,38 +40,37 @@ class Totem:
         self.take_effects = self.ring.take_effects
         self._packer = self.core.staging = Packer(settings.packet_size, self.core)
         self.mailbox = Mailbox(self.core, self._packer, self.ring.wake)
-        # Packets delivered while the services are being synchronised are put together apart: a
-        # message interrupted by the change goes on after it (docs/protocol/totem.md 7.6).
+        # Packets delivered while services synchronise are reassembled separately, so that a message
+        # interrupted by the change can continue afterwards (docs/protocol/totem.md 7.6).
         self._regular = Assembly(self._message, self._malformed)
         self._transitional = Assembly(self._message, self._malformed)
         self.core.assembly = self._transitional
-        self._calls_back = self._waits_for_others = False
-        """Who wants to be called back after the next token was just called, and had not got what it needs."""
+        self._in_callback = self._callback_rearmed = False
+        """Whether the token-passed callback is running, and whether it has requested itself again."""
         self._joined = False
         self._left: tuple[int, ...] = ()
 
-    # Doors, see Ring.
+    # Entry points; see Ring.
 
     def set_sink(self, sink: Sink) -> None:
-        """Whole messages are offered to a compiled receiver first."""
+        """Offer each complete message to a compiled receiver before delivering it to Python."""
         self._regular.sink = self._transitional.sink = sink
 
     def start(self, now: float) -> None:
-        """The network is up."""
+        """Start looking for other nodes, because the network is up."""
         self.ring.start(now)
 
     def without_stale(
         self, frames: Sequence[tuple[bytes, str]], now: float
     ) -> list[tuple[bytes, str]]:
-        """See Ring."""
         return self.ring.without_stale(frames, now)
 
     def handle_timer(self, now: float) -> None:
-        """Run the timers that are due."""
+        """Run the handlers of all expired timers."""
         self.ring.handle_timer(now)
 
     def interface_up(self, now: float) -> None:
-        """The network came back."""
+        """Look for other nodes again, because the network interface has come back up."""
         self.ring.start(now)
 
     def force_gather(self, now: float) -> None:
@@ -79,123 +78,123 @@ class Totem:
         self.ring.force_gather(now)
 
     def leave(self, now: float) -> None:
-        """Say goodbye to the ring."""
+        """Multicast a leave message."""
         self.ring.leave(now)
 
     def reconfigure(self, settings: Settings, now: float) -> None:
-        """Go on with other settings, all but net_mtu; on every node at the same place in the order."""
+        """Apply new settings, except net_mtu. All nodes must do so at the same place in the total order."""
         self.ring.reconfigure(settings, now)
 
     # For the layer above.
 
     @property
     def effects(self) -> Sequence[Effect]:
-        """What take_effects() would give."""
+        """The pending effects, without removing them."""
         return self.core.effects
 
     @property
     def members(self) -> tuple[int, ...]:
-        """Members of the installed ring."""
+        """The members of the installed ring."""
         return self.core.memb
 
     @property
     def ring_id(self) -> RingId:
-        """The current ring."""
+        """The id of the current ring."""
         return self.core.ring_id
 
     def expect_exit(self, nodeid: int, by: str) -> None:
-        """This node has been ordered to end at once; said when it is missed."""
-        self.core.story.killed(nodeid, by)
+        """Record, for the membership report, that `by` has told node `nodeid` to exit immediately."""
+        self.core.change_report.on_kill_request(nodeid, by)
 
     def explain_change(self) -> str:
-        """The membership change that is over now that services are in step, in one line."""
-        return self.core.story.in_service(self.core.ring_id, self.core.now)
+        """Return the log line about the membership change that has just completed with synchronisation."""
+        return self.core.change_report.finish(self.core.ring_id, self.core.now)
 
     def hears(self, nodeid: int) -> bool:
-        """Is this node a member, or has it been heard while a new ring is being formed?"""
+        """Return whether `nodeid` is a member or a candidate for the ring that is being formed."""
         return nodeid in self.core.proc
 
     @property
     def token_received_at(self) -> float:
-        """When the token came last, on the clock of `now`; 0 before the first one."""
+        """When the token last arrived, on the clock of `now`; 0 before the first token."""
         return self.core.last_token_at
 
     @property
     def ring_ended_at(self) -> float:
-        """When the token of the ring before this one was here for the last time; 0 before the second one."""
+        """When the previous ring's token last arrived; 0 if there was no previous ring."""
         return self.core.ring_ended_at
 
     @property
     def last_rotation_at(self) -> float:
-        """What `rotation_began_at` was then."""
+        """The value of `rotation_began_at` when the previous ring ended."""
         return self.core.last_rotation_at
 
     @property
     def rotation_began_at(self) -> float:
-        """When we had the token that all other members have had since; 0 before the first rotation."""
+        """When this node last had a token that has since visited all other members; 0 before any rotation."""
         return self.core.rotation_began_at
 
     @property
     def is_up_to_date(self) -> bool:
-        """No message that all members have got was delivered elsewhere and not here."""
+        """True if this node has delivered every message that all members received and another one delivered.
+        """
         core = self.core
-        # Without us there is no other ring before one of these has passed, also if we have stood still.
-        patience = min(core.settings.token, core.settings.consensus)
+        # No ring can form without this node before one of these timeouts expires, even if it was paused.
+        wait_limit = min(core.settings.token, core.settings.consensus)
         return (
             core.state is State.OPERATIONAL
             and core.my_high_delivered == core.my_high_seq
-            and core.now - core.rotation_began_at < patience
+            and core.now - core.rotation_began_at < wait_limit
         )
 
     @property
     def mtu(self) -> int:
-        """Bytes of a frame behind its header."""
+        """The maximum payload of a frame in bytes."""
         return self.core.settings.net_mtu
 
     @property
     def stats(self) -> Stats:
-        """Counters."""
         return self.core.stats
 
     def submit(
         self, group: bytes, parts: Sequence[bytes], *, safe: bool = False, tentative: bool = False
     ) -> bool:
-        """See Mailbox."""
+        """Queue a message for totally ordered multicast (see Mailbox.submit)."""
         return self.mailbox.submit(group, parts, safe=safe, tentative=tentative)
 
     def take_back(self, group: bytes, parts: Sequence[bytes]) -> bool:
-        """See Mailbox."""
+        """Cancel the last submitted message if it is still staged (see Mailbox.take_back)."""
         return self.mailbox.take_back(group, parts)
 
     def slots_free(self) -> int:
-        """Frames for which there is room in the send queue."""
+        """Return the number of free frame slots in the send queue."""
         return self.core.slots_free()
 
     @property
     def backlog(self) -> int:
-        """Frames that waited in the send queue when the token came last."""
+        """The number of frames that were in the send queue at the last token visit."""
         return self.core.flow.queued_last_visit
 
     @property
     def packer(self) -> Packer:
-        """For who looks for room and wakes us himself (aisexec.services._admission)."""
+        """The packer, for callers that check for space and call wake() themselves (services._admission)."""
         return self._packer
 
     def wake(self) -> None:
-        """Something is about to be handed to the packer."""
+        """Request a held token, because a message is about to be passed to the packer."""
         self.ring.wake()
 
     @property
     def circulating(self) -> bool:
-        """The token goes round without a rest, and will be here again soon."""
+        """True if the token circulates among several members without being held, so that it returns soon."""
         core = self.core
         return core.state is State.OPERATIONAL and not core.token_held and len(core.memb) > 1
 
     @property
-    def in_hurry_alone(self) -> bool:
-        """The next token comes from ourselves, and would have something to do if it came now."""
+    def has_work_for_own_token(self) -> bool:
+        """True if this node sends the next token to itself and has work for that token to do."""
         core = self.core
-        if core.taken_up:
+        if core.token_reclaimed:
             return True
         if len(core.memb) != 1 or core.next_hop != core.me:
             return False
@@ -204,79 +203,74 @@ class Totem:
             or bool(core.send_queue)
             or self._packer.staged
             or core.my_high_delivered != core.my_high_seq
-            or (core.token_callback_wanted and not self._waits_for_others)
+            or (core.token_callback_wanted and not self._callback_rearmed)
         )
 
     def frames_waiting(self) -> int:
-        """Frames in the send queue."""
+        """Return the number of frames in the send queue."""
         return len(self.core.send_queue)
 
     def queue_fill(self) -> int:
-        """Percent of the send queue in use."""
+        """Return the percentage of the send queue that is in use."""
         core = self.core
         return 100 - max(0, core.slots_free()) * 100 // core.queue_slots
 
     def call_when_token_passed(self) -> None:
-        """Upper.token_passed() will be called once, after the token has been passed on."""
+        """Request one call of Upper.token_passed() after the token is next forwarded."""
         self.core.token_callback_wanted = True
-        self._waits_for_others = self._calls_back
+        self._callback_rearmed = self._in_callback
         self.ring.wake()
 
     def synchronised(self) -> None:
-        """The services are in step: normal traffic goes on."""
+        """Resume normal traffic, because the services have synchronised."""
         self._packer.flush()
         core = self.core
         core.waiting_trans_ack = False
         if self._joined:
             core.q_new.extendleft(reversed(core.interrupted.restart()))
             self._joined = False
-        # Receivers put together apart what comes from here on, so the rest of a message that is partly
-        # sent would be of no use to them.
+        # Receivers switch reassembly buffers here, so a partly sent message must start again.
         core.q_new.extend(core.interrupted_trans.restart())
         core.q_new.extend(core.q_trans)
         core.q_trans.clear()
-        core.assembly.stop = True  # the frame that is being looked at is the last one for it
+        core.assembly.stop = True  # switch buffers after the current frame
         core.assembly = self._regular
 
     # RingUser.
 
     def configuration(self, change: Configuration) -> None:
-        """A configuration change in its place in the total order."""
         if change.transitional:
-            # The rest of what those who left had begun may still be among the last old messages.
+            # Keep their fragments for now: the rest may be among the old ring's last messages.
             self._left = change.left
             self._packer.flush()
         if change.joined:
             self._joined = True
-            # Who joins has not seen its beginning (see aisexec.totem.interrupted).
+            # Joining nodes have not seen the start of a partly sent message (see aisexec.totem.interrupted).
             self.core.q_trans.extendleft(reversed(self.core.interrupted_trans.restart()))
         self._upper.configuration(change)
 
     def recovered(self) -> None:
-        """From here on the new ring's messages are put together."""
         for nodeid in self._left:
             self._regular.forget(nodeid)
             self._transitional.forget(nodeid)
         self.core.assembly = self._transitional
 
     def token_received(self) -> None:
-        """Hand down what is staged."""
         if self._packer.staged and self.core.wants_staged():
             self._packer.flush()
 
     def token_passed(self) -> None:
-        """The token has gone."""
-        self._calls_back = True
+        self._in_callback = True
         self._upper.token_passed()
-        self._calls_back = False
+        self._in_callback = False
 
-    # Inside.
+    # Reassembly callbacks.
 
     def _malformed(self, nodeid: int, problem: str) -> None:
         self.core.anomaly("packet", f"node {nodeid}", problem)
 
     def _message(self, nodeid: int, message: bytes) -> None:
-        """Find the group in front of the message and hand it up."""
+        """Parse the group names at the start of a message and deliver it to each group."""
         size = len(message)
         try:
             (count,) = _U16.unpack_from(message)

@@ -1,4 +1,4 @@
-"""Counters of the protocol, by corosync's names under `stats.srp.`, and of frames that were dropped."""
+"""The protocol's counters, named as in corosync's `stats.srp.`, and the counts of dropped frames."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 from aisexec.totem._state import VisitCounts
 
 PAUSES_KEPT = 10
-"""MAX_SCHEDMISS_EVENTS of corosync."""
+"""The number of process pauses kept; corosync's MAX_SCHEDMISS_EVENTS."""
 
 
 @dataclass(slots=True)
 class Stats(VisitCounts):
-    """All count from the start of the process."""
+    """The protocol's counters, all counted from the start of the process."""
 
     orf_token_tx: int = 0
     orf_token_rx: int = 0
@@ -40,18 +40,20 @@ class Stats(VisitCounts):
     rx_msg_dropped: int = 0
     continuous_gather: int = 0
     surveys: int = 0
-    """Memberships formed by asking who hears whom, because links are broken."""
+    """The number of connectivity probe rounds started because links seemed broken."""
     exclusions: int = 0
-    """Times a node was left out of the ring, for a while, for links that are broken."""
+    """How often a node was temporarily excluded from the ring because of broken links."""
     excluded: int = 0
-    """Nodes left out at present."""
+    """The number of nodes that are currently excluded."""
     excluded_ignored: int = 0
-    """Frames of such nodes that were not listened to."""
+    """The number of frames from excluded nodes that were ignored."""
     broken_pairs: tuple[tuple[int, int], ...] = ()
-    """At the last survey: who speaks, and who does not hear it."""
+    """The broken (sender, receiver) directions found by the last probe round."""
     broken_pairs_seen: int = 0
-    """Such directions since the start, each time it was new."""
+    """How often a direction has been newly found broken."""
     dropped: Counter[str] = field(default_factory=Counter)
-    """Frames not used, by kind: truncated, magic, version, limit, nodeid, out of state ..."""
+    """The number of dropped frames by reason: truncated, magic, version, limit, nodeid, wrong state and so
+    on.
+    """
     pauses: deque[tuple[float, float]] = field(default_factory=lambda: deque(maxlen=PAUSES_KEPT))
-    """When we had not been scheduled, on our clock, and for how many seconds; the last first."""
+    """The time and duration in seconds of recent process pauses, newest first."""

@@ -1,4 +1,4 @@
-"""The protocol's timers as deadlines on a clock that is handed in."""
+"""The protocol's timers, kept as deadlines on the caller's clock."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ __all__ = ["Timer", "Timers"]
 
 
 class Timer(Enum):
-    """All timers of the protocol, by the names of corosync.conf where it has one."""
+    """The protocol's timers, named as in corosync.conf where it has a name for them."""
 
     TOKEN = "token"
     TOKEN_WARNING = "token warning"
@@ -24,6 +24,6 @@ class Timer(Enum):
     PAUSE = "pause"
     DOWNCHECK = "downcheck"
     RETRANSMITS = "retransmits"
-    """To tell of them."""
+    """The timer for the next retransmission report."""
 
-    __hash__ = object.__hash__  # members are single objects; Enum's own takes a call of Python code
+    __hash__ = object.__hash__  # members are singletons, and Enum.__hash__ is slow Python code

@@ -1,4 +1,4 @@
-"""What crosses the border of the protocol core: ring ids, configurations, effects, and who sits above."""
+"""The types at the boundary of the protocol core: ring ids, configurations, effects and the upper layer."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from aisexec_ipc.layout import U32, U64
 
 
 class RingId(NamedTuple):
-    """Names one membership: its representative's nodeid and a sequence number that never goes back."""
+    """Identifies a membership by its representative's nodeid and a sequence number that never decreases."""
 
     rep: U32
     seq: U64
@@ -20,9 +20,9 @@ class RingId(NamedTuple):
 class Configuration(NamedTuple):
     """A configuration change of extended virtual synchrony.
 
-    A transitional one closes the old ring: `members` came along from it, `left` did not.  The
-    regular one that follows opens the new ring: `members` are all of it, `joined` are new to us.
-    Both carry the id of the new ring.
+    A transitional configuration closes the old ring: `members` move on to the new ring and `left` do not. The
+    regular configuration that follows opens the new ring: `members` is the full list, and `joined` are those
+    that were not in this node's old ring. Both carry the id of the new ring.
     """
 
     transitional: bool
@@ -33,7 +33,7 @@ class Configuration(NamedTuple):
 
 
 class Unicast(NamedTuple):
-    """Send `frame` to one member, who may be ourselves."""
+    """Send `frame` to one member, which may be this node."""
 
     nodeid: int
     frame: bytes
@@ -46,7 +46,7 @@ class Broadcast(NamedTuple):
 
 
 class Broadcasts(NamedTuple):
-    """Send `frames`, numbered one behind the other in one token visit, to all other nodes, in order."""
+    """Send the consecutively numbered `frames` of one token visit to all other nodes, in order."""
 
     frames: list[bytes]
 
@@ -58,7 +58,7 @@ class StoreRingId(NamedTuple):
 
 
 class Log(NamedTuple):
-    """A log record: corosync's subsystem tag, syslog priority (8 is trace), text."""
+    """A log record with corosync's subsystem tag, a syslog priority (8 is trace) and a text."""
 
     subsystem: str
     priority: int
@@ -66,15 +66,16 @@ class Log(NamedTuple):
 
 
 class InterfaceCheck(NamedTuple):
-    """The token was lost or the ring has one member: look whether the network interface still works."""
+    """Check whether the network interface still works, because the token was lost or the node is alone."""
 
 
 class PathCheck(NamedTuple):
-    """Long frames stay lost between this node and another, however often they are sent: find out why."""
+    """Probe the path MTU to a node, because long frames are lost however often they are retransmitted."""
 
     nodeid: int
     suspected: bool = False
-    """It is not known that what was lost is long: worth a word only if a length is found."""
+    """True if the lost frames are not known to be long. The result is then logged only if a limit is found.
+    """
 
 
 Effect = Unicast | Broadcast | Broadcasts | StoreRingId | Log | InterfaceCheck | PathCheck
@@ -83,13 +84,13 @@ LOG_CRIT, LOG_ERR, LOG_WARNING, LOG_NOTICE, LOG_INFO, LOG_DEBUG, LOG_TRACE = 2, 
 
 
 class Upper(Protocol):
-    """Who sits above the ring.  Called synchronously, in the total order of the ring."""
+    """The layer above Totem. Its methods are called synchronously, in the ring's total order."""
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
-        """A whole message of `group`, sent by `nodeid`."""
+        """Deliver a complete message that `nodeid` sent to `group`."""
 
     def configuration(self, change: Configuration) -> None:
-        """The membership changed."""
+        """Deliver a membership change."""
 
     def token_passed(self) -> None:
-        """The token has just been passed on; answers one call_when_token_passed()."""
+        """Handle the forwarding of the token, once for each call_when_token_passed()."""

@@ -1,8 +1,7 @@
-"""Totem's frames as they lie on the wire (magic 0xC070, version 3): the one declaration of each layout.
+"""The wire layouts of Totem's frames (magic 0xC070, version 3).
 
-All structures are packed and little-endian.  `read_*` check every count against the frame's length
-and the named limits and raise `FrameError` with the kind of fault; nothing else in the core looks
-at raw bytes of control frames.
+All structures are packed and little-endian. The `read_*` functions check every count against the frame's
+length and the named limits, and raise `FrameError`. No other Python code in the core parses control frames.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ VERSION: Final = 3
 
 
 class FrameType(IntEnum):
-    """Byte 3 of every frame."""
+    """The frame type, which is byte 3 of every frame."""
 
     ORF_TOKEN = 0
     MCAST = 1
@@ -33,14 +32,14 @@ class FrameType(IntEnum):
 
 
 class Encapsulated(IntEnum):
-    """Byte 4 of an mcast frame."""
+    """Whether an mcast frame wraps an old ring's frame; byte 4 of the frame."""
 
     RECOVERY = 1
     PLAIN = 2
 
 
 class FrameError(ValueError):
-    """A frame that cannot be used; `kind` is the counter it goes to."""
+    """A received frame is invalid. `kind` names the drop counter to increment."""
 
     def __init__(self, kind: str, detail: str) -> None:
         super().__init__(detail)
@@ -51,23 +50,23 @@ RING_ID = Layout(RingId)
 
 
 class Header(NamedTuple):
-    """The 13 bytes at the head of every frame."""
+    """The 13-byte header of every frame."""
 
     magic: U16
     version: U8
     type: U8
     encapsulated: U8
     nodeid: U32
-    """Who put the frame on the wire; in a retransmitted mcast still the originator."""
+    """The sending node. A retransmitted mcast keeps the nodeid of its originator."""
     target_nodeid: U32
-    """knet's unicast destination; uninitialised memory in many stock frames, never validated."""
+    """knet's unicast destination. corosync often leaves it uninitialised, so it is never validated."""
 
 
 HEADER = Layout(Header)
 
 
 class McastHeader(NamedTuple):
-    """Head of an mcast frame; its payload follows."""
+    """The header of an mcast frame, which the payload follows."""
 
     header: Annotated[Header, Nested(HEADER)]
     system_from: U32
@@ -100,7 +99,7 @@ ORF_TOKEN = Layout(OrfTokenFixed)
 
 
 class RtrItem(NamedTuple):
-    """A message somebody lacks."""
+    """An entry of the token's retransmit list: a message that a member is missing."""
 
     ring_id: Annotated[RingId, Nested(RING_ID)]
     seq: U32
@@ -123,7 +122,7 @@ JOIN = Layout(JoinFixed)
 
 
 class MergeDetectFrame(NamedTuple):
-    """Says that a ring exists to those who are not in it."""
+    """Announces a ring to the nodes outside it."""
 
     header: Annotated[Header, Nested(HEADER)]
     system_from: U32
@@ -134,7 +133,7 @@ MERGE_DETECT = Layout(MergeDetectFrame)
 
 
 class HoldCancelFrame(NamedTuple):
-    """Asks the representative to let the held token go."""
+    """Asks the node that holds the token to release it."""
 
     header: Annotated[Header, Nested(HEADER)]
     ring_id: Annotated[RingId, Nested(RING_ID)]
@@ -158,7 +157,7 @@ COMMIT_TOKEN = Layout(CommitTokenFixed)
 
 
 class CommitEntry(NamedTuple):
-    """What one member of the new ring says about its old ring."""
+    """One member's old-ring state in the commit token."""
 
     ring_id: Annotated[RingId, Nested(RING_ID)]
     aru: U32
@@ -176,13 +175,13 @@ MCAST_SIZE: Final = MCAST.size
 ENCAPSULATED_OFFSET: Final = HEADER.offset_of("encapsulated")
 NODEID_OFFSET: Final = HEADER.offset_of("nodeid")
 
-# The fields an mcast frame is judged by, read in one go on the hot path.
+# The fields that validation of an mcast frame needs, read with one call on the hot path.
 _MCAST_KEY = struct.Struct("<4xBI4xII4xIQ")
 _U32 = struct.Struct("<I")
 
 
 class McastKey(NamedTuple):
-    """What the ring needs to know of an mcast frame."""
+    """The fields that the ring needs in order to validate and store an mcast frame."""
 
     encapsulated: int
     nodeid: int
@@ -193,7 +192,7 @@ class McastKey(NamedTuple):
 
 
 class OrfToken(NamedTuple):
-    """A token as it came in."""
+    """A parsed token."""
 
     header: Header
     seq: int
@@ -207,7 +206,7 @@ class OrfToken(NamedTuple):
     rtr_list: tuple[RtrItem, ...]
 
     def pack(self) -> bytes:
-        """The frame."""
+        """Return the token as a frame."""
         fixed = OrfTokenFixed(*self[:-1], len(self.rtr_list))
         return ORF_TOKEN.pack(fixed) + b"".join(map(RTR_ITEM.pack, self.rtr_list))
 
@@ -223,11 +222,11 @@ class Join(NamedTuple):
 
     @property
     def leave(self) -> bool:
-        """The sender is going away."""
+        """True if this is a leave message."""
         return self.nodeid == 0
 
     def pack(self) -> bytes:
-        """The frame."""
+        """Return the JOIN as a frame."""
         fixed = JoinFixed(
             header(FrameType.JOIN, self.nodeid),
             self.system_from,
@@ -251,7 +250,7 @@ class CommitToken(NamedTuple):
     memb: tuple[CommitEntry, ...]
 
     def pack(self) -> bytes:
-        """The frame."""
+        """Return the commit token as a frame."""
         fixed = CommitTokenFixed(
             header(FrameType.COMMIT_TOKEN, self.nodeid),
             self.token_seq,
@@ -265,21 +264,21 @@ class CommitToken(NamedTuple):
 
 
 def header(frame_type: FrameType, nodeid: int, encapsulated: int = 0) -> Header:
-    """A header of our own."""
+    """Return the header for a frame that node `nodeid` sends."""
     return Header(MAGIC, VERSION, frame_type, encapsulated, nodeid, 0)
 
 
 def check_header(frame: bytes) -> FrameType:
-    """The frame's type; raises FrameError on anything that is not ours."""
+    """Return the frame's type. Raise FrameError if the header is not that of a supported Totem frame."""
     if len(frame) < HEADER.size:
         raise FrameError("truncated", f"{len(frame)} bytes are too few for a header")
     if frame[:2] != PLAIN_MAGIC:
         kind, text = name_format(frame)
         if kind == "sealed":
-            text += " while this node works without: configure all nodes alike"
+            text += ", but this node has no encryption: use the same settings on all nodes"
         raise FrameError(kind, text)
     if frame[2] != VERSION:
-        raise FrameError("version", f"protocol version {frame[2]}, this node speaks {VERSION}")
+        raise FrameError("version", f"protocol version {frame[2]}, this node uses {VERSION}")
     if frame[3] > FrameType.HOLD_CANCEL:
         raise FrameError("type", f"message type {frame[3]} is unknown")
     return FrameType(frame[3])
@@ -291,13 +290,13 @@ def _need(frame: bytes, size: int, what: str) -> None:
 
 
 def read_mcast_key(frame: bytes) -> McastKey:
-    """The fields an mcast frame is judged by."""
+    """Parse the fields that the ring needs from an mcast frame."""
     _need(frame, MCAST_SIZE, "mcast")
     return McastKey(*_MCAST_KEY.unpack_from(frame))
 
 
 def mcast_nodeid(frame: bytes) -> int:
-    """The originator of an mcast frame."""
+    """Return the nodeid of an mcast frame's originator."""
     return int(_U32.unpack_from(frame, NODEID_OFFSET)[0])
 
 
@@ -314,7 +313,7 @@ def read_orf_token(frame: bytes) -> OrfToken:
 
 
 def read_join(frame: bytes) -> Join:
-    """Parse a JOIN; its lists come back without duplicates, order kept."""
+    """Parse a JOIN, removing duplicates from its lists and keeping their order."""
     _need(frame, JOIN.size, "join")
     fixed = JOIN.unpack(frame)
     p, f = fixed.proc_list_entries, fixed.failed_list_entries
@@ -343,7 +342,7 @@ def read_hold_cancel(frame: bytes) -> HoldCancelFrame:
 
 
 def read_commit_token(frame: bytes) -> CommitToken:
-    """Parse a commit token; its route must be ascending, as every creator sorts it."""
+    """Parse a commit token. Its member list must be ascending, because every creator sorts it."""
     _need(frame, COMMIT_TOKEN.size, "commit token")
     fixed = COMMIT_TOKEN.unpack(frame)
     n = fixed.addr_entries
@@ -374,7 +373,7 @@ _MCAST_HEADER = MCAST.struct
 def pack_mcast_header(
     encapsulated: Encapsulated, nodeid: int, seq: int, this_seqno: int, ring_id: RingId, guarantee: int
 ) -> bytes:
-    """Head of an mcast frame of our own."""
+    """Return the packed header for an mcast frame that node `nodeid` originates."""
     signed = this_seqno & 0x7FFFFFFF
     return _MCAST_HEADER.pack(
         MAGIC, VERSION, FrameType.MCAST, encapsulated, nodeid, 0, nodeid, seq, signed, *ring_id, 0, guarantee

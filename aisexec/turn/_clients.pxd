@@ -23,28 +23,28 @@ cdef class Clients:
     cdef int called
     cdef Call calls[CALLS_MAX]
     cdef bint more
-    # Requests that were taken while others were waited for.
+    # Requests taken during a wait, which the next take() adds to its count.
     cdef Py_ssize_t taken
-    # Looks in vain in a row, and how often none is worth it after them.
+    # Consecutive busy-polls that found nothing, and how many busy-polls to skip because of them.
     cdef int misses
-    cdef long passed_over
-    # Clients that have been answered since the turn has taken this.
+    cdef long skips_left
+    # The clients that have been answered since the turn last collected this set.
     cdef set answered
 
     cdef bint are_polled(self) except -1
     cdef Py_ssize_t queued_bytes(self) except -1
-    cdef bint have_plenty(self) except -1
+    cdef bint has_backlogged_reader(self) except -1
     cdef int carry_out(self, list effects) except -1
     cdef int serve_stopped(self) except -1
-    cdef bint go_on(self) except -1
+    cdef bint take_deferred(self) except -1
     cdef int take_waiting(self, ConnectionState conn) except -1
     cdef list read(self, ConnectionState conn)
     cdef bint call(self) except -1
     cdef bint wait(self, double seconds, int unless) except -1
-    cdef bint answer(self) except -1
-    cdef int converse(self, double pause, double until) except -1
-    cdef bint doze(self, double seconds, int unless) except -1
-    cdef bint is_back(self) except -1
+    cdef bint answer_queries(self) except -1
+    cdef int serve_until_quiet(self, double pause, double until) except -1
+    cdef bint wait_once(self, double seconds, int unless) except -1
+    cdef bint busy_poll(self) except -1
     cdef Py_ssize_t take(self, double now) except -1
     cdef bint want_more(self) noexcept
     cdef Py_ssize_t take_from(self, ConnectionState conn) except -1

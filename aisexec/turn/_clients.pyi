@@ -4,21 +4,21 @@ from aisexec_ipc._event_batch import EventBatch
 from aisexec_ipc.server.server import Server
 
 class Clients:
-    """What clients mostly want of an executive whose token goes round: multicasts taken, events announced.
+    """The compiled fast path for clients: takes their multicast requests and announces their events.
 
-    Does what `ipc.server.server.Server.poll` and `flush` do for clients with which nothing else is wrong;
-    everybody else is left to the server, with what has been read already (`Connection.held`).
+    It does what `ipc.server.server.Server.poll` and `flush` do, for connections in their normal state. All
+    other cases are left to the server, together with the requests already read (`Connection.held`).
     """
 
     def __init__(self, executive: Executive, server: Server, environment: Environment) -> None: ...
     def poll(self, now: float) -> tuple[int, bool]:
-        """Take the requests that are there; how many, and whether the server has to look for more.
+        """Take the pending requests. Return their number, and whether the server must poll as well.
 
-        For tests, like the following; `aisexec.turn._turn` calls what is below at C level.
+        This and the following methods are for tests; `aisexec.turn._turn` calls the C methods.
         """
     def listen(self, seconds: float) -> bool:
-        """Wait until somebody says more than a question; questions are answered meanwhile."""
+        """Wait for a request that is not just a local query, answering queries meanwhile."""
     def resume(self) -> None:
-        """There may be room for those who wait: as `Server.resume`."""
+        """Resume the clients that wait for space in the send queue, as `Server.resume` does."""
     def send(self, batch: EventBatch) -> None:
-        """Write the events and announce them."""
+        """Write the events to the clients' rings and notify the clients."""

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Ordinary requests of clients, and their events (see _clients.pyi)."""
+"""The fast path for clients' requests and events (see _clients.pyi)."""
 
 from cpython.list cimport PyList_GET_SIZE
 
@@ -15,7 +15,7 @@ from aisexec.turn import callers, pacing
 from aisexec_ipc.limits import REFUSALS_PER_TURN, REQUESTS_PER_TURN
 
 cdef enum:
-    # Times that a wait is as long as it was to be, when questions are answered in it.
+    # Answering queries may extend a wait to at most this multiple of its length.
     ANSWERS_MAX = 3
     NOT_ORDINARY = -2
 
@@ -58,12 +58,14 @@ cdef class Clients:
     cdef Py_ssize_t queued_bytes(self) except -1:
         return self.server.queued_bytes
 
-    cdef bint have_plenty(self) except -1:
-        """Somebody has more to read than his ring takes, and much in it."""
+    cdef bint has_backlogged_reader(self) except -1:
+        """Return whether a client has more events than fit in its ring, and a large part of the ring is
+        unread.
+        """
         return len(self.server.waiting) > self.server.eager
 
     cdef int carry_out(self, list effects) except -1:
-        """Events, then answers: who has his answer finds what came of his request, and need not sleep again."""
+        """Send events before responses, so that a woken client finds both and need not sleep again."""
         cdef Py_ssize_t answers = 0
         self.server.flush_follows = True
         try:
@@ -86,16 +88,17 @@ cdef class Clients:
         self.serve_stopped()
 
     cdef int serve_stopped(self) except -1:
-        """There may be room for those who wait, and time to close others."""
-        if self.server.closing or (self.requests.without_room and not self.go_on()):
+        """Resume the clients that wait for queue space, and finish closing connections."""
+        if self.server.closing or (self.requests.without_room and not self.take_deferred()):
             self.server.flush()
             self.server.resume()
         return 0
 
-    cdef bint go_on(self) except -1:
-        """Take what waits for room; False when there is more to it than multicasts, or none waits any more.
+    cdef bint take_deferred(self) except -1:
+        """Take multicasts that waited for queue space. Return False if the server must handle the waiting
+        clients.
 
-        As Requests.resume: who got nothing keeps its place, the others go behind those who were not asked.
+        As in Requests.resume, a client that got no space keeps its place, and the others move to the end.
         """
         cdef dict waiting = self.requests.without_room
         cdef int refusals = 0
@@ -117,7 +120,9 @@ cdef class Clients:
         return True
 
     cdef int take_waiting(self, ConnectionState conn) except -1:
-        """How many of its requests were taken until there was no room; NOT_ORDINARY, if that is not what ended it."""
+        """Return how many requests were taken before the queue filled, or NOT_ORDINARY if taking ended
+        otherwise.
+        """
         cdef tuple known = self.executive.clients.get(conn.id)
         cdef bytes head = None if known is None else (<dict>known[1].heads).get(conn.id)
         cdef int total = 0
@@ -142,35 +147,39 @@ cdef class Clients:
         return NOT_ORDINARY
 
     cdef list read(self, ConnectionState conn):
-        """Requests that have been announced, into `held`."""
+        """Read the announced requests into `conn.held` and return them."""
         conn.held = conn.read(True)
         return conn.held
 
     cdef bint call(self) except -1:
-        """Look whether somebody has something to say."""
+        """Poll without blocking, and return whether any client has requests."""
         if self.epoll < 0:
-            self.epoll = self.server.descriptor  # it is there after the start
+            self.epoll = self.server.descriptor  # it exists only once the server has started
         self.called = self.environment.calls(self.epoll, self.calls, CALLS_MAX)
         return self.called > 0 or <bint>self.requests.queue
 
     cdef bint wait(self, double seconds, int unless) except -1:
-        """Until somebody has something to say; less than a second, and no longer than `unless` is silent.
+        """Wait up to `seconds` (less than one) for a request, or until descriptor `unless` is readable.
 
-        Who only asks is answered meanwhile: mostly it is what a program has to know before it goes on.
+        Local queries are answered during the wait, because a client often needs the answer before it can
+        send.
         """
         cdef double now = self.environment.now()
         cdef double until = now + (seconds if unless >= 0 else ANSWERS_MAX * seconds)
         cdef bint asked = False
-        while now < until and self.doze(min(seconds, until - now), unless):
-            if not self.answer():
+        while now < until and self.wait_once(min(seconds, until - now), unless):
+            if not self.answer_queries():
                 return True
             asked = True
             now = self.environment.now()
-        # Who asks while the token is away is worth to be listened to; nobody has to wait for more of it.
+        # A query while the token is away makes listening worthwhile, but is no reason to hold the token.
         return asked and unless >= 0
 
-    cdef bint answer(self) except -1:
-        """Have those who call only asked?  What else they have said is taken, for the next `take` to count."""
+    cdef bint answer_queries(self) except -1:
+        """Take the requests, and answer them and return True if all were local queries.
+
+        Otherwise the requests stay taken, and the next `take` counts them.
+        """
         cdef NodeState executive = self.executive
         cdef CoreState core = executive.core
         if executive.effects or core.effects:
@@ -188,28 +197,31 @@ cdef class Clients:
         self.announce()
         return True
 
-    cdef int converse(self, double pause, double until) except -1:
-        """Answer who asks, and who may yet take back what he has said, as long as it goes on without a pause."""
+    cdef int serve_until_quiet(self, double pause, double until) except -1:
+        """Answer queries and tentative requests until `until`, or until the clients are quiet for `pause`
+        seconds.
+        """
         cdef double now = self.environment.now()
-        # If it is to be cut short, then not when something would have to be said.
+        # Allow one more `pause` after the deadline, so as not to stop while a tentative message would have to
+        # be sent.
         while now < until or (now < until + pause and self.executive.core.staging.tentative):
-            if not self.doze(pause, -1) or not self.answer():
+            if not self.wait_once(pause, -1) or not self.answer_queries():
                 break
             now = self.environment.now()
         return 0
 
-    cdef bint doze(self, double seconds, int unless) except -1:
-        if unless < 0 and self.is_back():
+    cdef bint wait_once(self, double seconds, int unless) except -1:
+        if unless < 0 and self.busy_poll():
             return True
         return self.environment.wait(self.epoll, unless, seconds) and self.call()
 
-    cdef bint is_back(self) except -1:
-        """Busy-poll for a moment, if that is mostly enough."""
+    cdef bint busy_poll(self) except -1:
+        """Busy-poll briefly for a request, unless recent busy-polls have found nothing."""
         cdef double until
         if not self.environment.spare_processor:
             return False
-        if self.passed_over:
-            self.passed_over -= 1
+        if self.skips_left:
+            self.skips_left -= 1
             return False
         until = self.environment.now() + (_at_once if len(self.executive.core.memb) > 1 else _alone)
         while self.environment.now() < until:
@@ -217,17 +229,19 @@ cdef class Clients:
                 self.misses = 0
                 return True
         self.misses = min(self.misses + 1, MISSES_MAX)
-        self.passed_over = (1 << self.misses) - 1
+        self.skips_left = (1 << self.misses) - 1
         return False
 
     cdef bint want_more(self) noexcept:
-        """The server has to look at them; said once, they may not call again for a long time."""
+        """Return whether the server must poll, and clear the flag: the clients may not signal again for long.
+        """
         cdef bint more = self.more
         self.more = False
         return more
 
     cdef Py_ssize_t take(self, double now) except -1:
-        """How many requests of those that have called were taken; `more` if the server has to go on."""
+        """Take the ready clients' requests and return their number. Set `more` if the server must continue.
+        """
         cdef RequestsState requests = self.requests
         cdef dict by_fd = self.server.by_fd
         cdef Py_ssize_t taken = 0
@@ -246,14 +260,15 @@ cdef class Clients:
         for i in range(self.called):
             conn = by_fd.get(self.calls[i].fd)
             if conn is not None and conn.stopped and self.calls[i].ordinary:
-                continue  # it waits for room
+                continue  # it waits for queue space
             if (conn is None or not requests.has_room or not self.calls[i].ordinary or conn.doomed is not None
                     or conn.unread or conn.held):
-                self.more = True  # the set is level-triggered: it will call again
+                self.more = True  # epoll is level-triggered and will report it again
             else:
                 taken += self.take_from(conn)
                 if conn.held:
-                    # If it is room that there is none of, nobody else's requests should wait in memory.
+                    # If the send queue is full, other clients' requests should stay in their rings, not in
+                    # memory.
                     self.more = True
                     break
         self.called = 0
@@ -299,7 +314,7 @@ cdef class Clients:
             if not conn.unread:
                 return taken
             if not some or self.called > 1:
-                break  # the others are asked before it says more
+                break  # serve the other clients before reading more
         self.requests.ready(conn)
         self.more = True
         return taken
@@ -313,14 +328,14 @@ cdef class Clients:
         return 0
 
     cdef int announce(self) except -1:
-        """As Server.flush."""
-        cdef list owing = self.server.pending_notifications
+        """Notify clients of their new events, as Server.flush does."""
+        cdef list pending = self.server.pending_notifications
         cdef Py_ssize_t owed
         cdef ConnectionState conn
-        if not owing:
+        if not pending:
             return 0
         self.server.pending_notifications = []
-        for conn in owing:
+        for conn in pending:
             owed = conn.owed
             self.events_per_notification.count(owed)
             if owed > 0 and conn.doomed is None:

@@ -1,13 +1,13 @@
 cdef struct Call:
     int fd
-    # Requests have been announced, and nothing else is the matter.
+    # True if the client has announced requests and its socket reports no error or hang-up.
     bint ordinary
 
 
 cdef class Environment:
-    # Programs may run while they are busy-polled.
+    # See _environment.pyi.
     cdef public bint spare_processor
-    # Something that was done beside the loop is ready for it; set by another thread.
+    # Set by the journal's thread.
     cdef public bint called_away
 
     cpdef double now(self) except? -1

@@ -1,18 +1,19 @@
 class Environment:
-    """What a turn needs of the machine it runs on: clock, waiting, the sockets of clients.
+    """What a turn needs from its machine: a clock, a way to wait, and the clients' sockets.
 
-    The loop has one on the kernel, the simulator one on its virtual clock.  Clients are known by descriptors;
-    what is asked of them for each batch of requests and events is at C level (see _environment.pxd).
+    The daemon's implementation uses the kernel, and the simulator's uses a virtual clock. Clients are
+    identified by their descriptors. The methods that run for every batch are C methods (see
+    _environment.pxd).
     """
 
     spare_processor: bool
-    """Programs may run while they are busy-polled: there is more than one processor."""
+    """True if there is more than one CPU, so that clients can run while the daemon busy-polls."""
     called_away: bool
-    """Something that was done beside the loop is ready for it: a turn does not go on waiting."""
+    """True when background work (a journal write) has finished, so that a turn must stop waiting."""
 
     def now(self) -> float:
-        """Seconds, of a clock that nobody sets."""
+        """Return the monotonic time in seconds."""
     def pause(self, seconds: float) -> object:
-        """Let programs run; nothing else is done here meanwhile."""
+        """Block the whole daemon for `seconds`, so that clients get the CPU."""
     def run_delay(self, pid: int) -> float:
-        """Seconds for which a process was ready to run and had no processor; 0.0 if nobody knows."""
+        """Return the total seconds for which a process has waited for a CPU, or 0.0 if that is unknown."""

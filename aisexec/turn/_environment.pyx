@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""What a turn needs of the machine it runs on (see _environment.pyi)."""
+"""The base class for a turn's clock, waiting and client sockets (see _environment.pyi)."""
 
 
 cdef class Environment:
@@ -13,17 +13,19 @@ cdef class Environment:
         return 0.0
 
     cdef int calls(self, int clients, Call *found, int most) except -1:
-        """Clients that have called, `most` of them at most; how many."""
+        """Write up to `most` ready clients to `found` and return their number."""
         raise NotImplementedError
 
     cdef bint wait(self, int clients, int frames, double seconds) except -1:
-        """Until a client calls, a frame comes (-1: whatever comes) or the time is over; True: a client may have."""
+        """Wait for a client, for descriptor `frames` (unless -1) or for the timeout. Return True if a client
+        may be ready.
+        """
         raise NotImplementedError
 
     cdef Py_ssize_t take_announced(self, int fd, Py_ssize_t most) except? -1:
-        """How many requests a client has announced since; 0: something is the matter with it."""
+        """Return how many new requests a client has announced; 0 means an error or a hang-up."""
         raise NotImplementedError
 
     cdef Py_ssize_t announce(self, int fd, Py_ssize_t events) except? -1:
-        """Tell a client of so many events; of how many it could be told."""
+        """Notify a client of `events` events, and return how many notifications were sent."""
         raise NotImplementedError

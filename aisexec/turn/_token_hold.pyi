@@ -1,19 +1,21 @@
 class TokenHold:
-    """Holds the token for request-reply clients, as long as they mostly reply in time (see pacing)."""
+    """Decides whether to delay the token for request-reply clients, while they mostly reply in time (see
+    pacing).
+    """
 
     reply_time: float
-    """Seconds that programs have for their next message."""
+    """The seconds that clients get to send their next message."""
     replies: int
-    """How often it came in time, since start."""
+    """The number of holds so far in which the next message arrived in time."""
 
-    def begin(self, now: float, away: float, said: int) -> bool:
-        """Asked at each visit of the token at which there is something to send.
+    def begin(self, now: float, away: float, requests: int) -> bool:
+        """Return whether to hold the token at this visit, which has something to send.
 
-        away: for so many seconds; said: so many requests of clients have come meanwhile.
+        `away` is the seconds since the token left, and `requests` the number of client requests since then.
         """
-    def goes_on(self, now: float) -> bool:
-        """The token may stay for another message."""
+    def may_continue(self, now: float) -> bool:
+        """Return whether the token may be held for another message."""
     def reserve(self, visit: int) -> int:
-        """Frames that must be left of a visit that takes so many."""
+        """Return how many of a visit's `visit` frames must remain unused for holding to be worthwhile."""
     def ended(self, replied: bool) -> None:
-        """After each waiting in vain in a row it is twice as many visits until the next one."""
+        """Record a hold's outcome. Each consecutive miss doubles the number of visits until the next hold."""

@@ -1,17 +1,17 @@
 # cython: language_level=3, cdivision=True
-"""Holding the token for request-reply clients (see _token_hold.pyi)."""
+"""Decides whether to delay the token for request-reply clients (see _token_hold.pyi)."""
 
 from aisexec.turn import pacing
 
 cdef double REPLY_SHARE = pacing.REPLY_SHARE
-cdef double TALK_SHARE = pacing.TALK_SHARE
+cdef double REQUEST_REPLY_SHARE = pacing.REQUEST_REPLY_SHARE
 cdef double REPLY_MIN = pacing.REPLY_MIN
 cdef double REPLY_MAX = pacing.REPLY_MAX
 cdef double HOLD_SHARE = pacing.HOLD_SHARE
 cdef double HOLD_MIN = pacing.HOLD_MIN
 cdef double HOLD_MAX = pacing.HOLD_MAX
 cdef double HOLD_ROOM = pacing.HOLD_ROOM
-cdef long long TALK_REQUESTS_MAX = pacing.TALK_REQUESTS_MAX
+cdef long long REQUEST_REPLY_MAX = pacing.REQUEST_REPLY_MAX
 cdef int MISSES_MAX = pacing.MISSES_MAX
 
 
@@ -19,16 +19,16 @@ cdef class TokenHold:
     def __init__(self):
         self.reply_time = REPLY_MAX
 
-    cpdef bint begin(self, double now, double away, long long said) except -1:
-        if self.passed_over:
-            self.passed_over -= 1
+    cpdef bint begin(self, double now, double away, long long requests) except -1:
+        if self.skips_left:
+            self.skips_left -= 1
             return False
         self.until = now + max(HOLD_MIN, min(HOLD_MAX, HOLD_SHARE * away))
         self.reply_time = max(REPLY_MIN, min(
-            REPLY_MAX, away * (TALK_SHARE if said <= TALK_REQUESTS_MAX else REPLY_SHARE)))
+            REPLY_MAX, away * (REQUEST_REPLY_SHARE if requests <= REQUEST_REPLY_MAX else REPLY_SHARE)))
         return True
 
-    cpdef bint goes_on(self, double now) except -1:
+    cpdef bint may_continue(self, double now) except -1:
         return now < self.until
 
     cpdef Py_ssize_t reserve(self, Py_ssize_t visit) except -1:
@@ -40,4 +40,4 @@ cdef class TokenHold:
             self.replies += 1
         else:
             self.misses = min(self.misses + 1, MISSES_MAX)
-            self.passed_over = (1 << self.misses) - 1
+            self.skips_left = (1 << self.misses) - 1

@@ -10,30 +10,29 @@ from aisexec.turn.polling import ClientPolling
 from aisexec.turn.runner import Collector
 
 QUIET: int
-"""Nothing has come, or nothing is left to do and it is time to look at everything else."""
+"""The turn ended because nothing arrived, or it is time to return to the event loop."""
 EFFECTS: int
-"""There are effects other than frames and what is for clients."""
+"""The turn ended because there are effects other than frames and messages to clients."""
 CLIENTS: int
-"""Clients want more than ordinary requests taken and events announced."""
+"""The turn ended because clients need more than the fast path offers."""
 TIMER: int
-"""A deadline is over."""
+"""The turn ended because a timer has expired."""
 
 class Turn:
-    """Ordinary turns of the loop, one after the other, until something else is the matter.
+    """Runs ordinary turns of the event loop back to back, until something needs the Python code.
 
-    A visit of the token on a ring of nodes that share processors is mostly spent on what others have thrown
-    out of the caches, so the way from the socket to the socket and to the clients is compiled.  While the
-    token goes round, a turn waits for it in the socket, and goes back to the loop, with its watchers and
-    timers, from time to time (aisexec.net.limits.TURN_MAX).
+    When nodes share CPUs, a token visit is dominated by cache misses, so the path from socket to socket and
+    to the clients is compiled. While the token circulates, a turn blocks on the socket and returns to the
+    event loop only periodically (aisexec.net.limits.TURN_MAX).
     """
 
     polled: bool
-    """Clients have been looked at since this was last set to False."""
+    """True if clients have been polled since the runner last cleared this flag."""
     flow_level: int
-    """What clients have been told last; for the driver to write."""
+    """The flow control level last announced to clients. The runner sets it."""
 
     timer_at: float
-    """When the loop's timer goes off; infinity when it has."""
+    """When the loop's timer fires, or infinity if it is not armed."""
 
     def __init__(
         self,
@@ -44,42 +43,44 @@ class Turn:
         timing: Timing,
         polling: ClientPolling,
         garbage: Collector,
-        look_beside: Callable[[], object],
-        begin_beside: Callable[[WriteJournal], object],
+        poll_journal: Callable[[], object],
+        start_journal_write: Callable[[WriteJournal], object],
         arm_timer: Callable[[float], object],
     ) -> None:
-        """look_beside: hands in what is done beside the loop, see Environment.
+        """Create the turn with its callbacks.
 
-        begin_beside: has something done there.
-        arm_timer: has run() called after so many seconds, and not when it was to be before.
+        `poll_journal` hands a finished journal write to the executive, and `start_journal_write` starts one.
+        `arm_timer(seconds)` schedules the next call of run(), replacing the one scheduled before.
         """
 
     @property
     def unfinished(self) -> bool:
-        """Frames that have been received wait until the effects left behind have been carried out."""
+        """True if received frames are waiting until the pending effects have been carried out."""
     def run(self) -> int:
-        """Something can be received; says why it has ended."""
-    def was_all(self) -> bool:
-        """The token goes round, or rests, as before, and is_all()."""
-    def is_all(self) -> bool:
-        """Nothing is due, and nothing waits for somebody to ask for the token; the timer is set."""
-    def left_something(self) -> bool:
-        """There may be effects, or frames to be handled; events that follow begin a new batch."""
+        """Receive and process frames. Return why the turn ended: QUIET, EFFECTS, CLIENTS or TIMER."""
+    def can_sleep_unchanged(self) -> bool:
+        """Return can_sleep(), or False if the token has started or stopped circulating."""
+    def can_sleep(self) -> bool:
+        """Return whether no timer is due and no work is pending. If so, set the loop's timer."""
+    def has_pending_effects(self) -> bool:
+        """Return whether effects or frames may be pending, and make later events start a new batch."""
     def level_changed(self) -> bool:
-        """Clients are to be stopped, or let go on."""
+        """Return whether the flow control level differs from the one announced to clients."""
     def set_timer(self) -> None:
-        """While the token goes round, which puts deadlines off, the timer may go off too early.
+        """Arm the loop's timer for the next deadline.
 
-        A node that rests is not woken up for nothing.
+        While the token circulates and keeps postponing deadlines, the timer is left to fire early. On an idle
+        ring it is moved, so that the node does not wake up needlessly.
         """
     def serve_clients(self) -> int:
-        """Clients call while no token goes round; CLIENTS when there is more to it than ordinary requests.
+        """Serve clients while the token is not circulating. Return CLIENTS if the server must take over.
 
-        A ring of one has no token to wait for: who asks at once again is served without the loop.
+        A single-node ring need not wait for a token, so a client's immediate next request is served without
+        returning to the event loop.
         """
 
 def send_frames(transport: FrameTransport, effects: Sequence[object], timing: Timing, backlog: int) -> int:
-    """Send the frames that come first among the effects; how many effects these are.
+    """Send the frames at the start of `effects`, and return how many effects were consumed.
 
-    Frames for all that follow each other go together, and the token behind them with them.
+    Consecutive broadcasts are sent as one batch, together with the token that follows them.
     """

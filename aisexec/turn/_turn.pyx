@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Ordinary turns of the loop (see _turn.pyi)."""
+"""Runs the ordinary turns of the event loop (see _turn.pyi)."""
 
 from libc.math cimport INFINITY
 
@@ -16,10 +16,10 @@ from aisexec_ipc._event_batch cimport EventBatch
 from aisexec_ipc._histogram cimport Histogram
 
 from aisexec.turn.pacing import (
-    ASKS_AGAIN, MISSES_MAX, PAUSES_MAX, REPLY_MAX, REPLY_MIN, SINGLE_MAX, STREAM_MIN, TALK_MAX)
+    QUERY_WINDOW, MISSES_MAX, PAUSES_MAX, REPLY_MAX, REPLY_MIN, SINGLE_MAX, STREAM_MIN, TENTATIVE_MAX)
 from aisexec.turn.slow_readers import BEHIND
-from aisexec.turn.starvation import LOOK_EVERY
-from aisexec.net.limits import TURN_MAX, TURN_PATIENCE
+from aisexec.turn.starvation import CHECK_INTERVAL
+from aisexec.net.limits import TURN_MAX, TURN_WAIT
 from aisexec.node.effects import Respond
 from aisexec.totem._visit import send_early
 from aisexec.totem.core import State
@@ -30,8 +30,8 @@ cdef enum:
     C_EFFECTS
     C_CLIENTS
     C_TIMER
-    # Visits after which it is looked whether there is garbage to collect.
-    VISITS_BETWEEN_LOOKS = 64
+    # The garbage collector gets a chance once in this many token visits.
+    VISITS_PER_GC_CHECK = 64
 
 QUIET, EFFECTS, CLIENTS, TIMER = C_QUIET, C_EFFECTS, C_CLIENTS, C_TIMER
 
@@ -41,13 +41,13 @@ cdef Py_ssize_t _stream_min = STREAM_MIN
 cdef Py_ssize_t _single_max = SINGLE_MAX
 cdef int _pauses_max = PAUSES_MAX
 cdef int _misses_max = MISSES_MAX
-cdef double _look_every = LOOK_EVERY
-cdef double _asks_again = ASKS_AGAIN
+cdef double _check_interval = CHECK_INTERVAL
+cdef double _query_window = QUERY_WINDOW
 cdef double _reply_min = REPLY_MIN
 cdef double _reply_max = REPLY_MAX
 cdef double _turn_max = TURN_MAX
-cdef double _talk_max = TALK_MAX
-cdef double _turn_patience = TURN_PATIENCE
+cdef double _tentative_max = TENTATIVE_MAX
+cdef double _turn_wait = TURN_WAIT
 
 
 cdef class Turn:
@@ -57,14 +57,15 @@ cdef class Turn:
     cdef Environment environment
     cdef Timing timing
     cdef object polling
-    cdef object look_beside
-    cdef object begin_beside
-    # When the last visit began, and whether clients had so much for it that there is no use in listening to one.
+    cdef object poll_journal
+    cdef object start_journal_write
+    # When requests were last taken at a visit, and whether they were a stream, which makes listening
+    # pointless.
     cdef double visited_at
     cdef bint streams
     cdef TokenHold token_hold
-    # Requests that clients had made when the token was last here.
-    cdef long long heard
+    # The total number of client requests at the last token visit.
+    cdef long long requests_at_last_visit
     cdef object garbage
     cdef object ring
     cdef CoreState core
@@ -72,27 +73,27 @@ cdef class Turn:
     cdef unsigned long long visits
     cdef public bint polled
     cdef public int flow_level
-    # What has been received, and how much of it was handled.
+    # The received frames, and the index of the first unhandled one.
     cdef list frames
     cdef Py_ssize_t place
-    # Clients have been told something since the last look at them.
+    # True if clients got a response or event since they were last listened to.
     cdef bint answered
-    # Looks between two visits in vain in a row, and how many are left out after them.
-    cdef int silences
-    cdef long passed_over
-    # There was enough for the last visit: clients are looked at when the token has gone.
+    # Consecutive waits between visits that brought no request, and how many waits to skip because of them.
+    cdef int empty_waits
+    cdef long skips_left
+    # True if the last visit was already full, so that clients are polled after the token has left.
     cdef bint later
-    # When programs that call again and again are looked at next, and whether they waited for processors.
+    # When busy clients are next checked for CPU starvation, and the result of the last check.
     cdef double callers_due
-    cdef bint crowded
-    # When a question was answered last for which the token was not needed.
-    cdef double asked_at
+    cdef bint callers_starved
+    # When a client last made a request that did not need the token.
+    cdef double queried_at
     cdef public double timer_at
     cdef object arm_timer
 
     def __init__(self, executive, FrameTransport transport not None, Clients clients not None,
-                 Environment environment not None, Timing timing not None, polling, garbage, look_beside,
-                 begin_beside, arm_timer):
+                 Environment environment not None, Timing timing not None, polling, garbage, poll_journal,
+                 start_journal_write, arm_timer):
         totem = executive.totem
         self.executive = executive
         self.transport = transport
@@ -100,8 +101,8 @@ cdef class Turn:
         self.environment = environment
         self.timing = timing
         self.polling = polling
-        self.look_beside = look_beside
-        self.begin_beside = begin_beside
+        self.poll_journal = poll_journal
+        self.start_journal_write = start_journal_write
         self.token_hold = TokenHold()
         self.garbage = garbage
         self.ring = totem.ring
@@ -110,7 +111,7 @@ cdef class Turn:
         self.frames = []
         self.arm_timer = arm_timer
         self.timer_at = INFINITY
-        self.asked_at = -INFINITY
+        self.queried_at = -INFINITY
 
     @property
     def unfinished(self):
@@ -123,25 +124,25 @@ cdef class Turn:
         cdef double until = self.environment.now() + _turn_max
         cdef int reason
         if self.has_more():
-            return self.go_on()
+            return self.process()
         self.receive(False)
-        reason = self.go_on()
-        # The loop and its watchers are a long way for a token that is back before they are needed.
+        reason = self.process()
+        # The token is back so soon that going through the event loop would be a waste.
         while reason == C_QUIET and self.may_wait(until):
-            if (self.answered or self.is_asked()) and not self.listen():
+            if (self.answered or self.has_querying_client()) and not self.listen():
                 return C_CLIENTS
             if not self.receive(True):
                 break
-            reason = self.go_on()
+            reason = self.process()
         return reason
 
     cdef bint may_wait(self, double until) except -1:
-        """The token goes round, and nobody but the network has anything to do for us."""
+        """Return whether the turn may block on the network: the token circulates and nothing else is due."""
         cdef double now
-        if self.environment.called_away or not self.clients.are_polled() or not self.circulates() or self.core.taken_up or self.transport.own_frames:
+        if self.environment.called_away or not self.clients.are_polled() or not self.circulates() or self.core.token_reclaimed or self.transport.own_frames:
             return False
         now = self.environment.now()
-        return now < until and now + _turn_patience < self.executive.next_due()
+        return now < until and now + _turn_wait < self.executive.next_due()
 
     cdef bint circulates(self) except -1:
         cdef CoreState core = self.core
@@ -149,25 +150,25 @@ cdef class Turn:
 
     # Between turns.
 
-    def was_all(self):
-        return self.clients.server.waits_for_poll == self.circulates() and self.is_all()
+    def can_sleep_unchanged(self):
+        return self.clients.server.waits_for_poll == self.circulates() and self.can_sleep()
 
-    cpdef bint is_all(self) except -1:
+    cpdef bint can_sleep(self) except -1:
         cdef double due = self.executive.next_due()
-        if self.waits_for_somebody() or due == INFINITY or due <= self.environment.now():
+        if self.has_pending_work() or due == INFINITY or due <= self.environment.now():
             return False
         self.set_timer()
         return True
 
-    cdef bint waits_for_somebody(self) except -1:
-        """Something does, to be handed in or to ask for the token."""
+    cdef bint has_pending_work(self) except -1:
+        """Return whether a message, token or journal write is waiting for the runner."""
         cdef CoreState core = self.core
-        return bool(core.loopback_queue or core.staging.tentative or core.taken_up or core.own_token is not None
+        return bool(core.loopback_queue or core.staging.tentative or core.token_reclaimed or core.own_token is not None
                     or self.transport.own_frames or self.executive.next_journal_step is not None)
 
-    def left_something(self):
+    def has_pending_effects(self):
         self.executive.multicasts.batch = None
-        return bool(self.executive.effects or self.core.effects or self.has_more() or self.waits_for_somebody())
+        return bool(self.executive.effects or self.core.effects or self.has_more() or self.has_pending_work())
 
     cpdef set_timer(self):
         cdef double due = self.executive.next_due()
@@ -178,11 +179,11 @@ cdef class Turn:
     # Frames.
 
     cdef bint receive(self, bint wait) except -1:
-        """Look what has come; False when nothing came in time."""
+        """Receive a batch of frames. Return False if none arrived in time."""
         cdef CoreState core = self.core
         cdef double now
         cdef list frames
-        # After a pause all that waits has to be looked at together.
+        # After a process pause, read everything, so that stale frames are filtered as one batch.
         if wait:
             self.timing.sleeps()
             frames = self.transport.receive(True, True)
@@ -205,12 +206,12 @@ cdef class Turn:
             self.token_came(now)
         return True
 
-    cdef int go_on(self) except -1:
-        """Handle what has been received, send and deliver what comes of it."""
+    cdef int process(self) except -1:
+        """Handle the received frames, then send and deliver the results. Return why the turn ends."""
         cdef double now = self.executive.now
-        if self.core.delivery_due:  # effects that came before it have been carried out
+        if self.core.delivery_due:  # the effects that precede the delivery have been carried out
             deliver_due(self.core)
-        if not self.core.wide and not self.tell_first(now):
+        if not self.core.wide and not self.deliver_before_token(now):
             return C_EFFECTS
         while self.place < len(self.frames):
             self.place = receive_frames(self.core, self.frames, self.place, now)
@@ -223,8 +224,11 @@ cdef class Turn:
             self.place = 0
         return self.finish()
 
-    cdef bint tell_first(self, double now) except -1:
-        """Beside stock, programs hear of a single message before the token goes; False when there is more to do."""
+    cdef bint deliver_before_token(self, double now) except -1:
+        """Deliver a single message to clients before forwarding the token, as corosync does.
+
+        This applies to rings with corosync nodes. Return False if other effects are pending.
+        """
         cdef Py_ssize_t last = len(self.frames) - 1
         if self.place or not 0 < last <= _single_max or not token_among(self.frames[last:]):
             return True
@@ -233,13 +237,13 @@ cdef class Turn:
             return False
         if self.core.delivery_due:
             deliver_due(self.core)
-        if not self.tell_clients():
+        if not self.send_to_clients():
             return False
         self.clients.announce()
         return True
 
     cdef bint send(self) except -1:
-        """Frames leave before anything else is done; False when there are other effects."""
+        """Send the pending frames before doing anything else. Return False if other effects remain."""
         cdef list effects = self.core.effects
         cdef Py_ssize_t sent
         if not effects:
@@ -260,15 +264,15 @@ cdef class Turn:
         return True
 
     cdef int finish(self) except -1:
-        """Tell clients, and see whether anything else is to be done."""
-        if not self.send() or not self.tell_clients():
+        """Send what remains, notify clients, and return the reason to end the turn."""
+        if not self.send() or not self.send_to_clients():
             return C_EFFECTS
         self.clients.announce()
         if (writing := self.executive.take_journal_step()) is not None:
-            self.begin_beside(writing)
+            self.start_journal_write(writing)
         if self.timing.over():
             self.visits += 1
-            if self.visits % VISITS_BETWEEN_LOOKS == 0:
+            if self.visits % VISITS_PER_GC_CHECK == 0:
                 self.garbage.token_passed()
         if self.later:
             self.later = False
@@ -281,8 +285,8 @@ cdef class Turn:
 
     # Clients.
 
-    cdef bint tell_clients(self) except -1:
-        """Answers and events go to clients; False when there is more to do than that."""
+    cdef bint send_to_clients(self) except -1:
+        """Send pending responses and events to clients. Return False if there are other effects."""
         cdef list effects = self.executive.effects
         if not effects:
             return True
@@ -293,21 +297,20 @@ cdef class Turn:
         return True
 
     cpdef bint level_changed(self) except -1:
-        """Clients are to be stopped, or let go on."""
         cdef CoreState core = self.core
         if not self.flow_level and 2 * len(core.send_queue) < core.queue_slots and not self.executive.sync.running:
             return False
         return self.executive.flow_level() != self.flow_level
 
     cdef int token_came(self, double now) except -1:
-        """What clients want to say goes out with the token that has just come."""
+        """Take the clients' requests, so that they are sent with the token that has just arrived."""
         self.timing.token_came(now)
         if self.environment.called_away:
-            self.look_beside()  # what comes of it goes out with this token
+            self.poll_journal()  # the resulting messages are sent with this token
         if self.clients.queued_bytes() > _behind:
             self.polling.wait_for_readers()
-        elif self.core.wide and self.clients.have_plenty():
-            self.polling.let_them_read()
+        elif self.core.wide and self.clients.has_backlogged_reader():
+            self.polling.wait_for_starved_reader()
         if not self.clients.server.waits_for_poll:
             return 0
         self.polled = True
@@ -315,21 +318,21 @@ cdef class Turn:
             self.take_requests(now)
         if self.core.wide:
             self.let_callers_run(now)
-        if len(self.frames) == 1 and self.core.staging.in_doubt():
-            self.hesitate((<tuple>self.frames[0])[0], now)
+        if len(self.frames) == 1 and self.core.staging.may_cancel():
+            self.wait_for_tentative((<tuple>self.frames[0])[0], now)
         if len(self.frames) == 1 and (self.core.send_queue or self.core.staging.staged):
             self.hold((<tuple>self.frames[0])[0], now)
-        self.heard = self.clients.requests.taken
+        self.requests_at_last_visit = self.clients.requests.taken
         return 0
 
     cdef int let_callers_run(self, double now) except -1:
-        """See aisexec.turn.callers."""
+        """Delay the token briefly for busy clients that are starved of CPU (see aisexec.turn.callers)."""
         cdef set answered = self.clients.answered
         if now >= self.callers_due:
-            self.callers_due = now + _look_every
+            self.callers_due = now + _check_interval
             self.clients.answered = set()
-            self.crowded = len(answered) > 1 and self.polling.are_crowded(answered, now)
-        while self.crowded and not self.is_full() and self.tell_clients():
+            self.callers_starved = len(answered) > 1 and self.polling.are_callers_starved(answered, now)
+        while self.callers_starved and not self.is_full() and self.send_to_clients():
             self.clients.announce()
             if not self.polling.waited_for_callers(self.environment.now() - now):
                 break
@@ -342,15 +345,15 @@ cdef class Turn:
         cdef int pauses
         cdef double since = now - self.visited_at
         if self.is_full():
-            self.later = True  # everybody waits for the token
+            self.later = True  # do not make the ring wait for the poll
             return 0
         taken = self.fill_visit(now)
         if taken:
-            self.note_questions()
+            self.note_queries()
         self.visited_at = now
         self.streams = taken >= _stream_min
         if self.streams:
-            # Who sends alone keeps nobody waiting.
+            # A sole sender may wait longer, since it delays no other node.
             pauses = _pauses_max if self.core.sent_by_all <= self.core.flow.sent_last_visit else 1
             while pauses and self.polling.waited(taken, since) and self.clients.call():
                 self.fill_visit(now)
@@ -358,11 +361,11 @@ cdef class Turn:
         return 0
 
     cdef bint is_full(self) except -1:
-        """What is queued is enough for a visit."""
+        """Return whether the send queue holds enough frames to fill a visit."""
         return len(self.core.send_queue) >= self.core.visit_max()
 
     cdef Py_ssize_t fill_visit(self, double now) except -1:
-        """Take what clients have to say, and what they say meanwhile if it is much."""
+        """Take client requests, and keep taking while they stream in. Return their number."""
         cdef Py_ssize_t taken = 0
         cdef Py_ssize_t more = self.clients.take(now)
         while more >= _stream_min and not self.clients.more and not self.is_full() and self.clients.call():
@@ -373,51 +376,55 @@ cdef class Turn:
             taken += self.polling.take_requests()
         return taken
 
-    cdef bint is_asked(self) except -1:
-        """A program asks one thing after the other, as one that reads a queue."""
-        return self.executive.now - self.asked_at < _asks_again
+    cdef bint has_querying_client(self) except -1:
+        """Return whether a client is making a series of local queries, as a queue reader does."""
+        return self.executive.now - self.queried_at < _query_window
 
-    cdef int note_questions(self) except -1:
-        """Requests have just been taken: have they left nothing for the token?"""
+    cdef int note_queries(self) except -1:
+        """Record the time if the requests just taken left nothing to send with the token."""
         if not (self.core.send_queue or self.core.staging.staged):
-            self.asked_at = self.executive.now
+            self.queried_at = self.executive.now
         return 0
 
     cdef bint listen(self) except -1:
-        """Who has just been answered may say what is for the token's next visit, while it is away."""
+        """While the token is away, wait for the next request of a client that was just answered.
+
+        Return False if the server must take over.
+        """
         cdef bint called
         self.answered = False
-        if self.passed_over and not self.is_asked():
-            self.passed_over -= 1
+        if self.skips_left and not self.has_querying_client():
+            self.skips_left -= 1
             return True
         if self.core.send_queue or self.core.staging.firm or self.streams:
             return True
         self.timing.sleeps()
-        called = self.clients.wait(_turn_patience, self.transport.descriptor)
+        called = self.clients.wait(_turn_wait, self.transport.descriptor)
         self.timing.wakes()
         if called:
-            self.silences = 0
+            self.empty_waits = 0
             self.clients.take(self.environment.now())
-            self.note_questions()
+            self.note_queries()
         else:
-            self.silences = min(self.silences + 1, _misses_max)
-            self.passed_over = (1 << self.silences) - 1
+            self.empty_waits = min(self.empty_waits + 1, _misses_max)
+            self.skips_left = (1 << self.empty_waits) - 1
         return not self.clients.want_more()
 
-    cdef int hesitate(self, bytes token, double now) except -1:
-        """What may be taken back waits for the client's next word, while nobody else has anything to say."""
-        if is_for_us_alone(self.core, token) and self.tell_clients():
+    cdef int wait_for_tentative(self, bytes token, double now) except -1:
+        """Give a client time to cancel a tentative message, provided that no other node has anything to send.
+        """
+        if is_for_us_alone(self.core, token) and self.send_to_clients():
             self.clients.announce()
-            self.clients.converse(_reply_min, now + _talk_max)
+            self.clients.serve_until_quiet(_reply_min, now + _tentative_max)
         return 0
 
     cdef int hold(self, bytes token, double now) except -1:
-        """Keep the token for programs that say the next thing when they have heard the one before."""
+        """Delay the token for clients that send each message as soon as the previous one is delivered."""
         cdef TokenHold hold = self.token_hold
         cdef bint replied = False
-        if not hold.begin(now, now - self.timing.left_at, self.clients.requests.taken - self.heard):
+        if not hold.begin(now, now - self.timing.left_at, self.clients.requests.taken - self.requests_at_last_visit):
             return 0
-        while hold.goes_on(now) and self.send_early(token, hold.reserve(self.core.max_messages), now):
+        while hold.may_continue(now) and self.send_early(token, hold.reserve(self.core.max_messages), now):
             replied = self.clients.wait(hold.reply_time, -1)
             if not replied:
                 hold.ended(False)
@@ -426,13 +433,15 @@ cdef class Turn:
             self.take_requests(now)
         if replied:
             hold.ended(True)
-            # Before the token goes: then what the program says next is here when it is back.
+            # Deliver before the token leaves, so that the client's next message is ready when it returns.
             self.send_early(token, 0, now)
         self.timing.has_token = True
         return 0
 
-    cdef int take_up_token(self, double now) except -1:
-        """Nobody else waits for the token of an idle ring: it goes when those have run who have just been told."""
+    cdef int reclaim_token(self, double now) except -1:
+        """Use the reclaimed token of an idle ring: send early, wait briefly for a reply, then queue its
+        visit.
+        """
         cdef bytes token = self.core.own_token
         self.core.own_token = None
         self.executive.now = now
@@ -446,13 +455,15 @@ cdef class Turn:
         return 0
 
     cdef bint send_early(self, bytes token, Py_ssize_t reserve, double now) except -1:
-        """Send what is queued and keep the token; False if that is not to be, or if no client has heard of it."""
+        """Send the queued frames but keep the token. Return False if that is not allowed or no client was
+        notified.
+        """
         cdef CoreState core = self.core
         core.now = now
         if not send_early(core, token, reserve) or not self.send():
             return False
         deliver_due(core)
-        if not self.executive.effects or core.effects or not self.tell_clients():
+        if not self.executive.effects or core.effects or not self.send_to_clients():
             return False
         self.clients.announce()
         return True
@@ -470,18 +481,18 @@ cdef class Turn:
             if self.core.loopback_queue:
                 self.clients.dispatch.deliver_loopback()
             if self.core.own_token is not None:
-                self.take_up_token(now)
-            elif self.transport.own_frames and self.executive.totem.in_hurry_alone:
+                self.reclaim_token(now)
+            elif self.transport.own_frames and self.executive.totem.has_work_for_own_token:
                 self.executive.now = now
                 self.frames = self.transport.take_own()
                 self.place = 0
-            reason = self.go_on()
+            reason = self.process()
             if reason != C_QUIET or not self.answered:
                 break
             if self.core.staging.tentative:
-                self.clients.converse(_reply_min, now + _talk_max)
+                self.clients.serve_until_quiet(_reply_min, now + _tentative_max)
                 break
-            # On a larger ring the token has to come first.
+            # With other members, the reply has to wait for the token anyway.
             if len(self.core.memb) > 1 or not self.clients.wait(_reply_min, -1):
                 break
             self.answered = False

@@ -1,9 +1,8 @@
-"""When the ring waits a little for programs that make one call after the other, and get no processor.
+"""Delays the token briefly for clients that make one call after another but are starved of CPU.
 
-A token that goes round as fast as it can finds one of their calls at each visit, and takes the processors of
-the programs that have been answered and would make the next ones.  So it waits if they are kept from running:
-then one visit takes the calls of several.  A single program is never waited for, and nobody where there are
-processors enough.
+A token that circulates at full speed picks up one call per visit, and takes the CPU from the clients that
+were answered and would make the next calls. Waiting lets one visit take the calls of several clients. The
+token never waits for a single client, or when there are enough CPUs.
 """
 
 from __future__ import annotations
@@ -14,30 +13,32 @@ from typing import Final, Protocol
 from aisexec.turn.starvation import Starvation
 
 CALLERS_MAX: Final = 256
-"""Programs whose answers are counted between two looks."""
+"""The maximum number of answered clients that are tracked between two checks."""
 
 AWAY_MIN: Final = 2
-"""Programs from which on they are waited for; longer, while so many have not called since their answer."""
+"""The token waits only for at least this many busy clients, and keeps waiting while this many have not
+called.
+"""
 
 PAUSE: Final = 0.0003
-"""Seconds between two looks whether they have."""
+"""The seconds between checks whether the awaited clients have made their next calls."""
 
 PAUSES_OF_A_ROTATION_MAX: Final = 0.003
-"""Seconds of all members together, if all have such programs."""
+"""The maximum seconds that all members together wait for busy clients in one rotation."""
 
 
 class Caller(Protocol):
-    """A connection."""
+    """The part of a client connection that this module uses."""
 
     @property
     def pid(self) -> int: ...
     @property
     def is_answered(self) -> bool:
-        """All that it has asked."""
+        """True if all of the client's requests have been answered."""
 
 
 class Callers:
-    """Those of one node.  run_delay: see Starvation."""
+    """Tracks one node's busy clients. Starvation describes `run_delay`."""
 
     def __init__(self, run_delay: Callable[[int], float]) -> None:
         self._starvation = Starvation(run_delay)
@@ -46,7 +47,8 @@ class Callers:
         self._watched = 0
 
     def look(self, answered: Mapping[int, Caller], now: float) -> bool:
-        """answered: since the last look, by id.  Are several of them kept from going on?"""
+        """Return whether several busy clients are starved of CPU. `answered` are those since the last call.
+        """
         self._busy = [caller for number, caller in answered.items() if number in self._before]
         self._before = answered
         if len(self._busy) < AWAY_MIN:
@@ -57,9 +59,9 @@ class Callers:
         return self._starvation.starved
 
     def pause(self, waited: float, members: int) -> float:
-        """Seconds to wait at a visit that has so long, 0.0 for not at all.
+        """Return the seconds to wait at a visit that has already waited `waited`, or 0.0 to continue.
 
-        Once in any case: those that wait for the ring are about to be answered.
+        A visit always waits once, because the clients that wait for the ring are about to be answered.
         """
         left = PAUSES_OF_A_ROTATION_MAX / max(1, members) - waited
         if left <= 0 or (waited >= PAUSE and sum(caller.is_answered for caller in self._busy) < AWAY_MIN):

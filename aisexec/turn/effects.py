@@ -1,4 +1,4 @@
-"""Carrying out what the executive leaves behind, in its order."""
+"""Carries out the executive's effects in order."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from aisexec_ipc.server.server import Server
 
 
 class Effects:
-    """Frames leave first, what is for clients comes behind the token that everybody waits for."""
+    """Sends frames first and serves clients afterwards, because the whole ring waits for the token."""
 
     def __init__(
         self,
@@ -26,31 +26,31 @@ class Effects:
         timing: Timing,
         others: Callable[[ExecutiveEffect], object],
     ) -> None:
-        """others: carries out one that is neither a frame nor for a client."""
+        """`others` carries out an effect that is neither a frame nor for a client."""
         self._executive = executive
         self._transport = transport
         self._server = server
         self._timing = timing
         self._others = others
-        self.more_than_traffic = True
-        """Something else than frames and clients' words was among them, since this was last set to False."""
+        self.had_host_effects = True
+        """True if an effect other than a frame or client message ran since the runner cleared this flag."""
 
     def carry_out(self, effects: list[ExecutiveEffect]) -> None:
-        """In order; clients are told at the end."""
+        """Carry out the effects in order, except that those for clients come last."""
         others = [effect for effect in effects if not isinstance(effect, FOR_CLIENTS)]
         backlog = self._executive.totem.backlog
         while others:
             sent = send_frames(self._transport, others, self._timing, backlog)
             if sent < len(others):
-                self.more_than_traffic = True
+                self.had_host_effects = True
                 self._others(others[sent])
             del others[: sent + 1]
         for effect in effects:
             if isinstance(effect, FOR_CLIENTS):
-                self.tell_clients(effect)
+                self.send_to_clients(effect)
 
-    def tell_clients(self, effect: ExecutiveEffect) -> None:
-        """One that is for them."""
+    def send_to_clients(self, effect: ExecutiveEffect) -> None:
+        """Carry out one effect that is addressed to clients."""
         match effect:
             case Event(client, parts):
                 self._event((client,), parts)

@@ -1,15 +1,14 @@
-"""When a visit of the token waits for more of what clients are about to say.
+"""Decides when a token visit waits for more client requests.
 
-A token that goes round with a few small messages at each visit costs nearly as much processor time as
-one with many, and on a busy machine it is the clients' time that it takes: they say even less until
-the next visit.  So a member whose clients send a stream, but not enough to fill the visit, keeps the
-token for a moment.  It is Nagle's idea, but nobody waits for a single message: a question now and then
-is no stream.
+Streams: a visit with a few small messages costs nearly as much CPU time as one with many. On a busy machine
+that time is taken from the clients, which then send even less. A member whose clients stream messages, but
+not enough to fill the visit, therefore keeps the token briefly. This is Nagle's idea, except that an
+occasional single message never waits.
 
-A program that sends one message after the other, each when it has seen the one before, sends the next one
-just after the token has left, and waits for a whole rotation.  Its member sends its message to everybody at
-once, answers, and holds the token until the next one is there (`totem._visit.send_early`), if it mostly is
-there soon and nobody else on the ring has anything to send (`turn._token_hold`).
+Request-reply: a client that sends each message when it has received the previous one just misses the token
+and waits a whole rotation. Its node therefore multicasts and delivers the message early
+(`totem._visit.send_early`) and holds the token for the next one. It does so only if that usually comes soon
+and no other node has anything to send (`turn._token_hold`).
 """
 
 from __future__ import annotations
@@ -18,66 +17,83 @@ from typing import Final
 
 STREAM_MIN: Final = 8
 STREAM_RATE: Final = 10_000.0
-"""Requests taken at a visit, and how many a second since the last visit, from which on it is a stream."""
+"""Requests are a stream if a visit takes at least STREAM_MIN, and they arrived at STREAM_RATE per second or
+more.
+"""
 
 PAUSE_MAX: Final = 0.0003
 PAUSES_MAX: Final = 3
-"""Seconds that a visit waits at a time, and how often it does if nobody else sends: until it is full, or
-clients have no more to say."""
+"""A visit waits at most PAUSE_MAX seconds at a time for a stream, up to PAUSES_MAX times if no other node
+sends.
+"""
 
 PAUSES_OF_A_ROTATION_MAX: Final = 0.0009
-"""Seconds that all members together wait at most, so that a large ring does not become slow."""
+"""The maximum seconds that all members together wait in one rotation, so that a large ring stays fast."""
 
 REPLY_SHARE: Final = 0.5
-TALK_SHARE: Final = 1.5
-"""Of the time that the token was away, which a program would have to wait: so long it has for its next
-message once it has been answered, ..."""
+REQUEST_REPLY_SHARE: Final = 1.5
+"""An answered client gets this multiple of the token's last absence to send its next message.
 
-TALK_REQUESTS_MAX: Final = 2
-"""... the longer time if no more requests than these have come since the token left: who says more meanwhile
-does not wait for answers, and is late if the token is."""
+REQUEST_REPLY_SHARE applies up to REQUEST_REPLY_MAX requests, and REPLY_SHARE above that.
+"""
+
+REQUEST_REPLY_MAX: Final = 2
+"""Clients that made more requests than this while the token was away do not wait for replies.
+
+Holding the token only delays them, so they get the shorter REPLY_SHARE.
+"""
 
 REPLY_MIN: Final = 0.0001
 REPLY_MAX: Final = 0.0003
-"""... but in seconds no less and no more than these."""
+"""The lower and upper limit in seconds of the time that a client gets to send its next message."""
 
 REPLY_AT_ONCE: Final = 0.000015
-"""Seconds to busy-poll before the process sleeps: a program that is answered, and has a processor of its own,
-replies sooner than that takes.  Each time in vain in a row doubles how often it is left out."""
+"""The seconds to busy-poll for a request before sleeping; a client with its own CPU replies sooner than that.
+
+Each consecutive miss doubles the number of busy-polls that are skipped.
+"""
 
 REPLY_ALONE: Final = 0.00006
-"""The same on a ring of one, which keeps no other node waiting: as long as it can take to be woken up."""
+"""The busy-poll time in seconds on a single-node ring, where it delays no other node: about one wake-up."""
 
 HOLD_SHARE: Final = 2.0
-"""Of the time that the token was away: so long after its arrival next messages are waited for, ..."""
+"""The token is held for request-reply clients for at most this multiple of its last absence."""
 
 HOLD_MIN: Final = 0.001
 HOLD_MAX: Final = 0.002
-"""... but no sooner and no later than after so many seconds.  On a slow machine everything takes longer."""
+"""The lower and upper limit in seconds of the time for which the token may be held for request-reply clients.
+"""
 
-TALK_MAX: Final = 0.001
-"""Seconds that programs may go on taking back what they have just said, as who locks the same thing again and
-again, before the token or the loop is served."""
+TENTATIVE_MAX: Final = 0.001
+"""The seconds for which clients may keep cancelling tentative messages, as in a loop of unlock and relock,
+before the token or the event loop is served.
+"""
 
-ASKS_AGAIN: Final = 0.003
-"""Seconds for which a program whose question needed no token is listened to while that is away."""
+QUERY_WINDOW: Final = 0.003
+"""After a request that needed no token, the turn listens to clients for this many seconds while the token is
+away.
+"""
 
 HOLD_ROOM: Final = 0.25
-"""Share of a visit's frames that has to be left; for less it is not worth to wait."""
+"""The token is held only while at least this share of the visit's frames is unused."""
 
 SINGLE_MAX: Final = 8
-"""Frames before a token that can be a single message.  On a ring with stock nodes programs hear of it before
-the token goes on, as they do there.  A token that is back at its sender sooner than that one's program can
-have heard, and said the next thing, makes it wait for a whole rotation more."""
+"""Up to this many frames before a token count as a single message.
+
+On a ring with corosync nodes, such a message is delivered to clients before the token is forwarded, as
+corosync does. Otherwise the token could return to the sender before its client has sent the next message,
+which would then wait for another rotation.
+"""
 
 MISSES_MAX: Final = 10
+"""Caps the backoff: after n waits in a row without a reply, the next 2**n - 1 waits are skipped."""
 
 
 def pause(taken: int, since: float, frames_waiting: int, visit: int, members: int) -> float:
-    """Seconds to wait before the token's visit goes on, 0.0 for not at all.
+    """Return the seconds that the visit should wait for more of a stream, or 0.0 to continue.
 
-    taken: requests that clients had for this visit; since: seconds from the last one; frames_waiting:
-    frames made of them and of what was left; visit: frames that one visit takes; members: of the ring.
+    `taken` requests arrived in the `since` seconds since the last visit. `frames_waiting` frames are queued,
+    a visit can send `visit` frames, and the ring has `members` members.
     """
     if taken < STREAM_MIN or taken < STREAM_RATE * since or frames_waiting >= visit:
         return 0.0

@@ -1,4 +1,4 @@
-"""Clients between two visits of the token: polled when it comes, while a visit waits for more of them."""
+"""Polls clients when the token arrives, and delays the visit for them where that pays off."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from aisexec_ipc.server.server import Server
 
 
 class ClientPolling:
-    """What a visit of the token waits for; the waiting itself is not left to the loop.
+    """Carries out a token visit's waits for clients.
 
-    Nothing else is to be done before the token has gone.
+    The waits block instead of using the event loop, because nothing else may run before the token has left.
     """
 
     def __init__(self, executive: Executive, server: Server, environment: Environment) -> None:
@@ -29,32 +29,34 @@ class ClientPolling:
         self._starved_pauses = 0
         self._callers = Callers(environment.run_delay)
         self.active = False
-        """Requests are being taken for a visit: what comes of them is carried out with it."""
+        """True while requests are taken for a visit; their effects are then carried out with the visit."""
 
     @property
     def waits_for_readers(self) -> int:
-        """Since start."""
+        """The number of times so far that the token was delayed for clients that read too slowly."""
         return self._slow_readers.pauses + self._starved_pauses
 
     def wait_for_readers(self) -> None:
-        """Programs of this node have not read what waits for them."""
+        """Delay the token if this node's clients are falling behind in reading their events."""
         core = self._executive.core
         load = core.sent_by_all / core.settings.window_size
         waiting = self._server.queued_bytes
-        longest = self._patience() if waiting > FAR_BEHIND else 0.0
+        longest = self._longest_wait() if waiting > FAR_BEHIND else 0.0
         if wait := self._slow_readers.pause(waiting, load, longest):
             self._environment.pause(wait)
 
-    def _patience(self) -> float:
-        """Seconds to wait at most for who is farthest behind; 0.0: it does not read."""
+    def _longest_wait(self) -> float:
+        """Return the longest wait in seconds for the client that is farthest behind, or 0.0 if it is not
+        reading.
+        """
         core = self._executive.core
         last = max(self._server.waiting.values(), key=lambda conn: conn.waiting_bytes, default=None)
         if last is None or not self._reader.reads(last.id, last.stats.dispatched, self._environment.now()):
             return 0.0
         return core.settings.token * TOKEN_SHARE / max(1, len(core.memb))
 
-    def let_them_read(self) -> None:
-        """A program of this node has much to read, and goes on reading: does it get a processor?"""
+    def wait_for_starved_reader(self) -> None:
+        """Delay the token if a client that has a backlog of events and is reading it is starved of CPU."""
         now = self._environment.now()
         if self._starvation.is_due(now):
             reading = (conn.creds.pid for conn in self._server.waiting.values() if not conn.eager)
@@ -63,22 +65,25 @@ class ClientPolling:
             self._starved_pauses += 1
             self._environment.pause(wait)
 
-    def are_crowded(self, answered: Iterable[int], now: float) -> bool:
-        """Do programs that call again and again wait for a processor?  answered: clients, since last time."""
+    def are_callers_starved(self, answered: Iterable[int], now: float) -> bool:
+        """Return whether busy clients are starved of CPU. `answered` are the clients since the last call."""
         there = self._server.connections
         return self._callers.look({client: there[client] for client in answered if client in there}, now)
 
     def waited_for_callers(self, so_far: float) -> bool:
-        """They may be about to call again: then wait for them.  so_far: seconds of this visit."""
+        """Wait for busy clients' next calls if worthwhile, and return whether it waited.
+
+        `so_far` is the seconds that this visit has already taken.
+        """
         wait = self._callers.pause(so_far, len(self._executive.totem.members))
         if wait:
             self._environment.pause(wait)
         return wait > 0
 
     def waited(self, taken: int, since: float) -> bool:
-        """`taken` of the clients' requests are here; more of them may come soon: then wait for them.
+        """Wait for more requests if the clients are streaming, and return whether it waited.
 
-        since: seconds from the last visit that took any.
+        `taken` requests arrived in the `since` seconds since requests were last taken at a visit.
         """
         executive, totem = self._executive, self._executive.totem
         wait = pause(taken, since, totem.frames_waiting(), executive.core.visit_max(), len(totem.members))
@@ -87,7 +92,7 @@ class ClientPolling:
         return wait > 0
 
     def take_requests(self) -> int:
-        """Of all kinds, as many as there are, until they fill the visit."""
+        """Have the server take requests of any kind until the visit is full. Return their number."""
         executive, server = self._executive, self._server
         self.active = True
         try:

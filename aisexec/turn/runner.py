@@ -1,8 +1,8 @@
-"""Feeds an executive with frames, requests and time, and has its effects carried out.
+"""Feeds an executive with frames, requests and time, and carries out its effects.
 
-The ordinary turn is compiled (`_turn`) and says why it has ended; everything else is done here.  No rule of
-the protocol or of a service lives in either, and nothing here knows what the loop, the sockets and the clock
-are made of: production has gevent's and the kernel's, the simulator its own.
+The ordinary turn is compiled (`_turn`) and returns why it ended; this module handles everything else. Neither
+contains a rule of the protocol or of a service. The loop, sockets and clock are injected: the daemon uses
+gevent and the kernel, and the simulator uses its own.
 """
 
 from __future__ import annotations
@@ -28,51 +28,52 @@ from aisexec_ipc.ringset import Credentials
 from aisexec_ipc.server.connection import Connection
 from aisexec_ipc.server.server import Handler, Server
 
-TOKEN_PATIENCE: Final = 0.005
-"""Seconds without a token after which clients are no longer left waiting for it."""
+TOKEN_WAIT_TIMEOUT: Final = 0.005
+"""After this many seconds without a token, clients are served by the event loop again instead of at visits.
+"""
 
 
 class Timer(Protocol):
-    """A timer of the loop."""
+    """A timer of the event loop."""
 
     def start(self, callback: Callable[[], object], *, update: bool = ...) -> None:
-        """update: it counts from now, and not from when the loop last woke up."""
+        """Start the timer. With `update` it counts from now, not from the loop's last wake-up."""
 
     def stop(self) -> None: ...
     def close(self) -> None: ...
 
 
 class Loop(Protocol):
-    """What is used of `gevent.get_hub().loop`."""
+    """The part of `gevent.get_hub().loop` that the runner uses."""
 
     def timer(self, after: float, repeat: float = ...) -> Timer: ...
 
 
 class Collector(Protocol):
-    """Of garbage."""
+    """The garbage collector, which runs when the token has just left."""
 
     def token_passed(self) -> None:
-        """A good moment: nobody waits for this node."""
+        """Collect garbage if needed; no other node is waiting for this one now."""
 
 
-class Surroundings(Protocol):
-    """Whom the runner serves."""
+class Host(Protocol):
+    """The driver that owns the runner: the daemon's or the simulator's."""
 
     def carry_out(self, effect: ExecutiveEffect) -> object:
-        """One that is neither a frame nor for a client."""
+        """Carry out an effect that is neither a frame nor for a client."""
 
     def report_membership(self, text: str) -> object:
-        """In one line, whenever services are in step on a new ring."""
+        """Report the membership in one line. Called when services have synchronised on a new ring."""
 
     def look_beside(self) -> object:
-        """Hand in what is done beside the loop, if anything is: a step of the journal."""
+        """Pass a finished journal write to the runner, if there is one."""
 
     def failed(self, error: Exception) -> object:
-        """A mistake of ours: nothing can go on."""
+        """Handle an internal error, after which the executive cannot continue."""
 
 
 class Runner:
-    """Of one executive."""
+    """Drives one executive: connects it to its transport, its clients and the event loop."""
 
     def __init__(
         self,
@@ -83,13 +84,13 @@ class Runner:
         make_server: Callable[[Handler], Server],
         timing: Timing,
         garbage: Collector,
-        surroundings: Surroundings,
+        host: Host,
     ) -> None:
-        """make_server: of the clients; it is started and stopped by whoever made it."""
+        """`make_server` creates the IPC server. The caller starts and stops that server."""
         self.executive = executive
         self.transport = transport
         self.server = make_server(self)
-        self.server.serves_ordinary = self.clients_call
+        self.server.serves_ordinary = self.on_client_activity
         self.timing = timing
         self.polling = ClientPolling(executive, self.server, environment)
         clients = Clients(executive, self.server, environment)
@@ -101,34 +102,34 @@ class Runner:
             timing,
             self.polling,
             garbage,
-            self._look_beside,
-            surroundings.carry_out,
+            self._poll_journal,
+            host.carry_out,
             self._arm_timer,
         )
-        self.effects = Effects(executive, transport, self.server, timing, surroundings.carry_out)
+        self.effects = Effects(executive, transport, self.server, timing, host.carry_out)
         self.closing: Connection | None = None
-        """It has gone, and its trackers are being told."""
+        """The connection that has just closed, while statistics trackers are being notified."""
         self.stopped = False
-        """Nothing is handed to the executive any more."""
+        """True once the executive must get no more input."""
         self._garbage = garbage
-        self._around = surroundings
+        self._host = host
         self._loop = loop
         self._now = environment.now
         self._reported_ring: RingId | None = None
         self._timer: Timer | None = None
-        self._impatience = loop.timer(TOKEN_PATIENCE, TOKEN_PATIENCE)
+        self._token_wait_timer = loop.timer(TOKEN_WAIT_TIMEOUT, TOKEN_WAIT_TIMEOUT)
         self._carrying = self._in_visit = False
         self._turn_is_over = False
 
-    # Life.
+    # Start and shutdown.
 
     def start(self) -> None:
-        """Look for the others."""
+        """Start the executive, which begins to look for other nodes."""
         self.executive.start(self._now())
         self.carry_out()
 
     def leave(self, then: Callable[[], object], programs_end_timeout: float = PROGRAMS_END_TIMEOUT) -> None:
-        """Have the others get what they need of this node, and say goodbye."""
+        """Hand over what the other nodes need from this one, leave the ring, and then call `then`."""
         leaving = Leaving(self.executive, self._now(), programs_end_timeout)
         self.carry_out()
         self._leave_when_over(leaving, then)
@@ -143,61 +144,61 @@ class Runner:
         then()
 
     def stop(self) -> None:
-        """No timer goes off any more."""
+        """Stop the timers and all input to the executive."""
         self.stopped = True
-        for timer in (self._timer, self._impatience):
+        for timer in (self._timer, self._token_wait_timer):
             if timer is not None:
                 timer.stop()
                 timer.close()
 
-    # What happens.
+    # Events.
 
     def network_ready(self) -> None:
-        """Something can be received, or a timer is due.
+        """Handle received frames and expired timers.
 
-        Frames before timers: a token that has arrived is not lost, however late we run.  After a pause the
-        loop runs expired timers first; that must not hide the pause from the ring.
+        Frames come first, so that a token that has arrived is not declared lost however late this runs. After
+        a process pause the loop fires timers first, which must not hide the pause from the ring.
         """
         if self.stopped:
             return
         try:
             reason = self.turn.run()
-            if reason == _turn.QUIET and self.turn.was_all():
+            if reason == _turn.QUIET and self.turn.can_sleep_unchanged():
                 return
             if reason == _turn.CLIENTS:
                 self.server.poll()
             self._finish_turn()
         except Exception as error:
-            self._around.failed(error)
+            self._host.failed(error)
 
-    def clients_call(self) -> bool:
-        """While no token goes round; False: the server has to look at them."""
+    def on_client_activity(self) -> bool:
+        """Serve clients while the token is not circulating. Return False if the server must do it."""
         if self.stopped:
             return False
         reason = self.turn.serve_clients()
         if reason == _turn.CLIENTS:
             self._turn_is_over = False
             self.server.poll()
-            if not self._turn_is_over:  # all had been taken: what comes of it is still here
+            if not self._turn_is_over:  # all requests were taken, so their effects are still pending
                 self._finish_turn()
             return True
-        # Who has just been told may wait for our processor; that the token goes round is seen when it comes.
-        if reason != _turn.QUIET or not self.turn.is_all():
+        # Return quickly: a notified client may need this CPU. A circulating token is noticed on arrival.
+        if reason != _turn.QUIET or not self.turn.can_sleep():
             self._finish_turn()
         return True
 
     def program_event(self, event: ProgramEvent) -> None:
-        """What came of something that a service has asked of the guard."""
+        """Pass an event from the guard to the executive."""
         if self.stopped:
             return
         try:
             self.executive.program_event(event, self._now())
             self._finish_turn()
         except Exception as error:
-            self._around.failed(error)
+            self._host.failed(error)
 
     def journal_written(self, error: str | None) -> None:
-        """A step of the journal is done; or why it could not be done."""
+        """Tell the executive that a journal write has finished; `error` says why it failed, if it did."""
         if self.stopped:
             return
         try:
@@ -205,66 +206,64 @@ class Runner:
             if not self._in_visit:
                 self._finish_turn()
         except Exception as failure:
-            self._around.failed(failure)
+            self._host.failed(failure)
 
-    def _look_beside(self) -> None:
-        """The turn goes on with the token that has come, and with what comes of this."""
+    def _poll_journal(self) -> None:
+        """Check for a finished journal write during a token visit, which will send the resulting messages."""
         self._in_visit = True
         try:
-            self._around.look_beside()
+            self._host.look_beside()
         finally:
             self._in_visit = False
 
     def _finish_turn(self) -> None:
-        """What the compiled turn leaves to others."""
+        """Do the work that the compiled turn leaves to Python."""
         self.carry_out()
         self.run_timers()
         self.server.resume()
         self._watch_clients()
 
     def run_timers(self) -> None:
-        """The executive's, if one is due."""
+        """Run the executive's timers if one is due."""
         now = self._now()
         due = self.executive.next_timer()
         if due is not None and due <= now and not self.stopped:
-            self.turn.run()  # what has come in the meantime was there before the deadline was noticed
+            self.turn.run()  # frames that have arrived by now may postpone the deadline
             self.carry_out()
             self.executive.handle_timer(now)
             self.carry_out()
 
     def _watch_clients(self) -> None:
-        """While the token goes round nothing can be sent before it is here, and it is here soon."""
+        """Poll clients only at token visits while the token circulates; nothing can be sent in between."""
         polls = self.executive.totem.circulating
         if polls != self.server.waits_for_poll:
             self.server.wait_for_poll(polls)
             if polls:
                 self.turn.polled = True
-                self._impatience.start(self._token_stays_away)
+                self._token_wait_timer.start(self._on_token_wait_timeout)
             else:
-                self._impatience.stop()
+                self._token_wait_timer.stop()
 
-    def _token_stays_away(self) -> None:
+    def _on_token_wait_timeout(self) -> None:
         polled, self.turn.polled = self.turn.polled, False
         if not polled:
-            self._impatience.stop()
+            self._token_wait_timer.stop()
             self.server.wait_for_poll(False)
 
-    # Handler of ipc.server.server.
+    # The methods of ipc.server.server.Handler, which documents them.
 
     def admit(self, service: str, creds: Credentials) -> int:
-        """See Handler."""
         errno = self.executive.client_admit(service, creds.pid, creds.uid, creds.gid)
         self.carry_out()
         return errno
 
     def opened(self, conn: Connection) -> None:
-        """See Handler."""
         creds = conn.creds
         self.executive.client_opened(conn.id, conn.service, creds.pid, creds.uid, creds.gid)
         self.carry_out()
 
     def requests(self, conn: Connection, messages: list[bytes], deadline: float) -> int:
-        """See Handler: what is left has to wait for room in the send queue."""
+        """Return how many of the requests were taken. The rest wait for space in the send queue."""
         client, last = conn.id, len(messages)
         taken, now = 0, self._now()
         while some := self.executive.client_requests(client, messages, taken, now):
@@ -277,7 +276,6 @@ class Runner:
         return taken
 
     def turn_over(self) -> None:
-        """See Handler."""
         self._turn_is_over = True
         if not self.polling.active:
             self.carry_out()
@@ -285,7 +283,6 @@ class Runner:
             self._watch_clients()
 
     def closed(self, conn: Connection) -> None:
-        """See Handler."""
         self.closing = conn
         self.executive.client_closed(conn.id, self._now())
         self.closing = None
@@ -294,12 +291,13 @@ class Runner:
     # Effects.
 
     def carry_out(self) -> None:
-        """In order; what an effect brings about is carried out behind it, not inside."""
+        """Carry out all pending effects in order. Effects that result from them run afterwards, not nested.
+        """
         if self._carrying:
             return
         self._carrying = self.server.flush_follows = True
         try:
-            if self.turn.left_something():
+            if self.turn.has_pending_effects():
                 self._carry_out_all()
         finally:
             self._carrying = self.server.flush_follows = False
@@ -307,20 +305,20 @@ class Runner:
             self._set_flow_level()
         self.server.flush()
         self.turn.set_timer()
-        if self.effects.more_than_traffic:
-            self.effects.more_than_traffic = False
+        if self.effects.had_host_effects:
+            self.effects.had_host_effects = False
             self._report_membership()
         if self.timing.turn_over():
             self._garbage.token_passed()
 
     def _carry_out_all(self) -> None:
         until = self._now() + TURN_MAX
-        while self.turn.left_something():
+        while self.turn.has_pending_effects():
             if effects := self.executive.take_effects():
                 self.effects.carry_out(effects)
             elif self.turn.unfinished and not self.polling.active and not self.stopped:
                 self.turn.run()
-            elif not self._visits_itself(until):
+            elif not self._handle_own_token(until):
                 break
 
     def _set_flow_level(self) -> None:
@@ -328,9 +326,9 @@ class Runner:
         for service in self.executive.served:
             self.server.set_flow_level(service, level)
 
-    def _visits_itself(self, until: float) -> bool:
-        """The token of a ring of one need not cross a network when there is something to say."""
-        if not self.transport.own_frames or not self.executive.totem.in_hurry_alone:
+    def _handle_own_token(self, until: float) -> bool:
+        """Handle a single-node ring's token at once if it has work to do. Return whether there was any."""
+        if not self.transport.own_frames or not self.executive.totem.has_work_for_own_token:
             return False
         now = self._now()
         if now >= until or self.stopped:
@@ -344,7 +342,7 @@ class Runner:
         if ring_id != self._reported_ring and executive.ready and not executive.sync.running:
             self._reported_ring = ring_id
             members = " ".join(map(str, executive.totem.members))
-            self._around.report_membership(f"ring {ring_id}, members {members}")
+            self._host.report_membership(f"ring {ring_id}, members {members}")
 
     # Time.
 
@@ -353,9 +351,9 @@ class Runner:
             self._timer.stop()
             self._timer.close()
         self._timer = timer = self._loop.timer(seconds)
-        timer.start(self.timer_due, update=True)  # by the time of now: else it fires too early
+        timer.start(self.timer_due, update=True)  # count from now, or it would fire too early
 
     def timer_due(self) -> None:
-        """The one of the loop has gone off."""
+        """Handle the expiry of the loop's timer."""
         self.turn.timer_at = float("inf")
         self.network_ready()

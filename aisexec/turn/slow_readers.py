@@ -1,14 +1,14 @@
-"""When the ring waits a little for programs of this node that cannot read as fast as all nodes send.
+"""Delays the token for this node's clients when they read more slowly than the cluster sends.
 
-On a busy machine executives run with real-time priority and the programs do not: what everybody sends
-can be more than a program gets processor time to read.  Before it is far enough behind to be cut off
-(ipc.limits.EVENT_QUEUE_BYTES_MAX), this node keeps the token for a moment at each visit, the longer the
-farther it is behind.  Only while more and more waits: a program that has stopped reading for good
-delays each message once at most.
+Executives run at real-time priority and clients do not, so on a busy machine a client may get too little CPU
+time to read everything. Before it falls far enough behind to be disconnected
+(ipc.limits.EVENT_QUEUE_BYTES_MAX), this node keeps the token briefly at each visit, longer for a larger
+backlog. It does so only while the backlog grows, so a client that has stopped reading delays each message at
+most once.
 
-That is not enough for programs that take their time with each message, say to write it to a disk.  If the one
-that is farthest behind reads on, each visit waits, the longer the more it has to read, until no more comes
-than it reads.  Who sends is told to try again meanwhile.
+That is not enough for a client that is slow with each message, for example because it writes it to disk. If
+the client that is farthest behind is still reading, every visit waits, until messages arrive no faster than
+it reads them. Senders get TRY_AGAIN meanwhile.
 """
 
 from __future__ import annotations
@@ -16,66 +16,75 @@ from __future__ import annotations
 from typing import Final
 
 BEHIND: Final = 8 * 1024 * 1024
-"""Bytes that wait for this node's programs, rings not counted, from which on it is done."""
+"""The token is delayed once this many bytes of events are queued for clients, not counting their rings."""
 
 FAR_BEHIND: Final = 40 * 1024 * 1024
-"""Bytes at which the wait is PAUSE_MAX.  From there on it grows with the third power: a client is cut off at
-64 MB, and a slow ring is better than that."""
+"""The backlog in bytes at which the wait reaches PAUSE_MAX.
+
+Beyond it the wait grows cubically, because a slow ring is better than disconnecting a client at 64 MB.
+"""
 
 TOO_FAR: Final = 56 * 1024 * 1024
-"""Bytes at which the wait for a program that reads on is the longest."""
+"""The backlog in bytes at which the wait for a client that is still reading reaches its maximum."""
 
 PAUSE_MAX: Final = 0.001
-"""Seconds of a visit: not so long that programs that send more than they are let spend the time on trying.
-More where a rotation brings more than usual: from totem.limits.WIDE_ROTATION on everybody sends less."""
+"""The wait in seconds per visit at FAR_BEHIND, short enough that throttled senders do not spend it retrying.
+
+It is scaled up when a rotation carries more than usual; from totem.limits.WIDE_ROTATION on, all nodes send
+less.
+"""
 
 LONGEST: Final = 0.008
-"""Seconds that no wait exceeds if nobody is known to read: shorter than any token time-out by far, also where
-many nodes wait."""
+"""The longest wait in seconds unless a client is known to be reading.
 
-READS_ON: Final = 1.0
-"""Seconds in which a program has to read something: then it is waited for longer."""
+It is far below any token timeout, even if many nodes wait.
+"""
+
+READING_WINDOW: Final = 1.0
+"""A client counts as reading, and is awaited longer, if it has read an event within this many seconds."""
 
 TOKEN_SHARE: Final = 1 / 16
-"""Of the token time-out: so long all members together may do that in a rotation."""
+"""The share of the token timeout that all members together may wait for reading clients in one rotation."""
 
 
 class Reader:
-    """The one that is farthest behind: does it read on?"""
+    """Tracks whether the client that is farthest behind is still reading."""
 
     def __init__(self) -> None:
-        self._who = self._read = -1
+        self._client = self._read = -1
         self._read_at = float("-inf")
 
-    def reads(self, who: int, read: int, now: float) -> bool:
-        """who: its connection; read: how many events it has taken since it began."""
-        if who != self._who:
-            self._who, self._read = who, read
+    def reads(self, client: int, read: int, now: float) -> bool:
+        """Return whether connection `client`, which has read `read` events in total, has read any recently.
+        """
+        if client != self._client:
+            self._client, self._read = client, read
             self._read_at = float("-inf")
         elif read != self._read:
             self._read, self._read_at = read, now
-        return now - self._read_at < READS_ON
+        return now - self._read_at < READING_WINDOW
 
 
 class SlowReaders:
-    """Asked at each visit of the token."""
+    """Computes the wait for slow readers at each token visit."""
 
     def __init__(self) -> None:
         self._before = 0
         self.pauses = 0
-        """Since start."""
+        """The number of waits so far."""
 
     def pause(self, waiting: int, load: float = 1.0, longest: float = 0.0) -> float:
-        """Seconds to wait.
+        """Return the seconds that this visit should wait.
 
-        waiting: bytes of events that have not found room in the programs' rings; load: messages of the last
-        rotation by those that its window has at least; longest: seconds, if who is far behind reads on.
+        `waiting` is the bytes of events that do not fit in the clients' rings. `load` is the last rotation's
+        messages divided by window_size. `longest` is the maximum wait for a client that is still reading.
         """
         grows = waiting > self._before
         self._before = waiting
-        patience = longest * (load > 0) * min(1.0, max(0.0, (waiting - FAR_BEHIND) / (TOO_FAR - FAR_BEHIND)))
-        if waiting <= BEHIND or not (grows or patience):
+        lag = min(1.0, max(0.0, (waiting - FAR_BEHIND) / (TOO_FAR - FAR_BEHIND)))
+        reader_wait = longest * (load > 0) * lag
+        if waiting <= BEHIND or not (grows or reader_wait):
             return 0.0
         self.pauses += 1
         share = (waiting - BEHIND) / (FAR_BEHIND - BEHIND)
-        return max(patience, min(LONGEST, PAUSE_MAX * max(1.0, load) * max(share, share**3)))
+        return max(reader_wait, min(LONGEST, PAUSE_MAX * max(1.0, load) * max(share, share**3)))

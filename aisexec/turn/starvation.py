@@ -1,9 +1,9 @@
-"""When the ring waits a little for programs of this node that get no processor.
+"""Delays the token briefly for this node's clients when they are starved of CPU.
 
-Executives run with real-time priority.  Where they share few processors with programs that send and read as
-much as they can, each visit of the token finds little to send, costs as much as one that finds much and takes
-the programs' time.  So the token waits while a program has more to read than its ring takes, reads on, and is
-kept from it: each message waits longer than that to be read.  Who is slow of his own accord delays nobody.
+Executives run at real-time priority. If they share a few CPUs with clients that send and read at full speed,
+each token visit finds little to send but costs as much as a full one, at the clients' expense. The token
+therefore waits while a client has more events than fit in its ring, is reading them, and is waiting for a
+CPU; its messages wait longer than that anyway. A client that is slow for other reasons causes no delay.
 """
 
 from __future__ import annotations
@@ -11,26 +11,26 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-LOOK_EVERY: Final = 0.02
-"""Seconds from one look at a program to the next."""
+CHECK_INTERVAL: Final = 0.02
+"""The seconds between checks of a client's scheduling delay."""
 
-LOOKS_MAX: Final = 10
-"""Looks in which nothing has changed, after which all begins anew."""
+UNCHANGED_CHECKS_MAX: Final = 10
+"""After this many checks without a change in the scheduling delay, the measurement restarts."""
 
 STARVED: Final = 0.2
-"""Share of that time in which it was ready to run, and did not."""
+"""A process is starved if it was runnable but not running for more than this share of the time."""
 
 PAUSE_MAX: Final = 0.001
-"""Seconds of a visit."""
+"""The maximum wait in seconds at one token visit."""
 
 PAUSES_OF_A_ROTATION_MAX: Final = 0.008
-"""Seconds of all members together, if all have such programs."""
+"""The maximum seconds that all members together wait for starved clients in one rotation."""
 
 
 class Starvation:
-    """Of one program that has plenty to read.
+    """Detects whether one client process is starved of CPU.
 
-    run_delay: seconds for which a process has waited for a processor so far.
+    `run_delay` returns the total seconds for which a process has waited for a CPU.
     """
 
     def __init__(self, run_delay: Callable[[int], float]) -> None:
@@ -41,22 +41,22 @@ class Starvation:
         self.starved = False
 
     def is_due(self, now: float) -> bool:
-        """Time to look again."""
-        return now >= self._looked_at + LOOK_EVERY
+        """Return whether it is time for the next check."""
+        return now >= self._looked_at + CHECK_INTERVAL
 
     def look(self, pid: int, now: float) -> None:
-        """At a process; only a second look at the same one tells something.
+        """Sample a process's scheduling delay. `starved` is meaningful from the second sample of it.
 
-        The kernel counts a delay when it has ended: until then it looks as if there was none.
+        The kernel counts a delay only when it has ended, so an unchanged value is ignored.
         """
         self._looked_at = now
         delay = self._run_delay(pid)
-        same = pid == self._pid and now < self._at + LOOKS_MAX * LOOK_EVERY
+        same = pid == self._pid and now < self._at + UNCHANGED_CHECKS_MAX * CHECK_INTERVAL
         if same and delay == self._delay:
             return
         self.starved = same and delay - self._delay > STARVED * (now - self._at)
         self._pid, self._at, self._delay = pid, now, delay
 
     def pause(self, members: int) -> float:
-        """Seconds to wait, 0.0 for not at all."""
+        """Return the seconds that a token visit should wait, or 0.0 if the process is not starved."""
         return min(PAUSE_MAX, PAUSES_OF_A_ROTATION_MAX / max(1, members)) if self.starved else 0.0

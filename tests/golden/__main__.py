@@ -1,7 +1,7 @@
-"""`python -m tests.golden --rewrite [file ...]`: play scripts, write their output into them.
+"""`python -m tests.golden --rewrite [file ...]` runs scripts and writes their output into them.
 
-Without --rewrite it prints what would change.  Read the difference before you commit it: what is in a
-file is what reviewers agreed to.
+Without --rewrite it prints what would change. Review the diff before committing it, because the files hold
+the approved behaviour.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from tests.golden.script import play_into, scripts
 
 
 def main() -> int:
-    """Exit status 1 when a script has an error, or would change and was not to be rewritten."""
+    """Return 1 if a script has an error, or if its output differs and --rewrite was not given."""
     parser = argparse.ArgumentParser(prog="python -m tests.golden")
     parser.add_argument("--rewrite", action="store_true", help="write the output into the scripts")
-    parser.add_argument("files", nargs="*", type=Path, help="all scripts, when none is named")
+    parser.add_argument("files", nargs="*", type=Path, help="scripts to run (default: all)")
     arguments = parser.parse_args()
     status = 0
     for path in arguments.files or scripts():

@@ -1,4 +1,4 @@
-"""Which parts of the state table the scripts went through."""
+"""Records which parts of the state table the scripts have exercised."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from unittest.mock import patch
 
 from aisexec.totem import ring
 from aisexec.totem._visit import token_arrived
-from aisexec.totem.core import Core, Gathering, State
+from aisexec.totem.core import Core, GatherReason, State
 from aisexec.totem.ring import Input
 from aisexec.totem.timers import Timer
 
 Pair = tuple[State, Input]
-Path = tuple[State, State, Gathering | None]
-"""A change of state; those to GATHER by their reason."""
+Path = tuple[State, State, GatherReason | None]
+"""A state transition, with its reason if it leads to GATHER."""
 
 _ENTERING = re.compile(r"entering (\w+) state(?: from (\d+)\()?")
-_REASONS = {reason.value[0]: reason for reason in Gathering}
+_REASONS = {reason.value[0]: reason for reason in GatherReason}
 
 _BY_COMMIT = "enter_commit() stops it, and only GATHER starts it"
 _BY_GATHER = "enter_gather() stops it, and only a token that is used starts it"
@@ -39,7 +39,7 @@ IMPOSSIBLE: dict[Pair, str] = {
     (State.GATHER, Input.MERGE_TIMEOUT): _BY_GATHER,
     (State.COMMIT, Input.MERGE_TIMEOUT): _BY_GATHER,
 }
-"""Pairs that cannot occur, and why.  That the timer is not armed is checked after every command."""
+"""The (state, input) pairs that cannot occur, and why. Their timers are checked after every command."""
 
 TIMERS: dict[Timer, Input] = {
     Timer.TOKEN: Input.TOKEN_TIMEOUT,
@@ -57,38 +57,38 @@ PATHS: frozenset[Path] = frozenset(
         (State.GATHER, State.COMMIT, None),
         (State.COMMIT, State.RECOVERY, None),
         (State.RECOVERY, State.OPERATIONAL, None),
-        (State.OPERATIONAL, State.GATHER, Gathering.INTERFACE_CHANGE),
-        (State.GATHER, State.GATHER, Gathering.INTERFACE_CHANGE),
-        (State.COMMIT, State.GATHER, Gathering.INTERFACE_CHANGE),
-        (State.RECOVERY, State.GATHER, Gathering.INTERFACE_CHANGE),
-        (State.OPERATIONAL, State.GATHER, Gathering.TOKEN_LOST_OPERATIONAL),
-        (State.GATHER, State.GATHER, Gathering.CONSENSUS_EXPIRED),
-        (State.COMMIT, State.GATHER, Gathering.TOKEN_LOST_COMMIT),
-        (State.RECOVERY, State.GATHER, Gathering.TOKEN_LOST_RECOVERY),
-        (State.OPERATIONAL, State.GATHER, Gathering.FAILED_TO_RECEIVE),
-        (State.RECOVERY, State.GATHER, Gathering.FAILED_TO_RECEIVE),
-        (State.OPERATIONAL, State.GATHER, Gathering.FOREIGN_MESSAGE_OPERATIONAL),
-        (State.GATHER, State.GATHER, Gathering.FOREIGN_MESSAGE_GATHER),
-        (State.OPERATIONAL, State.GATHER, Gathering.MERGE_OPERATIONAL),
-        (State.GATHER, State.GATHER, Gathering.MERGE_GATHER),
-        (State.OPERATIONAL, State.GATHER, Gathering.MERGE_JOIN),
-        (State.GATHER, State.GATHER, Gathering.MERGE_JOIN),
-        (State.COMMIT, State.GATHER, Gathering.MERGE_JOIN),
-        (State.RECOVERY, State.GATHER, Gathering.MERGE_JOIN),
-        (State.OPERATIONAL, State.GATHER, Gathering.JOIN_OPERATIONAL),
-        (State.COMMIT, State.GATHER, Gathering.JOIN_COMMIT),
-        (State.RECOVERY, State.GATHER, Gathering.JOIN_RECOVERY),
-        # A JOIN that teaches something makes one gather for two reasons, one after the other.
-        (State.GATHER, State.GATHER, Gathering.JOIN_COMMIT),
-        (State.GATHER, State.GATHER, Gathering.JOIN_RECOVERY),
-        (State.GATHER, State.GATHER, Gathering.CONSENSUS_TIMEOUT),
+        (State.OPERATIONAL, State.GATHER, GatherReason.INTERFACE_CHANGE),
+        (State.GATHER, State.GATHER, GatherReason.INTERFACE_CHANGE),
+        (State.COMMIT, State.GATHER, GatherReason.INTERFACE_CHANGE),
+        (State.RECOVERY, State.GATHER, GatherReason.INTERFACE_CHANGE),
+        (State.OPERATIONAL, State.GATHER, GatherReason.TOKEN_LOST_OPERATIONAL),
+        (State.GATHER, State.GATHER, GatherReason.CONSENSUS_EXPIRED),
+        (State.COMMIT, State.GATHER, GatherReason.TOKEN_LOST_COMMIT),
+        (State.RECOVERY, State.GATHER, GatherReason.TOKEN_LOST_RECOVERY),
+        (State.OPERATIONAL, State.GATHER, GatherReason.FAILED_TO_RECEIVE),
+        (State.RECOVERY, State.GATHER, GatherReason.FAILED_TO_RECEIVE),
+        (State.OPERATIONAL, State.GATHER, GatherReason.FOREIGN_MESSAGE_OPERATIONAL),
+        (State.GATHER, State.GATHER, GatherReason.FOREIGN_MESSAGE_GATHER),
+        (State.OPERATIONAL, State.GATHER, GatherReason.MERGE_OPERATIONAL),
+        (State.GATHER, State.GATHER, GatherReason.MERGE_GATHER),
+        (State.OPERATIONAL, State.GATHER, GatherReason.MERGE_JOIN),
+        (State.GATHER, State.GATHER, GatherReason.MERGE_JOIN),
+        (State.COMMIT, State.GATHER, GatherReason.MERGE_JOIN),
+        (State.RECOVERY, State.GATHER, GatherReason.MERGE_JOIN),
+        (State.OPERATIONAL, State.GATHER, GatherReason.JOIN_OPERATIONAL),
+        (State.COMMIT, State.GATHER, GatherReason.JOIN_COMMIT),
+        (State.RECOVERY, State.GATHER, GatherReason.JOIN_RECOVERY),
+        # A JOIN with new information makes a node enter GATHER twice, for two different reasons.
+        (State.GATHER, State.GATHER, GatherReason.JOIN_COMMIT),
+        (State.GATHER, State.GATHER, GatherReason.JOIN_RECOVERY),
+        (State.GATHER, State.GATHER, GatherReason.CONSENSUS_TIMEOUT),
     ]
 )
-"""Every way from one state to another, by its reason."""
+"""Every state transition that the scripts must cover, with its reason."""
 
 
 class Coverage:
-    """What has happened so far, in all scripts that share it."""
+    """The inputs and transitions seen so far in all scripts that share this object."""
 
     def __init__(self) -> None:
         self.pairs: set[Pair] = set()
@@ -96,11 +96,11 @@ class Coverage:
         self._states: dict[int, State] = {}
 
     def begin(self, nodeid: int) -> None:
-        """A process starts: OPERATIONAL without members."""
+        """Record the start of a process, which is OPERATIONAL without members."""
         self._states[nodeid] = State.OPERATIONAL
 
     def log(self, nodeid: int, text: str) -> None:
-        """A log line of a node; those about states are counted."""
+        """Record the state transition that a node's log line reports, if any."""
         if (match := _ENTERING.match(text)) is None:
             return
         name, number = match.groups()
@@ -110,7 +110,7 @@ class Coverage:
 
     @contextmanager
     def recording(self) -> Iterator[None]:
-        """Notes every input of the ring, handled or dropped."""
+        """Record every input of the ring, whether handled or dropped, while the context is active."""
         dispatch = ring.dispatch
 
         def noted(core: Core, what: Input) -> bool:
@@ -126,7 +126,7 @@ class Coverage:
 
 
 def impossible_timers(core: Core) -> list[str]:
-    """Armed timers that IMPOSSIBLE says cannot be armed in this state."""
+    """Return a message for each running timer that IMPOSSIBLE rules out in the current state."""
     return [
         f"{timer.value} timer armed in {core.state.name}, but: {IMPOSSIBLE[core.state, what]}"
         for timer, what in TIMERS.items()

@@ -1,7 +1,7 @@
-"""Nodes, the clock, and the frames in flight: nothing moves unless the script says so.
+"""The nodes, clock and network of a golden script. Nothing happens unless the script asks for it.
 
-The nodes are real: `aisexec.totem.stack.Totem` under a small application that writes down what it is
-told.  What happens is said in lines, in the order in which it happens.
+Each node is a real `aisexec.totem.stack.Totem` under a small application that records its deliveries. Events
+are written as output lines in the order in which they occur.
 """
 
 from __future__ import annotations
@@ -32,31 +32,32 @@ from tests.golden import frames
 from tests.golden.coverage import Coverage
 
 DEFAULTS = Settings(token=1.0, token_retransmit=0.238, hold=0.18, consensus=1.2)
-"""What corosync makes of `token: 1000` in a cluster of two; the rest are its defaults."""
+"""corosync's default settings for `token: 1000` in a two-node cluster."""
 
 DELIVERIES_MAX = 20_000
-"""Frames that one command may deliver: a ring that never comes to rest must not hang the test."""
+"""The maximum number of frames that one command delivers, so that a ring that never idles cannot hang a test.
+"""
 
 
 class ScriptError(Exception):
-    """The script asks for what cannot be, or an `expect` does not hold."""
+    """A script command is invalid, or an `expect` has failed."""
 
 
 class Detail(IntEnum):
-    """How much is said."""
+    """How much output a script produces."""
 
     nothing = 0
     notices = 1
-    """Log lines that an operator sees without debug."""
+    """Only the log lines that an operator sees without debug."""
     events = 2
-    """All log lines, deliveries, configurations."""
+    """All log lines, deliveries and configurations."""
     frames = 3
-    """And every frame sent, delivered or lost, and every timer that runs out."""
+    """Also every frame that is sent, delivered or lost, and every timer that expires."""
 
 
 @dataclass
 class Flight:
-    """A frame on its way."""
+    """A frame in flight."""
 
     source: int
     target: int
@@ -65,12 +66,12 @@ class Flight:
 
     @property
     def label(self) -> str:
-        """For lists and loss reports."""
+        """The full description of the frame, for lists and error messages."""
         return f"{self.source}->{self.target} {frames.describe(self.frame)}"
 
     @property
     def short(self) -> str:
-        """What is enough where the frame has been shown when it was sent."""
+        """A short description, for a frame that was already shown in full when it was sent."""
         number = frames.seq(self.frame)
         seq = "" if number is None else f" seq={frames.number(number)}"
         return f"{self.source}->{self.target} {frames.kind(self.frame)}{seq}"
@@ -78,17 +79,17 @@ class Flight:
 
 @dataclass
 class Selection:
-    """Which frames in flight a command is about."""
+    """Selects the frames in flight to which a command applies."""
 
     source: int | None = None
     target: int | None = None
     kind: str | None = None
     seq: int | None = None
     count: int | None = None
-    """None is the command's default."""
+    """How many frames to select; None means the command's default."""
 
     def fits(self, source: int, target: int, frame: bytes) -> bool:
-        """Is this frame meant?"""
+        """Return whether the selection matches this frame."""
         return (
             (self.source is None or self.source == source)
             and (self.target is None or self.target == target)
@@ -99,7 +100,7 @@ class Selection:
 
 @dataclass
 class Node:
-    """One member: its protocol stack, and what its application saw."""
+    """One node: its protocol stack and the messages that its application has received."""
 
     world: World
     nodeid: int
@@ -115,50 +116,46 @@ class Node:
 
     @property
     def core(self) -> Core:
-        """The ring's state."""
         return self.totem.core
 
     @property
     def running(self) -> bool:
-        """Handles frames and timers."""
+        """True if the node handles frames and timers."""
         return self.alive and not self.paused
 
     def boot(self) -> None:
-        """A new process."""
+        """Start a new process for the node, keeping its stored ring id."""
         self.totem = Totem(self.world.settings, self.nodeid, self.world.disk.get(self.nodeid, 0), self)
         self.inbox.clear()
         self.delivered.clear()
 
-    def say(self, text: str, detail: Detail = Detail.events) -> None:
-        """A line about this node."""
-        self.world.say(f"  {self.nodeid} {text}", detail)
+    def emit(self, text: str, detail: Detail = Detail.events) -> None:
+        """Add an output line about this node."""
+        self.world.emit(f"  {self.nodeid} {text}", detail)
 
-    # What the stack asks and tells.  Effects left behind so far come first, so that lines are in order.
+    # The methods of Upper. Each carries out pending effects first, so that output lines stay in order.
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
-        """Upper."""
         self.flush()
         self.delivered.append((nodeid, message))
-        self.say(f"delivers {frames.message(message)} of {nodeid}")
+        self.emit(f"delivers {frames.message(message)} of {nodeid}")
 
     def configuration(self, change: Configuration) -> None:
-        """Upper."""
         self.flush()
         if change.transitional:
             what, others = "transitional", f"left {frames.ids(change.left)}"
         else:
             what, others = "regular", f"joined {frames.ids(change.joined)}"
-        self.say(f"{what} configuration {change.ring_id}: members {frames.ids(change.members)} {others}")
+        self.emit(f"{what} configuration {change.ring_id}: members {frames.ids(change.members)} {others}")
         if not change.transitional and not self.world.manual_sync:
             self.totem.synchronised()
 
     def token_passed(self) -> None:
-        """Upper."""
         self.flush()
-        self.say("may send after the token has passed")
+        self.emit("may send after the token has passed")
 
     def flush(self) -> None:
-        """Carry out what the stack has left behind."""
+        """Carry out the stack's pending effects."""
         while effects := self.totem.take_effects():
             for effect in effects:
                 self._effect(effect)
@@ -167,34 +164,34 @@ class Node:
         world = self.world
         match effect:
             case Unicast(nodeid, frame):
-                self._say_sent(str(nodeid), frame)
+                self._emit_sent(str(nodeid), frame)
                 world.send(self.nodeid, (nodeid,), frame)
             case Broadcast(frame):
-                self._say_sent("all", frame)
+                self._emit_sent("all", frame)
                 world.send(self.nodeid, (n for n in world.nodes if n != self.nodeid), frame)
             case Broadcasts(several):
                 for frame in several:
                     self._effect(Broadcast(frame))
             case StoreRingId(seq):
                 world.disk[self.nodeid] = seq
-                self.say(f"stores ring seq {seq:x}", Detail.frames)
+                self.emit(f"stores ring seq {seq:x}", Detail.frames)
             case Log(_, priority, text):
                 world.coverage.log(self.nodeid, text)
                 if priority <= LOG_DEBUG:
-                    self.say(text.rstrip(), Detail.notices if priority <= LOG_NOTICE else Detail.events)
+                    self.emit(text.rstrip(), Detail.notices if priority <= LOG_NOTICE else Detail.events)
             case InterfaceCheck():
-                self.say("looks at the network interface", Detail.frames)
+                self.emit("checks the network interface", Detail.frames)
             case PathCheck(nodeid):
-                self.say(f"looks at the path to {nodeid}", Detail.frames)
+                self.emit(f"checks the path to {nodeid}", Detail.frames)
 
 
-    def _say_sent(self, to: str, frame: bytes) -> None:
+    def _emit_sent(self, to: str, frame: bytes) -> None:
         if self.world.detail >= Detail.frames:
-            self.say(f"sends to {to}: {frames.describe(frame)}", Detail.frames)
+            self.emit(f"sends to {to}: {frames.describe(frame)}", Detail.frames)
 
 
 class World:
-    """What a script acts on."""
+    """The nodes, network and clock on which a script acts."""
 
     def __init__(self, coverage: Coverage) -> None:
         self.coverage = coverage
@@ -208,19 +205,19 @@ class World:
         self.detail = Detail.frames
         self.lines: list[str] = []
 
-    # Saying.
+    # Output.
 
-    def say(self, text: str, detail: Detail = Detail.events) -> None:
-        """A line of output, if the script wants to know so much."""
+    def emit(self, text: str, detail: Detail = Detail.events) -> None:
+        """Add an output line if the script's detail level includes it."""
         if detail <= self.detail:
             self.lines.append(re.sub(r"\s+$", "", text))
 
     def answer(self, text: str) -> None:
-        """A line that was asked for."""
+        """Add an output line that a command explicitly requested, whatever the detail level."""
         self.lines.append(text)
 
     def node(self, nodeid: int) -> Node:
-        """The node a command names; raises ScriptError for one that is not there."""
+        """Return the node with this id, or raise ScriptError."""
         if nodeid not in self.nodes:
             raise ScriptError(f"there is no node {nodeid}")
         return self.nodes[nodeid]
@@ -228,12 +225,12 @@ class World:
     # The network.
 
     def send(self, source: int, targets: Iterable[int], frame: bytes) -> None:
-        """Put a frame on its way, unless the link is cut."""
+        """Put a frame in flight to each target whose link is not cut."""
         for target in targets:
             if target not in self.nodes:
-                self.say(f"  {source}->{target} lost: no such node", Detail.frames)
+                self.emit(f"  {source}->{target} lost: no such node", Detail.frames)
             elif source != target and not self._connected(source, target, frame):
-                self.say(f"  {source}->{target} {frames.kind(frame)} lost", Detail.frames)
+                self.emit(f"  {source}->{target} {frames.kind(frame)} lost", Detail.frames)
             else:
                 self.flights.append(Flight(source, target, frame))
 
@@ -243,7 +240,7 @@ class World:
         return not any(cut(source, target, frame) for cut in self.cuts)
 
     def matching(self, selection: Selection, default: int | None, *, held: bool = False) -> list[Flight]:
-        """Frames in flight that a command means, oldest first; raises ScriptError when there is none."""
+        """Return the selected frames in flight, oldest first. Raise ScriptError if there are too few."""
         flights = [
             flight
             for flight in self.flights
@@ -256,34 +253,34 @@ class World:
         return flights if count is None else flights[:count]
 
     def arrive(self, flight: Flight) -> None:
-        """A frame reaches its target."""
+        """Deliver a frame to its target."""
         self.flights.remove(flight)
         in_flight, accepted = len(self.flights), self.nodes[flight.target].core.my_token_seq
         node = self.nodes[flight.target]
         if not node.alive:
-            self.say(f"{flight.short} finds nobody", Detail.frames)
+            self.emit(f"{flight.short} lost: node is down", Detail.frames)
             return
         if node.paused:
-            self.say(f"{flight.short} waits", Detail.frames)
+            self.emit(f"{flight.short} waits", Detail.frames)
             node.inbox.append((flight.frame, f"node{flight.source}"))
             return
-        self.say(flight.short, Detail.frames)
+        self.emit(flight.short, Detail.frames)
         self.hand_in(node, flight.source, flight.frame)
         if len(self.flights) == in_flight and node.core.token_held and node.core.my_token_seq != accepted:
-            self.say(f"  {node.nodeid} keeps the token", Detail.frames)
+            self.emit(f"  {node.nodeid} keeps the token", Detail.frames)
 
     def hand_in(self, node: Node, source: int, frame: bytes) -> None:
-        """A node takes a frame."""
+        """Pass a frame to a node and carry out its effects."""
         node.totem.receive([(frame, f"node{source}")], self.now)
         node.flush()
 
     def stabilize(self) -> None:
-        """Deliver everything, in the order sent, until nothing is in flight; time stands still."""
+        """Deliver frames in the order sent until none is in flight, without advancing the clock."""
         visits = 0
         for _ in range(DELIVERIES_MAX):
             flight = next((f for f in self.flights if not f.held), None)
             if flight is None:
-                self._say_idle(visits, len(self.lines))
+                self._emit_idle(visits, len(self.lines))
                 return
             before = len(self.lines)
             self.arrive(flight)
@@ -291,25 +288,25 @@ class World:
                 del self.lines[before:]
                 visits += 1
             else:
-                self._say_idle(visits, before)
+                self._emit_idle(visits, before)
                 visits = 0
-        raise ScriptError(f"no rest after {DELIVERIES_MAX} deliveries")
+        raise ScriptError(f"still not idle after {DELIVERIES_MAX} deliveries")
 
-    def _is_idle(self, flight: Flight, said: list[str]) -> bool:
-        """A token that was passed on as it came is not worth two lines."""
-        if self.detail < Detail.frames or frames.kind(flight.frame) != "token" or len(said) != 2:
+    def _is_idle(self, flight: Flight, output: list[str]) -> bool:
+        """Return whether the delivery only forwarded an unchanged token, which is counted and not shown."""
+        if self.detail < Detail.frames or frames.kind(flight.frame) != "token" or len(output) != 2:
             return False
-        came, went = (re.sub(r"#\S+ ", "", text) for text in (frames.describe(flight.frame), said[1]))
+        came, went = (re.sub(r"#\S+ ", "", text) for text in (frames.describe(flight.frame), output[1]))
         return went.endswith(f": {came}")
 
-    def _say_idle(self, visits: int, at: int) -> None:
+    def _emit_idle(self, visits: int, at: int) -> None:
         if visits:
-            self.lines.insert(at, f"(the token goes on as it is: {visits} visits)")
+            self.lines.insert(at, f"(the token circulates unchanged: {visits} visits)")
 
     # Time.
 
     def advance(self, seconds: float, after_each: Callable[[], None]) -> None:
-        """Let time go by and run the timers that come due; `after_each` is called after every one."""
+        """Advance the clock and run the timers that expire, calling `after_each` after each one."""
         end = self.now + seconds
         while (due := self._next_timer()) is not None and due[0] <= end + 1e-9:
             self.step()
@@ -317,7 +314,7 @@ class World:
         self.now = end
 
     def step(self) -> None:
-        """Let time go by until the next timer comes due, and run it."""
+        """Advance the clock to the next timer and run it."""
         due = self._next_timer()
         if due is None:
             raise ScriptError("no timer is armed")
@@ -334,13 +331,13 @@ class World:
         return min(deadlines, default=None)
 
     def run_timers(self, node: Node) -> None:
-        """Whatever is due at a node now."""
+        """Run a node's expired timers."""
         due = [
             timer
             for timer, deadline in sorted(node.core.timers.armed.items(), key=lambda item: item[1])
             if deadline <= self.now and timer is not Timer.PAUSE
         ]
         for timer in due:
-            self.say(f"{node.nodeid} timer: {timer.value} at {self.now * 1000:.0f} ms", Detail.frames)
+            self.emit(f"{node.nodeid} timer: {timer.value} at {self.now * 1000:.0f} ms", Detail.frames)
         node.totem.handle_timer(self.now)
         node.flush()

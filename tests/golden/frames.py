@@ -1,4 +1,4 @@
-"""Totem frames as a person reads them, and frames put together from named fields."""
+"""Formats Totem frames as readable text, and builds frames from named fields."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from aisexec.totem.types import RingId
 from aisexec.totem.wire import FrameType
 
 KINDS = ("token", "mcast", "recovery", "merge", "join", "leave", "commit", "cancel")
-"""What scripts call the frames; `recovery` is an mcast that carries an old ring's message."""
+"""The names of frame types in scripts. `recovery` is an mcast that carries an old ring's message."""
 
 PAD = b"."
-"""Fills messages that a script wants of a certain size."""
+"""The byte with which messages are padded to the size that a script asks for."""
 
 GROUP_HEAD = struct.Struct("<HH1s")
-"""Group count, length and name in front of a message: one group of one letter."""
+"""The group header of a message: the count, length and name of one single-letter group."""
 
 
 def kind(frame: bytes) -> str:
-    """Which of KINDS it is; "?" for what is no frame of Totem."""
+    """Return the frame's name in KINDS, or "?" if it is not a Totem frame."""
     try:
         frame_type = wire.check_header(frame)
     except wire.FrameError:
@@ -46,24 +46,24 @@ def kind(frame: bytes) -> str:
 
 
 def seq(frame: bytes) -> int | None:
-    """The sequence number by which a script can name a message."""
+    """Return the sequence number of an mcast or recovery frame, or None for other frames."""
     if kind(frame) in ("mcast", "recovery"):
         return wire.read_mcast_key(frame).seq
     return None
 
 
 def number(value: int) -> str:
-    """Sequence numbers near the wrap are unreadable in decimal."""
+    """Format a sequence number, in hexadecimal if it is near the wrap."""
     return f"0x{value:x}" if value > HALF else str(value)
 
 
 def ids(nodeids: tuple[int, ...] | list[int]) -> str:
-    """A list of nodeids or sequence numbers."""
+    """Format a list of nodeids or sequence numbers."""
     return ",".join(map(number, nodeids)) or "-"
 
 
 def describe(frame: bytes) -> str:
-    """One line with every field that says something; those that are zero are left out."""
+    """Describe a frame in one line, omitting optional fields that are zero."""
     name = kind(frame)
     return _DESCRIBE[name](frame) if name in _DESCRIBE else f"{len(frame)} bytes"
 
@@ -90,7 +90,7 @@ def _mcast(frame: bytes) -> str:
 
 
 def packet(payload: bytes) -> str:
-    """The pieces of a packet; `»` stands where a message goes on in another packet."""
+    """Describe the pieces of a packet. `»` marks where a message continues in another packet."""
     try:
         fragmented, continuation, pieces = split(memoryview(payload))
     except PacketError as error:
@@ -98,14 +98,14 @@ def packet(payload: bytes) -> str:
     texts = []
     for index, piece in enumerate(pieces):
         continues = continuation if index == 0 else 0
-        goes_on = fragmented if index == len(pieces) - 1 else 0
+        continued = fragmented if index == len(pieces) - 1 else 0
         text = f"{continues}»{len(piece)} bytes" if continues else message(bytes(piece[GROUP_HEAD.size :]))
-        texts.append(text + (f"»{goes_on}" if goes_on else ""))
+        texts.append(text + (f"»{continued}" if continued else ""))
     return " ".join(texts)
 
 
 def message(body: bytes) -> str:
-    """Text of a message; how long it is when it was padded."""
+    """Return a message's text, with its length if it was padded."""
     text = body.rstrip(PAD).decode("ascii", "backslashreplace")
     return f'"{text}"' if len(text) == len(body) else f'"{text}..."({len(body)})'
 
@@ -153,18 +153,18 @@ _DESCRIBE: dict[str, Callable[[bytes], str]] = {
 
 
 def parse_number(text: str) -> int:
-    """Decimal or 0x..."""
+    """Parse a decimal or 0x-prefixed number."""
     return int(text, 0)
 
 
 def parse_ring(text: str) -> RingId:
-    """A ring id as logs have it: rep.seq, both hexadecimal."""
+    """Parse a ring id in the log's format: rep.seq, both hexadecimal."""
     rep, _, ring_seq = text.partition(".")
     return RingId(int(rep, 16), int(ring_seq, 16))
 
 
 def parse_list(text: str) -> list[int]:
-    """`1,2,5..8`; `-` is the empty list."""
+    """Parse a list such as `1,2,5..8`. `-` is the empty list."""
     if text == "-":
         return []
     numbers: list[int] = []
@@ -175,12 +175,11 @@ def parse_list(text: str) -> list[int]:
 
 
 def build(what: str, sender: int, ring: RingId, fields: Mapping[str, str]) -> bytes:
-    """A frame of `sender`.  Fields by the names of the layouts in aisexec/totem/wire.py; what is not
-    named is what an honest sender on `ring` would write, counts and lists included.
+    """Build a frame from `sender`. Fields that are not given have the values of a correct sender on `ring`.
 
-    Besides: `ring`, the lists (`rtr`, `proc`, `failed`, `addr`), `text` of an mcast, `truncate`, the
-    bytes to keep, and `magic`, `version`, `type`, `nodeid` of the header.  Raises ValueError for a
-    field the frame does not have.
+    Field names are those of the layouts in aisexec/totem/wire.py. In addition there are `ring`, the lists
+    (`rtr`, `proc`, `failed`, `addr`), an mcast's `text`, `truncate` (the bytes to keep), and the header's
+    `magic`, `version`, `type` and `nodeid`. Raise ValueError for a field that the frame does not have.
     """
     given = dict(fields)
     ring = parse_ring(given.pop("ring", str(ring)))
@@ -194,7 +193,7 @@ def build(what: str, sender: int, ring: RingId, fields: Mapping[str, str]) -> by
 
 
 def _replaced(value: Any, given: dict[str, str], names: tuple[str, ...] | None = None) -> Any:
-    """A NamedTuple with the integer fields that were given; takes them out of `given`."""
+    """Return the NamedTuple with the given integer fields replaced, and remove those from `given`."""
     mine = [name for name in given if name in (names or value._fields)]
     return value._replace(**{name: parse_number(given.pop(name)) for name in mine})
 
@@ -261,4 +260,4 @@ _BUILD = {
 }
 
 LINK = re.compile(r"(\d+|\*)?->(\d+|\*)?$")
-"""`1->2`; a side left out or `*` is any node."""
+"""Matches a link such as `1->2`. An omitted side or `*` means any node."""

@@ -1,4 +1,4 @@
-"""Scripts: commands and the output they had, in one file."""
+"""Parses and runs golden scripts, which hold commands and their expected output in one file."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from tests.golden.verbs import VERBS
 HERE = Path(__file__).parent
 
 NOTHING = "ok"
-"""Output of commands that say nothing."""
+"""The output of a block whose commands print nothing."""
 
 
 @dataclass
 class Block:
-    """A few commands, `----`, their output, and an empty line; comments stand between commands."""
+    """Some commands, `----`, their output, and an empty line. Comments may stand between commands."""
 
     lines: list[str] = field(default_factory=list)
-    """Commands and comments as they are written."""
+    """The commands and comments as written."""
     commands: list[tuple[int, str]] = field(default_factory=list)
-    """With their line numbers."""
+    """The commands with their line numbers."""
     output: list[str] = field(default_factory=list)
 
 
 def scripts() -> list[Path]:
-    """All of them."""
+    """Return the paths of all scripts."""
     return sorted(HERE.glob("*.txt"))
 
 
 def parse(text: str) -> list[Block]:
-    """Blocks of a script; one whose output is missing yet has none."""
+    """Split a script into blocks. A block's output may still be missing."""
     blocks, block, in_output = [], Block(), False
     for number, line in enumerate([*text.splitlines(), ""], 1):
         if not line.strip():
@@ -51,14 +51,14 @@ def parse(text: str) -> list[Block]:
 
 
 def play(path: Path, coverage: Coverage) -> str:
-    """The script's text with the output that its commands have now; raises ScriptError with file:line."""
+    """Run a script and return its text with the current output. Raise ScriptError with file and line."""
     parts: list[str] = []
     play_into(parts, path, coverage)
     return "\n\n".join(parts) + "\n"
 
 
 def play_into(parts: list[str], path: Path, coverage: Coverage) -> None:
-    """As play(), but the blocks that were played are there also when one raises."""
+    """Like play(), but append to `parts`, so that completed blocks are available after an error."""
     world = World(coverage)
     with coverage.recording():
         for block in parse(path.read_text()):
@@ -78,6 +78,6 @@ def _run(world: World, path: Path, block: Block) -> list[str]:
                 for complaint in impossible_timers(node.core):
                     raise ScriptError(f"node {node.nodeid}: {complaint}")
         except (ScriptError, ValueError, KeyError, IndexError) as error:
-            said = "".join(f"\n  | {line}" for line in world.lines[-12:])
-            raise ScriptError(f"{path.name}:{number}: {text}: {error}{said}") from error
+            output = "".join(f"\n  | {line}" for line in world.lines[-12:])
+            raise ScriptError(f"{path.name}:{number}: {text}: {error}{output}") from error
     return world.lines or [NOTHING]

@@ -1,4 +1,4 @@
-"""Plays the scripts, compares what they print, and shows that together they cover the state table."""
+"""Runs the golden scripts, compares their output, and checks that together they cover the state table."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from pathlib import Path
 
 import pytest
 
-from aisexec.totem.core import Gathering, State
+from aisexec.totem.core import GatherReason, State
 from aisexec.totem.ring import TABLE, Input
 from tests.golden.coverage import IMPOSSIBLE, PATHS, Coverage
 from tests.golden.script import play, scripts
 from tests.golden.verbs import VERBS
 
 LINES_MAX = 200
-"""A script is a story to be read."""
+"""The maximum length of a script, so that it stays readable."""
 
 
 @functools.cache
 def played(path: Path) -> tuple[str, Coverage]:
-    """Every script is played once."""
+    """Run a script once and return its output and coverage."""
     coverage = Coverage()
     return play(path, coverage), coverage
 
@@ -38,7 +38,7 @@ def test_script(path: Path) -> None:
         pytest.fail("\n".join(["the output has changed:", *diff, "", how]), pytrace=False)
 
 
-def test_scripts_are_short_and_begin_with_their_story() -> None:
+def test_scripts_are_short_and_start_with_a_comment() -> None:
     for path in scripts():
         lines = path.read_text().splitlines()
         assert lines[0].startswith("# "), path.name
@@ -55,7 +55,7 @@ def coverage() -> Coverage:
     return everything
 
 
-def test_every_state_meets_every_input(coverage: Coverage) -> None:
+def test_scripts_cover_every_input_in_every_state(coverage: Coverage) -> None:
     everything = set(itertools.product(State, Input))
     missing = everything - coverage.pairs - IMPOSSIBLE.keys()
     assert not missing, sorted(f"{what.name} in {state.name}" for state, what in missing)
@@ -64,8 +64,8 @@ def test_every_state_meets_every_input(coverage: Coverage) -> None:
     assert not TABLE & IMPOSSIBLE.keys(), "what is handled must be possible"
 
 
-def test_every_way_between_states_is_gone(coverage: Coverage) -> None:
-    def text(path: tuple[State, State, Gathering | None]) -> str:
+def test_scripts_cover_every_state_transition(coverage: Coverage) -> None:
+    def text(path: tuple[State, State, GatherReason | None]) -> str:
         before, after, reason = path
         return f"{before.name} to {after.name}" + (f", reason {reason.name}" if reason else "")
 
@@ -73,7 +73,7 @@ def test_every_way_between_states_is_gone(coverage: Coverage) -> None:
     assert not missing, sorted(map(text, missing))
     unknown = coverage.paths - PATHS
     assert not unknown, sorted(map(text, unknown))
-    assert {reason for _, _, reason in PATHS} == {None, *Gathering}
+    assert {reason for _, _, reason in PATHS} == {None, *GatherReason}
 
 
 def test_every_verb_is_used_and_described() -> None:
@@ -83,7 +83,7 @@ def test_every_verb_is_used_and_described() -> None:
     assert [name for name in VERBS if f"`{name}" not in readme] == []
 
 
-def test_every_script_holds_a_rule() -> None:
+def test_every_script_is_listed_in_the_internals_page() -> None:
     page = (Path(__file__).parents[2] / "docs" / "internals" / "totem.md").read_text()
     rows = page.partition("## Each rule and its script")[2].splitlines()
     cells = [row.split("|")[-2] for row in rows if row.startswith("| ")]

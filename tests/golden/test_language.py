@@ -1,4 +1,4 @@
-"""What keeps the scripts honest: errors with file and line, expectations that outlive a rewrite."""
+"""Tests the script language: errors name file and line, and expectations survive a rewrite."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.golden.verbs import VERBS
 
 
 def script(directory: Path, *lines: str) -> Path:
-    path = directory / "story.txt"
+    path = directory / "script.txt"
     path.write_text("\n".join(lines) + "\n")
     return path
 
@@ -36,36 +36,36 @@ def script(directory: Path, *lines: str) -> Path:
     ],
 )
 def test_errors_name_file_and_line(tmp_path: Path, line: str, says: str) -> None:
-    path = script(tmp_path, "# A story", "ring 1 2", "----", "", line, "----")
+    path = script(tmp_path, "# A script", "ring 1 2", "----", "", line, "----")
     with pytest.raises(ScriptError) as caught:
         play(path, Coverage())
-    assert str(caught.value).startswith(f"story.txt:5: {line}: {says}")
+    assert str(caught.value).startswith(f"script.txt:5: {line}: {says}")
 
 
 def test_rewriting_shows_the_difference(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    path = script(tmp_path, "# A story", "", "ring 1 2", "----", "ring 7.9 of 7", "", "# The end")
+    path = script(tmp_path, "# A script", "", "ring 1 2", "----", "ring 7.9 of 7", "", "# The end")
     monkeypatch.setattr("sys.argv", ["golden", str(path)])
     assert command.main() == 1
     assert "-ring 7.9 of 7\n+ring 1.9 of 1,2 after 250 ms" in capsys.readouterr().out
     assert "ring 7.9 of 7" in path.read_text()
     monkeypatch.setattr("sys.argv", ["golden", "--rewrite", str(path)])
     assert command.main() == 0
-    assert path.read_text() == "# A story\n\nring 1 2\n----\nring 1.9 of 1,2 after 250 ms\n\n# The end\n"
+    assert path.read_text() == "# A script\n\nring 1 2\n----\nring 1.9 of 1,2 after 250 ms\n\n# The end\n"
     monkeypatch.setattr("sys.argv", ["golden", str(path)])
     assert command.main() == 0
 
 
 def test_a_script_that_fails_is_not_rewritten(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    path = script(tmp_path, "# A story", "ring 1 2", "expect 1 state GATHER", "----", "ok")
+    path = script(tmp_path, "# A script", "ring 1 2", "expect 1 state GATHER", "----", "ok")
     before = path.read_text()
     monkeypatch.setattr("sys.argv", ["golden", "--rewrite", str(path)])
     assert command.main() == 1
     assert path.read_text() == before
 
 
-def test_a_timer_that_cannot_be_armed_is_noticed() -> None:
+def test_impossible_timer_is_detected() -> None:
     world = World(Coverage())
     VERBS["ring"](world, ["1", "2"])
     core = world.nodes[1].core
@@ -75,10 +75,10 @@ def test_a_timer_that_cannot_be_armed_is_noticed() -> None:
     assert [text.split(",")[0] for text in impossible_timers(core)] == ["join timer armed in OPERATIONAL"]
 
 
-def test_what_never_comes_to_rest_ends() -> None:
+def test_ring_that_never_idles_is_an_error() -> None:
     world = World(Coverage())
     VERBS["nodes"](world, ["1", "seqno_unchanged_const=1000000"])
     VERBS["detail"](world, ["nothing"])
     VERBS["start"](world, [])
-    with pytest.raises(ScriptError, match="no rest after"):
+    with pytest.raises(ScriptError, match="still not idle after"):
         world.stabilize()

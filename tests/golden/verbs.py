@@ -1,4 +1,4 @@
-"""The language: one handler for each verb.  What each does is in README.md."""
+"""The script language, with one handler for each verb. README.md describes the verbs."""
 
 from __future__ import annotations
 
@@ -19,31 +19,31 @@ from tests.golden.environment import Detail, Flight, Node, ScriptError, Selectio
 Handler = Callable[[World, list[str]], None]
 
 FORMING = 2.0
-"""Seconds in which the verb `ring` expects the ring; nodes that start alone meet by MERGE DETECT."""
+"""The seconds within which the verb `ring` expects a ring. Nodes that start alone merge by MERGE DETECT."""
 
 VERBS: dict[str, Handler] = {}
 
 
 def verb(handler: Handler) -> Handler:
-    """Makes a function a verb of its name, hyphens for underscores."""
+    """Register a function as the verb of the same name, with hyphens for underscores."""
     VERBS[handler.__name__.strip("_").replace("_", "-")] = handler
     return handler
 
 
 def nodeids(text: str) -> list[int]:
-    """`1,2,3`"""
+    """Parse a list of nodeids such as `1,2,3`."""
     return [int(part) for part in text.split(",")]
 
 
 def options(words: Sequence[str]) -> tuple[list[str], dict[str, str]]:
-    """Plain words, and those of the form key=value."""
+    """Split words into plain ones and key=value options."""
     plain = [word for word in words if "=" not in word]
     given = dict(word.split("=", 1) for word in words if "=" in word)
     return plain, given
 
 
 def selection(words: Sequence[str]) -> Selection:
-    """`[n->m] [kind] [seq=k] [count | all]`"""
+    """Parse a frame selection: `[n->m] [kind] [seq=k] [count | all]`."""
     chosen = Selection()
     for word in words:
         if link := frames.LINK.match(word):
@@ -63,7 +63,7 @@ def selection(words: Sequence[str]) -> Selection:
 
 
 def chosen(world: World, words: list[str]) -> list[Flight]:
-    """Frames in flight; one, if the words do not say how many."""
+    """Return the selected frames in flight; one, unless the words give a count."""
     return world.matching(selection(words), None if "all" in words else 1)
 
 
@@ -81,7 +81,7 @@ def nodes(world: World, words: list[str]) -> None:
 
 
 def changed(settings: Settings, given: Mapping[str, str]) -> Settings:
-    """Settings with others in their place, as words."""
+    """Return the settings with the given values replaced."""
     kinds = {each.name: type(getattr(settings, each.name)) for each in dataclass_fields(Settings)}
     values: dict[str, Any] = {}
     for name, text in given.items():
@@ -171,11 +171,11 @@ def pause(world: World, words: list[str]) -> None:
 
 @verb
 def resume(world: World, words: list[str]) -> None:
-    """Frames before timers, as the driver does it."""
+    """Resume a paused node, handling frames before timers as the driver does."""
     node = world.node(int(words[0]))
     node.paused = False
     waiting, node.inbox = node.inbox, []
-    world.say(f"{node.nodeid} goes on with {len(waiting)} frames", Detail.frames)
+    world.emit(f"{node.nodeid} resumes with {len(waiting)} frames", Detail.frames)
     node.totem.receive(waiting, world.now)
     node.flush()
     world.run_timers(node)
@@ -215,7 +215,7 @@ def synchronised(world: World, words: list[str]) -> None:
 
 @verb
 def wind(world: World, words: list[str]) -> None:
-    """As if an idle ring had come so far: every counter of messages and of tokens moves on."""
+    """Advance all message and token sequence numbers of an idle ring to the given values."""
     _, given = options(words)
     to, token_to = frames.parse_number(given["seq"]), frames.parse_number(given["token_seq"])
     for node in world.nodes.values():
@@ -242,7 +242,7 @@ def deliver(world: World, words: list[str]) -> None:
         for flight in world.matching(meant, None):
             world.arrive(flight)
         return
-    # One after the other: what the first brings about may be the second.
+    # Select one at a time, because delivering one frame may produce the next.
     count, meant.count = meant.count or 1, None
     for _ in range(count):
         world.arrive(world.matching(meant, 1)[0])
@@ -252,21 +252,21 @@ def deliver(world: World, words: list[str]) -> None:
 def drop(world: World, words: list[str]) -> None:
     for flight in chosen(world, words):
         world.flights.remove(flight)
-        world.say(f"lost: {flight.short}", Detail.frames)
+        world.emit(f"lost: {flight.short}", Detail.frames)
 
 
 @verb
 def duplicate(world: World, words: list[str]) -> None:
     for flight in chosen(world, words):
         world.flights.append(replace(flight))
-        world.say(f"twice: {flight.short}", Detail.frames)
+        world.emit(f"twice: {flight.short}", Detail.frames)
 
 
 @verb
 def hold(world: World, words: list[str]) -> None:
     for flight in chosen(world, words):
         flight.held = True
-        world.say(f"held: {flight.short}", Detail.frames)
+        world.emit(f"held: {flight.short}", Detail.frames)
 
 
 @verb
@@ -285,11 +285,11 @@ def inject(world: World, words: list[str]) -> None:
     plain, given = options(words)
     link = frames.LINK.match(plain[0])
     if link is None or None in link.groups() or "*" in link.groups():
-        raise ScriptError("inject wants to know from whom to whom: 1->2")
+        raise ScriptError("inject needs a source and a target: 1->2")
     source, target = map(int, link.groups())
     node = world.node(target)
     frame = frames.build(plain[1], source, node.totem.ring_id, given)
-    world.say(f"{source}->{target} {plain[1]} (injected)", Detail.frames)
+    world.emit(f"{source}->{target} {plain[1]} (injected)", Detail.frames)
     world.hand_in(node, source, frame)
 
 
@@ -336,7 +336,7 @@ def timeout(world: World, words: list[str]) -> None:
     world.run_timers(node)
 
 
-# Looking.
+# Inspection.
 
 
 @verb
@@ -425,7 +425,7 @@ _SHOW: dict[str, Callable[[World, list[str]], None]] = {
 
 @verb
 def expect(world: World, words: list[str]) -> None:
-    """What must hold however the output is rewritten."""
+    """Assert a fact that must hold even when the output is rewritten."""
     picked = [world.node(n) for n in nodeids(words[0])]
     what, rest = words[1], words[2:]
     for node in picked:

@@ -1,4 +1,4 @@
-"""Putting a sender's messages together again from packets, in plain Python."""
+"""The plain-Python twin of aisexec/totem/_assembly.pyx, whose .pyi documents the interface."""
 
 from __future__ import annotations
 
@@ -11,38 +11,30 @@ Message = bytes | memoryview
 
 
 class OpenMessage:
-    """The beginning of a message whose end has not come yet."""
+    """The fragments received so far of an incomplete message."""
 
     __slots__ = ("content", "fragment")
 
     def __init__(self, first: Message, fragment: int) -> None:
-        # One growing buffer: a list of pieces of one byte each would take forty times their size.
+        # One growing buffer: a list of one-byte pieces would need forty times their size.
         self.content = bytearray(first)
         self.fragment = fragment
 
     @property
     def size(self) -> int:
-        """Bytes so far."""
         return len(self.content)
 
 
 class Assembly:
-    """One set of assembly buffers, one for each sender."""
 
     def __init__(self, deliver: Callable[[int, Message], None]) -> None:
         self._deliver = deliver
         self._open: dict[int, OpenMessage] = {}
 
     def forget(self, nodeid: int) -> None:
-        """The node left: what it began will not be finished."""
         self._open.pop(nodeid, None)
 
     def packet(self, nodeid: int, payload: memoryview) -> None:
-        """Take a packet of `nodeid` in total order; raises PacketError when it is malformed.
-
-        A head piece whose beginning we do not have belongs to a message sent before we came: it
-        is thrown away, and only it.  (Stock throws away the complete messages behind it, too.)
-        """
         fragmented, continuation, pieces = split(payload)
         if not pieces:
             return
@@ -61,7 +53,7 @@ class Assembly:
             self._open[nodeid] = OpenMessage(last, fragmented)
 
     def _continue(self, nodeid: int, piece: memoryview, continuation: int, fragmented: int) -> None:
-        """`fragmented` is 0 when the message ends with this piece."""
+        """Append a fragment. `fragmented` is 0 if the message ends with it."""
         message = self._open.pop(nodeid, None)
         if message is None or message.fragment != continuation:
             return

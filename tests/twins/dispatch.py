@@ -1,4 +1,4 @@
-"""Requests and messages to the engine they are for, with nothing left out."""
+"""The plain-Python twin of aisexec/node/_dispatch.pyx, without its shortcuts."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from aisexec_ipc.layouts.calls import BadMessageError
 
 
 class Dispatch:
-    """Leaves all requests to the executive, which looks at each from all sides."""
+    """Dispatches messages to services, and leaves every request to the executive's full checks."""
 
     def __init__(self, executive: Executive) -> None:
         self._executive = executive

@@ -1,4 +1,4 @@
-"""How often which magnitude: counts by powers of two, cheap enough for the busiest places."""
+"""The plain-Python twin of ipc/_histogram.pyx: a histogram with power-of-two buckets."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from typing import Final
 
 BITS_MAX: Final = 32
-"""What needs more bits counts with what needs as many."""
+"""Numbers with more significant bits than this fall into the last bucket."""
 
 
 class Histogram:
-    """counts[n]: how many numbers had n significant bits, so lay in 2**(n-1) .. 2**n - 1."""
+    """counts[n] is how many numbers had n significant bits, that is, lay between 2**(n-1) and 2**n - 1."""
 
     __slots__ = ("counts", "total")
 
@@ -19,7 +19,7 @@ class Histogram:
         self.total = 0
 
     def add(self, number: int) -> None:
-        """Count a number that is not negative."""
+        """Count a non-negative number."""
         self.total = (self.total + number) % 2**64
         try:
             self.counts[number.bit_length()] += 1
@@ -27,9 +27,9 @@ class Histogram:
             self.counts[BITS_MAX] += 1
 
     def __len__(self) -> int:
-        """How many numbers were counted."""
+        """Return how many numbers were counted."""
         return sum(self.counts)
 
     def items(self) -> Iterator[tuple[int, int]]:
-        """(limit, how many numbers lay below it and not below the limit before), where there were any."""
+        """Yield (exclusive upper limit, count) for each non-empty bucket."""
         return ((1 << bits, count) for bits, count in enumerate(self.counts) if count)

@@ -1,4 +1,4 @@
-"""The frames of one node as they come in: each once, put together from its pieces."""
+"""The plain-Python twin of Incoming in aisexec/net/knet/_incoming.pyx, whose .pyi documents the interface."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _HALF: Final = SEQ_MAX // 2
 
 
 class _Pieces:
-    """Those of one frame that have come."""
+    """The fragments of one frame that have arrived so far."""
 
     __slots__ = ("missing", "parts", "size")
 
@@ -22,31 +22,27 @@ class _Pieces:
 
 
 class Incoming:
-    """Tells new frames from repeated ones, and joins pieces, whatever their order."""
+    """Drops duplicate frames and reassembles fragments in any order."""
 
     def __init__(self) -> None:
         self._newest: int | None = None
-        """Place of the newest frame: like the sequence numbers, but it goes on where they begin again."""
+        """The newest frame's sequence number, extended so that it does not wrap."""
         self._closed = bytearray(WINDOW)
-        """By place: the frame was handed up, or given up."""
+        """For each position in the window, whether the frame was delivered or abandoned."""
         self._joining: dict[int, _Pieces] = {}
-        """By place, the one that got nothing for longest first."""
+        """The frames in reassembly by position, least recently updated first."""
         self.heard = False
-        """Frames have come since follow() was called last."""
         self._followed: int | None = None
         self._begins = False
 
     def reset(self) -> None:
-        """All links to the node were down."""
         self._newest = None
         self._joining.clear()
 
     def begin(self) -> None:
-        """The node says that it has not sent a frame yet; the next one shows whether that is so."""
         self._begins = True
 
     def follow(self, seq: int) -> None:
-        """The node is at `seq`, which matters if we got none of its frames for long."""
         if seq == self._followed:
             return
         if not self.heard:
@@ -55,10 +51,6 @@ class Incoming:
         self.heard = False
 
     def take(self, seq: int, pieces: int, piece: int, payload: bytes) -> bytes | None:
-        """The frame, when it is whole and has not been there before.
-
-        1 <= piece <= pieces; a frame that is whole may have piece 0.
-        """
         self.heard = True
         place = self._place(seq)
         if self._closed[place % WINDOW]:
@@ -83,11 +75,11 @@ class Incoming:
             for passed in range(newest + 1, place + 1):
                 self._closed[passed % WINDOW] = 0
             self._newest = place
-            self._give_up_before(place - WINDOW + 1)
+            self._drop_before(place - WINDOW + 1)
         return place
 
     def _start_at(self, seq: int) -> int:
-        # One round ahead, so that places before the first one are no negative numbers.
+        # Start one cycle ahead, so that the positions of earlier frames are not negative.
         self._newest = place = SEQ_MAX + seq - 1
         self._begins = False
         self._followed = None
@@ -95,19 +87,19 @@ class Incoming:
         self._joining.clear()
         return place
 
-    def _give_up_before(self, oldest: int) -> None:
+    def _drop_before(self, oldest: int) -> None:
         if self._joining and min(self._joining) < oldest:
             self._joining = {place: each for place, each in self._joining.items() if place >= oldest}
 
     def _join(self, place: int, pieces: int, piece: int, payload: bytes) -> bytes | None:
         joining = self._joining
         found = joining.pop(place, None)
-        if found is None or len(found.parts) != pieces:  # of a node that has started anew, unnoticed
+        if found is None or len(found.parts) != pieces:  # a mismatch means an unnoticed restart
             found = _Pieces(pieces)
             if len(joining) >= JOINS_MAX:
-                given_up = next(iter(joining))
-                del joining[given_up]
-                self._closed[given_up % WINDOW] = 1
+                stalest = next(iter(joining))
+                del joining[stalest]
+                self._closed[stalest % WINDOW] = 1
         joining[place] = found
         if found.parts[piece - 1] is not None or found.size + len(payload) > FRAME_BYTES_MAX:
             return None

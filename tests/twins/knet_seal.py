@@ -1,4 +1,4 @@
-"""Packets sealed and opened with the package cryptography, in plain Python.
+"""The plain-Python twin of aisexec/net/knet/_seal.pyx, using the `cryptography` package.
 
     cipher and hash:  salt | AES-CBC(packet) | HMAC(salt and cipher text)
     hash alone:       packet | HMAC(packet)
@@ -16,37 +16,35 @@ from aisexec.net.knet.settings import Crypto
 from aisexec.net.knet.sizes import BLOCK, HASH_SIZES, Overhead
 
 Random = Callable[[int], bytes]
-"""So many random bytes."""
+"""A function that returns the given number of random bytes."""
 
 
 class Seal(Protocol):
-    """One key and what is done with it."""
+    """Seals and opens packets with one key."""
 
     overhead: Overhead
 
     def seal(self, packets: Iterable[bytes]) -> list[bytes]:
-        """Their datagrams."""
+        """Return the sealed datagram for each packet."""
 
     def open(self, datagram: bytes) -> bytes | None:
-        """The packet; None when the datagram was not sealed with this key."""
+        """Return the packet in a datagram, or None if it was not sealed with this key."""
 
 
 class Clear:
-    """No encryption: datagrams are packets."""
+    """A Seal without cipher or hash, which leaves packets unchanged."""
 
     overhead = Overhead()
 
     def seal(self, packets: Iterable[bytes]) -> list[bytes]:
-        """See Seal."""
         return list(packets)
 
     def open(self, datagram: bytes) -> bytes | None:
-        """See Seal."""
         return datagram
 
 
 class Authenticated:
-    """A hash alone."""
+    """A Seal that only appends an HMAC."""
 
     def __init__(self, crypto: Crypto) -> None:
         self._key = crypto.key
@@ -55,11 +53,9 @@ class Authenticated:
         self.overhead = Overhead(self._size)
 
     def seal(self, packets: Iterable[bytes]) -> list[bytes]:
-        """See Seal."""
         return [packet + hmac.digest(self._key, packet, self._hash) for packet in packets]
 
     def open(self, datagram: bytes) -> bytes | None:
-        """See Seal."""
         packet, code = datagram[: -self._size], datagram[-self._size :]
         return packet if hmac.compare_digest(code, hmac.digest(self._key, packet, self._hash)) else None
 
@@ -68,7 +64,7 @@ KEY_SIZES: Final = {"aes256": 32, "aes192": 24, "aes128": 16}
 
 
 class Encrypted:
-    """A cipher and a hash."""
+    """A Seal that encrypts and appends an HMAC."""
 
     def __init__(self, crypto: Crypto, random: Random) -> None:
         assert crypto.cipher is not None
@@ -78,7 +74,6 @@ class Encrypted:
         self.overhead = Overhead(HASH_SIZES[crypto.hash], encrypts=True)
 
     def seal(self, packets: Iterable[bytes]) -> list[bytes]:
-        """See Seal."""
         return self._authenticated.seal(map(self._encrypt, packets))
 
     def _encrypt(self, packet: bytes) -> bytes:
@@ -88,7 +83,6 @@ class Encrypted:
         return salt + encryptor.update(packet + bytes([padding]) * padding) + encryptor.finalize()
 
     def open(self, datagram: bytes) -> bytes | None:
-        """See Seal."""
         sealed = self._authenticated.open(datagram)
         if sealed is None or len(sealed) < 2 * BLOCK or len(sealed) % BLOCK:
             return None
@@ -99,7 +93,7 @@ class Encrypted:
 
 
 def seal_of(crypto: Crypto | None, random: Random) -> Seal:
-    """What a configuration asks for."""
+    """Return the Seal for the crypto settings."""
     if crypto is None:
         return Clear()
     if crypto.cipher is None:

@@ -1,4 +1,4 @@
-"""Packets of the send queue into numbered frames."""
+"""The plain-Python twin of aisexec/totem/_numbering.pyx, whose .pyi documents the interface."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ def number_queued(
     this_seqno: int,
     ring_id: RingId,
 ) -> list[bytes]:
-    """See aisexec/totem/_numbering.pyi."""
     frames: list[bytes] = []
     while pending and len(frames) < allowed:
         packet, guarantee = pending.popleft()

@@ -1,4 +1,4 @@
-"""Packing messages into frames and cutting large ones, in plain Python."""
+"""The plain-Python twin of aisexec/totem/_packing.pyx, whose .pyi documents the interface."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ Enqueue = Callable[[bytes, int], None]
 
 
 class Packer:
-    """The staging buffer of one sender.  `enqueue(packet, guarantee)` takes finished packets."""
+    """A sender's staging buffer. `enqueue(packet, guarantee)` receives the finished packets."""
 
     def __init__(self, net_mtu: int, enqueue: Enqueue, *, stock: bool = False) -> None:
-        """stock: send the end of a message that is longer than a packet alone, as corosync does."""
+        """With `stock`, the tail of a fragmented message gets a packet of its own, as in corosync."""
         self._stock = stock
         self._packet_size = net_mtu - PACKET_HEAD.size
         self._enqueue = enqueue
@@ -27,11 +27,9 @@ class Packer:
 
     @property
     def staged(self) -> bool:
-        """Something waits for the token or for more messages."""
         return bool(self._lengths)
 
     def add(self, parts: Sequence[bytes], guarantee: int) -> None:
-        """Stage one message; its parts matter, as stock never cuts a part that fits."""
         if guarantee != self._guarantee:
             self.flush()
             self._guarantee = guarantee
@@ -58,7 +56,6 @@ class Packer:
             self._lengths.append(piece)
 
     def take_back(self, message: bytes) -> bool:
-        """Unstage it; False unless it is the last one, and whole."""
         is_rest = len(self._lengths) == 1 and self._pending_continuation != 0
         staged = b"".join(self._staged)
         if not message or is_rest or self._lengths[-1:] != [len(message)] or not staged.endswith(message):
@@ -69,7 +66,6 @@ class Packer:
         return True
 
     def flush(self) -> None:
-        """The token is here: what is staged goes out with it."""
         if self._lengths:
             continuation, self._pending_continuation = self._pending_continuation, 0
             self._emit(0, continuation)
@@ -79,7 +75,7 @@ class Packer:
         self._staged_size += len(data)
 
     def _close(self, piece: int, more: bool) -> None:
-        """The packet is full."""
+        """Finish and enqueue a full packet."""
         self._lengths.append(piece)
         continuation = self._pending_continuation
         fragmented = 0

@@ -1,4 +1,4 @@
-"""The replay window in plain Python: one number of 4096 bits."""
+"""The plain-Python twin of aisexec/net/_replay_window.pyx, with the window as one 4096-bit integer."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class ReplayWindow:
         self.heard_at = now
         self.highest = floor
         self._seen = 1
-        """Bit n: the counter `highest` - n has been seen."""
+        """Bit n is set if the counter `highest` - n has been seen."""
         self._floor = floor
         self._next_floor = floor
         self._rises_at = now + LATENESS_MAX

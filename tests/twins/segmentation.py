@@ -1,4 +1,4 @@
-"""How frames are cut into the runs of which each is one system call."""
+"""The plain-Python twin of `runs` in aisexec/net/_datagrams.pyx."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from aisexec.net._datagrams import CALL_BYTES_MAX, SEGMENTS_MAX
 
 
 def runs(frames: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
-    """Cut a batch into what one call can take, keeping the order."""
+    """Split the frames, in order, into groups that each fit in one GSO call."""
     start, count = 0, len(frames)
     while start < count:
         size = len(frames[start])
@@ -17,6 +17,6 @@ def runs(frames: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
         while end < most and len(frames[end]) == size > 0:
             end += 1
         if end < most and 0 < len(frames[end]) < size:
-            end += 1  # a shorter one ends the run
+            end += 1  # a shorter frame ends the group
         yield frames[start:end]
         start = end

@@ -1,4 +1,4 @@
-"""Frames of one ring by sequence number, in plain Python."""
+"""The plain-Python twin of aisexec/totem/_sort_queue.pyx, whose .pyi documents the interface."""
 
 from __future__ import annotations
 
@@ -8,10 +8,6 @@ from aisexec.totem.sequence import HALF, MASK, WINDOW, following, lt
 
 
 class SortQueue:
-    """A window of SORT_QUEUE_SIZE sequence numbers that starts at `head`.
-
-    Also counts, for each missing number, at how many token visits it was missed.
-    """
 
     def __init__(self) -> None:
         self.head = 0
@@ -25,17 +21,14 @@ class SortQueue:
         return len(self.frames)
 
     def in_range(self, seq: int) -> bool:
-        """`seq` lies in the window."""
         if self.head > HALF:
             return (seq - WINDOW - (self.head - WINDOW)) & MASK < SORT_QUEUE_SIZE
         return self.head <= seq < self.head + SORT_QUEUE_SIZE
 
     def get(self, seq: int) -> bytes | None:
-        """The frame, or None when it is missing."""
         return self.frames.get(seq)
 
     def add(self, seq: int, frame: bytes) -> bool:
-        """Keep a frame; False when it is there already or lies outside the window."""
         if seq in self.frames or not self.in_range(seq):
             return False
         self.frames[seq] = frame
@@ -44,13 +37,11 @@ class SortQueue:
         return True
 
     def miss(self, seq: int) -> int:
-        """Count one more visit at which `seq` was missing; returns the count."""
         count = self.misses.get(seq, 0) + 1
         self.misses[seq] = count
         return count
 
     def contiguous_from(self, aru: int) -> int:
-        """The highest number up to which everything behind `aru` is present."""
         frames = self.frames
         step = following(aru)
         while step in frames:
@@ -59,7 +50,6 @@ class SortQueue:
         return aru
 
     def release(self, first: int, last: int) -> None:
-        """Drop first..last and move the window behind them."""
         seq = first
         while not lt(last, seq):
             self.frames.pop(seq, None)
@@ -68,7 +58,6 @@ class SortQueue:
         self.head = following(last)
 
     def ordered(self, after: int, to: int, safe_only: bool, safe: int) -> list[bytes]:
-        """What may be delivered of after+1 .. to."""
         found = []
         seq = after
         while seq != to:
@@ -89,7 +78,6 @@ class SortQueue:
         size_max: int,
         high: int,
     ) -> tuple[int, int]:
-        """Keep ordinary mcast frames of a ring from frames[start] on, up to the first other frame."""
         for taken, (frame, _) in enumerate(frames[start:]):
             if not wire.MCAST_SIZE <= len(frame) <= size_max:
                 return taken, high

@@ -1,4 +1,4 @@
-"""Deadlines, one of each kind."""
+"""The plain-Python twin of aisexec/totem/_timers.pyx, whose .pyi documents the interface."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ Kind = TypeVar("Kind")
 
 
 class Timers(Generic[Kind]):
-    """See aisexec/totem/_timers.pyi."""
 
     def __init__(self, kinds: Iterable[Kind]) -> None:
         self._order = {kind: place for place, kind in enumerate(kinds)}

@@ -1,4 +1,4 @@
-"""How long the token was held and the loop was away from its sockets; told what happens."""
+"""The plain-Python twin of aisexec/diagnostics/_timing.pyx, whose .pyi documents the interface."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from aisexec_ipc._histogram import Histogram
 
 
 class Timing:
-    """Told what happens; knows how long it took."""
 
     def __init__(
         self,
@@ -20,7 +19,6 @@ class Timing:
         clock: Callable[[], float] = time.monotonic,
         cpu: Callable[[], float] = time.thread_time,
     ) -> None:
-        """collecting: seconds spent on collections so far; cpu: seconds of processor time so far."""
         self.token = TokenStats()
         self.loop = LoopStats()
         self._collecting = collecting
@@ -35,7 +33,6 @@ class Timing:
         self._visits: deque[tuple[float, float, int]] = deque(maxlen=TOKENS_KEPT)
 
     def wakes(self) -> None:
-        """The loop has looked at its sockets and begins to work."""
         self._woke_at = now = self._clock()
         if now - self._sampled_at > SAMPLE_AGE_MAX:
             self._sampled_at = now
@@ -43,19 +40,13 @@ class Timing:
             self._sampled_collecting = self._collecting()
 
     def sleeps(self) -> None:
-        """The loop has done everything and looks at its sockets again."""
         self._took(self._clock() - self._woke_at, self.loop.gap_us, self.loop.gap_us_longest)
 
     def token_came(self, now: float) -> None:
-        """`now`: when it was read; told twice in a turn, the first time counts."""
         if self._token_at is None:
             self._token_at = now
 
     def token_passed(self, backlog: int) -> None:
-        """Something was sent to the next node: the token, if one has just come.
-
-        backlog: frames that waited when it came.
-        """
         came = self._token_at
         if came is None:
             return
@@ -66,13 +57,11 @@ class Timing:
         self._took(seconds, self.token.token_hold_us, self.token.token_hold_us_longest)
 
     def turn_over(self) -> bool:
-        """Was the token passed on?  If not, it is kept on purpose."""
         passed, self._passed = self._passed, False
         self._token_at = None
         return passed
 
     def token_means(self) -> Iterator[tuple[str, int]]:
-        """Corosync's means of the last tokens: milliseconds of a rotation and of a visit, and the backlog."""
         visits = self._visits
         if len(visits) > 1:
             rotations = [later[0] - earlier[0] for earlier, later in pairwise(visits)]

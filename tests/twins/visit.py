@@ -1,4 +1,4 @@
-"""What a member does while it has the token, step by step; see aisexec/totem/_visit.pyi."""
+"""The plain-Python twin of aisexec/totem/_visit.pyx: a token visit, step by step."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from aisexec.totem.types import Broadcasts
 
 @dataclass(slots=True)
 class Visit:
-    """The token while it is here, and what may still be sent."""
+    """The token's fields during a visit, and how many messages may still be sent."""
 
     token: wire.OrfToken
     seq: int
@@ -33,11 +33,11 @@ class Visit:
     allowed: int = 0
     sent: int = 0
     behind: list[bytes] = field(default_factory=list)
-    """New messages that go out after the token, see Settings.accelerated_window."""
+    """The new messages that are sent after the token (see Settings.accelerated_window)."""
 
 
 def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
-    """The whole procedure of one visit."""
+    """Process one token visit. Return False if the token is dropped."""
     token = wire.read_orf_token(frame)
     core.stats.orf_token_rx += 1
     if core.discard_token:
@@ -49,22 +49,22 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
         return False  # a retransmitted copy
     passes = distance(core.my_token_seq, token.token_seq)
     if core.my_token_seq != BEFORE_FIRST and passes < len(_members(core)):
-        # Each member counts it on by one.  Two tokens on one ring would undo each other's work for ever.
+        # Each member increments token_seq. Two tokens on one ring would undo each other's work for ever.
         core.anomaly("second token", sender, f"token {token.token_seq:x}, after {core.my_token_seq:x}")
         return False
     if token.aru_addr != 0 and token.aru_addr not in _members(core):
-        # Only who lowered the aru raises it again: of a stranger's the ring would never get rid.
-        core.anomaly("nodeid", sender, f"token whose aru is held down by node {token.aru_addr}, no member")
+        # Only the node that lowered the aru raises it again, so a non-member's aru would stay for ever.
+        core.anomaly("nodeid", sender, f"token whose aru was lowered by non-member {token.aru_addr}")
         return False
     early = sent_early(core, token)
     seq = (token.seq + early) & MASK
     if lt(seq, core.my_aru) or distance(core.my_aru, seq) >= SORT_QUEUE_SIZE:
-        detail = f"token with seq {token.seq:x}, out of the window behind {core.my_aru:x}"
+        detail = f"token with seq {token.seq:x}, outside the window after {core.my_aru:x}"
         core.anomaly("seq_range", sender, detail)
         return False
-    if core.state is State.OPERATIONAL and not core.taken_up:
+    if core.state is State.OPERATIONAL and not core.token_reclaimed:
         core.rotation_began_at = core.last_token_at
-    core.taken_up = False
+    core.token_reclaimed = False
     core.note_running()
     _notice_idleness(core, token.seq)
     holding = _decide_hold(core, token.seq)
@@ -95,7 +95,7 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
     _respect_queue_window(core, visit)
     _send_new(core, visit)
     if holding and visit.seq != token.seq:
-        # No idle ring: stock keeps the token for a whole hold time, and what it could not send yet.
+        # The ring is not idle after all. corosync would still hold the token for the whole hold time.
         core.token_held = holding = False
     fcc = core.flow.account_sent(token.fcc, visit.sent)
     backlog = core.flow.account_queued(token.backlog, queued)
@@ -127,14 +127,14 @@ def token_arrived(core: Core, frame: bytes, sender: str) -> bool:
 
 
 def sent_early(core: Core, token: wire.OrfToken) -> int:
-    """Messages that we have sent since this token came: they are part of its visit."""
+    """Return how many messages were sent early with this token; they count as part of its visit."""
     return core.sent_early if core.sent_early_with == token.token_seq else 0
 
 
 def allowance(
     core: Core, *, fcc: int, backlog: int, queued: int, window_size: int, max_messages: int
 ) -> int:
-    """Messages this visit may send, new and retransmitted ones together."""
+    """Return how many messages this visit may send, retransmissions included."""
     allowed = min(max_messages, window_size - fcc) if fcc <= window_size else max_messages
     total = (backlog + queued - core.flow.queued_last_visit) & MASK
     if total:
@@ -151,7 +151,7 @@ def _members(core: Core) -> tuple[int, ...]:
 def _notice_idleness(core: Core, seq: int) -> None:
     if seq == core.my_last_seq:
         core.my_seq_unchanged += 1
-        core.look_for_others()
+        core.schedule_merge_detect()
     else:
         core.timers.stop(Timer.MERGE, Timer.HOLD)
         core.my_seq_unchanged = 0
@@ -159,16 +159,16 @@ def _notice_idleness(core: Core, seq: int) -> None:
 
 
 def _decide_hold(core: Core, seq: int) -> bool:
-    """On an idle ring one member keeps the token a while; the others only know that it does."""
+    """Detect an idle ring, and return whether this node is the one to hold the token."""
     limit = core.settings.seqno_unchanged_const
     core.token_held = core.my_seq_unchanged > limit if core.i_am_rep else core.my_seq_unchanged >= limit
     return core.token_held and core.keeps_token(seq)
 
 
 def _release(core: Core, token_aru: int) -> None:
-    """Drop what everybody has: the aru seen at two consecutive visits covers it.
+    """Drop the frames that all members have: those covered by the aru at two consecutive visits.
 
-    The same two visits make a message safe in the sense of safe delivery.
+    The same condition makes a message eligible for safe delivery.
     """
     everywhere = earlier(token_aru, core.my_last_aru)
     if lt(core.safe_aru, everywhere):
@@ -180,7 +180,7 @@ def _release(core: Core, token_aru: int) -> None:
 
 
 def _retransmit(core: Core, visit: Visit) -> int:
-    """Answer requests we can answer, then add our own; returns the number of frames sent again."""
+    """Serve the token's retransmission requests and add this node's. Return the number of frames resent."""
     if visit.rtr:
         log_retransmit_list(core, visit.rtr)
     queue = core.sort_queue()
@@ -202,7 +202,7 @@ def _retransmit(core: Core, visit: Visit) -> int:
 
 
 def _request_missing(core: Core, visit: Visit) -> None:
-    """Ask for what was missed at miss_count_const visits: until then it may just be late."""
+    """Request the frames that were missing at miss_count_const visits; before that they may just be late."""
     if core.my_aru == visit.seq:
         return
     queue = core.sort_queue()
@@ -218,14 +218,14 @@ def _request_missing(core: Core, visit: Visit) -> None:
 
 
 def _respect_queue_window(core: Core, visit: Visit) -> None:
-    """Never number a message that some member's sort queue could not take."""
+    """Allow no new messages if they could overflow a member's sort queue."""
     limit = (core.last_released + SORT_QUEUE_SIZE - visit.allowed - core.window()) & MASK
     if lt(limit, visit.seq):
         visit.allowed = 0
 
 
 def _send_new(core: Core, visit: Visit) -> None:
-    """Number and multicast what is queued, as far as flow control allows."""
+    """Number and multicast queued packets as flow control allows."""
     if core.state is State.RECOVERY:
         sent = send_old(core, visit.seq, visit.allowed)
         visit.seq = (visit.seq + sent) & MASK
@@ -259,13 +259,13 @@ def _send_queued(core: Core, visit: Visit) -> None:
 
 def _count_sent(core: Core, visit: Visit, seq: int, count: int) -> None:
     core.global_seqno += count
-    core.last_word = core.my_high_seq = visit.seq = seq
+    core.last_sent_seq = core.my_high_seq = visit.seq = seq
     core.stats.mcast_tx += count
     visit.sent += count
 
 
 def _update_aru(core: Core, visit: Visit, last_aru: int) -> None:
-    """Lower the token's aru to ours; only who lowered it may raise it again."""
+    """Lower the token's aru to this node's. Only the node that lowered it may raise it again."""
     if lt(core.my_aru, visit.aru) or visit.aru_addr in (core.me, 0):
         visit.aru = core.my_aru
         visit.aru_addr = 0 if visit.aru == visit.seq else core.me
@@ -288,7 +288,7 @@ def _pass_on(core: Core, token: wire.OrfToken, holding: bool, behind: list[bytes
     core.arm_token_timers()
     if core.settings.heartbeat_failures_allowed:
         restart_heartbeat(core, holding)
-    core.rests_here = holding
+    core.held_here = holding
     if holding:
         core.arm(Timer.HOLD, core.settings.hold)
     core.token_has_passed = core.token_callback_wanted

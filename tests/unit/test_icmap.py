@@ -1,4 +1,4 @@
-"""The configuration map: what may be stored, who is told, who may write."""
+"""Tests of the configuration map: valid values, change tracking and write access."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def map() -> Icmap:
 
 
 @pytest.mark.parametrize("key", ["ab", "", "k" * 256, "with blank", "dollar$", "ümlaut", "nul\0"])
-def test_wrong_keys_are_refused(map: Icmap, key: str) -> None:
+def test_invalid_keys_are_rejected(map: Icmap, key: str) -> None:
     with pytest.raises(MapError) as error:
         map.set(key, u8(1))
     assert refused(error) is CsError.NAME_TOO_LONG
@@ -44,13 +44,13 @@ def test_wrong_keys_are_refused(map: Icmap, key: str) -> None:
         Value(ValueType.BINARY, bytes(16385)),
     ],
 )
-def test_a_value_has_to_fit_its_type(map: Icmap, value: Value) -> None:
+def test_value_must_fit_its_type(map: Icmap, value: Value) -> None:
     with pytest.raises(MapError) as error:
         map.set("a.key", value)
     assert refused(error) is CsError.INVALID_PARAM
 
 
-def test_values_are_read_as_what_they_are(map: Icmap) -> None:
+def test_accessors_check_value_type(map: Icmap) -> None:
     map.set("a.number", icmap.i64(-5))
     map.set("a.text", text("word\0cut off"))
     map.set("a.real", icmap.single(0.5))
@@ -69,13 +69,13 @@ def test_values_are_read_as_what_they_are(map: Icmap) -> None:
     ("value", "step", "number"),
     [(u8(255), 1, 0), (u8(0), -1, 255), (icmap.i32(2**31 - 1), 1, -(2**31)), (u64(5), -7, 2**64 - 2)],
 )
-def test_integers_wrap_round(map: Icmap, value: Value, step: int, number: int) -> None:
+def test_integers_wrap(map: Icmap, value: Value, step: int, number: int) -> None:
     map.set("a.number", value)
     map.adjust("a.number", step)
     assert map.number("a.number") == number
 
 
-def test_what_is_no_integer_is_not_adjusted(map: Icmap) -> None:
+def test_adjust_rejects_non_integers(map: Icmap) -> None:
     map.set("a.text", text("1"))
     with pytest.raises(MapError) as error:
         map.adjust("a.text", 1)
@@ -93,7 +93,7 @@ def test_keys_are_in_byte_order_and_found_by_prefix(map: Icmap) -> None:
     assert map.keys("z") == []
 
 
-def test_an_iteration_goes_on_while_keys_come_and_go(map: Icmap) -> None:
+def test_iteration_survives_concurrent_changes(map: Icmap) -> None:
     for key in ("k.1", "k.3", "k.5"):
         map.set(key, u8(1))
     first = map.next_key(None, "k.")
@@ -107,11 +107,11 @@ def test_an_iteration_goes_on_while_keys_come_and_go(map: Icmap) -> None:
     assert map.next_key("k.5", "k.") is None
 
 
-def test_a_change_is_told_from_the_nearest_track_to_the_farthest(map: Icmap) -> None:
-    told: list[str] = []
+def test_tracks_are_notified_most_specific_first(map: Icmap) -> None:
+    notified: list[str] = []
 
     def track(name: str, key: str | None, *, prefix: bool) -> None:
-        map.track(key, lambda change: told.append(name), prefix=prefix)
+        map.track(key, lambda change: notified.append(name), prefix=prefix)
 
     track("everything", None, prefix=True)
     track("short", "a", prefix=True)
@@ -121,34 +121,34 @@ def test_a_change_is_told_from_the_nearest_track_to_the_farthest(map: Icmap) -> 
     track("exact, young", "a.key", prefix=False)
     track("other", "a.ke", prefix=False)
     map.set("a.key", u8(1))
-    assert told == ["exact, young", "exact, old", "here, first", "here, second", "short", "everything"]
+    assert notified == ["exact, young", "exact, old", "here, first", "here, second", "short", "everything"]
 
 
-def test_a_track_is_told_what_it_asked_for(map: Icmap) -> None:
-    told: list[Change] = []
-    map.track("a.key", told.append, events=TrackEvent.MODIFY | TrackEvent.DELETE)
+def test_track_receives_only_requested_events(map: Icmap) -> None:
+    notified: list[Change] = []
+    map.track("a.key", notified.append, events=TrackEvent.MODIFY | TrackEvent.DELETE)
     map.set("a.key", u8(1))
     map.set("a.key", u8(1))
-    assert told == []
+    assert notified == []
     map.set("a.key", u32(1))
     map.delete("a.key")
-    assert told == [
+    assert notified == [
         Change("a.key", TrackEvent.MODIFY, u8(1), u32(1)),
         Change("a.key", TrackEvent.DELETE, u32(1), None),
     ]
 
 
-def test_a_track_that_ended_meanwhile_is_not_called(map: Icmap) -> None:
-    told: list[str] = []
-    far = map.track("a.", lambda change: told.append("far"), prefix=True)
+def test_track_removed_during_notification_is_not_called(map: Icmap) -> None:
+    notified: list[str] = []
+    far = map.track("a.", lambda change: notified.append("far"), prefix=True)
     map.track("a.key", lambda change: map.untrack(far))
     map.set("a.key", u8(1))
-    assert told == []
+    assert notified == []
     with pytest.raises(KeyError):
         map.untrack(far)
 
 
-def test_a_callback_may_change_the_key(map: Icmap) -> None:
+def test_callback_may_change_key(map: Icmap) -> None:
     seen: list[int] = []
 
     def reset(change: Change) -> None:
@@ -162,7 +162,7 @@ def test_a_callback_may_change_the_key(map: Icmap) -> None:
     assert map.number("a.key") == 0
 
 
-def test_read_only_is_for_programs_only(map: Icmap) -> None:
+def test_read_only_applies_only_to_clients(map: Icmap) -> None:
     map.protect("system.", prefix=True)
     map.protect("totem.version")
     map.set("system.x", u8(1))
@@ -182,7 +182,7 @@ def test_read_only_is_for_programs_only(map: Icmap) -> None:
     map.client_delete("totem.version")
 
 
-def test_programs_cannot_fill_the_memory(map: Icmap, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_memory_is_limited(map: Icmap, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(icmap, "MAP_BYTES_MAX", 3 * (16384 + 300))
     big = Value(ValueType.BINARY, bytes(16384))
     for n in range(3):
@@ -190,7 +190,7 @@ def test_programs_cannot_fill_the_memory(map: Icmap, monkeypatch: pytest.MonkeyP
     with pytest.raises(MapError) as error:
         map.client_set("big.3", big)
     assert refused(error) is CsError.NO_MEMORY
-    map.set("runtime.key", big)  # the executive's own
+    map.set("runtime.key", big)  # the limit does not apply to the executive
     map.client_delete("big.0")
     map.client_delete("big.1")
     map.client_set("big.3", big)
@@ -198,12 +198,12 @@ def test_programs_cannot_fill_the_memory(map: Icmap, monkeypatch: pytest.MonkeyP
     with suppress(MapError):
         for stored in range(1000):
             map.client_set(f"empty.{stored}", Value(ValueType.BINARY, b""))
-    assert stored < 10  # what has no bytes takes room, too
+    assert stored < 10  # empty values also count towards the limit
 
 
-def test_values_that_are_asked_for(map: Icmap) -> None:
-    told: list[TrackEvent] = []
-    map.track("count.", lambda change: told.append(change.event), prefix=True)
+def test_provided_values_are_computed_on_read(map: Icmap) -> None:
+    notified: list[TrackEvent] = []
+    map.track("count.", lambda change: notified.append(change.event), prefix=True)
     number = 1
     map.provide("count.rx", lambda: u64(number))
     assert map.number("count.rx") == 1
@@ -211,49 +211,49 @@ def test_values_that_are_asked_for(map: Icmap) -> None:
     assert map.number("count.rx") == 2
     assert map.keys("count.") == ["count.rx"]
     map.delete("count.rx")
-    assert told == [TrackEvent.ADD, TrackEvent.DELETE]
+    assert notified == [TrackEvent.ADD, TrackEvent.DELETE]
 
 
-def test_a_prefix_is_deleted(map: Icmap) -> None:
+def test_delete_prefix(map: Icmap) -> None:
     for key in ("nodelist.node.0.name", "nodelist.node.1.name", "nodelist2"):
         map.set(key, text("x"))
     map.delete_prefix("nodelist.")
     assert map.keys() == ["nodelist2"]
 
 
-def test_tracks_that_ended_cost_nothing_and_the_others_keep_their_order(map: Icmap) -> None:
-    told: list[int] = []
+def test_untrack_keeps_order_of_remaining_tracks(map: Icmap) -> None:
+    notified: list[int] = []
 
     def track(number: int, key: str | None, *, prefix: bool) -> Track:
-        return map.track(key, lambda change: told.append(number), prefix=prefix)
+        return map.track(key, lambda change: notified.append(number), prefix=prefix)
 
     exact = [track(number, "a.key", prefix=False) for number in range(4)]
     near = [track(10 + number, "a.", prefix=True) for number in range(4)]
     all_keys = [track(20 + number, None, prefix=True) for number in range(4)]
-    nobody = track(30, None, prefix=False)
+    unmatched = track(30, None, prefix=False)
     for tracks in (exact, near, all_keys):
         map.untrack(tracks[1])
     map.set("a.key", u8(1))
-    assert told == [3, 2, 0, 10, 12, 13, 23, 22, 20]
+    assert notified == [3, 2, 0, 10, 12, 13, 23, 22, 20]
     for tracks in (exact, near, all_keys):
         for number in (0, 2, 3):
             map.untrack(tracks[number])
-    map.untrack(nobody)
+    map.untrack(unmatched)
     map.set("a.key", u8(2))
-    assert len(told) == 9
+    assert len(notified) == 9
 
 
-def test_many_tracks_are_told_and_ended_without_a_search_for_each(map: Icmap) -> None:
+def test_many_tracks_are_notified_and_removed_in_linear_time(map: Icmap) -> None:
     tracks = [map.track(None, lambda change: None, prefix=True) for _ in range(8192)]
     started = time.process_time()
     map.set("a.key", u8(1))
     for track in tracks:
         map.untrack(track)
-    assert time.process_time() - started < 0.3  # takes 10 ms; with a search it is seconds
+    assert time.process_time() - started < 0.3  # normally 10 ms; seconds if quadratic
 
 
-def test_a_key_costs_the_same_however_many_there_are(map: Icmap) -> None:
-    """120,000 keys of one program: what is added, found in its order and deleted moves few others."""
+def test_insert_cost_is_independent_of_map_size(map: Icmap) -> None:
+    """Inserts, iterates and deletes with 120,000 keys from one client."""
 
     def time_of(keys: list[str]) -> float:
         started = time.process_time()
@@ -277,7 +277,7 @@ def test_a_key_costs_the_same_however_many_there_are(map: Icmap) -> None:
         assert key == name
 
 
-def test_programs_add_so_many_settings(map: Icmap, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_configuration_keys_are_limited(map: Icmap, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(icmap, "MAP_CLIENT_CONFIGURED_MAX", 2)
     map.client_set("totem.mine", u8(1))
     map.client_set("logging.mine", u8(1))
@@ -290,7 +290,7 @@ def test_programs_add_so_many_settings(map: Icmap, monkeypatch: pytest.MonkeyPat
     map.client_set("quorum.mine", u8(1))
 
 
-def test_a_new_key_may_be_deleted_by_who_is_told_of_it(map: Icmap, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_callback_may_delete_new_key(map: Icmap, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(icmap, "MAP_CLIENT_CONFIGURED_MAX", 1)
     map.track("totem.", lambda change: map.delete(change.key), events=TrackEvent.ADD, prefix=True)
     for number in range(3):

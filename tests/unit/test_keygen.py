@@ -1,4 +1,4 @@
-"""corosync-keygen makes keys that the executive takes, and does what corosync's command does."""
+"""Tests that corosync-keygen writes usable keys and behaves like corosync's command."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def key(tmp_path: Path) -> Path:
     return tmp_path / "authkey"
 
 
-def test_the_key_can_be_used(key: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_generated_key_is_usable(key: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["-k", str(key)]) == 0
     assert len(read_key(str(key))) == 256
     assert stat.S_IMODE(key.stat().st_mode) == 0o400
@@ -42,7 +42,7 @@ def test_keys_differ(key: Path) -> None:
     assert first != key.read_bytes()
 
 
-def test_a_key_open_to_others_is_closed_when_written_over(key: Path) -> None:
+def test_overwritten_key_becomes_private(key: Path) -> None:
     key.write_bytes(bytes(5000))
     key.chmod(0o644)
     assert main([f"--key-file={key}", "--size=4096", "-l"]) == 0
@@ -50,7 +50,7 @@ def test_a_key_open_to_others_is_closed_when_written_over(key: Path) -> None:
     assert len(key.read_bytes()) == 4096
 
 
-def test_another_source(key: Path, tmp_path: Path) -> None:
+def test_custom_random_source(key: Path, tmp_path: Path) -> None:
     source = tmp_path / "random"
     source.write_bytes(bytes(range(200)) * 2)
     assert main(["-k", str(key), "-r", str(source)]) == 0
@@ -58,14 +58,16 @@ def test_another_source(key: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("size", ["127", "4097", "0", "-5", "x", "128k", "", "9" * 60])
-def test_sizes_refused(key: Path, size: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_sizes_are_rejected(key: Path, size: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["-k", str(key), "-s", size]) == 1
     assert "Unsupported key size (supported <128,4096>)" in capsys.readouterr().err
     assert not key.exists()
 
 
-def test_a_source_that_is_too_small(key: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Corosync's command asks for key presses for ever."""
+def test_short_random_source_is_an_error(
+    key: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """corosync's command would ask for key presses forever."""
     source = tmp_path / "random"
     source.write_bytes(bytes(100))
     assert main(["-k", str(key), "-r", str(source)]) == 1
@@ -75,12 +77,12 @@ def test_a_source_that_is_too_small(key: Path, tmp_path: Path, capsys: pytest.Ca
     assert not key.exists()
 
 
-def test_a_full_disk(capsys: pytest.CaptureFixture[str]) -> None:
+def test_full_disk_is_an_error(capsys: pytest.CaptureFixture[str]) -> None:
     if not os.access("/dev/full", os.W_OK):
         pytest.skip("there is no /dev/full to write to")
     mode = stat.S_IMODE(os.stat("/dev/full").st_mode)
     try:
-        assert main(["-k", "/dev/full"]) in (3, 4)  # 3 for who does not own it
+        assert main(["-k", "/dev/full"]) in (3, 4)  # 3 if the user does not own the device
         assert "/dev/full: No space left" in capsys.readouterr().err
     finally:
         os.chmod("/dev/full", mode)
@@ -107,7 +109,7 @@ SAME = [
 
 @pytest.mark.skipif(STOCK is None, reason="corosync is not installed (apt install corosync)")
 @pytest.mark.parametrize("arguments", SAME, ids=" ".join)
-def test_same_as_corosyncs(arguments: list[str], tmp_path: Path) -> None:
+def test_behaviour_matches_corosync_keygen(arguments: list[str], tmp_path: Path) -> None:
     results = []
     assert STOCK is not None
     for name, command in (("stock", [STOCK]), ("ours", OURS)):
@@ -119,7 +121,7 @@ def test_same_as_corosyncs(arguments: list[str], tmp_path: Path) -> None:
         made = (stat.S_IMODE(key.stat().st_mode), key.stat().st_size) if key.exists() else None
         errors = [line for line in done.stderr.splitlines() if line]
         if done.stdout.startswith("Error parsing"):
-            errors = errors[:1]  # which option it is: getopt's words
+            errors = errors[:1]  # getopt's message, whose wording differs
             assert len(errors) == 1
             errors = []
         texts = [line.replace(str(directory), "DIR") for line in (*done.stdout.splitlines(), *errors)]

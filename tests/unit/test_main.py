@@ -1,4 +1,4 @@
-"""The command line, as far as it goes without becoming an executive."""
+"""Tests of command lines that do not start an executive."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_version(
 
 
 @pytest.mark.parametrize("mistake", ["token: 1", "token"])
-def test_a_refused_start_is_in_the_log_file(
+def test_failed_start_is_written_to_log_file(
     mistake: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     log = tmp_path / "corosync.log"
@@ -49,7 +49,7 @@ def test_a_refused_start_is_in_the_log_file(
     assert not log.exists()
 
 
-def test_state_directory_of_the_environment(tmp_path: Path) -> None:
+def test_state_directory_comes_from_environment(tmp_path: Path) -> None:
     on = replace(machine(), state_dir="/var/lib/cluster")
     loaded = configure(tmp_path)
     config = effective(loaded, on)

@@ -1,4 +1,4 @@
-"""Saying the same thing once per interval and sender, in bounded memory, however many senders there are."""
+"""Tests of log rate limiting: once per interval and key, in bounded memory."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from aisexec_ipc.ratelimit import RateLimit
 from aisexec_ipc.server.log import WARNING, LimitedLog
 
 
-def test_speaks_once_per_interval_and_counts_silence() -> None:
+def test_allows_once_per_interval_and_counts_suppressed() -> None:
     limit = RateLimit(10.0)
     assert [limit.allow("a", t) for t in (0.0, 1.0, 9.9, 10.0, 10.1, 20.1)] == [0, None, None, 2, None, 1]
 
@@ -24,7 +24,7 @@ def test_keys_are_independent() -> None:
     assert [limit.allow(key, 0.0) for key in "aba"] == [0, 0, None]
 
 
-def test_keys_beyond_the_limit_share_one_permission() -> None:
+def test_keys_beyond_limit_share_one_entry() -> None:
     limit = RateLimit(10.0, keys_max=2)
     assert [limit.allow(key, 0.0) for key in range(6)] == [0, 0, 0, None, None, None]
     assert limit.allow(7, 10.0) == 0
@@ -32,18 +32,18 @@ def test_keys_beyond_the_limit_share_one_permission() -> None:
 
 @example([(0, 0.0), *((key, 0.0) for key in range(2, 9)), (1, 5.0), (1, 5.0)])
 @given(st.lists(st.tuples(st.integers(0, 40), st.floats(0, 5)), max_size=300))
-def test_memory_is_bounded_and_no_key_speaks_twice_in_an_interval(steps: list[tuple[int, float]]) -> None:
+def test_memory_is_bounded_and_no_key_is_allowed_twice_per_interval(steps: list[tuple[int, float]]) -> None:
     limit = RateLimit(10.0, keys_max=8)
-    now, spoke = 0.0, dict[int, float]()
+    now, allowed_at = 0.0, dict[int, float]()
     for key, pause in steps:
         now += pause
         if limit.allow(key, now) is not None:
-            assert key not in spoke or now - spoke[key] >= 10.0
-            spoke[key] = now
+            assert key not in allowed_at or now - allowed_at[key] >= 10.0
+            allowed_at[key] = now
         assert len(limit._entries) <= 9
 
 
-def test_bad_frames_of_invented_senders_do_not_fill_the_log() -> None:
+def test_bad_frames_from_spoofed_senders_do_not_flood_log() -> None:
     stats = Stats()
     anomalies = Anomalies(stats)
     count = 20 * ANOMALY_SENDERS_MAX
@@ -56,7 +56,7 @@ def test_bad_frames_of_invented_senders_do_not_fill_the_log() -> None:
     assert len(anomalies.limit) <= ANOMALY_SENDERS_MAX
 
 
-def test_causes_without_end_do_not_fill_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_many_distinct_causes_do_not_flood_log(monkeypatch: pytest.MonkeyPatch) -> None:
     now = 0.0
     monkeypatch.setattr("aisexec_ipc.server.log.monotonic", lambda: now)
     lines: list[str] = []

@@ -1,4 +1,4 @@
-"""What the command aisexec imports: little for -v and -t, which others call in loops, and no ballast."""
+"""Tests that aisexec imports only what it needs, especially for -v and -t, which scripts call in loops."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ EXECUTIVE = CONFIGURATION | {
     "faulthandler", "fcntl", "gc", "gevent", "greenlet", "heapq", "json", "mmap", "resource", "syslog",
     "textwrap", "threading", "traceback", "zlib", "zope",
 }  # fmt: skip
-"""Top-level modules but our own; those that begin with an underscore are parts of them."""
+"""Allowed top-level modules besides our own. Names with a leading underscore are not checked."""
 
 VERSION_ONLY = "from aisexec.main import main; main(['-v'])"
 LIST = """
@@ -37,7 +37,7 @@ print(*set(sys.modules) - before, file=sys.stderr)
 
 
 @pytest.mark.parametrize(
-    ("what", "rooms", "allowed"),
+    ("what", "own_modules", "allowed"),
     [
         (VERSION_ONLY, {"exit_codes", "main", "options", "version"}, OPTIONS),
         ("import aisexec.main, aisexec.checking", None, CONFIGURATION),
@@ -45,12 +45,12 @@ print(*set(sys.modules) - before, file=sys.stderr)
     ],
     ids=["-v", "-t", "start"],
 )
-def test_imports(what: str, rooms: set[str] | None, allowed: set[str]) -> None:
+def test_imports(what: str, own_modules: set[str] | None, allowed: set[str]) -> None:
     program = [sys.executable, "-c", LIST.format(what)]
     done = subprocess.run(program, capture_output=True, text=True, timeout=60, check=True)
     found = [module.split(".") for module in done.stderr.split()]
-    if rooms is not None:
-        assert {parts[1] for parts in found if parts[0] == "aisexec" and len(parts) > 1} == rooms
+    if own_modules is not None:
+        assert {parts[1] for parts in found if parts[0] == "aisexec" and len(parts) > 1} == own_modules
     others = {parts[0] for parts in found} - {"aisexec", "aisexec_guard", "aisexec_ipc"}
     assert {name for name in others if not name.startswith("_")} <= allowed
 
@@ -71,8 +71,8 @@ gevent.sleep(0.01)
 """
 
 
-def test_a_restart_is_no_stop_on_a_busy_machine() -> None:
-    """systemd sends SIGTERM right behind the other signal, and both are seen at once."""
+def test_restart_signal_is_seen_before_simultaneous_sigterm() -> None:
+    """systemd sends SIGTERM right after the restart signal, and a busy process sees both at once."""
     command = [sys.executable, "-c", SIGNALS]
     assert subprocess.run(command, capture_output=True, text=True, timeout=60).stdout == "True\nTrue\n"
 
@@ -88,8 +88,8 @@ print(*{{line.split("/")[-1].split(".so")[0] for line in open("/proc/self/maps")
 
 
 @pytest.mark.parametrize("transport", ["udp", "udpu", "knet"])
-def test_libraries_that_a_node_does_not_use_take_no_memory(transport: str, tmp_path: Path) -> None:
-    """All that is mapped is locked."""
+def test_unused_libraries_are_not_loaded(transport: str, tmp_path: Path) -> None:
+    """Everything that is mapped is locked in memory."""
     keys = f"transport: {transport}\ncluster_name: one\ncrypto_cipher: none\ncrypto_hash: none"
     node = nodelist("name:one nodeid:1 ring0_addr:127.0.0.1")
     path = configure(tmp_path, keys, f"{node}system {{\nstate_dir: {tmp_path}\n}}").path
@@ -101,5 +101,5 @@ def test_libraries_that_a_node_does_not_use_take_no_memory(transport: str, tmp_p
     assert ("aisexec.net.knet.transport" in modules) == (transport == "knet")
 
 
-def test_version_is_that_of_the_package() -> None:
+def test_package_version_comes_from_version_module() -> None:
     assert "\nversion = attr: aisexec.version.VERSION\n" in (ROOT / "setup.cfg").read_text()

@@ -1,4 +1,4 @@
-"""Reads UDP payloads from a pcap file (Ethernet, IPv4), fragments joined."""
+"""Reads UDP payloads from a pcap file (Ethernet, IPv4), reassembling IP fragments."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class Datagram(NamedTuple):
 
 
 def datagrams(name: str) -> Iterator[Datagram]:
-    """All UDP payloads of a capture, in order."""
+    """Yield all UDP datagrams of a capture, in order."""
     data = (CAPTURES / f"{name}.pcap").read_bytes()
     assert struct.unpack_from("<I", data)[0] in (0xA1B2C3D4, 0xA1B23C4D)
     offset = 24

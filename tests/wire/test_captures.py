@@ -1,4 +1,4 @@
-"""Frames of a real corosync 3.1.7 ring decode and encode to the same bytes; so do its packets."""
+"""Checks that captured frames and packets of corosync 3.1.7 decode and re-encode to the same bytes."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_every_frame_round_trips(name: str) -> None:
 
 
 def packets(name: str) -> Iterator[tuple[int, memoryview]]:
-    """(sender, packet) of every plain mcast, copies left out."""
+    """Yield (sender, packet) for every plain mcast, without duplicates."""
     seen = set()
     for datagram in datagrams(name):
         frame = datagram.payload
@@ -69,7 +69,7 @@ def packets(name: str) -> Iterator[tuple[int, memoryview]]:
             yield header.nodeid, memoryview(frame)[wire.MCAST_SIZE :]
 
 
-# Parts as stock hands them down: group head, names, executive header struct, payload.
+# corosync submits a message in parts: group header, group name, service header, payload.
 HEAD_SIZES = {0x20003: 184, 0x20006: 200}
 
 
@@ -83,8 +83,8 @@ def as_parts(message: bytes) -> list[bytes]:
 
 
 @pytest.mark.parametrize("name", ["udpu-cpg-100k", "udp-formation", "udp-leave", "udp-cpg-small"])
-def test_packing_is_equal_to_stock(name: str) -> None:
-    """Re-pack what each sender sent: same packets, wherever one run of packets is whole."""
+def test_packing_matches_corosync(name: str) -> None:
+    """Repacking each sender's messages gives the captured packets, for every complete run of packets."""
     runs: dict[int, list[memoryview]] = {}
     compared = fragmented_runs = 0
     for nodeid, packet in packets(name):

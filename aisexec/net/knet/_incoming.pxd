@@ -1,16 +1,16 @@
 from aisexec.net._libcrypto cimport Text
 
 cdef enum:
-    # Frames behind the newest one of a node that are known to have come or not.
+    # Duplicates are detected among this many of a node's most recent frames.
     WINDOW = 4096
     LINKS = 8
     PIECES = 255
 
 
 cdef class Pieces:
-    # With room for a last piece as long as the others.
+    # Allocated as if the last fragment were as long as the others.
     cdef bytes frame
-    # The last piece, if it came before the others.
+    # The last fragment, if it arrived before all others.
     cdef bytes last
     cdef int count
     cdef int missing
@@ -24,15 +24,15 @@ cdef class Pieces:
 
 cdef class Incoming:
     cdef readonly int nodeid
-    # By link; None: no frames are taken there.
+    # The accepted sender address on each link, or None if the link accepts no frames.
     cdef readonly list addresses
     cdef readonly bint heard
-    # The number that follow() was given last; the same ping comes on each link.
+    # The last argument of follow(); the same ping arrives on every link.
     cdef int followed
     # See begin().
     cdef bint begins
     cdef readonly dict joining
-    # The last of `joining`, if it is known, and its place.
+    # A cache of the last entry of `joining`, or None, and its key.
     cdef Pieces latest
     cdef long long latest_place
     cdef long long newest
@@ -43,7 +43,7 @@ cdef class Incoming:
     cdef Pieces pieces_of(self, long long place, int pieces)
     cdef long long place_of(self, int seq)
     cdef long long start_at(self, int seq)
-    cdef int give_up_before(self, long long oldest) except -1
+    cdef int drop_before(self, long long oldest) except -1
     cdef bytes take_piece(self, int seq, int pieces, int piece, const unsigned char *data, int size)
 
 
@@ -51,7 +51,7 @@ cdef class Receiver:
     cdef readonly long long count
     cdef readonly long long size
     cdef readonly long long elapsed
-    cdef readonly int trouble
+    cdef readonly int errnum
     cdef int nodeid
     cdef dict nodes
     cdef object decompress

@@ -1,4 +1,4 @@
-"""The frames of other nodes as they come in: opened, each once, put together from their pieces."""
+"""Receives other nodes' frames: decrypts packets, drops duplicates and reassembles fragments."""
 
 from collections.abc import Callable
 
@@ -8,51 +8,52 @@ from aisexec.net.knet._seal import Seal
 Received = tuple[bytes, str]
 
 class Incoming:
-    """What has come of one node."""
+    """The duplicate detection and reassembly state for one sending node."""
 
     nodeid: int
     heard: bool
-    """Frames have come since follow() was called last."""
+    """True if frames have arrived since the last call of follow()."""
     joining: dict[int, object]
-    """Frames of which some pieces have come."""
+    """The frames that are being reassembled."""
 
     def __init__(self, nodeid: int) -> None: ...
     def listen(self, link: int, address: str | None) -> None:
-        """Take frames of this address on a link, with "" of any; None: no more."""
+        """Accept frames on a link from `address`, from any address if it is "", or from none if it is None.
+        """
     def counted(self, link: int) -> tuple[int, int]:
-        """Packets with frames that have come over a link, and their bytes."""
+        """Return the number of data packets received on a link, and their total size."""
     def reset(self) -> None:
-        """All links to the node were down."""
+        """Forget the node's sequence numbers and fragments, because all links to it are down."""
     def begin(self) -> None:
-        """The node says that it has not sent a frame yet.
+        """Record that the node's ping says it has not sent a frame yet.
 
-        What comes next tells whether it has started anew, or whether a frame was faster on another link.
+        The next frame shows whether the node has restarted, or a frame overtook the ping on another link.
         """
     def follow(self, seq: int) -> None:
-        """The node is at `seq`, which matters if we got none of its frames for long."""
+        """Resynchronise to the node's sequence number `seq` if no frame has arrived since the last call."""
     def take(self, seq: int, pieces: int, piece: int, payload: bytes) -> bytes | None:
-        """The frame, when it is whole and has not been there before.
+        """Add a fragment, and return the frame if it is now complete and not a duplicate.
 
-        1 <= piece <= pieces; a frame that is whole may have piece 0.
+        `piece` is between 1 and `pieces`; an unfragmented frame may have piece 0.
         """
 
 Other = tuple[bytes, str, int]
-"""A packet that is no frame, or that comes from where none is taken; its sender; the place of its seal.
+"""A packet that the fast path did not take, as (packet, sender, index of the seal that opened it).
 
-Where there are several seals, also b"" for every packet with a frame.  With place -1: a datagram that no seal
-opens.
+Such a packet is not data or is not from an accepted address. If there are several seals, each accepted data
+packet also yields an entry, with b"". Index -1 marks a datagram that no seal opens.
 """
 
 class Receiver:
-    """Datagrams of all other nodes into frames."""
+    """Turns the datagrams from all other nodes into frames."""
 
     count: int
-    """Datagrams so far ..."""
+    """The number of datagrams received so far."""
     size: int
-    """... their bytes ..."""
+    """The total size in bytes of the datagrams received so far."""
     elapsed: int
-    """... and what it took to open them, by the stopwatch."""
-    trouble: int
+    """The total time spent processing received datagrams, in the stopwatch's unit."""
+    errnum: int
     """The errno that ended the last receive(), or 0."""
 
     def __init__(
@@ -62,7 +63,7 @@ class Receiver:
         decompress: Callable[[int, bytes], bytes | None],
         stopwatch: Callable[[], int],
     ) -> None:
-        """nodeid: ours; frames for others are dropped.  decompress: takes the model's number and the data."""
+        """Frames not for `nodeid` are dropped. `decompress` takes a model's number and the data."""
     def receive(
         self,
         source: Source,
@@ -73,9 +74,9 @@ class Receiver:
         *,
         until_token: bool,
     ) -> list[Received]:
-        """Frames that are whole with what has come on a link's socket, with their senders, in order.
+        """Read a link's socket and return the completed frames with their senders, in order.
 
-        seals: to be tried one after another.  until_token: read no further than a token.
+        `seals` are tried in turn. `until_token` stops reading at a token.
         """
     def read(
         self,
@@ -87,5 +88,5 @@ class Receiver:
         seals: tuple[Seal, ...],
         others: list[Other],
     ) -> list[Received]:
-        """The same for `total` bytes of datagrams that stand side by side, `size` bytes each; the last may be
-        shorter."""
+        """Like receive(), but for `total` bytes of datagrams of `size` bytes each (the last may be shorter).
+        """

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Datagrams into frames (see _incoming.pyi)."""
+"""Turns received datagrams into frames (see _incoming.pyi)."""
 
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_CheckExact
 from cpython.bytes cimport (
@@ -10,7 +10,7 @@ from cpython.ref cimport Py_DECREF, Py_INCREF
 from libc.stdint cimport uint32_t
 from libc.string cimport memcpy, memset
 
-from aisexec.net._datagrams cimport Source, Train, read_train
+from aisexec.net._datagrams cimport Source, Batch, read_batch
 from aisexec.net._libcrypto cimport TEXTS_MAX, Text
 from aisexec.net.knet._seal cimport DATAGRAM_MAX, Seal
 from aisexec.totem._wire cimport ORF_TOKEN
@@ -22,7 +22,7 @@ from aisexec.net.knet.wire import HEADER, SEQ_MAX, VERSION as NAMED_VERSION, Pac
 from aisexec.totem.wire import HEADER as TOTEM_HEADER
 
 cdef enum:
-    # Places in a data packet; compared with the layout below.
+    # Offsets in a data packet; the assertions below check them.
     VERSION = 1
     DATA = 0
     TYPE = 1
@@ -33,7 +33,7 @@ cdef enum:
     PIECE = 12
     CHANNEL = 13
     HEAD_SIZE = 14
-    # In a frame of Totem's.
+    # Offsets in a Totem frame.
     TOTEM_TYPE = 3
     TARGET = 9
 
@@ -52,14 +52,14 @@ cdef Py_ssize_t _joins_max = JOINS_MAX
 
 
 cdef class Pieces:
-    """Those of one frame that have come.  All but the last have the same size."""
+    """The fragments of one frame that have arrived so far. All but the last have the same size."""
 
     def __cinit__(self, int count):
         self.count = self.missing = count
         memset(self.there, 0, PIECES + 1)
 
     cdef bytes put(self, int piece, const unsigned char *data, int size):
-        """The frame, if it is whole now."""
+        """Add a fragment, and return the frame if it is now complete."""
         if self.there[piece]:
             return None
         if self.frame is None and piece < self.count:
@@ -86,7 +86,7 @@ cdef class Pieces:
         cdef PyObject *frame = <PyObject *>self.frame
         if self.last is not None:
             memcpy(PyBytes_AS_STRING(self.frame) + before, PyBytes_AS_STRING(self.last), self.last_size)
-        # Only who has the one reference may shorten it.
+        # _PyBytes_Resize requires the only reference.
         Py_INCREF(self.frame)
         self.frame = None
         _PyBytes_Resize(&frame, before + self.last_size)
@@ -155,23 +155,23 @@ cdef class Incoming:
         return frame
 
     cdef Pieces pieces_of(self, long long place, int pieces):
-        """Those of this frame stand behind the others: the first ones are those that got nothing for longest."""
+        """Return a frame's fragments and move them to the end of `joining`, which is in LRU order."""
         cdef Pieces found = self.latest
         if found is not None and self.latest_place == place and found.count == pieces:
             return found
         found = self.joining.pop(place, None)
-        if found is None or found.count != pieces:  # of a node that has started anew, unnoticed
+        if found is None or found.count != pieces:  # a mismatch means an unnoticed restart
             if len(self.joining) >= _joins_max:
-                given_up = next(iter(self.joining))
-                del self.joining[given_up]
-                self.closed[<long long>given_up % WINDOW] = True
+                stalest = next(iter(self.joining))
+                del self.joining[stalest]
+                self.closed[<long long>stalest % WINDOW] = True
             found = Pieces(pieces)
         self.joining[place] = self.latest = found
         self.latest_place = place
         return found
 
     cdef long long place_of(self, int seq):
-        """Like the sequence numbers, but it goes on where they begin again."""
+        """Return `seq` extended to a counter that does not wrap, and advance the window."""
         cdef long long ahead, place, passed
         if self.newest < 0:
             return self.start_at(seq)
@@ -189,11 +189,11 @@ cdef class Incoming:
                 self.closed[passed % WINDOW] = False
             self.newest = place
             if self.joining:
-                self.give_up_before(place - WINDOW + 1)
+                self.drop_before(place - WINDOW + 1)
         return place
 
     cdef long long start_at(self, int seq):
-        # One round ahead, so that places before the first one are no negative numbers.
+        # Start one cycle ahead, so that the positions of earlier frames are not negative.
         self.newest = _seq_max + seq - 1
         self.begins = False
         self.followed = -1
@@ -202,7 +202,7 @@ cdef class Incoming:
         self.joining.clear()
         return self.newest
 
-    cdef int give_up_before(self, long long oldest) except -1:
+    cdef int drop_before(self, long long oldest) except -1:
         self.latest = None
         for place in [place for place in self.joining if place < oldest]:
             del self.joining[place]
@@ -218,20 +218,20 @@ cdef class Receiver:
 
     def receive(self, Source source not None, bytearray buffer not None, int link, tuple seals, list others, *,
                 bint until_token):
-        cdef Train train
+        cdef Batch batch
         cdef list frames = []
         cdef list some
         cdef long long until = self.size + _bytes_max
         cdef Py_ssize_t calls
-        self.trouble = 0
+        self.errnum = 0
         for calls in range(_calls_max):
-            sender = read_train(source.fd, buffer, source.names, source.judge, False, &train)
+            sender = read_batch(source.fd, buffer, source.names, source.check_sender, False, &batch)
             if sender is None:
-                self.trouble = train.trouble
+                self.errnum = batch.errnum
                 break
-            some = self.read(buffer, train.size, max(1, train.step), sender, link, seals, others)
+            some = self.read(buffer, batch.size, max(1, batch.step), sender, link, seals, others)
             frames += some
-            # Mostly nothing is behind a token, and to look would cost a call.
+            # Usually nothing follows a token, and checking would cost a system call.
             if until_token and some and is_token(<bytes>(<tuple>some[len(some) - 1])[0]):
                 break
             if self.size >= until:
@@ -247,7 +247,7 @@ cdef class Receiver:
         if not 0 <= link < LINKS or size < 1:
             raise ValueError(f"datagrams of {size} bytes on link {link}")
         began = self.stopwatch()
-        while at < total or (at == total == 0):  # an empty datagram is one, too
+        while at < total or (at == total == 0):  # an empty buffer counts as one datagram
             datagrams[count] = Text(start + at, min(size, total - at))
             count += 1
             at += size
@@ -262,16 +262,16 @@ cdef class Receiver:
     cdef int read_some(self, const Text *datagrams, Py_ssize_t count, sender, int link, tuple seals, list others,
                        list frames) except -1:
         cdef unsigned char room[DATAGRAM_MAX]
-        cdef bint genuine[TEXTS_MAX]
+        cdef bint authentic[TEXTS_MAX]
         cdef const unsigned char *packet
         cdef Incoming node = None
         cdef Py_ssize_t each, size
         cdef int place
-        (<Seal>seals[0]).verify(datagrams, count, genuine)
+        (<Seal>seals[0]).verify(datagrams, count, authentic)
         for each in range(count):
             place = 0
             size = datagrams[each].size
-            packet = (<Seal>seals[0]).packet(datagrams[each].data, &size, room) if genuine[each] else NULL
+            packet = (<Seal>seals[0]).packet(datagrams[each].data, &size, room) if authentic[each] else NULL
             if packet is NULL:
                 place = find_seal(seals, &datagrams[each], room, &packet, &size)
             if place < 0:
@@ -290,7 +290,8 @@ cdef class Receiver:
         return 0
 
     cdef Incoming node_of(self, const unsigned char *packet, Py_ssize_t size, int link, sender):
-        """Whose frame, or piece of one, it is, if we take any from there."""
+        """Return the sending node's state if this is a data packet from an accepted address, otherwise None.
+        """
         cdef Incoming node
         cdef int nodeid = packet[NODEID] << 8 | packet[NODEID + 1] if size > HEAD_SIZE else 0
         if not is_of(packet, size, nodeid):
@@ -323,19 +324,19 @@ cdef inline bint is_token(bytes frame) noexcept:
 
 
 cdef inline bint is_of(const unsigned char *packet, Py_ssize_t size, int nodeid) noexcept:
-    """A frame, or piece of one, in the name of this node."""
+    """Return whether this is a data packet with the given nodeid in its header."""
     return (size > HEAD_SIZE and packet[0] == VERSION and packet[TYPE] == DATA
             and (packet[NODEID] << 8 | packet[NODEID + 1]) == nodeid)
 
 
 cdef int find_seal(tuple seals, const Text *datagram, unsigned char *room, const unsigned char **packet,
                    Py_ssize_t *size) except -2:
-    """The place of another than the first that opens it; -1 if there is none."""
-    cdef bint genuine
+    """Try all seals but the first. Return the index of the one that opens the datagram, or -1."""
+    cdef bint authentic
     cdef int place
     for place in range(1, <int>len(seals)):
-        (<Seal>seals[place]).verify(datagram, 1, &genuine)
-        if genuine:
+        (<Seal>seals[place]).verify(datagram, 1, &authentic)
+        if authentic:
             size[0] = datagram.size
             packet[0] = (<Seal>seals[place]).packet(datagram.data, size, room)
             if packet[0] is not NULL:
@@ -354,4 +355,4 @@ cdef unsigned char *content(data, Py_ssize_t size) except NULL:
         return <unsigned char *>PyBytes_AS_STRING(data)
     if PyByteArray_CheckExact(data):
         return <unsigned char *>PyByteArray_AS_STRING(data)
-    raise TypeError("datagrams are bytes")
+    raise TypeError("datagrams must be bytes or bytearray")

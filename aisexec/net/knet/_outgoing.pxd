@@ -8,13 +8,13 @@ cdef class Outgoing:
     cdef readonly int seq
     cdef readonly long long count
     cdef readonly long long size
-    # Of the next packet.
+    # The header of the next packet.
     cdef unsigned char head[14]
     cdef uint32_t target
-    # Those that stand in their datagrams and are not sealed yet.
+    # The packets that have been written into their datagrams but are not sealed yet.
     cdef Text packets[TEXTS_MAX]
     cdef Py_ssize_t ready
 
-    cpdef list trains(self, list frames, uint32_t target, int payload, Seal seal, int compression=*)
+    cpdef list batches(self, list frames, uint32_t target, int payload, Seal seal, int compression=*)
     cdef int cut(self, bytes frame, Py_ssize_t payload, Seal seal, list out) except -1
     cdef int put(self, char *datagram, const char *data, Py_ssize_t size, Seal seal) except -1

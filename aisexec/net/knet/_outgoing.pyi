@@ -1,25 +1,26 @@
 from aisexec.net.knet._seal import Seal
 
-Train = tuple[bytes, int]
-"""Datagrams side by side, and the size of each; the last may be shorter."""
+Batch = tuple[bytes, int]
+"""A GSO batch: consecutive datagrams in one buffer, and the size of each (the last may be shorter)."""
 
 class Outgoing:
-    """Numbers this node's frames, cuts them into packets and seals these."""
+    """Numbers this node's frames, fragments them into packets and seals the packets."""
 
     seq: int
-    """Of the last frame, 0 before the first."""
+    """The sequence number of the last frame, or 0 before the first."""
     count: int
-    """Datagrams so far ..."""
+    """The number of datagrams built so far."""
     size: int
-    """... and their bytes."""
+    """The total size in bytes of the datagrams built so far."""
 
     def __init__(self, nodeid: int) -> None: ...
-    def trains(
+    def batches(
         self, frames: list[bytes], target: int, payload: int, seal: Seal, compression: int = 0
-    ) -> list[Train]:
-        """All datagrams of frames for one node, or for all (0), each with `payload` bytes of a frame at most.
+    ) -> list[Batch]:
+        """Return the datagrams for the frames as GSO batches, each of which fits in one system call.
 
-        A train is no longer than the kernel takes in a call.  compression: how the frames have been
-        compressed; those that have not get the target written into their head, where receivers look for it.
-        Raises ValueError when a frame needs too many datagrams.
+        `target` is a nodeid, or 0 for all nodes. Each datagram carries at most `payload` bytes of a frame.
+        `compression` is the model with which the frames were compressed; uncompressed frames get the target
+        written into their Totem header, where receivers check it. Raise ValueError if a frame needs too many
+        datagrams.
         """

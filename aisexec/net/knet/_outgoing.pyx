@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Frames into datagrams (see _outgoing.pyi)."""
+"""Turns frames into datagrams (see _outgoing.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport uint32_t
@@ -15,7 +15,7 @@ from aisexec.net.knet.wire import Header as PacketHeader
 from aisexec.totem.wire import HEADER
 
 cdef enum:
-    # Places in a data packet; compared with the layout below.
+    # Offsets in a data packet; the assertions below check them.
     NODEID = 2
     SEQ = 6
     COMPRESSION = 8
@@ -23,7 +23,7 @@ cdef enum:
     PIECES = 11
     PIECE = 12
     HEAD_SIZE = 14
-    # In a frame of Totem's.
+    # Offsets in a Totem frame.
     TARGET = 9
 
 assert [DATA.offset_of(name) for name in ("seq", "compression", "to_all", "pieces", "piece")] == [
@@ -42,18 +42,18 @@ cdef class Outgoing:
         head = DATA.pack(DataHeader(PacketHeader(VERSION, PacketType.DATA, nodeid, VERSION), 0, 0, 0, 0, 0, 0, 0))
         memcpy(self.head, PyBytes_AS_STRING(head), HEAD_SIZE)
 
-    cpdef list trains(self, list frames, uint32_t target, int payload, Seal seal, int compression=0):
+    cpdef list batches(self, list frames, uint32_t target, int payload, Seal seal, int compression=0):
         cdef list out = []
         cdef bytes frame
         if not 0 < payload <= DATAGRAM_MAX - HEAD_SIZE:
-            raise ValueError(f"{payload} bytes a datagram")
+            raise ValueError(f"invalid payload size of {payload} bytes per datagram")
         self.target = target
         self.head[COMPRESSION] = compression
         self.head[TO_ALL] = target == 0
         self.ready = 0
         for frame in frames:
             if PyBytes_GET_SIZE(frame) > <Py_ssize_t>payload * _pieces_max:
-                raise ValueError(f"frame of {len(frame)} bytes, {payload} a datagram")
+                raise ValueError(f"frame of {len(frame)} bytes needs too many datagrams of {payload} bytes")
             self.seq = self.seq % _seq_max + 1
             self.head[SEQ] = self.seq >> 8
             self.head[SEQ + 1] = self.seq & 0xFF
@@ -62,7 +62,7 @@ cdef class Outgoing:
         return out
 
     cdef int cut(self, bytes frame, Py_ssize_t payload, Seal seal, list out) except -1:
-        """Into one train; more of them if it is longer than a call takes."""
+        """Fragment a frame into one GSO batch, or into several if it exceeds what one system call takes."""
         cdef Py_ssize_t left = PyBytes_GET_SIZE(frame)
         cdef const char *data = PyBytes_AS_STRING(frame)
         cdef Py_ssize_t whole = seal.sealed_size(HEAD_SIZE + payload)
@@ -70,25 +70,25 @@ cdef class Outgoing:
         cdef Py_ssize_t pieces = max(1, (left + payload - 1) // payload)
         cdef Py_ssize_t piece = 0
         cdef Py_ssize_t before, last, each
-        cdef bytes train
+        cdef bytes batch
         self.head[PIECES] = <unsigned char>pieces
         while piece < pieces:
             before = min(most, pieces - piece) - 1
             last = min(payload, left - before * payload)
-            train = PyBytes_FromStringAndSize(NULL, before * whole + seal.sealed_size(HEAD_SIZE + last))
+            batch = PyBytes_FromStringAndSize(NULL, before * whole + seal.sealed_size(HEAD_SIZE + last))
             for each in range(before + 1):
                 piece += 1
                 self.head[PIECE] = <unsigned char>piece if pieces > 1 else 0
-                self.put(PyBytes_AS_STRING(train) + each * whole, data, payload if each < before else last, seal)
+                self.put(PyBytes_AS_STRING(batch) + each * whole, data, payload if each < before else last, seal)
                 data += payload
             left -= before * payload + last
             self.count += before + 1
-            self.size += PyBytes_GET_SIZE(train)
-            out.append((train, whole if before else PyBytes_GET_SIZE(train)))
+            self.size += PyBytes_GET_SIZE(batch)
+            out.append((batch, whole if before else PyBytes_GET_SIZE(batch)))
         return 0
 
     cdef int put(self, char *datagram, const char *data, Py_ssize_t size, Seal seal) except -1:
-        """A packet where it is to be sealed, as soon as there are enough of them."""
+        """Write a packet into its datagram. Packets are sealed in groups of TEXTS_MAX."""
         cdef char *packet = datagram + seal.front
         memcpy(packet, self.head, HEAD_SIZE)
         memcpy(packet + HEAD_SIZE, data, size)

@@ -1,4 +1,4 @@
-"""Packets sealed and opened as stock nodes do it (docs/protocol/knet.md, 2).
+"""Encrypts and authenticates packets as kronosnet does (docs/protocol/knet.md, 2).
 
     cipher and hash:  salt | AES-CBC(packet) | HMAC(salt and cipher text)
     hash alone:       packet | HMAC(packet)
@@ -7,13 +7,13 @@
 from collections.abc import Callable
 
 class Seal:
-    """One key and what is done with it; without both no more than a copy."""
+    """Seals and opens packets with one key. Without a cipher and a hash it only copies them."""
 
     def __init__(
         self, cipher: str | None, hash: str | None, key: bytes | bytearray, random: Callable[[int], bytes]
     ) -> None:
-        """cipher: aes256, aes192, aes128.  Raises aisexec.net._libcrypto.LibcryptoError."""
+        """`cipher` is aes256, aes192, aes128 or None. May raise aisexec.net._libcrypto.LibcryptoError."""
     def seal(self, packet: bytes) -> bytes:
-        """Its datagram."""
+        """Return the sealed datagram for a packet."""
     def open(self, datagram: bytes) -> bytes | None:
-        """The packet; None when the datagram was not sealed with this key."""
+        """Return the packet in a datagram, or None if it was not sealed with this key."""

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Sealing packets (see _seal.pyi)."""
+"""Encrypts and authenticates knet packets (see _seal.pyi)."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.string cimport memcpy, memset
@@ -10,11 +10,11 @@ from aisexec.net._libcrypto cimport (
 
 from aisexec.net._libcrypto import LibcryptoError
 
-# With the bytes of their keys.
+# The OpenSSL name and the key size in bytes of each cipher.
 CIPHERS = {"aes256": ("aes-256-cbc", 32), "aes192": ("aes-192-cbc", 24), "aes128": ("aes-128-cbc", 16)}
 
 cdef enum:
-    # Salts fetched in one call.
+    # The number of salts that one call of the random source fetches.
     SALTS = 256
 
 
@@ -30,7 +30,7 @@ cdef class Seal:
             begin = whole[:size]
             self.cipher = Cbc(name, begin)
             self.front = BLOCK_SIZE
-        if type(key) is bytearray:  # whoever can wipe it shall not leave copies behind
+        if type(key) is bytearray:  # the caller will wipe the key, so leave no copies
             memset(PyBytes_AS_STRING(whole), 0, PyBytes_GET_SIZE(whole))
             if begin:
                 memset(PyBytes_AS_STRING(begin), 0, PyBytes_GET_SIZE(begin))
@@ -51,9 +51,9 @@ cdef class Seal:
         cdef Text text = Text(<unsigned char *>PyBytes_AS_STRING(datagram), PyBytes_GET_SIZE(datagram))
         cdef unsigned char room[DATAGRAM_MAX]
         cdef const unsigned char *packet
-        cdef bint genuine
-        self.verify(&text, 1, &genuine)
-        packet = self.packet(text.data, &text.size, room) if genuine else NULL
+        cdef bint authentic
+        self.verify(&text, 1, &authentic)
+        packet = self.packet(text.data, &text.size, room) if authentic else NULL
         return None if packet is NULL else PyBytes_FromStringAndSize(<const char *>packet, text.size)
 
     cdef Py_ssize_t sealed_size(self, Py_ssize_t packet) noexcept:
@@ -83,7 +83,7 @@ cdef class Seal:
         return 0
 
     cdef int salt(self, unsigned char *out) except -1:
-        """Nobody can foresee it; each is used once."""
+        """Write an unpredictable salt that is used only once."""
         if self.next_salt >= PyBytes_GET_SIZE(self.salts):
             self.salts = self.random(SALTS * BLOCK_SIZE)
             self.next_salt = 0
@@ -91,20 +91,20 @@ cdef class Seal:
         self.next_salt += BLOCK_SIZE
         return 0
 
-    cdef int verify(self, const Text *datagrams, Py_ssize_t count, bint *genuine) except -1:
+    cdef int verify(self, const Text *datagrams, Py_ssize_t count, bint *authentic) except -1:
         cdef unsigned char digests[TEXTS_MAX * DIGEST_SIZE_MAX]
         cdef Text texts[TEXTS_MAX]
         cdef Py_ssize_t each
         for each in range(count):
-            genuine[each] = datagrams[each].size <= DATAGRAM_MAX
+            authentic[each] = datagrams[each].size <= DATAGRAM_MAX
             texts[each] = datagrams[each]
             if self.hmac is not None:
-                texts[each].size = max(1, datagrams[each].size - self.hmac.size)  # a burst takes no empty text
+                texts[each].size = max(1, datagrams[each].size - self.hmac.size)  # bursts reject empty texts
         if self.hmac is None:
             return 0
         self.authenticate(texts, count, digests)
         for each in range(count):
-            genuine[each] = genuine[each] and datagrams[each].size > self.hmac.size and equal(
+            authentic[each] = authentic[each] and datagrams[each].size > self.hmac.size and equal(
                 digests + each * self.hmac.size, texts[each].data + texts[each].size, self.hmac.size)
         return 0
 
@@ -119,7 +119,7 @@ cdef class Seal:
 
 
 cdef void pad(Text *datagram) noexcept:
-    """From the packet's size to that of the salt and all its blocks."""
+    """Pad the packet to whole blocks, and set the size to that of the salt plus those blocks."""
     cdef int padding = BLOCK_SIZE - datagram.size % BLOCK_SIZE
     memset(datagram.data + BLOCK_SIZE + datagram.size, padding, padding)
     datagram.size += BLOCK_SIZE + padding

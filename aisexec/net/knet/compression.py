@@ -1,7 +1,7 @@
-"""Frames made shorter before they are cut (docs/protocol/knet.md, 7).
+"""Compresses frames before they are fragmented (docs/protocol/knet.md, 7).
 
-A receiver goes by the number in the packet's head, so nodes need not agree on a model.  zlib, lzma and
-bzip2 are always there, the others where the system has their libraries.
+The receiver uses the model number in the packet header, so nodes need not agree on a model. zlib, lzma and
+bzip2 are always available; the others need their system libraries.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from aisexec.net.knet.limits import FRAME_BYTES_MAX
 from aisexec.net.knet.settings import COMPRESSIONS, Compression
 
 NUMBERS: Final = {"zlib": 1, "lz4": 2, "lz4hc": 3, "lzo2": 4, "lzma": 5, "bzip2": 6, "zstd": 7}
-"""As they stand in a packet."""
+"""The number that identifies each compression model in a packet header."""
 
 LZMA_MEMORY_MAX: Final = 128 * 1048576
-"""Bytes that a hostile lzma stream may ask for: what level 9 needs, and room."""
+"""The memory in bytes that a received lzma stream may demand: what level 9 needs, plus a margin."""
 
 
 def _all_of(reader: Any, data: bytes) -> bytes | None:
-    """What a decompressor of the standard library makes of it, within the limit."""
+    """Run a standard library decompressor. Return None if the data is incomplete or the result too long."""
     out: bytes = reader.decompress(data, FRAME_BYTES_MAX + 1)
     return out if reader.eof and len(out) <= FRAME_BYTES_MAX else None
 
@@ -46,18 +46,18 @@ _READERS: Final[dict[int, Callable[[bytes], bytes | None]]] = {
 
 
 def decompress(number: int, data: bytes) -> bytes | None:
-    """The frame; None when it is damaged, too long, or of a model that cannot be read here."""
+    """Return the decompressed frame, or None if it is corrupt, too long, or of an unavailable model."""
     reader = _READERS.get(number)
     if reader is None:
         return None
     try:
         return reader(data)
-    except Exception:  # each library has errors of its own, and none may end the executive
+    except Exception:  # each library has its own errors, and none may crash the daemon
         return None
 
 
 def compress(compression: Compression, frame: bytes) -> tuple[int, bytes]:
-    """The model's number and what it has made of the frame; 0 and the frame itself where that is shorter."""
+    """Return the model's number and the compressed frame, or 0 and the frame if it is left uncompressed."""
     if len(frame) <= compression.threshold:
         return 0, frame
     data = _write(compression.model, compression.level, frame)
@@ -67,7 +67,7 @@ def compress(compression: Compression, frame: bytes) -> tuple[int, bytes]:
 
 
 def _write(model: str, level: int, frame: bytes) -> bytes | None:
-    """Level 0, which is the default, is taken for the library's own."""
+    """Compress a frame with the model. Level 0, the default, selects the library's default level."""
     name = COMPRESSIONS[model]
     out: bytes | None
     match model:

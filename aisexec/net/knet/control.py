@@ -1,4 +1,4 @@
-"""Pings and probes: what nodes say to each other about their links (docs/protocol/knet.md, 5 and 6)."""
+"""Link monitoring with pings and MTU probes (docs/protocol/knet.md, 5 and 6)."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from aisexec.net.knet.wire import PING, PROBE, VERSION, Header, PacketType, Ping
 
 _TIME: Final = struct.Struct("<qq")
 
-OVERSLEPT: Final = 0.2
-"""Seconds behind a timer from which silence is ours rather than the others'."""
+PAUSE_THRESHOLD: Final = 0.2
+"""If a timer fires more than this many seconds late, missing pongs are blamed on this node's own pause."""
 
 
 class Control:
-    """Judges all links; `next_timer` is when handle_timer() wants to be called."""
+    """Monitors all links. handle_timer() must be called at `next_timer`."""
 
     def __init__(
         self,
@@ -30,10 +30,10 @@ class Control:
         send: Callable[[Link, bytes], int],
         now: float,
     ) -> None:
-        """seq: of our last frame.  send: a packet over a link; returns the datagram's size."""
+        """`seq` returns the last frame's number. `send` sends a packet and returns its datagram's size."""
         self.next_timer = now
         self.early = float("inf")
-        """From when on pings may go out with a frame."""
+        """The time from which pings may be sent early, together with a frame."""
         self._topology = topology
         self._keys = keys
         self._seq = seq
@@ -43,19 +43,19 @@ class Control:
         return Header(VERSION, kind, self._topology.settings.nodeid, VERSION)
 
     def wake(self, at: float) -> None:
-        """There is something to do then."""
+        """Ensure that handle_timer() is called no later than `at`."""
         self.next_timer = min(self.next_timer, at)
 
-    # What others say.
+    # Received packets.
 
     def receive(self, host: Host, link: Link, kind: int, packet: bytes, now: float) -> None:
-        """A packet that is no frame; what is damaged or unknown has no effect."""
+        """Handle a ping, pong, probe or probe answer. Malformed and unknown packets are ignored."""
         if kind == PacketType.PING and len(packet) == PING.size:
-            self._pinged(host, link, PING.unpack(packet))
+            self._on_ping(host, link, PING.unpack(packet))
             if link.heartbeat.up and now >= link.heartbeat.early:
-                self._ping_in_time(link, now)  # no more than that: anybody can send pings
+                self._ping_in_time(link, now)  # only when due: pings can be forged
         elif kind == PacketType.PONG and len(packet) == PING.size:
-            self._ponged(link, PING.unpack(packet), now)
+            self._on_pong(link, PING.unpack(packet), now)
         elif kind == PacketType.PROBE and len(packet) >= PROBE.size:
             link.stats.rx_pmtu_packets += 1
             link.stats.rx_pmtu_bytes += len(packet)
@@ -67,7 +67,7 @@ class Control:
             self._topology.mtu_changed(link, before)
             self._plan()
 
-    def _pinged(self, host: Host, link: Link, ping: Ping) -> None:
+    def _on_ping(self, host: Host, link: Link, ping: Ping) -> None:
         link.stats.rx_ping_packets += 1
         link.stats.rx_ping_bytes += PING.size
         if not ping.timed:
@@ -78,7 +78,7 @@ class Control:
         link.stats.tx_pong_packets += 1
         link.stats.tx_pong_bytes += self._send(link, PING.pack(pong))
 
-    def _ponged(self, link: Link, pong: Ping, now: float) -> None:
+    def _on_pong(self, link: Link, pong: Ping, now: float) -> None:
         link.stats.rx_pong_packets += 1
         link.stats.rx_pong_bytes += PING.size
         seconds, nanoseconds = _TIME.unpack(pong.time)
@@ -91,18 +91,18 @@ class Control:
             self._topology.came_up(link)
         self._plan()
 
-    # What we say.
+    # Sending.
 
     def ping_all(self, now: float) -> None:
-        """Out of turn, so that nodes which get few of our frames keep up with their numbers."""
+        """Ping all links now, so that nodes that get few of our frames can track their sequence numbers."""
         for link in self._topology.links:
             self._ping(link, now, timed=False)
 
-    def ping_along(self, now: float) -> None:
-        """What would soon have to go out goes now, while everybody is awake."""
+    def piggyback_pings(self, now: float) -> None:
+        """Send the pings and probes that are nearly due, while the other nodes are awake anyway."""
         for link in self._topology.links:
             if link.heartbeat.up:
-                self._look_at_path(link, now, pings=now >= link.heartbeat.early)
+                self._ping_and_probe(link, now, pings=now >= link.heartbeat.early)
         self._plan()
 
     def _ping(self, link: Link, now: float, *, timed: bool) -> None:
@@ -117,46 +117,47 @@ class Control:
         link.stats.tx_pmtu_packets += 1
         link.stats.tx_pmtu_bytes += self._send(link, PROBE.pack(probe).ljust(room, b"\0"))
 
-    # Time.
+    # Timers.
 
     def handle_timer(self, now: float) -> None:
-        """Ping, probe, and judge silence.  What has arrived before has been received."""
+        """Send due pings and probes, and take silent links down. Receive pending packets before calling this.
+        """
         late = now - self.next_timer
         links = list(self._topology.links)
         pings = any(now >= link.heartbeat.next_ping for link in links)
         for link in links:
-            if late > OVERSLEPT:
-                link.heartbeat.excuse(late)
-            self._look_at(link, now, pings=pings)
+            if late > PAUSE_THRESHOLD:
+                link.heartbeat.extend_deadlines(late)
+            self._check_link(link, now, pings=pings)
         self._plan()
 
-    def _look_at(self, link: Link, now: float, *, pings: bool) -> None:
+    def _check_link(self, link: Link, now: float, *, pings: bool) -> None:
         heartbeat = link.heartbeat
         if heartbeat.up and now >= heartbeat.deadline:
             self._topology.went_down(link)
-        self._look_at_path(link, now, pings=pings and now >= heartbeat.early)
+        self._ping_and_probe(link, now, pings=pings and now >= heartbeat.early)
 
-    def _look_at_path(self, link: Link, now: float, *, pings: bool) -> None:
+    def _ping_and_probe(self, link: Link, now: float, *, pings: bool) -> None:
         if pings:
             self._ping_in_time(link, now)
-        self._look_for_length(link, now)
+        self._probe_mtu(link, now)
 
     def _ping_in_time(self, link: Link, now: float) -> None:
         self._ping(link, now, timed=True)
         link.heartbeat.pinged(now)
 
-    def _look_for_length(self, link: Link, now: float) -> None:
-        if self._looks_for_length(link):
+    def _probe_mtu(self, link: Link, now: float) -> None:
+        if self._probes_mtu(link):
             heartbeat, path, before = link.heartbeat, link.path, link.path.mtu
             for size in path.probes(now, heartbeat.heard_at, heartbeat.latency):
                 self._probe(link, size)
             self._topology.mtu_changed(link, before)
 
-    def _looks_for_length(self, link: Link) -> bool:
+    def _probes_mtu(self, link: Link) -> bool:
         return not self._topology.settings.mtu and link.heartbeat.answers
 
     def _plan(self) -> None:
-        """Done for each pong, over all links."""
+        """Recompute `next_timer` and `early` over all links. This runs for every pong."""
         timer = early = float("inf")
         probes = not self._topology.settings.mtu
         for host in self._topology.hosts.values():
@@ -171,21 +172,21 @@ class Control:
                     path = link.path
                     if up:
                         early = min(early, path.next_probe)
-                    if path.next_probe < timer:  # the latest one is no earlier
+                    if path.next_probe < timer:  # latest_probe is never before next_probe
                         timer = min(timer, path.latest_probe)
         self.next_timer, self.early = timer, early
 
-    # What the kernel and others say.  The only link to a node is judged by its silence alone: to leave it
-    # early would gain nothing, and it may be back in a moment.
+    # Errors from the kernel and from ICMP. A node's only link goes down on a ping timeout only: giving it up
+    # early gains nothing, and it may be back in a moment.
 
     def unreachable(self, link: Link, now: float) -> None:
-        """This computer has no way to the node on that link."""
+        """Take a link down because the kernel has no route over it, unless it is the node's only link."""
         if link.heartbeat.up and self._has_another(link):
             self._topology.went_down(link)
             self.wake(now)
 
     def undelivered(self, source: tuple[str, int], destination: tuple[str, int], now: float) -> None:
-        """Somebody says (ICMP) that a datagram has not arrived; addresses with ports."""
+        """Test the link to which an ICMP "unreachable" error refers. Both addresses include their port."""
         settings = self._topology.settings
         for link in self._topology.links:
             own = link.heartbeat.settings
@@ -194,7 +195,7 @@ class Control:
                 and source == (own.addresses[settings.nodeid], own.port)
                 and self._has_another(link)
             ):
-                link.heartbeat.doubt(now)
+                link.heartbeat.suspect(now)
                 self.wake(link.heartbeat.next_ping)
 
     def _has_another(self, link: Link) -> bool:
@@ -202,7 +203,7 @@ class Control:
         return any(other.heartbeat.up for other in others if other is not link)
 
     def refused(self, link: Link, datagram: int, now: float) -> None:
-        """A datagram of that size is too long for the link's interface."""
+        """Lower a link's MTU, because the kernel rejected a datagram of this size as too long."""
         before = link.path.mtu
         link.path.refused(datagram + ip_overhead(link.ipv6), now)
         self._topology.mtu_changed(link, before)

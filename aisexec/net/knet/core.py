@@ -1,6 +1,6 @@
-"""Kronosnet without its sockets: datagrams and the time go in; datagrams, frames, notes for the log come out.
+"""The kronosnet protocol without I/O (docs/protocol/knet.md).
 
-docs/protocol/knet.md has the rules.
+It takes frames, datagrams and the time, and returns datagrams, frames and log records.
 """
 
 from __future__ import annotations
@@ -27,36 +27,36 @@ from aisexec.totem.wire import HEADER as TOTEM_HEADER
 
 if TYPE_CHECKING:
     from aisexec.net.knet._incoming import Other
-    from aisexec.net.knet._outgoing import Train
+    from aisexec.net.knet._outgoing import Batch
 
 Received = tuple[bytes, str]
-"""A frame, and the address it came from."""
+"""A frame and its sender's address."""
 
 _HEAD: Final = HEADER.struct
 _TARGET: Final = TOTEM_HEADER.offset_of("target_nodeid")
 _SHORTEST: Final = HEADER.size + 1
 _OPENED: Final = (Seal(None, None, b"", bytes),)
-"""For packets that have been opened already."""
+"""A seal that does nothing, for packets that are already decrypted."""
 
 UNREAD_FOR: Final = 1.0
-"""Seconds for which a packet is kept that needs a key which may be on its way."""
+"""A packet that no key opens is kept for this many seconds, in case its key is about to be loaded."""
 
 
 class Burst(NamedTuple):
-    """Datagrams for one node over one link, in order."""
+    """Datagrams to send to one node over one link, in order."""
 
     link: Link
-    trains: list[Train]
+    batches: list[Batch]
 
     @property
     def datagrams(self) -> list[bytes]:
-        """One by one."""
-        return split(self.trains)
+        """The burst's datagrams as separate objects."""
+        return split(self.batches)
 
 
-def split(trains: list[Train]) -> list[bytes]:
-    """Their datagrams."""
-    return [data[at : at + size] for data, size in trains for at in range(0, len(data), size)]
+def split(batches: list[Batch]) -> list[bytes]:
+    """Return the datagrams in the GSO batches as separate objects."""
+    return [data[at : at + size] for data, size in batches for at in range(0, len(data), size)]
 
 
 class Unread(NamedTuple):
@@ -69,7 +69,7 @@ class Unread(NamedTuple):
 
 
 class Core:
-    """One node's end of all links."""
+    """One node's kronosnet state for all of its links."""
 
     def __init__(
         self,
@@ -79,44 +79,41 @@ class Core:
         random: Random,
         stopwatch: Callable[[], int] = lambda: 0,
     ) -> None:
-        """device_mtus: of the interface that carries this node's address on a link, by its number.
-
-        stopwatch: nanoseconds, for statistics.
-        """
+        """`device_mtus` maps link numbers to interface MTUs. `stopwatch` gives nanoseconds for statistics."""
         self._stopwatch = stopwatch
         self.stats = HandleStats()
         self.looped = LinkStats()
-        """Of the link to ourselves, which carries frames only."""
+        """The counters of the loopback link to this node, which carries only frames."""
         self.packets: list[Burst] = []
-        """Pings and such, to be sent."""
+        """The control packets (pings, pongs, probes) that the caller has to send."""
         self.notes: list[Note] = []
         self.keys = Keys(settings.crypto, random)
         self.topology = Topology(settings, self.keys, self.notes)
         self._outgoing = Outgoing(settings.nodeid)
         self._unicast: tuple[int, list[bytes]] = 0, []
-        """The last frames for one node alone."""
+        """The target and the frames of the last unicast, to recognise a retransmission."""
         self.receiver = Receiver(settings.nodeid, self.topology.incoming, self._decompress, stopwatch)
-        """For what comes from sockets; tell received() then."""
+        """Reads from the sockets. Its caller must call received() afterwards."""
         self._opened = 0, 0
-        """Datagrams, and the time that they took, at the last call of received()."""
+        """The receiver's `count` and `elapsed` at the last call of received()."""
         self.control = Control(self.topology, self.keys, lambda: self._outgoing.seq, self._send_packet, now)
         self._unread: deque[Unread] = deque(maxlen=UNREAD_MAX)
         self._followed: set[str] = set()
-        """Addresses from which packets have come with a key that we do not use yet."""
+        """The addresses that have sent packets with the new key, which this node does not send with yet."""
         self.topology.configure(settings, device_mtus, now)
 
     @property
     def settings(self) -> KnetSettings:
-        """Those in force."""
+        """The settings in effect."""
         return self.topology.settings
 
     def reconfigure(
         self, settings: KnetSettings, device_mtus: Mapping[int, int], now: float
     ) -> list[Received]:
-        """Go on with other nodes, links, timers; packets are opened with a new key, too.
+        """Apply new nodes, links and timers, and also accept packets sealed with a new key.
 
-        Frames that came before their key: the token may be among them, and the ring waits for it.  Raises
-        LibcryptoError, and leaves all as it is, when packets cannot be sealed so.
+        Return the frames that arrived before their key; the token may be among them. Raise LibcryptoError,
+        and change nothing, if the new crypto settings cannot be used.
         """
         new_key = self.keys.load(settings.crypto)
         self.topology.configure(settings, device_mtus, now)
@@ -128,36 +125,36 @@ class Core:
 
     @property
     def next_timer(self) -> float:
-        """When handle_timer() wants to be called."""
+        """When handle_timer() must next be called."""
         return self.control.next_timer
 
     def handle_timer(self, now: float) -> None:
-        """What has arrived before has been received."""
+        """Run the link timers. Receive pending packets before calling this."""
         self._forget(now)
         self.control.handle_timer(now)
 
     def _forget(self, now: float) -> None:
-        """Keys, and what waits for one."""
+        """Expire the retired key, and the packets that have waited too long for a key."""
         self.keys.forget(now)
         self._note_undecryptable(now)
 
     def knows(self, address: str) -> bool:
-        """Is it some node's?"""
+        """Return whether `address` belongs to another node on any link."""
         return any(link.address == address for link in self.topology.links)
 
-    # Out.
+    # Sending.
 
     def send(self, frames: list[bytes], now: float, target: int = 0) -> list[Burst]:
-        """Datagrams with frames for one node, or for all other nodes; none for those that no link reaches."""
+        """Return the datagrams that carry the frames to `target`, or to all reachable nodes if it is 0."""
         topology, before = self.topology, self._outgoing.seq
         if target and (target, frames) == self._unicast:
-            # It has not arrived, as far as anybody knows, and the link may be the reason.
+            # This is a retransmission. The active link may be at fault, so use all links that are up.
             bursts = self._over(topology.links_up(target), frames, target)
         elif topology.settings.mode == "passive":
             links = topology.active_links(target) if target else topology.carriers
             bursts = self._over(links, frames, target)
         else:
-            # A receiver that joins pieces must not get the end of a frame long after that of the next one.
+            # Send frame by frame, so that the last fragment of one does not arrive long after the next frame.
             bursts = []
             for frame in frames:
                 bursts += self._over(topology.next_links(target), [frame], target)
@@ -166,55 +163,55 @@ class Core:
         if before // PING_EVERY_FRAMES != self._outgoing.seq // PING_EVERY_FRAMES:
             self.control.ping_all(now)
         if now >= self.control.early:
-            self._forget(now)  # the timer may not be needed for long
-            self.control.ping_along(now)
+            self._forget(now)  # the timer may not fire while pings go out with frames
+            self.control.piggyback_pings(now)
         return bursts
 
     def send_and_pass(self, frames: list[bytes], nodeid: int, token: bytes, now: float) -> list[Burst]:
-        """Frames for all other nodes, and behind them the token for one."""
+        """Return the datagrams that carry `frames` to all other nodes and then the token to `nodeid`."""
         bursts, passing = self.send(frames, now), self.send([token], now, nodeid)
         if self.settings.mode != "passive" or not passing:
             return bursts + passing
-        # Its node gets it together with the messages, and before the others get theirs.
-        link, trains = passing[0]
-        messages = [train for burst in bursts if burst.link is link for train in burst.trains]
+        # The token's node gets it together with the messages, before the other nodes get theirs.
+        link, batches = passing[0]
+        messages = [batch for burst in bursts if burst.link is link for batch in burst.batches]
         others = [burst for burst in bursts if burst.link is not link]
-        return [Burst(link, messages + trains), *others, *passing[1:]]
+        return [Burst(link, messages + batches), *others, *passing[1:]]
 
     def _over(self, links: list[Link], frames: list[bytes], target: int) -> list[Burst]:
-        """The same datagrams for each of the links."""
+        """Build the datagrams once and return a burst of them for each of the links."""
         if not links:
             return []
         outgoing, payload = self._outgoing, self.topology.payload
         count, size = outgoing.count, outgoing.size
         compression = self.settings.compression
         if compression is None:
-            trains = self._sealed(frames, target, payload)
+            batches = self._sealed(frames, target, payload)
         else:
-            trains = self._compressed(frames, target, payload, compression)
+            batches = self._compressed(frames, target, payload, compression)
         count, size = outgoing.count - count, outgoing.size - size
         for link in links:
             stats = link.stats
             stats.tx_data_packets += count
             stats.tx_data_bytes += size
-        return [Burst(link, trains) for link in links]
+        return [Burst(link, batches) for link in links]
 
-    def _sealed(self, frames: list[bytes], target: int, payload: int, compression: int = 0) -> list[Train]:
+    def _sealed(self, frames: list[bytes], target: int, payload: int, compression: int = 0) -> list[Batch]:
         outgoing = self._outgoing
         if self.keys.crypto is None or not frames:
-            return outgoing.trains(frames, target, payload, self.keys.sealing, compression)
+            return outgoing.batches(frames, target, payload, self.keys.sealing, compression)
         began, count, size = self._stopwatch(), outgoing.count, outgoing.size
-        trains = outgoing.trains(frames, target, payload, self.keys.sealing, compression)
+        batches = outgoing.batches(frames, target, payload, self.keys.sealing, compression)
         stats, count = self.stats, outgoing.count - count
         stats.tx_crypt.add(self._stopwatch() - began, count)
         stats.tx_crypt_packets += count
         stats.tx_crypt_byte_overhead += outgoing.size - size - count * DATA.size - sum(map(len, frames))
-        return trains
+        return batches
 
     def _compressed(
         self, frames: list[bytes], target: int, payload: int, compression: Compression
-    ) -> list[Train]:
-        trains: list[Train] = []
+    ) -> list[Batch]:
+        batches: list[Batch] = []
         stats = self.stats
         for frame in frames:
             addressed = frame[:_TARGET] + target.to_bytes(4, "little") + frame[_TARGET + 4 :]
@@ -227,8 +224,8 @@ class Core:
                 stats.tx_compressed_size_bytes += len(data)
             else:
                 stats.tx_uncompressed_packets += 1
-            trains += self._sealed([data], target, payload, number)
-        return trains
+            batches += self._sealed([data], target, payload, number)
+        return batches
 
     def _send_packet(self, link: Link, packet: bytes) -> int:
         datagram = self.keys.sealing.seal(packet)
@@ -238,10 +235,10 @@ class Core:
         self.packets.append(Burst(link, [(datagram, len(datagram))]))
         return len(datagram)
 
-    # In.
+    # Receiving.
 
     def receive(self, number: int, datagrams: list[Received], now: float) -> list[Received]:
-        """Frames that are whole with these datagrams of a link, each with its sender's address."""
+        """Process datagrams from link `number`. Return the completed frames with their senders' addresses."""
         frames: list[Received] = []
         others: list[Other] = []
         for datagram, sender in datagrams:
@@ -252,7 +249,8 @@ class Core:
         return frames + self.received(number, others, now)
 
     def received(self, number: int, others: list[Other], now: float) -> list[Received]:
-        """What `receiver` has found besides frames, of a link; some may come of that, too."""
+        """Handle the packets that `receiver` left over from link `number`. Return any frames they complete.
+        """
         count, elapsed = self.receiver.count, self.receiver.elapsed
         if self.keys.crypto is not None and count > self._opened[0]:
             self.stats.rx_crypt.add(elapsed - self._opened[1], count - self._opened[0])
@@ -275,7 +273,7 @@ class Core:
         if frame is None:
             text = (
                 f"compress: Unable to decompress a frame (model {model}, {len(data)} bytes): this node may"
-                " lack the library that knet_compression_model of another node needs; aisexec -t tells"
+                " lack the library for another node's knet_compression_model; check with aisexec -t"
             )
             self.notes.append(Note(LOG_ERR, text, "decompress", str(model)))
             return None
@@ -286,28 +284,29 @@ class Core:
         return frame
 
     def _other(self, number: int, sender: str, packet: bytes, now: float) -> list[Received]:
-        """A packet that is not part of a frame, or of a node to which no link is up."""
+        """Handle a control packet, or a data packet from a node to which no link is up."""
         _, kind, nodeid, _, _ = _HEAD.unpack_from(packet)
         host = self.topology.hosts.get(nodeid)
         if host is None:
-            text = f"rx: Packet from {sender} in the name of node {nodeid}, which is not in the nodelist"
+            text = f"rx: Packet from {sender} claims to be from node {nodeid}, which is not in the nodelist"
             self.notes.append(Note(LOG_WARNING, text, "unknown", sender))
             return []
         link = host.links.get(number if kind == PacketType.DATA else packet[HEADER.size])
         if link is None or not self._comes_from(link, sender):
             return []
         if kind == PacketType.DATA:
-            return self._vouched(link, packet, sender, now)
+            return self._on_data_while_down(link, packet, sender, now)
         self.control.receive(host, link, kind, packet, now)
         return []
 
-    def _vouched(self, link: Link, packet: bytes, sender: str, now: float) -> list[Received]:
-        """The node takes the link for up, as its frames show; with one pong it is.
+    def _on_data_while_down(self, link: Link, packet: bytes, sender: str, now: float) -> list[Received]:
+        """Accept a data packet on a link that is not up yet, and bring the link up if it has had a pong.
 
-        Without any since it went down it carries frames in this direction only, and is not for ours.
+        The packet shows that the sender considers the link up. Without a pong the link may work in one
+        direction only, so this node does not send over it.
         """
         if not self.topology.hosts[link.nodeid].up and link.heartbeat.answers:
-            link.heartbeat.vouch(now)
+            link.heartbeat.force_up(now)
             self.topology.came_up(link)
         size = len(packet)
         return self.receiver.read(packet, size, size, sender, link.number, _OPENED, [])
@@ -325,12 +324,12 @@ class Core:
     # Keys.
 
     def _note_undecryptable(self, now: float) -> None:
-        """No key has come for them, so it is not one that we were about to read."""
+        """Log and drop the packets for which no key has been loaded within UNREAD_FOR."""
         while self._unread and now - self._unread[0].at > UNREAD_FOR:
             _, _, datagram, sender = self._unread.popleft()
             text = (
-                f"rx: Unable to decrypt packet from {sender} (size {len(datagram)})! That node has another"
-                " key, crypto_cipher or crypto_hash: give all nodes the same"
+                f"rx: Unable to decrypt packet from {sender} (size {len(datagram)})! That node has a"
+                " different key, crypto_cipher or crypto_hash: use the same on all nodes"
             )
             self.notes.append(Note(LOG_ERR, text, "decrypt", sender))
 
@@ -344,9 +343,10 @@ class Core:
         return frames
 
     def _follow(self, sender: str) -> None:
-        """A packet has come with the new key: seal with it, too, where the others can read that.
+        """Switch to the new key because `sender` has, provided that all other nodes can decrypt it.
 
-        Stock nodes that do not seal yet open nothing, so all of them have to have begun.
+        corosync nodes without encryption cannot decrypt anything, so when encryption is being enabled, all
+        reachable nodes must have switched first.
         """
         self._followed.add(sender)
         reachable = self.topology.reachable
@@ -356,16 +356,16 @@ class Core:
             self.use_key()
 
     def use_key(self) -> None:
-        """All nodes have the key that was configured last: seal with it."""
+        """Start sending with the most recently configured key, because all nodes have loaded it."""
         if self.keys.use():
             self._note_key()
 
     def retire_key(self, now: float) -> None:
-        """All nodes use it."""
+        """Retire the old key, because all nodes send with the new one."""
         self.keys.retire(now)
 
     def _note_key(self) -> None:
         crypto = self.keys.crypto
         how = "none" if crypto is None else f"{crypto.model}/{crypto.cipher or 'none'}/{crypto.hash}"
-        self.notes.append(Note(LOG_INFO, f"crypto: packets are sealed with another key now: {how}"))
+        self.notes.append(Note(LOG_INFO, f"crypto: switched to the new key: {how}"))
         self.topology.note_payload()

@@ -1,4 +1,4 @@
-"""One link to one node: is it up, judged by pings (docs/protocol/knet.md, 5)."""
+"""Decides from pings and pongs whether one link to one node is up (docs/protocol/knet.md, 5)."""
 
 from __future__ import annotations
 
@@ -7,77 +7,92 @@ from typing import Final
 from aisexec.net.knet.settings import LinkSettings
 
 FIRST_INTERVAL: Final = 0.2
-"""Seconds between pings until a link has been up for the first time."""
+"""The maximum seconds between pings until a link has come up for the first time."""
 
 REPEATS: Final = 8
-"""Pings in the time of one, as long as none is answered: one that is lost must not take a link down."""
+"""Unanswered pings are repeated this many times per interval, so that one lost ping does not take a link
+down.
+"""
 
 EARLY: Final = 1 / 2
-"""Of the time between pings: so much earlier one goes out with a frame, or with others, as each wake-up costs
-more than it.  The token of an idle ring comes by in time."""
+"""A ping may be sent this fraction of its interval early, together with a frame or with other pings.
 
-DOUBT_TIME: Final = 0.15
-"""Seconds in which a link has to answer that is said to be dead, beyond four times its latency ..."""
+A wake-up costs more than a ping, and the token of an idle ring passes often enough to carry them.
+"""
 
-DOUBT_INTERVAL: Final = 0.04
-"""... seconds between its pings meanwhile ..."""
+SUSPECT_TIMEOUT: Final = 0.15
+"""A link that ICMP reports unreachable must answer within this many seconds plus four times its latency."""
 
-DOUBT_PAUSE: Final = 1.0
-"""... and from one such trial to the next."""
+SUSPECT_INTERVAL: Final = 0.04
+"""The seconds between pings while a link that ICMP reported unreachable is being tested."""
+
+SUSPECT_PAUSE: Final = 1.0
+"""The minimum seconds between two tests of a link that ICMP reports unreachable."""
 
 NEVER: Final = float("-inf")
 
 
 class Heartbeat:
-    """Fed with pongs and the time; `up` is the verdict."""
+    """The ping state of one link. It takes pongs and the time, and `up` is the result."""
 
     __slots__ = (
-        "_doubted", "_doubted_at", "_pongs", "_samples", "early", "heard_at", "latency", "latency_max",
-        "latency_min", "next_ping", "settings", "up", "was_up",
+        "_pongs",
+        "_samples",
+        "_suspected",
+        "_suspected_at",
+        "early",
+        "heard_at",
+        "latency",
+        "latency_max",
+        "latency_min",
+        "next_ping",
+        "settings",
+        "up",
+        "was_up",
     )  # fmt: skip
 
     def __init__(self, settings: LinkSettings, now: float) -> None:
         self.settings = settings
         self.up = False
         self.was_up = False
-        """At any time."""
+        """True if the link has ever been up."""
         self.latency = 0.0
-        """Seconds, the average ..."""
+        """The moving average of the round-trip time in seconds."""
         self.latency_min = self.latency_max = 0.0
-        """... and the least and greatest that it has been."""
+        """The lowest and highest values that the average has had."""
         self.heard_at = NEVER
-        """When the last pong came."""
+        """When the last pong arrived."""
         self.next_ping = now
         self.early = now
-        """From when on the next one may go out with others."""
+        """The time from which the next ping may be sent early, together with other packets."""
         self._pongs = 0
         self._samples = 0
-        self._doubted = False
-        self._doubted_at = NEVER
+        self._suspected = False
+        self._suspected_at = NEVER
 
     @property
     def samples(self) -> int:
-        """Pongs that the average is made of."""
+        """The number of pongs in the latency average."""
         return self._samples
 
     def pinged(self, now: float) -> None:
-        """A ping goes out on schedule; the next one comes soon unless a pong puts it off."""
+        """Record a scheduled ping. The next one follows soon, unless a pong postpones it."""
         interval = self.settings.ping_interval
         if not self.was_up:
             interval = min(interval, FIRST_INTERVAL)
         elif self.up:
             interval /= REPEATS
-        if self._doubted:
-            interval = min(interval, DOUBT_INTERVAL)
+        if self._suspected:
+            interval = min(interval, SUSPECT_INTERVAL)
         self.next_ping = self.early = now + interval
 
     def pong(self, sent_at: float, now: float) -> bool:
-        """An answer to a ping of ours; True when it brings the link up."""
+        """Record a pong. Return True if it brings the link up."""
         if sent_at > now:
-            return False  # no ping of ours
+            return False  # not the answer to a ping of ours
         self.heard_at = now
-        if sent_at >= self._doubted_at:
-            self._doubted = False
+        if sent_at >= self._suspected_at:
+            self._suspected = False
             if self.up:
                 interval = self.settings.ping_interval
                 self.next_ping = max(self.next_ping, sent_at + interval)
@@ -97,34 +112,39 @@ class Heartbeat:
         self.up = self.was_up = True
         return True
 
-    def vouch(self, now: float) -> None:
-        """The node sends frames over this link, so it has our pongs, as we have one of its."""
+    def force_up(self, now: float) -> None:
+        """Mark the link up because the other node sends frames over it, which shows that it gets our pongs.
+        """
         self.up = self.was_up = True
         self.heard_at = now
 
     @property
     def deadline(self) -> float:
-        """When the link is down unless a pong comes."""
+        """The time at which the link goes down unless a pong arrives."""
         silence = self.heard_at + self.settings.ping_timeout + 2 * self.latency
-        return min(silence, self._doubted_at + DOUBT_TIME + 4 * self.latency) if self._doubted else silence
+        if self._suspected:
+            return min(silence, self._suspected_at + SUSPECT_TIMEOUT + 4 * self.latency)
+        return silence
 
-    def doubt(self, now: float) -> None:
-        """The network says that nobody is there.  Anybody can say that, so the link has to prove it wrong."""
-        if self.up and now >= self._doubted_at + DOUBT_PAUSE:
-            self._doubted, self._doubted_at = True, now
+    def suspect(self, now: float) -> None:
+        """Test the link with fast pings after an ICMP error. ICMP can be forged, so the link stays up for
+        now.
+        """
+        if self.up and now >= self._suspected_at + SUSPECT_PAUSE:
+            self._suspected, self._suspected_at = True, now
             self.next_ping = self.early = now
 
     @property
     def answers(self) -> bool:
-        """It is up, or about to be."""
+        """True if the link is up, or has had a pong since it went down."""
         return self.up or self._pongs > 0
 
-    def excuse(self, seconds: float) -> None:
-        """We have not run for so long: what has come meanwhile may not have been looked at."""
+    def extend_deadlines(self, seconds: float) -> None:
+        """Extend the deadlines by `seconds` for which this process was paused and could not read pongs."""
         self.heard_at += seconds
-        self._doubted_at += seconds
+        self._suspected_at += seconds
 
     def down(self) -> None:
-        """Nothing has come for too long, or the network says that nobody is there."""
-        self.up = self._doubted = False
+        """Mark the link down."""
+        self.up = self._suspected = False
         self._pongs = 0

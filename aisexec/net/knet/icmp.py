@@ -1,8 +1,8 @@
-"""What routers and other computers say of datagrams that they could not deliver (ICMP, RFC 792 and 4443).
+"""Reads ICMP "destination unreachable" errors about this node's datagrams (RFC 792 and 4443).
 
-It comes on a socket of its own: with IP_RECVERR it would come as errors of the links' sockets, where the next
-datagram to somebody else would fail for it.  Such a socket takes the right CAP_NET_RAW; without it dead links
-are noticed by their silence only.
+They are read from a raw socket. With IP_RECVERR they would be errors on the links' sockets, and would make
+the next send to any other node fail. A raw socket needs CAP_NET_RAW; without it, only the ping timeout
+detects a dead link.
 """
 
 from __future__ import annotations
@@ -13,15 +13,15 @@ from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 READ_MAX: Final = 32
-"""Errors looked at in one go; anybody can send them."""
+"""The maximum number of ICMP errors read at a time, since any host can send them."""
 
 BUFFER: Final = 65536
-"""Bytes of errors that wait."""
+"""The size in bytes of the ICMP socket's receive buffer."""
 
 UNREACHABLE_V4: Final = 3
 UNREACHABLE_V6: Final = 1
 TOO_LONG: Final = 4
-"""Code of the former that is about the length; that is found out by probes."""
+"""The ICMPv4 code "fragmentation needed". It is ignored, because MTU probes detect the same."""
 
 _SOL_RAW: Final = 255
 _ICMP_FILTER: Final = 1
@@ -33,7 +33,7 @@ _PORTS: Final = struct.Struct(">HH")
 
 
 class Undelivered(NamedTuple):
-    """Whose datagram it was, and to whom; addresses as text."""
+    """The source and destination of a datagram that could not be delivered, with addresses as text."""
 
     source: str
     source_port: int
@@ -42,7 +42,7 @@ class Undelivered(NamedTuple):
 
 
 def error_socket(family: socket.AddressFamily) -> socket.socket | None:
-    """One that gets errors only; None without the right to have it."""
+    """Return a raw socket that receives only "unreachable" errors, or None if it cannot be created."""
     protocol = socket.IPPROTO_ICMP if family == socket.AF_INET else socket.IPPROTO_ICMPV6
     try:
         made = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, protocol)
@@ -59,7 +59,7 @@ def error_socket(family: socket.AddressFamily) -> socket.socket | None:
 
 
 def read(errors: socket.socket) -> Iterator[Undelivered]:
-    """What has come, as far as it is about datagrams of UDP."""
+    """Yield the pending ICMP errors that concern UDP datagrams."""
     parse: Callable[[bytes], Undelivered | None] = parse_v4 if errors.family == socket.AF_INET else parse_v6
     for _ in range(READ_MAX):
         try:
@@ -72,7 +72,8 @@ def read(errors: socket.socket) -> Iterator[Undelivered]:
 
 
 def parse_v4(packet: bytes) -> Undelivered | None:
-    """packet: with its IP header, as raw sockets get it."""
+    """Parse an ICMPv4 error, which raw sockets deliver with its IP header. Return None if it is irrelevant.
+    """
     if not packet:
         return None
     message = packet[(packet[0] & 15) * 4 :]
@@ -86,7 +87,8 @@ def parse_v4(packet: bytes) -> Undelivered | None:
 
 
 def parse_v6(message: bytes) -> Undelivered | None:
-    """message: without a header, as raw sockets get it."""
+    """Parse an ICMPv6 error, which raw sockets deliver without an IP header. Return None if it is irrelevant.
+    """
     lost = message[_ICMP_HEAD:]
     if len(lost) < _IPV6_HEAD + _PORTS.size or message[0] != UNREACHABLE_V6 or lost[6] != socket.IPPROTO_UDP:
         return None

@@ -1,8 +1,8 @@
-"""The key that packets are sealed with and those that open them, also while a cluster changes its key.
+"""Manages the sending key and the receiving keys, including during a key rotation.
 
-Nodes take the new key to theirs one after another, so that for a while packets come with either.  A node
-seals with the new one when all have it: when its own word of it has come round the ring (`use`), or
-earlier when another node does so.  When that has come round again (`retire`) nobody uses the old one.
+Nodes load a new key one after another, so for a while packets arrive with either key. A node sends with the
+new key once all nodes have it: when its own announcement has come round the ring (`use`), or earlier if
+another node already sends with it. After a second round (`retire`) no node uses the old key.
 """
 
 from __future__ import annotations
@@ -16,34 +16,34 @@ from aisexec.net.knet.settings import Crypto
 from aisexec.net.knet.sizes import HASH_SIZES, Overhead
 
 Random = Callable[[int], bytes]
-"""So many random bytes."""
+"""A function that returns the given number of random bytes."""
 
 RETIRED_FOR: Final = 5.0
-"""Seconds for which packets are opened with a key that nobody should use any more."""
+"""Packets sealed with a retired key are still accepted for this many seconds."""
 
 
 class Keys:
-    """Those of this node."""
+    """This node's current, next and previous knet keys."""
 
     def __init__(self, crypto: Crypto | None, random: Random) -> None:
         self._random = random
         self.crypto = crypto
-        """What is in use."""
+        """The crypto settings with which packets are sent."""
         self.sealing = self._seal(crypto)
         self.opening: tuple[Seal, ...] = (self.sealing,)
-        """To be tried one after another."""
+        """The seals that are tried, in order, on received packets."""
         self._next: tuple[Crypto | None, Seal] | None = None
         self._expected = False
-        """The newest key was not configured yet."""
+        """True if the newest key came from expect() and has not been passed to load() yet."""
         self._was_clear = False
-        """Nothing was sealed before the last change."""
+        """True if packets were unencrypted before the last key change."""
         self._retired_at: float | None = None
         self._old: Crypto | None = None
-        """What was in use before."""
+        """The crypto settings before the last key change, kept until their key is wiped."""
 
     @property
     def overhead(self) -> Overhead:
-        """What sealing adds to a packet."""
+        """The bytes that sealing adds to a packet."""
         if self.crypto is None:
             return Overhead()
         return Overhead(HASH_SIZES[self.crypto.hash], self.crypto.cipher is not None)
@@ -54,9 +54,9 @@ class Keys:
         return Seal(crypto.cipher, crypto.hash, crypto.key, self._random)
 
     def load(self, crypto: Crypto | None) -> bool:
-        """This is configured now: open packets with it, too.  False when it is nothing new.
+        """Accept packets with newly configured crypto settings as well. Return False if they are not new.
 
-        Raises LibcryptoError when it cannot be used; nothing has changed then.
+        Raise LibcryptoError, and change nothing, if they cannot be used.
         """
         if self._next is None:
             if _same(crypto, self.crypto):
@@ -70,31 +70,31 @@ class Keys:
         self._wipe_old()
         self._next = crypto, seal
         self._retired_at = None
-        # To packets that are not sealed everything seems to be one, so that is tried last.
+        # A seal without encryption accepts any datagram, so it must be tried last.
         self.opening = (
             (self._next[1], self.sealing) if self.crypto is None else (self.sealing, self._next[1])
         )
         return True
 
     def expect(self, crypto: Crypto) -> None:
-        """Open packets with it, should some come before load() says that it is configured.
+        """Accept packets with a key that may be in use elsewhere before load() configures it here.
 
-        What is handed in stays the caller's: the key is copied, and the copy goes when load() brings it.
+        The caller keeps `crypto`. Its key is copied, and the copy is wiped when load() brings the same key.
         """
         if not any(_same(crypto, known) for known in (self.crypto, self._next and self._next[0])):
             self._expected = self.load(replace(crypto, key=bytearray(crypto.key)))
 
     def _was_expected(self) -> bool:
-        """For whoever configures it, it is new."""
+        """Return whether the key came from expect(), in which case load() must still report it as new."""
         was, self._expected = self._expected, False
         return was
 
     def is_new(self, place: int) -> bool:
-        """Is `opening[place]` a key that is loaded and that we do not seal with yet?"""
+        """Return whether `opening[place]` is a loaded key that this node does not send with yet."""
         return self._next is not None and self._next[0] is not None and self.opening[place] is self._next[1]
 
     def use(self) -> bool:
-        """Seal with the new key; False when that is so already."""
+        """Start sending with the new key. Return False if there is none to switch to."""
         if self._next is None:
             return False
         old, self._old, self._was_clear = self.sealing, self.crypto, self.crypto is None
@@ -103,34 +103,34 @@ class Keys:
         return True
 
     def retire(self, now: float) -> None:
-        """Nobody uses the old key any more; what is on its way, sealed with it, is taken for a while."""
+        """Retire the old key. Packets in flight that are sealed with it are accepted for RETIRED_FOR."""
         if self._was_clear:
             self.opening = (self.sealing,)
         else:
             self._retired_at = now
 
     def forget(self, now: float) -> None:
-        """To be called now and then."""
+        """Drop and wipe a retired key whose grace period is over. Call this periodically."""
         if self._retired_at is not None and now >= self._retired_at + RETIRED_FOR:
             self.opening, self._retired_at = (self.sealing,), None
             self._wipe_old()
 
     def _wipe_old(self) -> None:
-        """Who finds it later could read what was recorded before."""
+        """Wipe the previous key, with which an attacker could decrypt recorded traffic."""
         if self._old is not None:
             self._old.wipe()
             self._old = None
 
 
 def _last_copy(old: Crypto | None, new: Crypto | None) -> Crypto | None:
-    """The same key was read once more: only the new copy stays."""
+    """Return `new` and wipe `old`, which holds another copy of the same key."""
     if old is not None and new is not None and old.key is not new.key:
         old.wipe()
     return new
 
 
 def _same(one: Crypto | None, other: Crypto | None) -> bool:
-    """Do they make the same of a packet?"""
+    """Return whether both settings seal packets identically."""
     if one is None or other is None:
         return one is other
     return (one.cipher, one.hash, one.key) == (other.cipher, other.hash, other.key)

@@ -1,33 +1,33 @@
-"""Named limits of transport knet."""
+"""Named limits of the knet transport."""
 
 from typing import Final
 
 LINKS_MAX: Final = 8
-"""Links between two nodes."""
+"""The maximum number of links between two nodes."""
 
 NODEID_MAX: Final = 65535
-"""A nodeid has 16 bits in a packet."""
+"""The highest nodeid that fits in the 16 bits of a packet header."""
 
 PIECES_MAX: Final = 255
-"""Pieces of a frame that are taken ..."""
+"""The maximum number of fragments of a received frame."""
 
 PIECES_SENT_MAX: Final = 254
-"""... and sent: what libknet 1.35 takes."""
+"""The maximum number of fragments of a sent frame, which is what libknet 1.35 accepts."""
 
 FRAME_BYTES_MAX: Final = 65536
-"""Of a frame, joined and decompressed."""
+"""The maximum size in bytes of a frame after reassembly and decompression."""
 
 JOINS_MAX: Final = 32
-"""Frames of one node that are being joined at a time; who sends more of them at once loses the first."""
+"""The maximum number of one node's frames in reassembly at once. Beyond it the stalest is dropped."""
 
 WINDOW: Final = 4096
-"""Frames behind the newest one of a node that are known to have come or not."""
+"""Duplicates are detected among this many of a node's most recent frames."""
 
 PING_EVERY_FRAMES: Final = 8191
-"""Frames after which all nodes are pinged out of turn, to keep up with the sequence numbers."""
+"""All nodes get an extra ping after this many frames, so that they can track the sequence numbers."""
 
 UNREAD_MAX: Final = 256
-"""Packets kept that no key opens, for the case that the key is about to be read."""
+"""The maximum number of undecryptable packets that are kept in case their key is about to be loaded."""
 
 SOCKET_BUFFER: Final = 8 * 1048576
-"""Bytes: a token visit may bring 17 frames of 64 kB, a rotation 50."""
+"""The socket buffer size in bytes. A token visit may bring 17 frames of 64 kB, and a rotation 50."""

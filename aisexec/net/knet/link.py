@@ -1,4 +1,4 @@
-"""A node as seen from here: the links to it, and its frames as they come in."""
+"""This node's view of another node: the links to it, and the state of its incoming frames."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from aisexec.net.knet.statistics import LinkStats
 
 
 class Link:
-    """One network between this node and another."""
+    """The connection to one other node over one network."""
 
     __slots__ = ("address", "heartbeat", "ipv6", "nodeid", "number", "path", "stats")
 
@@ -27,12 +27,12 @@ class Link:
 
     @property
     def priority(self) -> int:
-        """In mode passive the link with the highest one carries frames."""
+        """The link's priority. In passive mode, the link with the highest priority carries the frames."""
         return self.heartbeat.settings.priority
 
 
 class Host:
-    """Another node."""
+    """Another node, with the links to it."""
 
     __slots__ = ("active", "incoming", "links", "nodeid", "turn")
 
@@ -41,17 +41,17 @@ class Host:
         self.links: dict[int, Link] = {}
         self.incoming = Incoming(nodeid)
         self.active: list[Link] = []
-        """Links that carry frames; empty when the node cannot be reached."""
+        """The links that carry frames; empty if the node is unreachable."""
         self.turn = 0
-        """In mode rr: which of them is next."""
+        """In rr mode, the index in `active` of the link that was used last."""
 
     @property
     def up(self) -> list[Link]:
-        """Links that answer."""
+        """The links that are up."""
         return [link for link in self.links.values() if link.heartbeat.up]
 
     def choose(self, mode: LinkMode) -> bool:
-        """Which links carry frames now; True when these are others than before."""
+        """Recompute which links carry frames. Return True if they have changed."""
         up = self.up
         if mode == "passive" and up:
             up = [min(up, key=lambda link: (-link.priority, link.number))]
@@ -60,6 +60,6 @@ class Host:
         return changed
 
     def next_link(self) -> Link:
-        """In mode rr: for the next frame."""
+        """Return the link for the next frame in rr mode."""
         self.turn = (self.turn + 1) % len(self.active)
         return self.active[self.turn]

@@ -1,4 +1,4 @@
-"""The sockets of this node's links: one for each, bound to the address that the nodelist has for it."""
+"""Opens one socket for each link, bound to this node's address on that link."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from aisexec.exit_codes import ExitCode
 from aisexec.net._datagrams import Source
 from aisexec.net.addresses import from_raw, sockaddr
 from aisexec.net.base import Log, NetError
-from aisexec.net.hints import MAY_PASS, bind_failed
+from aisexec.net.hints import RETRYABLE_BIND_ERRORS, bind_failed
 from aisexec.net.interfaces import find_interface
 from aisexec.net.knet.settings import KnetSettings, LinkSettings
 from aisexec.net.knet.sockets import link_socket
 from aisexec.net.limits import BIND_PAUSE, BIND_RETRIES, RECEIVE_SIZE_MAX, SENDERS_KNOWN_MAX
-from aisexec.net.segmentation import ask_for_joined
+from aisexec.net.segmentation import enable_gro
 from aisexec.net.sockets import device_mtu
 from aisexec.totem.types import LOG_DEBUG, LOG_INFO, LOG_WARNING
 
@@ -25,7 +25,7 @@ DEFAULT_MTU: Final = 1500
 
 
 class LinkSocket(NamedTuple):
-    """Of one link."""
+    """The socket of one link."""
 
     link: LinkSettings
     socket: socket.socket
@@ -35,7 +35,7 @@ class LinkSocket(NamedTuple):
 
     @property
     def device_mtu(self) -> int:
-        """Of the interface; a usual one while it is not there, for which the socket can wait."""
+        """The interface's MTU, or DEFAULT_MTU while the interface does not exist."""
         try:
             return device_mtu(self.socket, socket.if_indextoname(self.interface))
         except OSError:
@@ -43,15 +43,16 @@ class LinkSocket(NamedTuple):
 
 
 class LinkSockets:
-    """`accepts` judges the addresses of senders."""
+    """The sockets of all links. `accepts` decides from its address and port whether a sender is allowed."""
 
     def __init__(self, log: Log, accepts: Callable[[str, int], bool]) -> None:
         self.by_link: dict[int, LinkSocket] = {}
         self._log = log
         self._accepts = accepts
 
-    def open(self, settings: KnetSettings, link: LinkSettings, *, patient: bool) -> LinkSocket:
-        """Raises NetError; patient: only after some seconds of retries where these could help."""
+    def open(self, settings: KnetSettings, link: LinkSettings, *, retry: bool) -> LinkSocket:
+        """Open a link's socket, or raise NetError. With `retry`, first retry a failed bind for some seconds.
+        """
         address = link.addresses[settings.nodeid]
         self._log(LOG_INFO, f"Configuring link {link.number}")
         try:
@@ -62,12 +63,12 @@ class LinkSockets:
             raise NetError(text, ExitCode.FATAL_ERROR) from None
         index = interface.number if interface is not None else 0
         try:
-            self._bind(made, link, address, index, BIND_RETRIES if patient else 0)
+            self._bind(made, link, address, index, BIND_RETRIES if retry else 0)
         except NetError:
             made.close()
             raise
-        ask_for_joined(made)
-        source = Source(made.fileno(), lambda packed, size: self._judge(source.names, packed, size))
+        enable_gro(made)
+        source = Source(made.fileno(), lambda packed, size: self._check_sender(source.names, packed, size))
         opened = LinkSocket(link, made, made.fileno(), index, source)
         self.by_link[link.number] = opened
         self._log(
@@ -85,13 +86,13 @@ class LinkSockets:
                 return
             except OSError as error:
                 text = bind_failed(error, local, f"link {link.number}")
-                if error.errno not in MAY_PASS or attempt > retries:
+                if error.errno not in RETRYABLE_BIND_ERRORS or attempt > retries:
                     raise NetError(text, ExitCode.FATAL_ERROR) from None
                 self._log(LOG_WARNING if attempt == 1 else LOG_DEBUG, f"{text} Trying again.")
             gevent.sleep(BIND_PAUSE * attempt)
 
-    def _judge(self, names: dict[bytes, str], packed: bytes, size: int) -> str | None:
-        """The address of a sender that is not known yet."""
+    def _check_sender(self, names: dict[bytes, str], packed: bytes, size: int) -> str | None:
+        """Return the address of a new sender, or None if it is rejected or its datagram is too long."""
         address, port = from_raw(packed)
         if size > RECEIVE_SIZE_MAX or not self._accepts(address, port):
             return None
@@ -101,14 +102,14 @@ class LinkSockets:
         return address
 
     def device_mtus(self) -> dict[int, int]:
-        """By link."""
+        """Return the interface MTU for each link number."""
         return {number: each.device_mtu for number, each in self.by_link.items()}
 
     def forget_senders(self) -> None:
-        """Who was accepted may not be any more."""
+        """Clear the caches of accepted senders, so that each sender is checked again."""
         for each in self.by_link.values():
             each.source.names.clear()
 
     def close(self, number: int) -> None:
-        """One of them."""
+        """Close the socket of link `number`."""
         self.by_link.pop(number).socket.close()

@@ -1,4 +1,4 @@
-"""Lines for the log, handed out by the core and written by whoever feeds it."""
+"""The log records that the knet core returns and its driver writes."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class Note(NamedTuple):
-    """Lines of the same `kind` about the same `subject` may be many, and are worth one now and then."""
+    """A log record. If `kind` is set, records with the same `kind` and `subject` are rate-limited."""
 
     priority: int
     text: str

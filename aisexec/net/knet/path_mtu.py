@@ -1,7 +1,7 @@
-"""How long packets may be on the way to one node over one link (docs/protocol/knet.md, 6).
+"""Path MTU discovery for one link to one node (docs/protocol/knet.md, 6).
 
-What is in force stays so while something better is looked for; a path that answers no probe at all keeps
-what it has.  Sizes are bytes on the wire, IP header included.
+The current MTU stays in effect during a search, and a path that answers nothing at all keeps its MTU. Sizes
+are bytes on the wire, including the IP header.
 """
 
 from __future__ import annotations
@@ -10,31 +10,31 @@ from collections.abc import Callable
 from typing import Final
 
 COMMON: Final = (576, 1280, 1400, 1450, 1492, 1500, 4500, 9000)
-"""Sizes that networks have; all are tried at once."""
+"""Common network MTUs, which the first round of a search probes all at once."""
 
 TRIED_AT_ONCE: Final = 7
-"""Sizes of a round between the largest that passes and the smallest that does not."""
+"""The number of sizes that a round probes between the largest good and the smallest bad size."""
 
 ATTEMPTS: Final = 3
-"""Probes of a size that get no answer before it counts as too long."""
+"""A size counts as too large after this many unanswered probes."""
 
 ANSWER_TIME: Final = 0.15
-"""Seconds that an answer may take beyond four times the link's latency."""
+"""A probe's answer is awaited for this many seconds plus four times the link's latency."""
 
 CHECK_INTERVAL: Final = 1.0
-"""Seconds between two probes that show whether the size in force still passes; up to twice that, when no ping
-goes out meanwhile."""
+"""The seconds between probes that confirm the current MTU. It is up to twice this if no ping is sent."""
 
 
 class PathMtu:
-    """Hands out sizes to probe, is told which were answered; `mtu` is in force."""
+    """Chooses the sizes to probe and records which were answered. `mtu` is the current result."""
 
     def __init__(
         self, least: int, device: int, interval: Callable[[], float], effective: Callable[[int], int]
     ) -> None:
-        """least: passes everywhere.  device: the interface's MTU.  interval: seconds between searches.
+        """`least` is the MTU that every path supports, and `device` the interface's MTU.
 
-        effective: the length of the longest datagram that has room in a size, with its headers.
+        `interval` returns the seconds between searches. `effective` rounds a size down to that of the longest
+        datagram that fits in it, headers included.
         """
         self.mtu = self._least = least
         self._device = device
@@ -51,28 +51,28 @@ class PathMtu:
 
     @property
     def searching(self) -> bool:
-        """It is not known yet whether a longer packet would pass."""
+        """True while a search for the largest size is in progress."""
         return self._searching
 
     @property
     def latest_probe(self) -> float:
-        """When the next one has to go out: what only checks has time to go with a ping."""
+        """The deadline for the next probe. A probe that only confirms the MTU can wait for a ping."""
         checks = not self._open and not self._searching and self.next_probe < self._search_at
         return self.next_probe + CHECK_INTERVAL if checks else self.next_probe
 
     def search(self, now: float) -> None:
-        """Look for the largest size anew, at once: the link is new, or has another MTU."""
+        """Start a new search now, because the link is new or its MTU has changed."""
         self._open.clear()
         self._search_at = self.next_probe = now
 
     def probes(self, now: float, heard_at: float, latency: float) -> list[int]:
-        """Sizes to probe now; called at `next_probe`.  heard_at: when the node last answered a ping."""
+        """Return the sizes to probe now. `heard_at` is when the node last answered a ping."""
         if now < self.next_probe:
             return []
         self.next_probe = now + ANSWER_TIME + 4 * latency
         if self._open and self._attempts >= ATTEMPTS:
             if heard_at < self._began:
-                return []  # the link may be silent altogether, which would tell nothing
+                return []  # the whole link may be down, which says nothing about sizes
             self._unanswered(now)
         if not self._open:
             self._next_round(now)
@@ -80,7 +80,7 @@ class PathMtu:
         return sorted(self._open, reverse=True)
 
     def answered(self, size: int, now: float) -> None:
-        """A probe of `size` has come through."""
+        """Record that a probe of `size` bytes was answered."""
         if size not in self._open:
             return
         self._open = {other for other in self._open if other > size}
@@ -90,7 +90,7 @@ class PathMtu:
             self.next_probe = now if self._searching else now + CHECK_INTERVAL
 
     def refused(self, size: int, now: float) -> None:
-        """The kernel does not even send packets of `size`."""
+        """Record that the kernel rejects packets of `size` bytes."""
         self._open = {other for other in self._open if other < size}
         self._bad = min(self._bad or size, size)
         if size <= self.mtu:
@@ -128,10 +128,10 @@ class PathMtu:
         return {size for size in sizes if self._good < size < self._bad}
 
     def _unanswered(self, now: float) -> None:
-        """A round is over, and some sizes got no answer."""
+        """End a round in which some sizes got no answer."""
         lost, self._open = self._open, set()
         if self._searching:
             self._bad = min(lost)
-        else:  # what has passed for long does not any more
+        else:  # the current MTU no longer works
             self.mtu = self._least
             self._search_at = now

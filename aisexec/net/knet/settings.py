@@ -1,4 +1,4 @@
-"""What transport knet runs with.  Times are in seconds, addresses numeric text."""
+"""The settings of the knet transport. Times are in seconds, and addresses are numeric text."""
 
 from __future__ import annotations
 
@@ -17,53 +17,53 @@ COMPRESSIONS: Final[Mapping[str, str]] = {
     "lzo2": "liblzo2.so.2",
     "zstd": "libzstd.so.1",
 }
-"""Models of compression, and the system's library that each needs beside Python's own."""
+"""The compression models and the system library that each needs; "" if Python has it built in."""
 
 
 @dataclass(frozen=True, slots=True)
 class LinkSettings:
-    """One of up to eight networks that connect the nodes."""
+    """The settings of one of the up to eight networks that connect the nodes."""
 
     number: int
     addresses: Mapping[int, str]
-    """Of the nodes on this network, by nodeid, this node's among them: all IPv4 or all IPv6."""
+    """The address of each node on this network, this node included. All are IPv4 or all are IPv6."""
     port: int
-    """Of this node and of the others."""
+    """The UDP port of this link on all nodes."""
     priority: int = 1
-    """In mode passive the link with the highest one carries the traffic."""
+    """In passive mode, the link with the highest priority carries the traffic."""
     ping_interval: float = 0.75
     ping_timeout: float = 1.5
-    """Silence after which the link is down."""
+    """The link goes down after this many seconds without a pong."""
     ping_precision: int = 2048
-    """Samples over which the latency is averaged."""
+    """The number of samples over which the latency is averaged."""
     pong_count: int = 2
-    """Pongs that have to come before the one that brings the link up."""
+    """The link comes up with the first pong after this many."""
 
 
 @dataclass(frozen=True, slots=True)
 class Crypto:
-    """How packets are sealed, the same on all nodes."""
+    """The encryption settings, which must be the same on all nodes."""
 
     cipher: str | None
-    """aes256, aes192, aes128; None only authenticates."""
+    """The cipher: aes256, aes192, aes128, or None for authentication only."""
     hash: str
-    """md5, sha1, sha256, sha384, sha512."""
+    """The HMAC's hash: md5, sha1, sha256, sha384 or sha512."""
     key: bytes | bytearray = field(repr=False)
-    """The content of the key file; of a bytearray nothing is left when the key is out of use."""
+    """The content of the key file. A bytearray is zeroed when the key is no longer used."""
     source: str = ""
-    """Where the key comes from, for people."""
+    """Where the key came from, for messages."""
     model: str = "nss"
-    """The name that stock has for a library; all make the same bytes."""
+    """corosync's name for the crypto library. It has no effect on the packets."""
 
     def wipe(self) -> None:
-        """Nobody needs the key any more."""
+        """Zero the key if it is a bytearray."""
         if isinstance(self.key, bytearray):
             self.key[:] = bytes(len(self.key))
 
 
 @dataclass(frozen=True, slots=True)
 class Compression:
-    """What is done with frames that are longer than `threshold`."""
+    """The compression settings for frames longer than `threshold` bytes."""
 
     model: str
     level: int = 0
@@ -72,7 +72,7 @@ class Compression:
 
 @dataclass(frozen=True, slots=True)
 class KnetSettings:
-    """The whole transport."""
+    """All settings of the knet transport."""
 
     nodeid: int
     links: tuple[LinkSettings, ...]
@@ -80,11 +80,11 @@ class KnetSettings:
     crypto: Crypto | None = None
     compression: Compression | None = None
     mtu: int = 0
-    """Of the networks, in bytes with IP header; 0 has it searched."""
+    """The networks' MTU in bytes, including the IP header; 0 enables path MTU discovery."""
     pmtud_interval: float = 30.0
-    """Seconds between two searches for a larger one."""
+    """The seconds between searches for a larger path MTU."""
     block_unlisted_ips: bool = True
-    """Report packets from addresses that no node has; they are dropped in any case, as stock does it."""
+    """Whether to log packets from addresses outside the nodelist. As in corosync, they are always dropped."""
     dscp: int = 0
     small_buffers: bool = False
-    """Go on where the kernel refuses socket buffers of the size that bursts need."""
+    """Whether to start even if the kernel grants smaller socket buffers than bursts need."""

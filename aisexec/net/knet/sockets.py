@@ -1,4 +1,4 @@
-"""The socket of a link, set up as stock has it (docs/protocol/knet.md, 8)."""
+"""Creates a link's socket with the options that kronosnet sets (docs/protocol/knet.md, 8)."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from aisexec.net.sockets import (
 )
 
 TOS: Final = 0x10
-"""Low delay, unless ip_dscp says otherwise."""
+"""The IP type of service "low delay", which is used unless ip_dscp is set."""
 
 
 def link_socket(address: str, number: int, dscp: int, small_buffers: bool, log: Log) -> socket.socket:
-    """An unbound one.  Raises OSError, or NetError where the kernel refuses buffers that bursts need."""
+    """Return an unbound socket for a link. Raise OSError, or NetError if its receive buffer is too small."""
     made = datagram_socket(family_of(address), dscp << 2 if dscp else TOS)
     try:
         forbid_fragments(made)
@@ -33,9 +33,9 @@ def link_socket(address: str, number: int, dscp: int, small_buffers: bool, log: 
         granted = made.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF) // 2
         if granted < SOCKET_BUFFER and not small_buffers:
             raise NetError(
-                f"The kernel gives link {number} a receive buffer of {granted} bytes only, and bursts would"
-                f" be lost: run as root, set sysctl net.core.rmem_max={SOCKET_BUFFER} and wmem_max likewise,"
-                " or write 'allow_knet_handle_fallback: yes' in section system.",
+                f"The receive buffer of link {number} is limited to {granted} bytes, so bursts would be lost:"
+                f" run as root, set the sysctls net.core.rmem_max={SOCKET_BUFFER} and wmem_max likewise,"
+                " or set 'allow_knet_handle_fallback: yes' in the system section.",
                 ExitCode.FATAL_ERROR,
             )
     except BaseException:

@@ -1,4 +1,4 @@
-"""What is counted of each link, and of the whole transport, by the names that stock has in cmap."""
+"""The counters of each link and of the whole transport, named as in corosync's cmap."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, fields
 
 @dataclass(slots=True)
 class LinkStats:
-    """Of one link to one node; `pmtu` are probes of the MTU."""
+    """The counters of one link to one node. `pmtu` stands for path MTU probes."""
 
     down_count: int = 0
     up_count: int = 0
@@ -38,19 +38,19 @@ class LinkStats:
     rx_pmtu_bytes: int = 0
 
     def counters(self) -> Iterator[tuple[str, int]]:
-        """All, with the sums that stock makes of them."""
+        """Yield the name and value of each counter, and of the totals that corosync derives from them."""
         for each in fields(self):
             yield each.name, getattr(self, each.name)
         kinds = ("data", "ping", "pong", "pmtu")
         for total in ("tx_{}_packets", "rx_{}_packets", "tx_{}_bytes", "rx_{}_bytes", "tx_{}_errors"):
             yield total.format("total"), sum(getattr(self, total.format(kind)) for kind in kinds)
-        # Stock's name for what was sent again.
+        # corosync names the total of the tx retries "rx".
         yield "rx_total_retries", sum(getattr(self, f"tx_{kind}_retries") for kind in kinds)
 
 
 @dataclass(slots=True)
 class Times:
-    """How long something took for a packet, in nanoseconds; of several at once each counts as the average."""
+    """Per-packet processing times in nanoseconds. Each packet of a batch counts with the batch's average."""
 
     least: int = 2**64 - 1
     most: int = 0
@@ -58,7 +58,7 @@ class Times:
     packets: int = 0
 
     def add(self, elapsed: int, packets: int) -> None:
-        """So many in that time."""
+        """Record that `packets` packets took `elapsed` nanoseconds together."""
         each = elapsed // packets
         if each < self.least:
             self.least = each
@@ -68,7 +68,7 @@ class Times:
         self.packets += packets
 
     def counters(self, name: str) -> Iterator[tuple[str, int]]:
-        """As stock has them."""
+        """Yield the minimum, maximum and average under corosync's names."""
         yield f"{name}_time_min", self.least
         yield f"{name}_time_max", self.most
         yield f"{name}_time_ave", self.total // max(1, self.packets)
@@ -76,7 +76,7 @@ class Times:
 
 @dataclass(slots=True)
 class HandleStats:
-    """Of all links together; the times are those of sealing, compressing and the reverse."""
+    """The encryption and compression counters of all links together."""
 
     tx_uncompressed_packets: int = 0
     tx_compressed_packets: int = 0
@@ -94,7 +94,7 @@ class HandleStats:
     rx_compress: Times = field(default_factory=Times)
 
     def counters(self) -> Iterator[tuple[str, int]]:
-        """All."""
+        """Yield the name and value of each counter."""
         for each in fields(self):
             value = getattr(self, each.name)
             if isinstance(value, Times):

@@ -1,6 +1,6 @@
-"""Compression by the system's own liblz4, liblzo2 and libzstd, which corosync's knet uses, too.
+"""Compresses with the system's liblz4, liblzo2 and libzstd, which kronosnet also uses.
 
-Each function gets and gives bytes; None is what cannot be made or read.
+The read and write functions take a library's soname and bytes, and return bytes or None on failure.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ _FUNCTIONS: Final[dict[str, tuple[Any, ...]]] = {
     "lzo1x_decompress_safe": (_INT, _IN, _LONG, _OUT, _LONG_OUT, _OUT),
     "lzo1x_1_compress": (_INT, _IN, _LONG, _OUT, _LONG_OUT, _OUT),
 }
-"""What is called, with the types of its result and its arguments."""
+"""The result type and argument types of each library function that is used."""
 
 LZO_WORKSPACE: Final = 16384 * ctypes.sizeof(ctypes.c_void_p)
-"""Bytes that lzo1x_1_compress wants for itself."""
+"""The size in bytes of the work memory that lzo1x_1_compress needs."""
 
 
 def room_for(size: int) -> int:
-    """Bytes that compressed data may take: what none of them makes shorter becomes a little longer."""
+    """Return the output buffer size for compressing `size` bytes; incompressible data grows a little."""
     return size + size // 16 + 512
 
 
 @cache
 def library(name: str) -> Any | None:
-    """By its soname; None when it is not installed."""
+    """Return the library with this soname, or None if it is not installed."""
     try:
         loaded = ctypes.CDLL(name)
         for function, (result, *arguments) in _FUNCTIONS.items():
@@ -49,14 +49,14 @@ def library(name: str) -> Any | None:
 
 
 def read_lz4(name: str, data: bytes) -> bytes | None:
-    """One raw block."""
+    """Decompress one raw LZ4 block."""
     out = ctypes.create_string_buffer(FRAME_BYTES_MAX)
     size = _loaded(name).LZ4_decompress_safe(data, out, len(data), FRAME_BYTES_MAX)
     return None if size < 0 else ctypes.string_at(out, size)
 
 
 def write_lz4(name: str, data: bytes, level: int, *, high: bool) -> bytes | None:
-    """level: of `high` 1 to 12, else how much faster it shall be."""
+    """Compress with LZ4. `level` is 1 to 12 if `high` is set, otherwise the acceleration factor."""
     out = ctypes.create_string_buffer(room_for(len(data)))
     compress = _loaded(name).LZ4_compress_HC if high else _loaded(name).LZ4_compress_fast
     size = compress(data, out, len(data), len(out), level)
@@ -64,28 +64,28 @@ def write_lz4(name: str, data: bytes, level: int, *, high: bool) -> bytes | None
 
 
 def read_zstd(name: str, data: bytes) -> bytes | None:
-    """One frame or several."""
+    """Decompress one or more zstd frames."""
     out = ctypes.create_string_buffer(FRAME_BYTES_MAX)
     size = _loaded(name).ZSTD_decompress(out, FRAME_BYTES_MAX, data, len(data))
     return None if size > FRAME_BYTES_MAX else ctypes.string_at(out, size)  # errors are huge numbers
 
 
 def write_zstd(name: str, data: bytes, level: int) -> bytes | None:
-    """level: up to 22, and negative ones."""
+    """Compress with zstd. `level` is at most 22 and may be negative."""
     out = ctypes.create_string_buffer(room_for(len(data)))
     size = _loaded(name).ZSTD_compress(out, len(out), data, len(data), level)
     return None if size > len(out) else ctypes.string_at(out, size)
 
 
 def read_lzo(name: str, data: bytes) -> bytes | None:
-    """One LZO1X block."""
+    """Decompress one LZO1X block."""
     out, size = ctypes.create_string_buffer(FRAME_BYTES_MAX), ctypes.c_ulong(FRAME_BYTES_MAX)
     failed = _loaded(name).lzo1x_decompress_safe(data, len(data), out, ctypes.byref(size), None)
     return None if failed else ctypes.string_at(out, size.value)
 
 
 def write_lzo(name: str, data: bytes) -> bytes | None:
-    """LZO1X-1, which is stock's choice as well unless a level says otherwise; all are read alike."""
+    """Compress with LZO1X-1, which is kronosnet's default. All LZO1X variants are decompressed alike."""
     out, size = ctypes.create_string_buffer(room_for(len(data))), ctypes.c_ulong()
     workspace = ctypes.create_string_buffer(LZO_WORKSPACE)
     failed = _loaded(name).lzo1x_1_compress(data, len(data), out, ctypes.byref(size), workspace)

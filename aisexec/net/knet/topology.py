@@ -1,4 +1,4 @@
-"""Which nodes there are, by which links, and which of these carry frames now."""
+"""Tracks the other nodes, the links to them, and which links currently carry frames."""
 
 from __future__ import annotations
 
@@ -18,35 +18,35 @@ from aisexec.totem.types import LOG_INFO, LOG_WARNING
 DEFAULT_MTU: Final = 1500
 
 PAYLOAD_MIN: Final = -(-FRAME_BYTES_MAX // PIECES_SENT_MAX)
-"""With less no frame could be sent, however many pieces it takes."""
+"""The smallest payload with which the largest frame still fits in PIECES_SENT_MAX fragments."""
 
 
 class Topology:
-    """All other nodes.  `notes` gets a line for each change."""
+    """All other nodes and their links. Each change appends a log record to `notes`."""
 
     def __init__(self, settings: KnetSettings, keys: Keys, notes: list[Note]) -> None:
         self.settings = settings
         self.hosts: dict[int, Host] = {}
         self.incoming: dict[int, Incoming] = {}
-        """Of all hosts."""
+        """The receive state of each host, by nodeid."""
         self.reachable: list[Host] = []
         self.carriers: list[Link] = []
-        """In mode passive: links that carry frames for everybody."""
+        """The active links of all reachable nodes, which carry broadcasts in passive mode."""
         self.payload = 0
-        """Bytes of a frame in a datagram that all nodes get."""
+        """The bytes of a frame that fit in one datagram on every active link."""
         self._keys = keys
         self._notes = notes
 
     @property
     def links(self) -> Iterator[Link]:
-        """All of them, to all nodes."""
+        """All links to all nodes."""
         for host in self.hosts.values():
             yield from host.links.values()
 
     def configure(self, settings: KnetSettings, device_mtus: Mapping[int, int], now: float) -> None:
-        """Have just these nodes and links; those that were there stay as they are.
+        """Add and remove nodes and links to match `settings`. Links that remain keep their state.
 
-        device_mtus: of the interface that carries this node's address on a link, by its number.
+        `device_mtus` maps each link number to the MTU of this node's interface on that link.
         """
         self.settings = settings
         wanted = {
@@ -92,7 +92,7 @@ class Topology:
         return path
 
     def _effective(self, ipv6: bool, size: int) -> int:
-        """Of the longest datagram that fits, as sealing makes them."""
+        """Round `size` down to that of the longest sealed datagram that fits, IP and UDP headers included."""
         headers, overhead = ip_overhead(ipv6), self._keys.overhead
         size = min(size, MTU_MAX)
         return headers + overhead.datagram(overhead.packet_max(size - headers))
@@ -106,36 +106,36 @@ class Topology:
             self.reachable = [each for each in self.reachable if each is not host]
 
     def _listen(self, host: Host) -> None:
-        """While any link to a node is up its frames are taken on all: it may still use one that we left."""
+        """Accept a node's frames on all its links while any is up: it may still use one that is down here."""
         reachable = any(link.heartbeat.up for link in host.links.values())
         for link in host.links.values():
             host.incoming.listen(link.number, link.address if reachable else None)
 
     def active_links(self, nodeid: int) -> list[Link]:
-        """Those that carry frames to a node."""
+        """Return the links that carry frames to a node."""
         host = self.hosts.get(nodeid)
         return [] if host is None else host.active
 
     def links_up(self, nodeid: int) -> list[Link]:
-        """Those that could."""
+        """Return the links to a node that are up."""
         host = self.hosts.get(nodeid)
         return [] if host is None else host.up
 
     def next_links(self, nodeid: int) -> list[Link]:
-        """Not in mode passive: those that carry the next frame to a node, or to all (0)."""
+        """Return the links for the next frame to a node, or to all nodes (0), in active or rr mode."""
         hosts = [host for host in self.reachable if nodeid in (0, host.nodeid)]
         if self.settings.mode == "rr":
             return [host.next_link() for host in hosts]
         return [link for host in hosts for link in host.active]
 
     def came_up(self, link: Link) -> None:
-        """Its node answers."""
+        """Count and log a link that has come up, and choose the active links again."""
         link.stats.up_count += 1
         self._notes.append(Note(LOG_INFO, f"rx: host: {link.nodeid} link: {link.number} is up"))
         self._changed(self.hosts[link.nodeid])
 
     def went_down(self, link: Link) -> None:
-        """Its node has not answered for too long, or cannot be sent to."""
+        """Take a link down, count and log that, and choose the active links again."""
         link.heartbeat.down()
         link.stats.down_count += 1
         self._notes.append(Note(LOG_INFO, f"link: host: {link.nodeid} link: {link.number} is down"))
@@ -150,7 +150,7 @@ class Topology:
         self.note_payload()
 
     def _choose(self, host: Host) -> None:
-        """See which of its links carry frames."""
+        """Choose which of a host's links carry frames, and log a change."""
         mode = self.settings.mode
         if not host.choose(mode):
             return
@@ -166,11 +166,11 @@ class Topology:
         self._notes.append(Note(priority, text))
 
     def payload_of(self, link: Link) -> int:
-        """Bytes of a frame that one of its datagrams takes."""
+        """Return how many bytes of a frame fit in one datagram on this link."""
         return max(PAYLOAD_MIN, payload_max(link.path.mtu, link.ipv6, self._keys.overhead))
 
     def mtu_changed(self, link: Link, before: int) -> None:
-        """It may have, from `before`."""
+        """Log the link's MTU and recompute the payload size if the MTU differs from `before`."""
         if link.path.mtu == before:
             return
         old = payload_max(before, link.ipv6, self._keys.overhead)
@@ -179,7 +179,7 @@ class Topology:
         self.note_payload()
 
     def note_payload(self) -> None:
-        """After changes of links, of their MTU, or of what sealing adds."""
+        """Recompute `carriers` and `payload` after a change of links, MTUs or encryption."""
         self.carriers = [link for host in self.reachable for link in host.active]
         payloads = list(map(self.payload_of, self.carriers))
         if payloads and min(payloads) != self.payload:

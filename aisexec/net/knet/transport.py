@@ -1,4 +1,4 @@
-"""Transport knet: the core's datagrams on real sockets, one for each link."""
+"""The knet transport, which connects the knet core to one socket for each link."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any, Final
 import gevent
 
 from aisexec.net import loss
-from aisexec.net._datagrams import send, send_trains
+from aisexec.net._datagrams import send, send_batches
 from aisexec.net._libcrypto import LibcryptoError
 from aisexec.net.addresses import raw, sockaddr
 from aisexec.net.base import LinkChange, Log, NetError, NetStats, Received, Transport
-from aisexec.net.hints import NO_ROOM
+from aisexec.net.hints import QUEUE_FULL_ERRORS
 from aisexec.net.knet import icmp
 from aisexec.net.knet.core import Burst, Core, split
 from aisexec.net.knet.link import Link
@@ -29,11 +29,11 @@ from aisexec.net.limits import (
     OWN_FRAMES_MAX,
     OWN_FRAMES_PAUSE,
     RECEIVE_SIZE_MAX,
-    TURN_PATIENCE,
+    TURN_WAIT,
 )
 from aisexec.net.path_probe import Path, PathProbes
 from aisexec.net.reports import Reports
-from aisexec.net.segmentation import REFUSALS, Refusers
+from aisexec.net.segmentation import REFUSALS, GsoFallback
 from aisexec.net.settings import NetworkSettings
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
 from aisexec.totem.wire import HEADER, FrameType
@@ -47,16 +47,16 @@ _TYPE: Final = HEADER.offset_of("type")
 _TOKEN: Final = bytes([FrameType.ORF_TOKEN])
 
 TIMER_SLACK: Final = 0.02
-"""Seconds by which a timer may be too early: while frames fly, pongs put it off all the time."""
+"""The timer may fire up to this many seconds early, so that it need not be re-armed for every pong."""
 
-NO_WAY: Final = frozenset(
+NO_ROUTE_ERRORS: Final = frozenset(
     {errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ENETDOWN, errno.ENODEV, errno.ENXIO, errno.EADDRNOTAVAIL}
 )
-"""What the kernel says when a link's interface or route is gone."""
+"""The errnos which mean that a link's interface or route is gone."""
 
 
 class KnetTransport(Transport):
-    """`log` gets what stock says of it as TOTEM, `knet_log` what it says as KNET."""
+    """The knet transport. `log` receives corosync's TOTEM messages, and `knet_log` its KNET messages."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class KnetTransport(Transport):
         self._knet_log = knet_log
         self._clock = clock
         self._reports = Reports(knet_log, clock)
-        self._refusers = Refusers()
+        self._gso_fallback = GsoFallback()
         self._path_probes = PathProbes("knet_mtu", log, clock)
         self._loss = loss.TestLoss.from_environment(os.environ)
         self._buffer = bytearray(RECEIVE_SIZE_MAX + 1)
@@ -83,7 +83,7 @@ class KnetTransport(Transport):
         self.links = KnetLinks(lambda: self._core, clock)
         self._watchers: dict[int, Any] = {}
         self._errors: dict[socket.AddressFamily, tuple[socket.socket, Any]] = {}
-        """Of what others say about datagrams, with their watchers."""
+        """The ICMP socket and its watcher for each address family."""
         self._timer: Any = None
         self._timer_at = float("inf")
         self._own_timer: Any = None
@@ -92,12 +92,11 @@ class KnetTransport(Transport):
     # Opening and closing
 
     def start(self, on_ready: Callable[[], None]) -> None:
-        """See Transport."""
         self._log(LOG_NOTICE, "Initializing transport (Kronosnet).")
         self._on_ready = on_ready
         try:
             for link in self.settings.links:
-                self._watch(self._sockets.open(self.settings, link, patient=True))
+                self._watch(self._sockets.open(self.settings, link, retry=True))
             self._watch_errors()
         except BaseException:
             self.close()
@@ -135,9 +134,9 @@ class KnetTransport(Transport):
         self._sockets.close(number)
 
     def reconfigure(self, settings: NetworkSettings | KnetSettings) -> list[str]:
-        """See Transport.  Another key is loaded; when it is used is said by way of `links`."""
+        """Apply new settings. A new key is only loaded; `links.use_key()` switches to it."""
         assert isinstance(settings, KnetSettings)
-        unsolved = self._change_sockets(settings)
+        failures = self._change_sockets(settings)
         self._watch_errors()
         self._sockets.forget_senders()
         self._raw.clear()
@@ -145,7 +144,7 @@ class KnetTransport(Transport):
         try:
             late = self._core.reconfigure(settings, device_mtus, now)
         except LibcryptoError as error:
-            unsolved.append(f"Packets stay sealed as they are: {error}.")
+            failures.append(f"The encryption settings were not changed: {error}.")
             settings = replace(settings, crypto=self._core.settings.crypto)
             late = self._core.reconfigure(settings, device_mtus, now)
         self.settings = self._core.settings
@@ -153,11 +152,11 @@ class KnetTransport(Transport):
             self.own_frames += late
             self._wake_up_for_own_frames()
         self._flush()
-        return unsolved
+        return failures
 
     def _change_sockets(self, settings: KnetSettings) -> list[str]:
-        """One for each link; those that could not be opened."""
-        unsolved = []
+        """Open and close sockets to match the links. Return a message for each that could not be opened."""
+        failures = []
         wanted = {link.number: link for link in settings.links}
         for number, opened in list(self._sockets.by_link.items()):
             new = wanted.get(number)
@@ -166,13 +165,12 @@ class KnetTransport(Transport):
         for number, link in wanted.items():
             if number not in self._sockets.by_link:
                 try:
-                    self._watch(self._sockets.open(settings, link, patient=False))
+                    self._watch(self._sockets.open(settings, link, retry=False))
                 except NetError as error:
-                    unsolved.append(f"Link {number} is not used: {error.text} Then reload again.")
-        return unsolved
+                    failures.append(f"Link {number} is not used: {error.text} Then reload again.")
+        return failures
 
     def close(self) -> None:
-        """See Transport."""
         for number in list(self._watchers):
             self._close_link(number)
         for errors, watcher in self._errors.values():
@@ -197,8 +195,7 @@ class KnetTransport(Transport):
             self._on_ready()
 
     def receive(self, until_token: bool = False, wait: bool = False) -> list[Received]:
-        """See Transport."""
-        if wait and not self._ready.poll(TURN_PATIENCE):
+        if wait and not self._ready.poll(TURN_WAIT):
             return []
         frames: list[Received] = []
         for number, opened in self._sockets.by_link.items():
@@ -219,7 +216,7 @@ class KnetTransport(Transport):
             opened.source, self._buffer, number, core.keys.opening, others, until_token=until_token
         )
         stats.received_frames, stats.received_bytes = receiver.count, receiver.size
-        stats.receive_errors += receiver.trouble != 0
+        stats.receive_errors += receiver.errnum != 0
         return frames + core.received(number, others, self._clock())
 
     def _accepts(self, address: str, port: int) -> bool:
@@ -234,18 +231,15 @@ class KnetTransport(Transport):
     # Sending
 
     def broadcast(self, frames: list[bytes]) -> None:
-        """See Transport."""
         self._send_all(self._core.send(list(frames), self._clock()))
 
     def unicast(self, nodeid: int, frames: list[bytes]) -> None:
-        """See Transport."""
         if nodeid == self.settings.nodeid:
             self._queue_own(frames)
         else:
             self._send_all(self._core.send(list(frames), self._clock(), nodeid))
 
     def broadcast_and_pass(self, frames: list[bytes], nodeid: int, token: bytes) -> None:
-        """See Transport."""
         if nodeid == self.settings.nodeid:
             self.broadcast(frames)
             self._queue_own([token])
@@ -258,7 +252,7 @@ class KnetTransport(Transport):
         self._flush()
 
     def _flush(self) -> None:
-        """What the core has to say besides frames."""
+        """Send the core's control packets, write its log records and re-arm the timer."""
         core = self._core
         if core.packets:
             packets, core.packets = core.packets, []
@@ -283,63 +277,64 @@ class KnetTransport(Transport):
         return address
 
     def _send(self, burst: Burst) -> None:
-        link, trains = burst
+        link, batches = burst
         opened = self._sockets.by_link.get(link.number)
         if opened is None:
-            return  # closed: the ring says its last words after us
+            return  # closed: the ring's leave message may come later
         stats, address, done = self.stats, self._address(link), 0
-        if not self._refusers or self._refusers.takes_runs(address, self._clock):
-            done, count, size, trouble = send_trains(opened.fd, trains, address)
+        if not self._gso_fallback or self._gso_fallback.accepts_gso(address, self._clock):
+            done, count, size, errnum = send_batches(opened.fd, batches, address)
             if done:
                 stats.sent_bytes += size
                 stats.sent_frames += count
                 stats.continuous_send_failures = 0
-            if not trouble:
+            if not errnum:
                 return
-        self._send_with_care(link, opened.fd, address, split(trains[done:]))
+        self._send_slow_path(link, opened.fd, address, split(batches[done:]))
 
-    def _send_with_care(self, link: Link, fd: int, address: bytes, datagrams: list[bytes]) -> None:
-        """Once more, or one by one where runs are refused."""
+    def _send_slow_path(self, link: Link, fd: int, address: bytes, datagrams: list[bytes]) -> None:
+        """Send datagrams with error handling, one by one if the destination rejects GSO batches."""
         stats, start = self.stats, 0
-        in_runs = len(datagrams) > 1 and self._refusers.takes_runs(address, self._clock)
+        in_runs = len(datagrams) > 1 and self._gso_fallback.accepts_gso(address, self._clock)
         while start < len(datagrams):
-            end, size, trouble, count = send(fd, datagrams, start, address, in_runs)
+            end, size, errnum, count = send(fd, datagrams, start, address, in_runs)
             stats.sent_bytes += size
             stats.sent_frames += end - start
             if end > start:
                 stats.continuous_send_failures = 0
-            if not trouble:
+            if not errnum:
                 return
-            if count > 1 and trouble in REFUSALS:
-                self._refusers.refused(address, self._clock())
+            if count > 1 and errnum in REFUSALS:
+                self._gso_fallback.refused(address, self._clock())
                 in_runs = False
                 start = end
             else:
-                self._send_failed(link, trouble, datagrams[end:])
+                self._send_failed(link, errnum, datagrams[end:])
                 return
 
     def _send_failed(self, link: Link, number: int, datagrams: list[bytes]) -> None:
-        """An error belongs to one link: what cannot go there takes another one, once, and nothing waits."""
+        """Handle a send error on a link. If the link has no route, resend at once on the other active links.
+        """
         now, control = self._clock(), self._core.control
         if number == errno.EMSGSIZE:
             control.refused(link, len(datagrams[0]), now)
-            self._refusers = Refusers()  # it may have been the size alone that a run was refused for
+            self._gso_fallback = GsoFallback()  # a GSO batch may have been rejected only for its size
             return
         link.stats.tx_data_errors += len(datagrams)
         self.stats.continuous_send_failures += len(datagrams)
         text = f"tx: host: {link.nodeid} link: {link.number}: {os.strerror(number)} ({number})"
         self._reports.report(f"send {number}", str(link.nodeid), LOG_DEBUG, text)
-        if number in NO_ROOM:
+        if number in QUEUE_FULL_ERRORS:
             self.stats.send_dropped += len(datagrams)
             return
         self.stats.send_errors += len(datagrams)
-        if number in NO_WAY and link.heartbeat.up:
+        if number in NO_ROUTE_ERRORS and link.heartbeat.up:
             control.unreachable(link, now)
             for other in self._core.topology.active_links(link.nodeid):
                 if other is not link:
                     self._send(Burst(other, [(each, len(each)) for each in datagrams]))
 
-    # Time
+    # Timers
 
     def _arm(self) -> None:
         if self._on_ready is None:
@@ -352,7 +347,8 @@ class KnetTransport(Transport):
         self._timer.start(self._tick, update=True)
 
     def _tick(self) -> None:
-        """Who has answered in time must not look silent because we were late."""
+        """Run the core's timers. Read pending pongs first, so that our own delay does not take a link down.
+        """
         if self._ready.poll(0):
             self._socket_ready()
         if self._on_ready is not None:
@@ -360,7 +356,7 @@ class KnetTransport(Transport):
             self._timer_at = float("inf")
             self._flush()
 
-    # Frames to ourselves
+    # Frames to this node itself
 
     def _queue_own(self, frames: list[bytes]) -> None:
         room = OWN_FRAMES_MAX - len(self.own_frames)
@@ -385,23 +381,23 @@ class KnetTransport(Transport):
     # The rest of the interface
 
     def check_path(self, nodeid: int, *, suspected: bool = False) -> None:
-        """See Transport.  Without `knet_mtu` the length is looked for all the time."""
+        """Probe the path MTU if `knet_mtu` is set. Otherwise path MTU discovery runs all the time."""
         for link in self.settings.links if self.settings.mtu else ():
             opened, address = self._sockets.by_link.get(link.number), link.addresses.get(nodeid)
             if opened is not None and address is not None:
                 local = sockaddr(link.addresses[self.settings.nodeid], 0, opened.interface)
                 remote = sockaddr(address, 0, opened.interface)
-                self._path_probes.look(
+                self._path_probes.probe(
                     Path(nodeid, address, opened.device_mtu, suspected), local, remote
                 )
 
     def check(self) -> LinkChange:
-        """Links are judged by their pings, so the ring is told nothing of interfaces."""
+        """Report no change: knet monitors its links with pings, not by interface state."""
         return LinkChange.NONE
 
 
 def messages_first(frames: list[Received]) -> list[Received]:
-    """Of several links: a token that is read before the messages sent before it would ask for them again."""
+    """Sort tokens last. A token from one link must not request messages that wait on another link."""
     return sorted(frames, key=lambda received: received[0][_TYPE : _TYPE + 1] == _TOKEN)
 
 

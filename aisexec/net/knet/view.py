@@ -1,4 +1,4 @@
-"""The links as services and tools see them (docs/protocol/knet.md, 11)."""
+"""The link status that services and tools see (docs/protocol/knet.md, 11)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from aisexec.net.knet.link import Link
 from aisexec.net.knet.settings import Crypto
 
 OWN_MTU = 65535
-"""Of the link to ourselves, as stock has it."""
+"""The MTU that corosync reports for a node's link to itself."""
 
 LATENCIES = ("min", "max", "ave", "samples")
 
@@ -21,7 +21,7 @@ OWN = {"enabled": 1, "connected": 1, "mtu": OWN_MTU, **dict.fromkeys(map("latenc
 
 
 class LinkView(NamedTuple):
-    """One link to one node; see aisexec.services.links."""
+    """The status of one link to one node; see aisexec.services.links."""
 
     number: int
     connected: bool
@@ -31,15 +31,14 @@ class LinkView(NamedTuple):
 
 
 class KnetLinks:
-    """aisexec.services.links.Links."""
+    """The knet implementation of aisexec.services.links.Links, which documents the methods."""
 
     def __init__(self, core: Callable[[], Core], clock: Callable[[], float]) -> None:
-        """core: the one that is in force."""
+        """`core` returns the transport's current core."""
         self._core = core
         self._clock = clock
 
     def of(self, nodeid: int) -> Sequence[LinkView]:
-        """See Links."""
         core = self._core()
         own = dict(self.local_addresses())
         if nodeid == core.settings.nodeid:
@@ -53,30 +52,24 @@ class KnetLinks:
         ]
 
     def local_addresses(self) -> Sequence[tuple[int, str]]:
-        """See Links."""
         settings = self._core().settings
         return [(link.number, link.addresses[settings.nodeid]) for link in settings.links]
 
     def nodeids(self) -> Sequence[int]:
-        """See Links."""
         return sorted({nodeid for link in self._core().settings.links for nodeid in link.addresses})
 
     def expect_key(self, crypto: object) -> None:
-        """See Links."""
-        if isinstance(crypto, Crypto):  # open packets are taken when the order is there, and not before
-            with suppress(LibcryptoError):  # the file is looked at for that, too
+        if isinstance(crypto, Crypto):  # unencrypted packets are accepted only after the reload
+            with suppress(LibcryptoError):  # the reload reports this error
                 self._core().keys.expect(crypto)
 
     def use_key(self) -> None:
-        """See Links."""
         self._core().use_key()
 
     def retire_key(self) -> None:
-        """See Links."""
         self._core().retire_key(self._clock())
 
     def counters(self) -> Iterator[tuple[str, int]]:
-        """See Links."""
         core = self._core()
         yield from ((f"stats.knet.handle.{name}", number) for name, number in core.stats.counters())
         head = f"stats.knet.node{core.settings.nodeid}.link0."

@@ -1,6 +1,6 @@
-"""Kronosnet's packets, version 1, as they lie in a datagram once it is opened (docs/protocol/knet.md, 1).
+"""The layouts of kronosnet's version 1 packets after decryption (docs/protocol/knet.md, 1).
 
-Everything that a receiver reads is big-endian.  What only its sender reads, when it comes back, is bytes.
+All fields that a receiver reads are big-endian. Fields that are only echoed to their sender are bytes.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ ORDER: Final = ">"
 
 
 class PacketType(IntEnum):
-    """Byte 1 of every packet."""
+    """The packet type, which is byte 1 of every packet."""
 
     DATA = 0x00
     PING = 0x81
@@ -26,14 +26,14 @@ class PacketType(IntEnum):
 
 
 class Header(NamedTuple):
-    """The head of every packet."""
+    """The header of every packet."""
 
     version: U8
     type: U8
     nodeid: U16
-    """Who sent this packet; of a pong, who answered."""
+    """The node that sent this packet; in a pong, the node that answered."""
     max_version: U8
-    """Highest version that the sender speaks; 0 of senders that do not say."""
+    """The highest packet version that the sender supports, or 0 if it does not say."""
     pad: U8 = 0
 
 
@@ -41,17 +41,17 @@ HEADER = Layout(Header, order=ORDER)
 
 
 class DataHeader(NamedTuple):
-    """In front of a frame of Totem's, or of a piece of one."""
+    """The header before a Totem frame or a fragment of one."""
 
     header: Annotated[Header, Nested(HEADER)]
     seq: U16
-    """Counts frames, not pieces: 1 to 65535 and then 1 again."""
+    """The frame's sequence number, shared by its fragments. It runs from 1 to 65535 and wraps to 1."""
     compression: U8
     pad: U8
     to_all: U8
     pieces: U8
     piece: U8
-    """1 to `pieces`, but 0 where there is one only."""
+    """The fragment's number from 1 to `pieces`, or 0 if the frame is not fragmented."""
     channel: U8
 
 
@@ -59,28 +59,28 @@ DATA = Layout(DataHeader, order=ORDER)
 
 
 class Ping(NamedTuple):
-    """A pong is the ping with another type and the answerer's nodeid."""
+    """A ping or pong. A pong echoes the ping with another type and the answering node's nodeid."""
 
     header: Annotated[Header, Nested(HEADER)]
     link: U8
     time: Annotated[bytes, Chars(16)]
-    """The pinging node's clock."""
+    """The pinging node's clock when it sent the ping."""
     seq: U16
-    """Of the pinging node's last frame, 0 before the first."""
+    """The sequence number of the pinging node's last frame, or 0 before the first."""
     timed: U8
-    """0 of pings that follow a number of frames, so that those who got none of them keep up with seq."""
+    """1 for a periodic ping, 0 for one that is sent after PING_EVERY_FRAMES frames to announce `seq`."""
 
 
 PING = Layout(Ping, order=ORDER)
 
 
 class Probe(NamedTuple):
-    """A probe of the path's MTU is filled up to the size that it is about; its answer is not."""
+    """A path MTU probe or its answer. A probe is padded to the size under test; its answer is not."""
 
     header: Annotated[Header, Nested(HEADER)]
     link: U8
     size: Annotated[bytes, Chars(2)]
-    """Bytes on the wire, IP and UDP headers included; little-endian, as stock nodes have it."""
+    """The size under test, including IP and UDP headers; little-endian, as kronosnet sends it."""
 
 
 PROBE = Layout(Probe, order=ORDER)

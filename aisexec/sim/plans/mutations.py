@@ -1,7 +1,7 @@
-"""Deliberate faults in the code that is judged: they show that the checkers can fail.
+"""Planted faults in the code under test, which show that the checkers can fail.
 
-Each is a mistake that somebody could make, put in from outside for the time of a run.  None is in the
-code as it stands; nothing but `aisexec-sim --mutation` and the tests comes here.
+Each is a plausible programming mistake, patched in for the duration of one run. Only `aisexec-sim --mutation`
+and the tests use this module.
 """
 
 from __future__ import annotations
@@ -43,27 +43,27 @@ for _service in SERVICES.values():
 
 
 def _visited_by(change: Callable[[Core, wire.OrfToken], wire.OrfToken]) -> Patches:
-    """Somebody meddles with the token, or with the member, when it arrives."""
+    """Return a patch that lets `change` alter the token or the member's state when the token arrives."""
 
-    def visit(held: Core, frame: bytes, sender: str) -> bool:
-        return token_arrived(held, change(held, wire.read_orf_token(frame)).pack(), sender)
+    def visit(member: Core, frame: bytes, sender: str) -> bool:
+        return token_arrived(member, change(member, wire.read_orf_token(frame)).pack(), sender)
 
     return [(ring, "token_arrived", visit)]
 
 
-@mutation("forgets-what-it-gave", "who has lost its state directory counts on from others at once",
+@mutation("forgets-what-it-gave", "a node that lost its state directory skips no ring numbers",
           "ring ids", profile="crashes")  # fmt: skip
 def _forgets_what_it_gave() -> Patches:
     return [(commit, "RING_SEQ_GAP", 1 << 62)]
 
 
-@mutation("newcomer-knows-nothing", "a node serves programs before it has looked for others", "newcomers",
+@mutation("newcomer-knows-nothing", "a node serves clients before it has looked for other nodes", "newcomers",
           profile="msg")  # fmt: skip
 def _newcomer_knows_nothing() -> Patches:
     return [(Arrival, "is_over", lambda self, members, serving, heard_since, now: True)]
 
 
-@mutation("short-ones-first", "in a ring of one short messages overtake long ones", "agreed order",
+@mutation("short-ones-first", "on a single-node ring, short messages overtake long ones", "agreed order",
           "self-delivery", profile="load")  # fmt: skip
 def _short_ones_first() -> Patches:
     admitted = WatchedExecutive._admitted
@@ -77,10 +77,10 @@ def _short_ones_first() -> Patches:
     return [(WatchedExecutive, "_admitted", overtaking)]
 
 
-# Waiting for programs.
+# Waiting for clients.
 
 
-@mutation("sender-not-limited", "who has much to read may send as much as it likes", "readers",
+@mutation("sender-not-limited", "a client with many unread events may send without limit", "readers",
           profile="load")  # fmt: skip
 def _sender_not_limited() -> Patches:
     return [(Connection, "limit_sender", lambda self: None)]
@@ -92,13 +92,13 @@ def _waits_for_more() -> Patches:
     return [(polling, "pause", lambda *visit: 0.05)]
 
 
-@mutation("waits-without-end", "a visit of the token that waits for a stream never ends", "self-delivery",
+@mutation("waits-without-end", "a token visit that waits for a stream never ends", "self-delivery",
           "liveness", profile="load")  # fmt: skip
 def _waits_without_end() -> Patches:
     return [(polling, "pause", lambda *visit: 1e9)]
 
 
-@mutation("waits-for-the-dead", "the token waits for the next call of a program that has gone", "pacing",
+@mutation("waits-for-the-dead", "the token waits for a client that has disconnected", "pacing",
           profile="load")  # fmt: skip
 def _waits_for_the_dead() -> Patches:
     take = polling.ClientPolling.take_requests
@@ -113,22 +113,22 @@ def _waits_for_the_dead() -> Patches:
     return [(polling.ClientPolling, "take_requests", hopeful)]
 
 
-@mutation("slow-reader-not-awaited", "nobody waits for a program that takes its time with each message",
+@mutation("slow-reader-not-awaited", "the token never waits for a client that reads slowly",
           "readers", profile="load")  # fmt: skip
 def _slow_reader_not_awaited() -> Patches:
     return [(polling.ClientPolling, "wait_for_readers", lambda self: None)]
 
 
-@mutation("others-first", "a member says nothing while others have something to say", "fairness", "liveness",
+@mutation("others-first", "a member sends nothing while other members are sending", "fairness", "liveness",
           "self-delivery", profile="load")  # fmt: skip
 def _others_first() -> Patches:
-    class Polite(FlowControl):
-        """Waits until nobody else does."""
+    class Yielding(FlowControl):
+        """Flow control that sends only while no other member does."""
 
         def allowance(self, fcc: int, *sizes: int) -> int:
             return super().allowance(fcc, *sizes) if fcc <= self.sent_last_visit else 0
 
-    return [(core, "FlowControl", Polite)]
+    return [(core, "FlowControl", Yielding)]
 
 
 # Order and delivery.
@@ -136,7 +136,7 @@ def _others_first() -> Patches:
 
 @mutation(
     "aru-off-by-one",
-    "a member says that it has the message behind its last one",
+    "a member acknowledges one message more than it has",
     "virtual synchrony",
     "self-delivery",
     "liveness",
@@ -155,19 +155,19 @@ def _aru_off_by_one() -> Patches:
 
 @mutation(
     "lost-request",
-    "a retransmission that was asked for is struck off the list unanswered",
+    "a retransmission request is removed from the token unanswered",
     "liveness",
     "virtual synchrony",
     "self-delivery",
 )
 def _lost_request() -> Patches:
-    def forget(held: Core, token: wire.OrfToken) -> wire.OrfToken:
+    def forget(member: Core, token: wire.OrfToken) -> wire.OrfToken:
         return token._replace(rtr_list=())
 
     return _visited_by(forget)
 
 
-@mutation("across-a-hole", "messages behind a missing one are delivered at once", "agreed order",
+@mutation("across-a-hole", "messages after a missing one are delivered at once", "agreed order",
            "virtual synchrony", "self-delivery", "causal order")  # fmt: skip
 def _across_a_hole() -> Patches:
     def deliver(self: Core, to: int, safe_only: bool) -> None:
@@ -199,13 +199,13 @@ def _as_they_come() -> Patches:
     return [(Core, "deliver", deliver)]
 
 
-@mutation("token-twice", "a copy of the token is taken for a new one", "agreed order", "virtual synchrony",
+@mutation("token-twice", "a duplicate token is accepted as a new one", "agreed order", "virtual synchrony",
            "liveness", "self-delivery", "delivered once")  # fmt: skip
 def _token_twice() -> Patches:
-    def forget(held: Core, token: wire.OrfToken) -> wire.OrfToken:
-        if token.ring_id == held.ring_id and lte(token.token_seq, held.my_token_seq):
-            # As many passes later as the largest ring has members: it is not taken for a second token either.
-            held.my_token_seq = (token.token_seq - PROCESSOR_COUNT_MAX) & MASK
+    def forget(member: Core, token: wire.OrfToken) -> wire.OrfToken:
+        if token.ring_id == member.ring_id and lte(token.token_seq, member.my_token_seq):
+            # Go back as many hops as the largest ring has members, so that the second-token check passes too.
+            member.my_token_seq = (token.token_seq - PROCESSOR_COUNT_MAX) & MASK
         return token
 
     return _visited_by(forget)
@@ -223,29 +223,29 @@ def _safe_at_once() -> Patches:
     return [(Core, "deliver", deliver)]
 
 
-@mutation("dropped-message", "each fiftieth message that a node sends goes nowhere", "self-delivery",
+@mutation("dropped-message", "every fiftieth message that a node sends is dropped", "self-delivery",
            "liveness", "group delivery", "delivered once")  # fmt: skip
 def _dropped_message() -> Patches:
     dropped: dict[int, int] = defaultdict(int)
 
-    def drop(held: Core, token: wire.OrfToken) -> wire.OrfToken:
-        if held.send_queue and held.stats.mcast_tx // 49 > dropped[held.me]:
-            dropped[held.me] += 1
-            held.send_queue.popleft()
+    def drop(member: Core, token: wire.OrfToken) -> wire.OrfToken:
+        if member.send_queue and member.stats.mcast_tx // 49 > dropped[member.me]:
+            dropped[member.me] += 1
+            member.send_queue.popleft()
         return token
 
     return _visited_by(drop)
 
 
 @mutation(
-    "one-sender", "fragments of different senders are put together", "delivered once", "self-delivery"
+    "one-sender", "fragments of different senders share one buffer", "delivered once", "self-delivery"
 )
 def _one_sender() -> Patches:
     class OneSlot(Assembly):
-        """Keeps everything under one name, and remembers who sent the frame at hand."""
+        """Reassembly that uses one buffer for all senders, and remembers the current frame's sender."""
 
-        def __init__(self, deliver: Any, complain: Any) -> None:
-            super().__init__(lambda _, message: deliver(self.sender, message), complain)
+        def __init__(self, deliver: Any, on_malformed: Any) -> None:
+            super().__init__(lambda _, message: deliver(self.sender, message), on_malformed)
             self.sender = 0
 
         def frames(self, frames: list[bytes], start: int = 0) -> int:
@@ -253,23 +253,23 @@ def _one_sender() -> Patches:
             self.packet(1, frames[start][wire.MCAST_SIZE :])
             return start + 1
 
-    class Deaf:
-        """No compiled receiver: it would be told the one name."""
+    class NoSink:
+        """Disables the compiled sink, which would be given the wrong sender."""
 
         def __set__(self, instance: object, value: object) -> None:
             pass
 
-    OneSlot.sink = Deaf()  # type: ignore[assignment]
+    OneSlot.sink = NoSink()  # type: ignore[assignment]
     return [(stack, "Assembly", OneSlot)]
 
 
-@mutation("no-restart", "a message cut in two by a join is not started again", "self-delivery",
+@mutation("no-restart", "a fragmented message interrupted by a join is not restarted", "self-delivery",
            "virtual synchrony", "agreed order", profile="load")  # fmt: skip
 def _no_restart() -> Patches:
     return [(interrupted.InterruptedMessage, "restart", lambda self: [])]
 
 
-@mutation("queue-lost-at-join", "what waits to be sent is forgotten when somebody joins", "self-delivery",
+@mutation("queue-lost-at-join", "the send queue is cleared when a node joins", "self-delivery",
            "group delivery", "delivered once")  # fmt: skip
 def _queue_lost_at_join() -> Patches:
     tell = Totem.configuration
@@ -282,13 +282,13 @@ def _queue_lost_at_join() -> Patches:
     return [(Totem, "configuration", forget)]
 
 
-@mutation("never-released", "messages that everybody has are kept for ever", "boundedness", "self-delivery",
+@mutation("never-released", "stable messages are never released", "boundedness", "self-delivery",
            "liveness")  # fmt: skip
 def _never_released() -> Patches:
     return [(SortQueue, "release", lambda self, first, last: None)]
 
 
-@mutation("last-first", "what was submitted last is sent first", "self-delivery", "agreed order",
+@mutation("last-first", "the last submitted message is sent first", "self-delivery", "agreed order",
            "delivered once", "group delivery")  # fmt: skip
 def _last_first() -> Patches:
     def jumping(net_mtu: int, core: Core) -> Packer:
@@ -297,11 +297,11 @@ def _last_first() -> Patches:
     return [(stack, "Packer", jumping)]
 
 
-@mutation("throttled", "what a member has sent is never taken out of the token's count", "liveness",
+@mutation("throttled", "a member never subtracts its messages from the token's fcc", "liveness",
            "self-delivery", "fairness")  # fmt: skip
 def _throttled() -> Patches:
     class Throttled(FlowControl):
-        """Only ever adds."""
+        """Flow control that adds to fcc but never subtracts."""
 
         def allowance(self, fcc: int, backlog: int, queued: int, window_size: int, max_messages: int) -> int:
             return max(0, min(max_messages, window_size - fcc))
@@ -316,7 +316,7 @@ def _throttled() -> Patches:
 
 
 @mutation(
-    "no-transitional", "regular configurations come without transitional ones", "transitional configuration"
+    "no-transitional", "no transitional configuration is delivered", "transitional configuration"
 )
 def _no_transitional() -> Patches:
     tell = Totem.configuration
@@ -328,14 +328,14 @@ def _no_transitional() -> Patches:
     return [(Totem, "configuration", skip)]
 
 
-@mutation("wrong-transitional", "who was a member once is taken for somebody who comes along",
+@mutation("wrong-transitional", "any former member counts as a transitional member",
            "transitional configuration", "virtual synchrony", profile="load")  # fmt: skip
 def _wrong_transitional() -> Patches:
     enter = recovery.enter_recovery
 
-    def generous(held: Core, token: wire.CommitToken) -> None:
-        enter(held, token)
-        held.trans_memb = tuple(n for n in held.memb if n in held.new_memb)
+    def generous(member: Core, token: wire.CommitToken) -> None:
+        enter(member, token)
+        member.trans_memb = tuple(n for n in member.memb if n in member.new_memb)
 
     return [(ring, "enter_recovery", generous)]
 
@@ -357,26 +357,26 @@ def _early_transitional() -> Patches:
     return [(Core, "deliver", late)]
 
 
-@mutation("ring-id-again", "a new ring takes the number of the last one", "ring ids",
+@mutation("ring-id-again", "a new ring reuses the last ring's sequence number", "ring ids",
            "configuration agreement", "transitional configuration")  # fmt: skip
 def _ring_id_again() -> Patches:
     return [(commit, "RING_SEQ_STEP", 0)]
 
 
-@mutation("not-stored", "ring sequence numbers do not get to the disk", "ring ids")
+@mutation("not-stored", "ring sequence numbers are not written to disk", "ring ids")
 def _not_stored() -> Patches:
     enter = commit.enter_commit
 
-    def forget(held: Core, token: wire.CommitToken) -> None:
-        enter(held, token)
-        held.effects = [effect for effect in held.effects if type(effect).__name__ != "StoreRingId"]
+    def forget(member: Core, token: wire.CommitToken) -> None:
+        enter(member, token)
+        member.effects = [effect for effect in member.effects if type(effect).__name__ != "StoreRingId"]
 
     from aisexec.totem import consensus
 
     return [(ring, "enter_commit", forget), (consensus, "enter_commit", forget)]
 
 
-@mutation("begins-at-zero", "who has lost its state directory counts its rings from 0 again, as in corosync",
+@mutation("begins-at-zero", "a node that lost its state numbers rings from 0, as in corosync",
           "ring ids", profile="crashes")  # fmt: skip
 def _begins_at_zero() -> Patches:
     from aisexec.sim.cluster.network import Network
@@ -384,7 +384,7 @@ def _begins_at_zero() -> Patches:
     return [(Network, "begin_ring_seq", lambda self: 0)]
 
 
-@mutation("all-joined", "who came along is said to have joined", "configuration agreement")
+@mutation("all-joined", "all members are reported as having joined", "configuration agreement")
 def _all_joined() -> Patches:
     tell = Totem.configuration
 
@@ -394,7 +394,7 @@ def _all_joined() -> Patches:
     return [(Totem, "configuration", generous)]
 
 
-@mutation("forgotten-member", "the representative does not see the last member", "configuration agreement",
+@mutation("forgotten-member", "the representative omits the last member", "configuration agreement",
            "transitional configuration")  # fmt: skip
 def _forgotten_member() -> Patches:
     tell = Totem.configuration
@@ -412,16 +412,16 @@ def _forgotten_member() -> Patches:
 # Recovery.
 
 
-@mutation("nothing-recovered", "survivors keep old messages to themselves", "virtual synchrony",
+@mutation("nothing-recovered", "survivors do not resend old messages in recovery", "virtual synchrony",
            "self-delivery", "safe delivery")  # fmt: skip
 def _nothing_recovered() -> Patches:
-    return [(recovery, "_queue_old_messages", lambda held, entries: None)]
+    return [(recovery, "_queue_old_messages", lambda member, entries: None)]
 
 
-@mutation("recovered-in-vain", "messages that ring mates sent again are thrown away", "virtual synchrony",
+@mutation("recovered-in-vain", "messages resent in recovery are discarded", "virtual synchrony",
            "self-delivery", "safe delivery")  # fmt: skip
 def _recovered_in_vain() -> Patches:
-    return [(operational, "take_recovered_messages", lambda held: None)]
+    return [(operational, "take_recovered_messages", lambda member: None)]
 
 
 @mutation("delivered-again", "the last old message is delivered once more after recovery", "delivered once",
@@ -444,29 +444,29 @@ def _delivered_again() -> Patches:
            profile="partitions")  # fmt: skip
 def _no_merge_detect() -> Patches:
     timers = dict(ring._TIMERS)
-    timers[Timer.MERGE] = lambda held: None
+    timers[Timer.MERGE] = lambda member: None
     return [(ring, "_TIMERS", timers)]
 
 
-@mutation("held-for-ever", "the representative of an idle ring does not let go of the token", "liveness")
+@mutation("held-for-ever", "the representative of an idle ring never releases the token", "liveness")
 def _held_for_ever() -> Patches:
-    def keep(held: Core) -> None:
-        if not held.token_held:
-            resend(held)
+    def keep(member: Core) -> None:
+        if not member.token_held:
+            resend(member)
 
     resend = ring._TIMERS[Timer.TOKEN_RETRANSMIT]
-    timers = {**ring._TIMERS, Timer.HOLD: lambda held: None, Timer.TOKEN_RETRANSMIT: keep}
+    timers = {**ring._TIMERS, Timer.HOLD: lambda member: None, Timer.TOKEN_RETRANSMIT: keep}
     return [(ring, "_TIMERS", timers)]
 
 
-@mutation("grudge", "who was left out of a ring once is left out of all", "liveness", "boundedness")
+@mutation("grudge", "a node excluded from one ring stays excluded forever", "liveness", "boundedness")
 def _grudge() -> Patches:
     enter = operational.enter_operational
 
-    def resent(held: Core) -> None:
-        failed = held.failed
-        enter(held)
-        held.failed = failed
+    def resent(member: Core) -> None:
+        failed = member.failed
+        enter(member)
+        member.failed = failed
 
     return [(recovery, "enter_operational", resent)]
 
@@ -476,7 +476,7 @@ def _grudge() -> Patches:
 
 @mutation(
     "barrier-skipped",
-    "a node goes on before all others are in step",
+    "a node continues before all others have synchronised",
     "synchronisation",
     "group agreement",
     "group views",
@@ -488,7 +488,7 @@ def _barrier_skipped() -> Patches:
     return [(sync.Sync, "_all_received", lambda self, nodeid: True)]
 
 
-@mutation("never-in-step", "odd nodes do not hear that the last service is in step", "synchronisation",
+@mutation("never-in-step", "nodes with odd ids miss the last synchronisation barrier", "synchronisation",
            "liveness")  # fmt: skip
 def _never_in_step() -> Patches:
     barrier = sync.Sync._barrier
@@ -500,13 +500,13 @@ def _never_in_step() -> Patches:
     return [(sync.Sync, "_barrier", deaf)]
 
 
-@mutation("joinlist-ignored", "programs on nodes that join are not made known", "group views",
+@mutation("joinlist-ignored", "processes on joining nodes are not announced", "group views",
            "group agreement")  # fmt: skip
 def _joinlist_ignored() -> Patches:
     return [(cpg.Cpg, "_joinlist", lambda self, nodeid, message: None)]
 
 
-@mutation("wrong-reason", "programs of dead nodes are said to have died alone", "group views")
+@mutation("wrong-reason", "processes on failed nodes are reported as PROCDOWN", "group views")
 def _wrong_reason() -> Patches:
     addresses = cpg._addresses
 
@@ -516,18 +516,18 @@ def _wrong_reason() -> Patches:
     return [(cpg, "_addresses", blame)]
 
 
-@mutation("silent-leave", "programs that leave are not taken off the list", "group views", "group agreement",
+@mutation("silent-leave", "processes that leave stay in the group", "group views", "group agreement",
            "group delivery")  # fmt: skip
 def _silent_leave() -> Patches:
     return [(cpg.Cpg, "_procleave", lambda self, nodeid, message: None)]
 
 
-@mutation("dead-forever", "programs that die are not told of", "group views", "boundedness")
+@mutation("dead-forever", "processes that die are not reported", "group views", "boundedness")
 def _dead_forever() -> Patches:
     return [(cpg.Cpg, "_send_leaves", lambda self: self._pending_leaves.clear())]
 
 
-@mutation("view-not-sent", "members are not told of programs that have left", "group views",
+@mutation("view-not-sent", "members are not notified of processes that left", "group views",
            "group agreement")  # fmt: skip
 def _view_not_sent() -> Patches:
     tell = cpg.Cpg._tell_members
@@ -539,43 +539,43 @@ def _view_not_sent() -> Patches:
     return [(cpg.Cpg, "_tell_members", forget)]
 
 
-@mutation("first-program-only", "of several programs in a group on one node only the first gets messages",
+@mutation("first-program-only", "only the first local member of a group gets messages",
            "group agreement", "group delivery", "group views")  # fmt: skip
 def _first_program_only() -> Patches:
     receivers = cpg.Cpg._receivers
     return [(cpg.Cpg, "_receivers", lambda self, nodeid, group: receivers(self, nodeid, group)[:1])]
 
 
-@mutation("told-twice", "programs get each message twice", "group delivery", "group agreement")
+@mutation("told-twice", "clients get each message twice", "group delivery", "group agreement")
 def _told_twice() -> Patches:
     receivers = cpg.Cpg._receivers
     return [(cpg.Cpg, "_receivers", lambda self, nodeid, group: [*receivers(self, nodeid, group)] * 2)]
 
 
-@mutation("dead-vote", "nodes that have gone keep their votes", "quorum")
+@mutation("dead-vote", "nodes that have left keep their votes", "quorum")
 def _dead_vote() -> Patches:
     return [(votequorum_state.Roll, "members", property(list))]
 
 
-@mutation("device-vote-unnoticed", "others may have had a quorum device's vote, and are not waited for",
+@mutation("device-vote-unnoticed", "lost nodes that may have had the device's vote are not awaited",
           "one active", "lock exclusion", profile="amf")  # fmt: skip
 def _device_vote_unnoticed() -> Patches:
     return [(lost_nodes.LostNodes, "_has_device", False)]
 
 
-@mutation("device-older-part-wins", "of parts that had a device's vote in turn the older one may win",
+@mutation("device-older-part-wins", "an older partition with the quorum device's vote may win",
           "one active", profile="amf")  # fmt: skip
 def _device_older_part_wins() -> Patches:
     return [(newest_quorum.NewestQuorum, "ahead", lambda self, ring_seq: 1)]
 
 
-@mutation("told-early", "programs hear of a membership as soon as one service knows it", "one moment",
+@mutation("told-early", "clients see a membership before all services have synchronised", "one moment",
           profile="quorum")  # fmt: skip
 def _told_early() -> Patches:
     return [(Executive, "emit_event", Executive.emit)]
 
 
-@mutation("half-is-enough", "half of the votes is quorum", "quorum")
+@mutation("half-is-enough", "half of the votes counts as quorum", "quorum")
 def _half_is_enough() -> Patches:
     exactly = votequorum_counting.Counting.needed
 

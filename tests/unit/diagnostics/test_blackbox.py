@@ -1,4 +1,4 @@
-"""When the flight recording is written, and what the log says of it."""
+"""Tests of when the flight recording is dumped and what is logged about it."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ from aisexec_ipc.blackbox import read_recording, ring_path
 ROOT = Path(__file__).parents[3]
 
 
-class Stage:
-    """A black box over a log file."""
+class Setup:
+    """A blackbox with a logger that writes to a file."""
 
     def __init__(self, directory: Path, **changes: object) -> None:
         self.state_dir = directory / "state"
@@ -39,7 +39,7 @@ class Stage:
         self.box = Blackbox(config, self.logger)
         self.box.open(str(self.state_dir))
 
-    def said(self) -> str:
+    def log_text(self) -> str:
         return self.log.read_text()
 
     def dumps(self) -> list[Path]:
@@ -54,8 +54,8 @@ def until(condition: Callable[[], object]) -> None:
 
 
 @pytest.fixture
-def stage(tmp_path: Path) -> Iterator[Stage]:
-    made = Stage(tmp_path)
+def env(tmp_path: Path) -> Iterator[Setup]:
+    made = Setup(tmp_path)
     yield made
     made.box.close()
 
@@ -67,60 +67,60 @@ def _hub() -> Iterator[None]:
     vars(hub).pop("print_exception", None)
 
 
-def test_any_change_of_the_key_triggers_and_the_value_stays(stage: Stage) -> None:
+def test_key_change_triggers_dump_and_keeps_value(env: Setup) -> None:
     states: list[int] = []
     keys = Icmap()
     for key in (DUMP_KEY, STATE_KEY):
         keys.set(key, text("no"))
-    stage.box.watch(keys, lambda: states.append(1))
+    env.box.watch(keys, lambda: states.append(1))
     keys.set(STATE_KEY, text("1"))
-    assert (len(states), stage.dumps()) == (1, [])
-    stage.logger.log("TOTEM", 8, "quiet words")
+    assert (len(states), env.dumps()) == (1, [])
+    env.logger.log("TOTEM", 8, "quiet words")
     keys.set(DUMP_KEY, text("1"))
     keys.set(DUMP_KEY, text("1"))
     assert keys.text(DUMP_KEY) == "1"
-    until(lambda: "Flight data is in" in stage.said())
-    assert len(stage.dumps()) == 1
-    assert stage.said().count("Flight data is in") == 1
-    assert "quiet words" in [r.text for r in read_recording(stage.dumps()[0].read_bytes()).records]
+    until(lambda: "Flight data is in" in env.log_text())
+    assert len(env.dumps()) == 1
+    assert env.log_text().count("Flight data is in") == 1
+    assert "quiet words" in [r.text for r in read_recording(env.dumps()[0].read_bytes()).records]
 
 
-def test_who_keeps_on_asking_gets_a_few_and_then_one_a_second(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch
+def test_requests_are_rate_limited(
+    env: Setup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(blackbox, "ASKED_INTERVAL", 0.2)
+    monkeypatch.setattr(blackbox, "REQUEST_INTERVAL", 0.2)
     states: list[int] = []
     keys = Icmap()
-    stage.box.watch(keys, lambda: states.append(1))
+    env.box.watch(keys, lambda: states.append(1))
     for number in range(500):
         keys.set(STATE_KEY, text(str(number)))
-    assert len(states) == blackbox.ASKED_AT_ONCE
-    until(lambda: len(states) > blackbox.ASKED_AT_ONCE)
-    assert len(states) == blackbox.ASKED_AT_ONCE + 1
+    assert len(states) == blackbox.REQUEST_BURST
+    until(lambda: len(states) > blackbox.REQUEST_BURST)
+    assert len(states) == blackbox.REQUEST_BURST + 1
 
 
-def test_a_slow_disk_does_not_hold_up_the_loop(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
-    go_on = threading.Event()
+def test_slow_disk_does_not_block_loop(env: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
+    release = threading.Event()
     dump, dumps = FlightRecorder.dump, list[int]()
 
     def slowly(recorder: FlightRecorder) -> str:
         dumps.append(1)
-        assert go_on.wait(10)
+        assert release.wait(10)
         return dump(recorder)
 
     monkeypatch.setattr(FlightRecorder, "dump", slowly)
     keys = Icmap()
-    stage.box.watch(keys, lambda: None)
+    env.box.watch(keys, lambda: None)
     for number in range(4):
         keys.set(DUMP_KEY, text(str(number)))
-    gevent.sleep(0.02)
+    until(lambda: dumps)
     assert len(dumps) == 1
-    go_on.set()
-    until(lambda: stage.said().count("Flight data is in") == 2)
-    assert len(dumps) == 2  # one for all that asked meanwhile
+    release.set()
+    until(lambda: env.log_text().count("Flight data is in") == 2)
+    assert len(dumps) == 2  # one dump covers all requests made during the first
 
 
-def test_what_fails_in_the_loop_is_logged_with_its_traceback_and_kept(stage: Stage) -> None:
+def test_loop_exception_is_logged_with_traceback_and_dumped(env: Setup) -> None:
     def broken() -> None:
         raise ZeroDivisionError("nobody expects this")
 
@@ -128,43 +128,43 @@ def test_what_fails_in_the_loop_is_logged_with_its_traceback_and_kept(stage: Sta
     for _ in range(5):
         loop.run_callback(broken)
         gevent.sleep(0)
-    said = stage.said()
-    assert said.count("Internal error ZeroDivisionError at") == 1  # a minute of silence
-    assert "test_blackbox.py" in said
-    assert "raise ZeroDivisionError" in said
-    assert len(stage.dumps()) == 1
+    log_text = env.log_text()
+    assert log_text.count("Internal error ZeroDivisionError at") == 1  # repeats are suppressed for a minute
+    assert "test_blackbox.py" in log_text
+    assert "raise ZeroDivisionError" in log_text
+    assert len(env.dumps()) == 1
 
 
-def test_an_unexpected_end_is_kept_and_an_expected_one_is_not(stage: Stage) -> None:
+def test_only_unexpected_exit_dumps(env: Setup) -> None:
     class Declared(Exception):
         exit_code = 8
 
-    with pytest.raises(Declared), stage.box:
+    with pytest.raises(Declared), env.box:
         raise Declared
-    assert stage.dumps() == []
-    assert not os.path.exists(ring_path(str(stage.state_dir)))
-    stage.box.open(str(stage.state_dir))
-    with pytest.raises(KeyError), stage.box:
+    assert env.dumps() == []
+    assert not os.path.exists(ring_path(str(env.state_dir)))
+    env.box.open(str(env.state_dir))
+    with pytest.raises(KeyError), env.box:
         raise KeyError("unexpected")
-    assert "Internal error KeyError" in stage.said()
-    assert len(stage.dumps()) == 1
-    assert not os.path.exists(ring_path(str(stage.state_dir)))
+    assert "Internal error KeyError" in env.log_text()
+    assert len(env.dumps()) == 1
+    assert not os.path.exists(ring_path(str(env.state_dir)))
 
 
-def test_switched_off_it_says_so(tmp_path: Path) -> None:
-    stage = Stage(tmp_path, blackbox=False)
-    stage.box.dump()
-    assert "There is no flight recording: logging.blackbox is off" in stage.said()
-    assert not os.path.exists(ring_path(str(stage.state_dir)))
+def test_disabled_blackbox_is_logged(tmp_path: Path) -> None:
+    env = Setup(tmp_path, blackbox=False)
+    env.box.dump()
+    assert "There is no flight recording: logging.blackbox is off" in env.log_text()
+    assert not os.path.exists(ring_path(str(env.state_dir)))
 
 
-def test_a_state_directory_that_takes_nothing_is_told(stage: Stage) -> None:
-    stage.state_dir.rmdir()
-    stage.box.dump()
-    assert "Can't store blackbox file: No such file or directory" in stage.said()
+def test_unwritable_state_directory_is_logged(env: Setup) -> None:
+    env.state_dir.rmdir()
+    env.box.dump()
+    assert "Can't store blackbox file: No such file or directory" in env.log_text()
 
 
-def test_the_command_without_an_executive(tmp_path: Path) -> None:
+def test_blackbox_command_works_without_executive(tmp_path: Path) -> None:
     script = """
         import sys
         from tools.corosync import blackbox
@@ -182,17 +182,17 @@ def test_the_command_without_an_executive(tmp_path: Path) -> None:
         command = [sys.executable, "-c", textwrap.dedent(script), str(tmp_path / "state"), *options]
         return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=60)
 
-    stage = Stage(tmp_path)
-    stage.logger.log("CPG", 6, "before the end")
+    env = Setup(tmp_path)
+    env.logger.log("CPG", 6, "before the end")
     found = run()
     assert found.returncode == 0
     assert " info    [CPG   ] before the end\n" in found.stdout
     assert "No executive answers. This is the recording that the last one left" in found.stderr
-    stage.box.close()
+    env.box.close()
     nothing = run()
     assert (nothing.returncode, nothing.stdout) == (1, "")
     assert "there is no recording of an earlier one" in nothing.stderr
-    wrong = run("--file", str(stage.log))
+    wrong = run("--file", str(env.log))
     assert (wrong.returncode, wrong.stdout) == (1, "")
     assert "is no flight recording: " in wrong.stderr
     assert run("--fil").returncode == 1

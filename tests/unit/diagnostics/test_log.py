@@ -1,4 +1,4 @@
-"""The log: line formats, priorities, destinations, and that no destination can hold up the executive."""
+"""Tests of log formats, priorities and destinations, and that no destination can block the executive."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def lines(path: Path) -> list[str]:
 
 
 class Pipe:
-    """A pipe whose writing end stands for standard error."""
+    """A pipe whose write end replaces standard error."""
 
     def __init__(self) -> None:
         self.reader, self.writer = os.pipe()
@@ -70,7 +70,7 @@ def syslog(tmp_path: Path) -> Iterator[socket.socket]:
         yield daemon
 
 
-# Formats as corosync 3.1.7 with libqb 2.0.6 writes them.
+# The formats of corosync 3.1.7 with libqb 2.0.6.
 FORMATS = [
     ("hires", "off", "off", "Nov 01 07:06:39.062 [{pid}] host aisexec notice  [TOTEM ] ", "  [TOTEM ] "),
     ("on", "off", "off", "Nov 01 07:06:39 [{pid}] host aisexec notice  [TOTEM ] ", "  [TOTEM ] "),
@@ -117,7 +117,7 @@ def test_formats(
     assert datagram.endswith(f" aisexec[{os.getpid()}]: {syslog_head}{TEXT}")
 
 
-def test_tags_and_priorities_are_padded_and_cut(tmp_path: Path) -> None:
+def test_tags_and_priorities_are_padded_and_truncated(tmp_path: Path) -> None:
     logger = Logger(to_file(tmp_path / "log", timestamp="off"), hostname="h", ident="i")
     for priority, subsystem in ((0, "CPG"), (3, "VOTEQ "), (4, "QUORUM"), (6, "LONGNAME")):
         logger.log(subsystem, priority, "x")
@@ -141,14 +141,14 @@ def test_text_cannot_forge_lines_or_terminal_commands(tmp_path: Path) -> None:
     assert len(second.encode()) == LINE_MAX
 
 
-def test_place_of_the_caller_is_found(tmp_path: Path) -> None:
+def test_call_site_is_logged(tmp_path: Path) -> None:
     logger = Logger(to_file(tmp_path / "log", fileline=True, function_name=True))
     logger.log("MAIN", INFO, "x")
     logger.close()
-    assert "test_log.py:test_place_of_the_caller_is_found:" in lines(tmp_path / "log")[0]
+    assert "test_log.py:test_call_site_is_logged:" in lines(tmp_path / "log")[0]
 
 
-def test_priorities_and_subsystems_decide_who_gets_what(
+def test_priorities_and_subsystems_select_destinations(
     tmp_path: Path, pipe: Pipe, syslog: socket.socket
 ) -> None:
     main, own = tmp_path / "log", tmp_path / "own"
@@ -180,7 +180,7 @@ def test_priorities_and_subsystems_decide_who_gets_what(
     ]  # fmt: skip
 
 
-def test_log_file_that_cannot_be_opened_names_it(tmp_path: Path) -> None:
+def test_open_error_names_log_file(tmp_path: Path) -> None:
     with pytest.raises(LogError, match=r"Can't open logfile '.*/no/log' for reason: No such file"):
         Logger(to_file(tmp_path / "no" / "log"))
 
@@ -219,15 +219,15 @@ def test_reconfigure_opens_new_files_and_keeps_the_old_ones_on_failure(tmp_path:
     assert len(lines(tmp_path / "b")) == 1
 
 
-def test_nobody_waits_for_a_file_that_is_not_used_any_more(
+def test_reconfigure_does_not_wait_for_old_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    slow, go_on = threading.Event(), threading.Event()
+    slow, release = threading.Event(), threading.Event()
     store = FileOutput._store
 
     def slowly(output: FileOutput, data: bytes, count: int) -> None:
         slow.set()
-        assert go_on.wait(10)
+        assert release.wait(10)
         store(output, data, count)
 
     monkeypatch.setattr(FileOutput, "_store", slowly)
@@ -239,12 +239,12 @@ def test_nobody_waits_for_a_file_that_is_not_used_any_more(
     logger.reconfigure(to_file(tmp_path / "b"))
     assert time.monotonic() - begin < log_outputs.DRAIN_SECONDS / 2
     logger.log("MAIN", INFO, "y")
-    go_on.set()
+    release.set()
     logger.close()
     assert [len(lines(tmp_path / name)) for name in "ab"] == [1, 1]
 
 
-def test_full_disk_is_survived_and_reported_when_it_is_over(tmp_path: Path) -> None:
+def test_lines_lost_on_full_disk_are_reported_later(tmp_path: Path) -> None:
     path = tmp_path / "log"
     path.symlink_to("/dev/full")
     output = FileOutput(str(path))
@@ -259,8 +259,8 @@ def test_full_disk_is_survived_and_reported_when_it_is_over(tmp_path: Path) -> N
     assert lines(path) == ["aisexec: 2 log lines were lost here: No space left on device", "c", "d"]
 
 
-def test_nobody_waits_for_the_reader_of_a_pipe(tmp_path: Path) -> None:
-    """A program may name one in logging.logfile, through cmap."""
+def test_fifo_log_file_does_not_block(tmp_path: Path) -> None:
+    """A client can set logging.logfile to a FIFO through cmap."""
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     with pytest.raises(OSError, match="No such device"):
@@ -274,8 +274,8 @@ def test_nobody_waits_for_the_reader_of_a_pipe(tmp_path: Path) -> None:
     os.close(reader)
 
 
-def test_line_that_fitted_in_part_does_not_spoil_the_next(tmp_path: Path) -> None:
-    # RLIMIT_FSIZE makes the kernel take the first bytes of a write only.
+def test_partial_write_does_not_corrupt_next_line(tmp_path: Path) -> None:
+    # RLIMIT_FSIZE makes the kernel accept only the first bytes of a write.
     program = """
 import resource, sys
 from aisexec.diagnostics.log_outputs import FileOutput
@@ -304,12 +304,12 @@ def test_thread_keeps_order_and_close_waits_for_it(tmp_path: Path) -> None:
     assert [int(line.rpartition(" ")[2]) for line in lines(tmp_path / "log")] == list(range(1000))
 
 
-def test_disk_that_does_not_answer_costs_lines_not_time(
+def test_hung_disk_drops_lines_without_blocking(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "fifo"
     os.mkfifo(path)
-    reader = os.open(path, os.O_RDWR)  # holds it open and reads nothing: the writer blocks
+    reader = os.open(path, os.O_RDWR)  # open but never read, so the writer blocks
     monkeypatch.setattr(log_outputs, "DRAIN_SECONDS", 0.05)
     output = FileOutput(str(path))
     output.start_thread()
@@ -318,10 +318,10 @@ def test_disk_that_does_not_answer_costs_lines_not_time(
         output.write(line, INFO)
         assert len(output._lines) <= FILE_QUEUE_MAX
     output.close()
-    os.close(reader)  # lets the thread end
+    os.close(reader)  # lets the thread exit
 
 
-def test_stderr_that_nobody_reads_is_skipped(pipe: Pipe) -> None:
+def test_full_stderr_drops_lines(pipe: Pipe) -> None:
     output = StderrOutput(pipe.writer)
     written = 0
     while output.lost == 0:
@@ -333,7 +333,7 @@ def test_stderr_that_nobody_reads_is_skipped(pipe: Pipe) -> None:
     assert pipe.read().endswith("again\n")
 
 
-def test_stderr_that_is_closed_is_survived() -> None:
+def test_closed_stderr_drops_lines() -> None:
     reader, writer = os.pipe()
     os.close(reader)
     output = StderrOutput(writer)
@@ -343,7 +343,7 @@ def test_stderr_that_is_closed_is_survived() -> None:
     assert output.lost == 2
 
 
-def test_syslog_that_does_not_read_is_skipped(tmp_path: Path, syslog: socket.socket) -> None:
+def test_full_syslog_socket_drops_lines(tmp_path: Path, syslog: socket.socket) -> None:
     output = SyslogOutput("i", 3, str(tmp_path / "devlog"))
     sent = 0
     while output.lost == 0:
@@ -356,7 +356,7 @@ def test_syslog_that_does_not_read_is_skipped(tmp_path: Path, syslog: socket.soc
     output.close()
 
 
-def test_syslog_is_found_again_after_its_restart(tmp_path: Path) -> None:
+def test_syslog_reconnects_after_restart(tmp_path: Path) -> None:
     path, now = str(tmp_path / "devlog"), [0.0]
     output = SyslogOutput("i", 3, path, clock=lambda: now[0])
     output.write(b"nobody", INFO)
@@ -373,7 +373,7 @@ def test_syslog_is_found_again_after_its_restart(tmp_path: Path) -> None:
     output.close()
 
 
-def test_line_is_not_twice_in_the_journal(
+def test_line_is_not_duplicated_in_journal(
     tmp_path: Path, pipe: Pipe, syslog: socket.socket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     status = os.fstat(pipe.writer)

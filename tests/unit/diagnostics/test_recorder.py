@@ -1,4 +1,4 @@
-"""The flight recorder: what is in the ring after any death of the process, and what libqb makes of it."""
+"""Tests of the flight recorder: its ring buffer, surviving a crash, and compatibility with libqb."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def ring_of(recorder: FlightRecorder) -> Recording:
     return read_recording(Path(recorder.path).read_bytes())
 
 
-def test_a_record_is_there_as_soon_as_it_was_logged(recorder: FlightRecorder) -> None:
+def test_record_is_readable_immediately(recorder: FlightRecorder) -> None:
     recorder.record("TOTEM", TRACE, "entering GATHER state; 100 %s of it, Grüße")
     recording = ring_of(recorder)
     assert recording.problems == []
@@ -65,24 +65,24 @@ def test_a_record_is_there_as_soon_as_it_was_logged(recorder: FlightRecorder) ->
     assert recording.trailer.pid == os.getpid()
 
 
-def test_the_newest_records_stay_in_a_ring_that_was_filled_many_times(recorder: FlightRecorder) -> None:
+def test_ring_keeps_newest_records_after_wrapping(recorder: FlightRecorder) -> None:
     lengths = (0, 1, 2, 3, 7, 100, PART_MAX, PART_MAX + 1, 3000)
-    said = []
+    logged = []
     for n in range(2000):
         text = f"{n} " + "x" * lengths[n % len(lengths)]
-        said.append(text)
+        logged.append(text)
         recorder.record("CPG", NOTICE, text)
         if n % 97 == 0 or n > 1990:
             recording = ring_of(recorder)
             assert recording.problems == []
             texts = [r.text for r in recording.records]
-            # The first may be the rest of a long one.
-            assert texts[1:] == said[len(said) - len(texts) + 1 :]
+            # The first record may be the tail of a long message.
+            assert texts[1:] == logged[len(logged) - len(texts) + 1 :]
             assert texts[-1] == text
     assert sum(map(len, texts)) > SIZE / 2
 
 
-def test_the_log_hands_everything_to_the_recorder(recorder: FlightRecorder) -> None:
+def test_logger_records_all_priorities(recorder: FlightRecorder) -> None:
     nowhere = Destinations(to_stderr=False, to_syslog=False)
     logger = Logger(Logging(nowhere))
     logger.log("MAIN", NOTICE, "before there was a recorder")
@@ -95,7 +95,7 @@ def test_the_log_hands_everything_to_the_recorder(recorder: FlightRecorder) -> N
     ]
 
 
-# What libqb can do with it.
+# Compatibility with libqb.
 
 
 def test_libqb_reads_our_dump(recorder: FlightRecorder, tmp_path: Path) -> None:
@@ -108,7 +108,7 @@ def test_libqb_reads_our_dump(recorder: FlightRecorder, tmp_path: Path) -> None:
     built = subprocess.run(["cc", "-o", program, source, "-lqb"], capture_output=True, text=True)
     if built.returncode:
         pytest.skip("libqb's headers are missing (apt install libqb-dev)")
-    for n in range(300):  # goes round the ring's end
+    for n in range(300):  # wraps around the end of the ring
         recorder.record("TOTEM", DEBUG, f"number {n} of 100% " + "y" * (n % 90))
     path = recorder.dump()
     done = subprocess.run([program, path], capture_output=True, text=True, timeout=30)
@@ -133,26 +133,26 @@ def test_libqb_reads_our_dump(recorder: FlightRecorder, tmp_path: Path) -> None:
         (b"%5.2f\0" + bytes.fromhex("000000000000f83f"), " 1.50"),
     ],
 )
-def test_messages_of_libqb_are_put_together(message: bytes, text: str) -> None:
+def test_libqb_messages_are_expanded(message: bytes, text: str) -> None:
     assert expand(message) == text
 
 
 @pytest.mark.parametrize("message", [b"%s\0no end", b"%d\0\0\0", b"%k\0" + bytes(8), b"%lu\0" + bytes(4)])
-def test_a_damaged_message_is_an_error(message: bytes) -> None:
+def test_corrupt_message_is_an_error(message: bytes) -> None:
     with pytest.raises(TextError):
         expand(message)
 
 
-# Damage.
+# Corrupt recordings.
 
 
-def test_what_is_no_recording_is_refused() -> None:
+def test_other_files_are_rejected() -> None:
     for data in (b"", b"short", bytes(40), b"root:x:0:0:root:/root:/bin/bash\n" * 1000):
         with pytest.raises(BlackboxError):
             read_recording(data)
 
 
-def test_a_recording_that_is_cut_off_gives_what_is_there(recorder: FlightRecorder) -> None:
+def test_truncated_recording_returns_complete_records(recorder: FlightRecorder) -> None:
     for n in range(40):
         recorder.record("CPG", NOTICE, f"number {n}")
     data = Path(recorder.path).read_bytes()
@@ -163,7 +163,7 @@ def test_a_recording_that_is_cut_off_gives_what_is_there(recorder: FlightRecorde
         assert [r.text for r in recording.records] == [r.text for r in whole[: len(recording.records)]]
 
 
-def test_any_damaged_byte_is_told_or_harmless(recorder: FlightRecorder) -> None:
+def test_only_header_corruption_is_fatal(recorder: FlightRecorder) -> None:
     for n in range(150):
         recorder.record("CPG", NOTICE, f"number {n} " + "z" * (n % 50))
     data = bytearray(Path(recorder.path).read_bytes())
@@ -180,7 +180,7 @@ def test_any_damaged_byte_is_told_or_harmless(recorder: FlightRecorder) -> None:
     assert max(refused) < RING_OFFSET
 
 
-def test_forged_sizes_do_not_make_it_read_for_ever() -> None:
+def test_forged_sizes_do_not_cause_endless_loop() -> None:
     words = CHUNK_MAX
     head = FILE_HEADER.pack(FILE_HEADER.cls(0, 0xCCBBCCBB, 0xBBCCBBCC, 2, 0))
     sums = words + 5 + 1
@@ -192,7 +192,7 @@ def test_forged_sizes_do_not_make_it_read_for_ever() -> None:
         assert recording.problems
 
 
-# Death.
+# Crashes.
 
 
 def run(script: str, state_dir: str, run_dir: str) -> subprocess.CompletedProcess[str]:
@@ -213,29 +213,29 @@ def run(script: str, state_dir: str, run_dir: str) -> subprocess.CompletedProces
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSEGV, signal.SIGABRT])
-def test_the_ring_outlives_the_process_and_is_kept_by_the_next(
+def test_ring_survives_crash_and_is_rescued(
     state_dir: str, run_dir: str, number: signal.Signals
 ) -> None:
     done = run(f"os.kill(os.getpid(), {int(number)})", state_dir, run_dir)
     assert done.returncode == -number
-    told = rescue(state_dir, run_dir)
-    assert told is not None
-    assert "ended without leaving" in told
+    output = rescue(state_dir, run_dir)
+    assert output is not None
+    assert "did not shut down cleanly" in output
     recording = read_recording((Path(state_dir) / "fdata").read_bytes())
     assert [r.text for r in recording.records] == ["the last words"]
     if number is not signal.SIGKILL:
         assert "Fatal Python error" in recording.crash
-        assert "Fatal Python error" in told
+        assert "Fatal Python error" in output
     assert (Path(state_dir) / "fdata").stat().st_mode & 0o777 == 0o600
 
 
-def test_after_an_end_in_good_order_nothing_is_left(state_dir: str, run_dir: str) -> None:
+def test_clean_shutdown_removes_ring(state_dir: str, run_dir: str) -> None:
     run("recorder.close()", state_dir, run_dir)
     assert rescue(state_dir, run_dir) is None
     assert os.listdir(run_dir) == []
 
 
-def test_the_ring_of_a_successor_is_not_removed(
+def test_close_keeps_ring_of_successor(
     recorder: FlightRecorder, state_dir: str, run_dir: str
 ) -> None:
     successor = FlightRecorder(state_dir, SIZE, run_dir)
@@ -243,7 +243,7 @@ def test_the_ring_of_a_successor_is_not_removed(
     assert os.path.exists(successor.path)
 
 
-def test_a_foreign_file_in_the_ring_s_place_is_not_followed(
+def test_symlink_at_ring_path_is_not_followed(
     tmp_path: Path, state_dir: str, run_dir: str
 ) -> None:
     precious = tmp_path / "precious"
@@ -257,7 +257,7 @@ def test_a_foreign_file_in_the_ring_s_place_is_not_followed(
     assert not os.path.islink(recorder.path)
 
 
-def test_old_dumps_go_and_the_link_names_the_newest(state_dir: str, run_dir: str) -> None:
+def test_old_dumps_are_removed_and_link_points_to_newest(state_dir: str, run_dir: str) -> None:
     times = iter(range(NOW, NOW + 1000 * 10**9, 10**9))
     recorder = FlightRecorder(state_dir, SIZE, run_dir, lambda: next(times))
     for n in range(DUMPS_MAX + 5):
@@ -269,7 +269,7 @@ def test_old_dumps_go_and_the_link_names_the_newest(state_dir: str, run_dir: str
     assert os.path.basename(path) in names
 
 
-def test_a_full_shared_memory_is_an_error_at_the_start(state_dir: str, run_dir: str) -> None:
+def test_full_shared_memory_fails_at_start(state_dir: str, run_dir: str) -> None:
     with pytest.raises(OSError, match=r".+"):
         FlightRecorder(state_dir, 1 << 50, run_dir)
     assert os.listdir(run_dir) == []

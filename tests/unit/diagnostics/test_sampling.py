@@ -1,4 +1,4 @@
-"""The profiler that a signal turns on."""
+"""Tests of the sampling profiler, which a signal turns on."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tools.bench import profiling
 from tools.bench.profiling import by_function, parse_folded
 
 BUSY = 20.0
-"""Seconds of work after which a sample must have been taken."""
+"""Seconds of work within which a sample must be taken."""
 
 
 @pytest.fixture
@@ -33,7 +33,7 @@ def sampler(tmp_path: Path, log: list[str]) -> Iterator[Sampler]:
 
 
 def work_until(done: Callable[[], bool]) -> None:
-    """Without a pause, so that CPU time goes by."""
+    """Use CPU time until the condition holds."""
     wait_until(lambda: sum(range(1000)) and done(), BUSY, "enough samples", poll=0)
 
 
@@ -41,7 +41,7 @@ def samples(sampler: Sampler) -> int:
     return sum(sampler._stacks.values())
 
 
-def test_where_time_goes(sampler: Sampler, tmp_path: Path, log: list[str]) -> None:
+def test_samples_show_busy_function(sampler: Sampler, tmp_path: Path, log: list[str]) -> None:
     sampler.toggle()
     work_until(lambda: samples(sampler) >= 5)
     sampler.toggle()
@@ -52,13 +52,17 @@ def test_where_time_goes(sampler: Sampler, tmp_path: Path, log: list[str]) -> No
     assert "samples" in log[-1]
 
 
-def test_a_late_signal_does_not_kill(sampler: Sampler) -> None:
+def test_signal_after_stop_is_harmless(sampler: Sampler) -> None:
     sampler.start()
     sampler.stop()
     signal.raise_signal(signal.SIGPROF)
+    assert signal.getsignal(signal.SIGPROF) != signal.SIG_DFL
+    assert not sampler.running
 
 
-def test_it_ends_by_itself(sampler: Sampler, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sampling_stops_at_time_limit(
+    sampler: Sampler, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(sampling, "TIME_MAX", 0.0)
     sampler.start()
     work_until(lambda: not sampler.running)
@@ -73,7 +77,7 @@ def test_stacks_are_bounded(sampler: Sampler, tmp_path: Path, monkeypatch: pytes
     assert (tmp_path / FILE_NAME).read_text().startswith("other ")
 
 
-def test_a_file_that_cannot_be_written_is_told(tmp_path: Path, log: list[str]) -> None:
+def test_write_failure_is_logged(tmp_path: Path, log: list[str]) -> None:
     sampler = Sampler(log.append, tmp_path / "missing")
     sampler.start()
     sampler.stop()
@@ -81,5 +85,5 @@ def test_a_file_that_cannot_be_written_is_told(tmp_path: Path, log: list[str]) -
     signal.signal(signal.SIGPROF, signal.SIG_DFL)
 
 
-def test_both_sides_know_the_file() -> None:
+def test_bench_tool_uses_same_file_name() -> None:
     assert profiling.FILE_NAME == FILE_NAME

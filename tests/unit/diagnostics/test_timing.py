@@ -1,4 +1,4 @@
-"""Histograms; how long the token was held and the loop was away, and what was to blame."""
+"""Tests of histograms, token hold times, loop gaps and their causes."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Figures:
     other: int = 5
 
 
-def test_keys_of_a_histogram() -> None:
+def test_histogram_is_flattened_into_keys() -> None:
     figures = Figures()
     for number in (0, 3, 2, 64):
         figures.size.add(number)
@@ -47,7 +47,7 @@ def test_keys_of_a_histogram() -> None:
 
 
 class Machine:
-    """Time, processor time and time of collections, passing as told."""
+    """Fake clocks for wall time, CPU time and garbage collection time."""
 
     def __init__(self) -> None:
         self.now = self.cpu = self.collecting = 0.0
@@ -90,7 +90,7 @@ def test_longest_gap_and_its_cause(what: str, machine: Machine) -> None:
     assert len(machine.timing.loop.gap_us) == 3
 
 
-def test_idle_time_is_nobodys_fault(machine: Machine) -> None:
+def test_idle_time_is_not_a_gap(machine: Machine) -> None:
     for _ in range(5):
         machine.timing.wakes()
         machine.work(0.0001)
@@ -100,7 +100,7 @@ def test_idle_time_is_nobodys_fault(machine: Machine) -> None:
     assert [limit for limit, _ in machine.timing.loop.gap_us.items()] == [128]
 
 
-def test_token_that_is_passed_on_at_once(machine: Machine) -> None:
+def test_token_hold_time_ends_at_forwarding(machine: Machine) -> None:
     timing = machine.timing
     timing.wakes()
     timing.token_came(machine.now)
@@ -113,7 +113,7 @@ def test_token_that_is_passed_on_at_once(machine: Machine) -> None:
     assert timing.token.token_hold_us_longest == {Cause.HANDLER: 4000}
 
 
-def test_token_kept_on_purpose_does_not_count(machine: Machine) -> None:
+def test_deliberate_token_hold_is_not_counted(machine: Machine) -> None:
     timing = machine.timing
     timing.token_came(machine.now)
     assert not timing.turn_over()
@@ -123,7 +123,7 @@ def test_token_kept_on_purpose_does_not_count(machine: Machine) -> None:
     assert len(timing.token.token_hold_us) == 0
 
 
-def test_means_as_corosync_has_them(machine: Machine) -> None:
+def test_token_means_match_corosync(machine: Machine) -> None:
     timing = machine.timing
     assert dict(timing.token_means()) == {}
     for backlog in range(201):

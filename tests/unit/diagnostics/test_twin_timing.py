@@ -1,4 +1,4 @@
-"""The compiled stopwatch and histogram beside their plain twins: told the same, they say the same."""
+"""Compares the compiled `Timing` and `Histogram` with their plain Python twins."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.twins import timing as plain_timing
 
 
 class Machine:
-    """Its clocks are read by both."""
+    """Fake clocks that both implementations read."""
 
     def __init__(self, seed: int) -> None:
         self.draw = random.Random(seed)
@@ -44,7 +44,7 @@ class Machine:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_stopwatches_agree(seed: int) -> None:
+def test_timing_matches_twin(seed: int) -> None:
     machine = Machine(seed)
     draw = machine.draw
     for step in range(600):
@@ -65,7 +65,7 @@ def test_stopwatches_agree(seed: int) -> None:
     assert machine.compiled.loop.gap_us_longest
 
 
-def test_histograms_agree() -> None:
+def test_histogram_matches_twin() -> None:
     draw = random.Random(1)
     compiled, plain = Histogram(), plain_histogram.Histogram()
     for number in [

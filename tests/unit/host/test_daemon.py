@@ -1,4 +1,4 @@
-"""Background, lock, service manager, scheduling and memory: real processes, asked from outside."""
+"""Tests of daemonising, the lock, systemd notification, scheduling and memory locking, in real processes."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ from aisexec.host.realtime import OPEN_FILES_WANTED, parse_priority
 from aisexec.host.systemd import Notifier
 
 ROOT = Path(__file__).parents[3]
-PATIENCE = 20.0
+TIMEOUT = 20.0
 
 
 def run(script: str) -> subprocess.CompletedProcess[str]:
-    """Run a script that has the package at hand, wait for its end."""
+    """Run a Python script that can import the package, and wait for it to exit."""
     return subprocess.run(
         [sys.executable, "-c", textwrap.dedent(script)],
         cwd=ROOT,
         capture_output=True,
         text=True,
-        timeout=PATIENCE,
+        timeout=TIMEOUT,
     )
 
 
@@ -40,7 +40,7 @@ def run(script: str) -> subprocess.CompletedProcess[str]:
 
 @pytest.fixture
 def trace(tmp_path: Path) -> Iterator[Path]:
-    """Where a daemon writes its process id; it is stopped in the end."""
+    """A file for the daemon's pid. The daemon is killed after the test."""
     path = tmp_path / "pid"
     yield path
     if path.exists():
@@ -61,12 +61,12 @@ Path({trace!r}).write_text(str(os.getpid()))
 """
 
 
-def test_the_command_ends_well_when_the_daemon_has_started(trace: Path) -> None:
+def test_command_exits_zero_after_daemon_starts(trace: Path) -> None:
     done = run(
         DAEMON.format(trace=str(trace))
         + "print('said', os.umask(0o077) == 0o027, file=sys.stderr); startup.succeeded(); time.sleep(60)"
     )
-    # run() has come back although the daemon lives: it holds none of the command's streams.
+    # run() returned while the daemon is alive, so the daemon holds none of the command's streams.
     assert (done.returncode, done.stdout, done.stderr) == (0, "before\n", "said True\n")
     pid = int(trace.read_text())
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
@@ -78,7 +78,7 @@ def test_the_command_ends_well_when_the_daemon_has_started(trace: Path) -> None:
         assert os.readlink(f"/proc/{pid}/fd/{fd}") == "/dev/null"
 
 
-def test_the_command_ends_with_the_daemons_status(trace: Path) -> None:
+def test_command_exits_with_daemon_status(trace: Path) -> None:
     done = run(
         DAEMON.format(trace=str(trace))
         + "print('port taken', file=sys.stderr); startup.failed(ExitCode.FATAL_ERROR); sys.exit(15)"
@@ -86,13 +86,13 @@ def test_the_command_ends_with_the_daemons_status(trace: Path) -> None:
     assert (done.returncode, done.stderr) == (15, "port taken\n")
 
 
-def test_the_command_notices_that_the_daemon_died(trace: Path) -> None:
+def test_command_detects_daemon_death(trace: Path) -> None:
     done = run(DAEMON.format(trace=str(trace)) + "os.kill(os.getpid(), 9)")
     assert done.returncode == ExitCode.FATAL_ERROR
-    assert "ended while starting" in done.stderr
+    assert "exited during start-up" in done.stderr
 
 
-def test_the_foreground_has_nobody_to_tell(capfd: pytest.CaptureFixture[str]) -> None:
+def test_startup_in_foreground_leaves_streams_open(capfd: pytest.CaptureFixture[str]) -> None:
     from aisexec.host.daemon import Startup
 
     Startup().succeeded()
@@ -101,7 +101,7 @@ def test_the_foreground_has_nobody_to_tell(capfd: pytest.CaptureFixture[str]) ->
     assert capfd.readouterr().out == "still here\n"
 
 
-def test_the_hub_works_after_going_to_the_background(trace: Path) -> None:
+def test_hub_works_after_daemonising(trace: Path) -> None:
     done = run(
         "import gevent; gevent.get_hub(); gevent.sleep(0)\n"
         + DAEMON.format(trace=str(trace))
@@ -113,7 +113,7 @@ def test_the_hub_works_after_going_to_the_background(trace: Path) -> None:
 # Lock
 
 
-def test_the_lock_names_its_holder(tmp_path: Path) -> None:
+def test_lock_error_names_holder(tmp_path: Path) -> None:
     lock = NodeLock(str(tmp_path))
     lock.acquire()
     assert (tmp_path / LOCK_FILE).read_text() == f"{os.getpid()}\n"
@@ -139,7 +139,7 @@ def test_the_lock_names_its_holder(tmp_path: Path) -> None:
     again.release()
 
 
-def test_a_killed_holder_leaves_no_lock(tmp_path: Path) -> None:
+def test_killed_holder_releases_lock(tmp_path: Path) -> None:
     done = run(
         f"""
         import os
@@ -155,7 +155,7 @@ def test_a_killed_holder_leaves_no_lock(tmp_path: Path) -> None:
     lock.release()
 
 
-def test_programs_we_start_do_not_hold_the_lock(tmp_path: Path) -> None:
+def test_children_do_not_inherit_lock(tmp_path: Path) -> None:
     lock = NodeLock(str(tmp_path))
     lock.acquire()
     with subprocess.Popen(["sleep", "60"], close_fds=False) as child:
@@ -166,7 +166,7 @@ def test_programs_we_start_do_not_hold_the_lock(tmp_path: Path) -> None:
         child.kill()
 
 
-def test_a_lock_that_cannot_be_made(tmp_path: Path) -> None:
+def test_lock_in_missing_directory_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(LockError, match="Cannot take the lock") as caught:
         NodeLock(str(tmp_path / "none")).acquire()
     assert caught.value.exit_code == ExitCode.ACQUIRE_LOCK
@@ -176,7 +176,7 @@ def test_a_lock_that_cannot_be_made(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("abstract", [False, True])
-def test_messages_for_systemd(tmp_path: Path, abstract: bool) -> None:
+def test_notifier_sends_systemd_messages(tmp_path: Path, abstract: bool) -> None:
     name = f"@aisexec-test-{os.getpid()}" if abstract else str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(name.replace("@", "\0"))
@@ -193,29 +193,29 @@ def test_messages_for_systemd(tmp_path: Path, abstract: bool) -> None:
         assert manager.recv(1000) == b"STOPPING=1\nSTATUS=asked to"
 
 
-def test_systemd_is_told_ready_with_the_first_membership(tmp_path: Path) -> None:
+def test_ready_is_sent_with_first_membership(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(tmp_path / "notify"))
         manager.settimeout(5)
         notifier = Notifier({"NOTIFY_SOCKET": str(tmp_path / "notify")})
-        assert notifier.in_step("members 1")
+        assert notifier.synchronised("members 1")
         assert manager.recv(1000).startswith(b"READY=1\nSTATUS=members 1\n")
-        assert notifier.in_step("members 1 2")
+        assert notifier.synchronised("members 1 2")
         assert manager.recv(1000) == b"STATUS=members 1 2"
 
 
-def test_without_a_service_manager_nothing_happens(tmp_path: Path) -> None:
+def test_notifier_without_service_manager_does_nothing(tmp_path: Path) -> None:
     assert not Notifier({}).wanted
     assert Notifier({}).ready("x")
     assert not Notifier({"NOTIFY_SOCKET": str(tmp_path / "none")}).ready("x")
 
 
-def test_a_service_manager_that_does_not_read_is_not_waited_for(tmp_path: Path) -> None:
+def test_notifier_does_not_block_on_full_socket(tmp_path: Path) -> None:
     name = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(name)
         notifier = Notifier({"NOTIFY_SOCKET": name})
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while notifier.status("x" * 1000):
             assert time.monotonic() < deadline
 
@@ -264,7 +264,7 @@ os.execvp("sh", ["sh", "-c", "chrt -p $$; sh -c 'chrt -p $$' || true"])
 
 
 @needs_root
-def test_a_nice_value_instead() -> None:
+def test_nice_value_is_applied_without_real_time() -> None:
     done = run(
         REPORT
         + """
@@ -290,11 +290,11 @@ print(memory('VmRSS'))
     )
     first, second, resident = done.stdout.splitlines()
     assert (first, second) == ("True []", "True")
-    # 80 MB of mappings nobody has touched do not count.
+    # The 80 MB of untouched mappings must not become resident.
     assert int(resident) < 45_000
 
 
-def test_without_rights_there_are_warnings_and_nothing_else() -> None:
+def test_missing_privileges_only_cause_warnings() -> None:
     drop = "os.setgroups([]); os.setgid(65534); os.setuid(65534)" if os.geteuid() == 0 else "pass"
     done = run(
         REPORT
@@ -312,7 +312,7 @@ for priority, text in lines:
     )
     locked, files, *warnings = done.stdout.splitlines()
     assert (locked, files) == ("False", "200 (200, 200)"), done
-    for part in ("SCHED_RR at priority 99", "set priority -20", "RLIMIT_MEMLOCK", "200 descriptors"):
+    for part in ("SCHED_RR at priority 99", "set priority -20", "RLIMIT_MEMLOCK", "RLIMIT_NOFILE is 200"):
         assert [part in text for text in warnings].count(True) == 1, (part, warnings)
 
 
@@ -332,10 +332,10 @@ print(realtime.raise_open_files(log), resource.getrlimit(resource.RLIMIT_NOFILE)
 
 
 @pytest.mark.parametrize(("text", "nice"), [("max", -20), ("min", 19), ("5", 5), ("-3", -3)])
-def test_priorities(text: str, nice: int) -> None:
+def test_parse_priority(text: str, nice: int) -> None:
     assert parse_priority(text) == nice
 
 
-def test_a_wrong_priority() -> None:
+def test_invalid_priority_is_rejected() -> None:
     with pytest.raises(ValueError, match="high is invalid"):
         parse_priority("high")

@@ -1,4 +1,4 @@
-"""Signals that come while the executive starts."""
+"""Tests of signals that arrive while the executive starts."""
 
 import subprocess
 import sys
@@ -18,7 +18,7 @@ finally:
 """
 
 
-def test_only_those_that_say_so_end_it_and_in_order() -> None:
+def test_only_termination_signals_exit_and_run_cleanup() -> None:
     for ending in ("SIGTERM", "SIGINT", "SIGQUIT"):
         command = [sys.executable, "-c", PROGRAM.format(ending)]
         done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)

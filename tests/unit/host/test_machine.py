@@ -1,4 +1,4 @@
-"""What is read from /proc, and how the watchdog device is treated."""
+"""Tests of reading /proc and of the watchdog device."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from aisexec.host.machine import LocalMachine, WatchdogDevice
 from tests.harness.wait import wait_until
 
 
-def test_proc_of_this_computer() -> None:
+def test_real_proc_is_parsed() -> None:
     here = LocalMachine()
     memory = here.memory()
     assert memory is not None
@@ -25,7 +25,7 @@ def test_proc_of_this_computer() -> None:
     assert here.nanoseconds() == pytest.approx(time.monotonic_ns(), abs=10**10)
 
 
-def test_proc_that_is_missing_or_odd(tmp_path: Path) -> None:
+def test_missing_or_malformed_proc_gives_none(tmp_path: Path) -> None:
     there = LocalMachine(str(tmp_path))
     assert there.memory() is None
     assert there.load_15min() is None
@@ -41,7 +41,7 @@ def test_proc_that_is_missing_or_odd(tmp_path: Path) -> None:
 
 
 class Driver:
-    """The kernel's side of a device, which is a FIFO."""
+    """A fake watchdog driver. The device file is a FIFO."""
 
     def __init__(self, path: Path) -> None:
         os.mkfifo(path)
@@ -79,7 +79,7 @@ def driver(tmp_path: Path) -> Driver:
     return Driver(tmp_path / "watchdog")
 
 
-def test_it_is_fed_on_request_and_stopped_by_the_magic_letter(driver: Driver) -> None:
+def test_watchdog_keepalive_and_magic_close(driver: Driver) -> None:
     device = WatchdogDevice(driver.path, driver.ioctl)
     assert device.identity == "Toy"
     assert device.set_timeout(10)
@@ -87,14 +87,14 @@ def test_it_is_fed_on_request_and_stopped_by_the_magic_letter(driver: Driver) ->
     assert not device.set_timeout(120)
     for n in range(3):
         device.keep_alive()
-        wait_until(lambda n=n: driver.fed == n + 1, 10, "food")  # type: ignore[misc]
+        wait_until(lambda n=n: driver.fed == n + 1, 10, "a keepalive")  # type: ignore[misc]
     assert driver.written() == b""
     device.close()
     assert driver.written() == b"V"
     device.close()
 
 
-def test_a_slow_device_holds_nobody_up_and_gets_no_backlog(driver: Driver) -> None:
+def test_slow_watchdog_neither_blocks_nor_queues(driver: Driver) -> None:
     device = WatchdogDevice(driver.path, driver.ioctl)
     driver.slow.clear()
     began = time.monotonic()
@@ -102,12 +102,12 @@ def test_a_slow_device_holds_nobody_up_and_gets_no_backlog(driver: Driver) -> No
         device.keep_alive()
     assert time.monotonic() - began < 5
     driver.slow.set()
-    wait_until(lambda: driver.fed > 0, 10, "food")
+    wait_until(lambda: driver.fed > 0, 10, "a keepalive")
     device.close()
     assert driver.fed <= 2
 
 
-def test_a_process_that_dies_leaves_the_watchdog_running(driver: Driver) -> None:
+def test_process_death_leaves_watchdog_armed(driver: Driver) -> None:
     child = os.fork()
     if child == 0:
         WatchdogDevice(driver.path, driver.ioctl).keep_alive()
@@ -116,19 +116,19 @@ def test_a_process_that_dies_leaves_the_watchdog_running(driver: Driver) -> None
     assert driver.written() == b""
 
 
-def test_a_missing_device_is_an_error(tmp_path: Path) -> None:
+def test_missing_device_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
         LocalMachine().open_watchdog(str(tmp_path / "none"))
 
 
-def test_an_end_in_good_order_closes_what_was_opened(
+def test_clean_shutdown_closes_watchdog(
     driver: Driver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     computer = LocalMachine()
-    said: list[str] = []
-    computer.close_watchdog(lambda priority, line: said.append(line))
-    assert said == []
+    logged: list[str] = []
+    computer.close_watchdog(lambda priority, line: logged.append(line))
+    assert logged == []
     computer.open_watchdog(driver.path)
-    computer.close_watchdog(lambda priority, line: said.append(line))
+    computer.close_watchdog(lambda priority, line: logged.append(line))
     assert driver.written() == b"V"
-    assert said == ["magically closing the watchdog."]
+    assert logged == ["magically closing the watchdog."]

@@ -1,4 +1,4 @@
-"""The file with the process id: as corosync writes it, and what happens when it is taken."""
+"""Tests of the pid file: corosync's format, and a file that another process has locked."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ sys.stdin.read()
 
 @pytest.fixture
 def taken(tmp_path: Path) -> Iterator[str]:
-    """A file that another process has locked as corosync does."""
+    """A pid file that another process has locked in the way corosync does."""
     path = str(tmp_path / "taken.pid")
     with subprocess.Popen(
         [sys.executable, "-c", HOLD, path], stdin=subprocess.PIPE, stdout=subprocess.PIPE
@@ -37,7 +37,7 @@ def taken(tmp_path: Path) -> Iterator[str]:
         holder.communicate()
 
 
-def test_it_holds_the_id_and_goes_with_us(tmp_path: Path) -> None:
+def test_pid_file_is_written_and_removed(tmp_path: Path) -> None:
     path = tmp_path / "corosync.pid"
     path.write_text("4194304 of one that died\n")
     file = PidFile(str(path))
@@ -48,7 +48,7 @@ def test_it_holds_the_id_and_goes_with_us(tmp_path: Path) -> None:
     assert not path.exists()
 
 
-def test_a_file_that_was_asked_for_and_is_taken(taken: str) -> None:
+def test_locked_explicit_pid_file_is_an_error(taken: str) -> None:
     file = PidFile(taken)
     with pytest.raises(LockError, match="already running") as refused:
         file.write()
@@ -57,12 +57,12 @@ def test_a_file_that_was_asked_for_and_is_taken(taken: str) -> None:
     assert os.path.exists(taken)
 
 
-def test_a_file_that_cannot_be_made(tmp_path: Path) -> None:
+def test_pid_file_in_missing_directory_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(LockError, match="No such file or directory"):
         PidFile(str(tmp_path / "none" / "x.pid")).write()
 
 
-def test_the_usual_file_stays_with_who_has_it(taken: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_locked_default_pid_file_is_left_alone(taken: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pidfile, "PID_FILE", taken)
     file = PidFile()
     file.write()

@@ -1,4 +1,4 @@
-"""The executive's side of a real guard, on a real loop."""
+"""Tests of the executive's client for the guard, with a real guard and a real event loop."""
 
 import os
 import signal
@@ -24,11 +24,11 @@ from aisexec.services.programs import (
 from tests.harness.wait import wait_until
 from tests.unit.guard.talk import alive, processes_with
 
-PATIENCE = 20
+TIMEOUT = 20
 
 
 class Service:
-    """What a service sees."""
+    """Plays the role of a service that uses the guard, and records its events."""
 
     def __init__(self, directory):
         self.lines, self.events = [], []
@@ -42,12 +42,12 @@ class Service:
         self.programs.lease(time.monotonic() + seconds, **more)
 
     def die(self):
-        """The guard sees what it sees of an executive that was killed."""
+        """Disconnect, which looks to the guard like a killed executive."""
         self.programs._disconnect()
 
     def next(self):
-        """The next event."""
-        with gevent.Timeout(PATIENCE):
+        """Wait for the next event and return it."""
+        with gevent.Timeout(TIMEOUT):
             while not self.events:
                 gevent.sleep(0.005)
         return self.events.pop(0)
@@ -64,9 +64,9 @@ def shell(script, **more):
     return Command(("/bin/sh", "-c", script, *more.pop("words", ())), {"WHO": "web"}, **more)
 
 
-def test_commands_and_programs(service):
+def test_run_start_and_stop(service):
     programs = service.programs
-    programs.run(1, "web", shell("echo $WHO; exit 4"), PATIENCE)
+    programs.run(1, "web", shell("echo $WHO; exit 4"), TIMEOUT)
     assert service.next() == Ran(1, 4, False, "web")
     programs.run(2, "web", shell("exec sleep 1000"), 0.1)
     assert service.next() == Ran(2, -signal.SIGKILL, True, "")
@@ -74,18 +74,18 @@ def test_commands_and_programs(service):
     assert [service.next(), service.next()] == [Started(3, ""), Ended(3, 5, "end")]
     programs.start(4, "web", shell("exec sleep 1000"))
     assert service.next() == Started(4, "")
-    programs.stop(5, "web", PATIENCE)
+    programs.stop(5, "web", TIMEOUT)
     assert service.next() == Stopped(5, "")
 
 
-def test_processes_and_addresses(service):
+def test_process_watches_and_addresses(service):
     programs = service.programs
-    programs.run(0, "web", shell("sleep 1000 >&- 2>&- & echo $!"), PATIENCE)
+    programs.run(0, "web", shell("sleep 1000 >&- 2>&- & echo $!"), TIMEOUT)
     pid = int(service.next().output)
     programs.watch(1, "other", pid, 0)
     programs.watch(2, "other", pid, 0)
     programs.unwatch(1)
-    programs.stop(3, "web", PATIENCE)
+    programs.stop(3, "web", TIMEOUT)
     assert service.next() == Ended(2, -signal.SIGTERM, "")
     assert service.next() == Stopped(3, "")
     programs.add_address(3, "web", "192.0.2.1/24", "no-such")
@@ -95,9 +95,9 @@ def test_processes_and_addresses(service):
     programs.announce()
 
 
-def test_what_is_too_long_is_refused(service):
+def test_oversized_command_is_rejected(service):
     long = Command(("true",), {"LONG": "x" * 70_000})
-    service.programs.run(1, "web", long, PATIENCE)
+    service.programs.run(1, "web", long, TIMEOUT)
     service.programs.start(2, "web", long)
     first, second = service.next(), service.next()
     assert (first.number, first.status, second.number) == (1, 127, 2)
@@ -105,7 +105,7 @@ def test_what_is_too_long_is_refused(service):
     assert "too long" in second.problem
 
 
-def test_everything_ends_when_the_lease_is_not_renewed(service):
+def test_lease_expiry_stops_all_programs(service):
     word = str(uuid.uuid4())
     service.programs.start(1, "web", shell("sleep 1000; :", words=[word]))
     assert service.next() == Started(1, "")
@@ -115,28 +115,28 @@ def test_everything_ends_when_the_lease_is_not_renewed(service):
 
 
 def guard_of(service):
-    """Its parent only waits for it."""
+    """Return the guard's pid. Its parent process only waits for it."""
     parent = service.programs._process.pid
     return int(Path(f"/proc/{parent}/task/{parent}/children").read_text())
 
 
-def test_a_guard_that_dies_is_replaced_and_cleaned_up_after(service):
-    service.programs.run(1, "web", shell("setsid sleep 1000 >&- 2>&- & echo $!"), PATIENCE)
+def test_dead_guard_is_replaced_and_its_programs_killed(service):
+    service.programs.run(1, "web", shell("setsid sleep 1000 >&- 2>&- & echo $!"), TIMEOUT)
     pid = int(service.next().output)
     guard = guard_of(service)
     os.kill(guard, signal.SIGKILL)
     assert service.next() == Clean("the guard has died")
     assert not alive(pid)
     assert any("has died" in line for line in service.lines)
-    service.programs.run(2, "web", shell("true"), PATIENCE)
-    assert service.next() == Ran(2, 0, False, ""), "the lease is still that of before"
+    service.programs.run(2, "web", shell("true"), TIMEOUT)
+    assert service.next() == Ran(2, 0, False, ""), "the old lease must still apply"
 
 
-def test_a_guard_that_hangs_is_replaced(service, monkeypatch):
-    monkeypatch.setattr("aisexec.host.programs.ANSWER_TIME", 0.2)
+def test_hung_guard_is_replaced(service, monkeypatch):
+    monkeypatch.setattr("aisexec.host.programs.ANSWER_TIMEOUT", 0.2)
     guard = guard_of(service)
     os.kill(guard, signal.SIGSTOP)
-    with gevent.Timeout(PATIENCE):
+    with gevent.Timeout(TIMEOUT):
         while not service.events:
             service.renew(60)
             gevent.sleep(0.05)
@@ -145,16 +145,16 @@ def test_a_guard_that_hangs_is_replaced(service, monkeypatch):
 
 
 class TestAnotherExecutive:
-    """Comes when the one before it has died."""
+    """A new executive starts after the previous one has died."""
 
     @pytest.fixture(autouse=True)
     def _quick(self, service, tmp_path):
-        """Its programs may go on, and `kept` does."""
+        """Allow programs to outlive the executive, and mark the program `kept` to do so."""
         self.service, self.directory, self.word = service, tmp_path, str(uuid.uuid4())
         service.renew(60, outlives=True)
         self.start(1, "kept")
-        # Of a shell that starts something there are two for a moment.
-        wait_until(lambda: len(processes_with(self.word)) == 1, PATIENCE, "it runs")
+        # While the shell forks, two processes match for a moment.
+        wait_until(lambda: len(processes_with(self.word)) == 1, TIMEOUT, "the program runs")
         (self.pid,) = processes_with(self.word)
         service.programs.keep("kept", "key")
         yield
@@ -165,31 +165,31 @@ class TestAnotherExecutive:
         self.service.programs.start(number, component, shell(script, words=[self.word]))
         assert self.service.next() == Started(number, "")
 
-    def test_takes_up_what_was_kept(self):
+    def test_adopts_kept_program(self):
         self.start(2, "begun")
         self.service.die()
-        wait_until(lambda: processes_with(self.word) == [self.pid], PATIENCE, "what was just begun is ended")
+        wait_until(lambda: processes_with(self.word) == [self.pid], TIMEOUT, "the other program is stopped")
         after = Service(self.directory)
         kept, *others = sorted(after.first.held, key=lambda held: held.number)
         assert kept == Held("kept", "key", 1)
-        if others:  # the guard has not seen yet that it is gone
+        if others:  # the guard has not yet noticed the exit
             assert after.next().number != 1
         os.kill(self.pid, signal.SIGKILL)
         assert after.next() == Ended(1, -signal.SIGKILL, "")
-        after.programs.run(3, "web", shell("true"), PATIENCE)
+        after.programs.run(3, "web", shell("true"), TIMEOUT)
         assert after.next() == Ran(3, 0, False, "")
         after.die()
 
-    def test_hears_of_what_has_ended_meanwhile(self):
+    def test_receives_exit_that_happened_in_between(self):
         self.service.die()
         os.kill(self.pid, signal.SIGKILL)
-        wait_until(lambda: not processes_with(self.word), PATIENCE, "it has ended")
+        wait_until(lambda: not processes_with(self.word), TIMEOUT, "the program exits")
         after = Service(self.directory)
         assert after.first == Resumed((Held("kept", "key", 1),))
         assert after.next() == Ended(1, -signal.SIGKILL, "")
         after.die()
 
-    def test_hears_again_of_what_the_one_before_has_done_nothing_about(self):
+    def test_receives_exit_that_predecessor_did_not_handle(self):
         os.kill(self.pid, signal.SIGKILL)
         assert self.service.next() == Ended(1, -signal.SIGKILL, "")
         self.service.die()
@@ -198,33 +198,33 @@ class TestAnotherExecutive:
         assert after.next() == Ended(1, -signal.SIGKILL, "")
         after.die()
 
-    def test_finds_nothing_when_the_lease_is_over(self):
+    def test_finds_nothing_after_lease_expiry(self):
         self.service.renew(0.5, outlives=True)
         self.service.die()
-        wait_until(lambda: not processes_with(self.word), PATIENCE, "it has ended")
+        wait_until(lambda: not processes_with(self.word), TIMEOUT, "the program exits")
         after = Service(self.directory)
         assert isinstance(after.first, Clean)
 
-    def test_finds_nothing_where_others_do_not_wait(self):
+    def test_programs_stop_if_lease_does_not_allow_outliving(self):
         self.service.renew(60)
         self.service.die()
-        wait_until(lambda: not processes_with(self.word), PATIENCE, "it has ended")
+        wait_until(lambda: not processes_with(self.word), TIMEOUT, "the program exits")
 
-    def test_ends_what_it_does_not_want(self):
+    def test_can_stop_adopted_program(self):
         self.service.die()
         after = Service(self.directory)
-        after.programs.stop(4, "kept", PATIENCE)
+        after.programs.stop(4, "kept", TIMEOUT)
         assert after.next() == Stopped(4, "")
         assert not processes_with(self.word)
 
-    def test_may_be_an_older_one_that_starts_a_guard_of_its_own(self, monkeypatch):
+    def test_older_version_starts_its_own_guard(self, monkeypatch):
         self.service.die()
         monkeypatch.setattr("aisexec.host.programs.find_guard", lambda record: None)
         assert isinstance(Service(self.directory).first, Clean)
         assert not processes_with(self.word)
 
 
-def test_the_guard_ends_with_the_executive_and_leaves_nothing(service):
+def test_close_stops_guard_and_all_programs(service):
     word = str(uuid.uuid4())
     service.programs.start(1, "web", shell("trap '' TERM; sleep 1000; :", words=[word]))
     assert service.next() == Started(1, "")

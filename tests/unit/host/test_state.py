@@ -1,4 +1,4 @@
-"""The ring id file."""
+"""Tests of the ring id file and the other files in the state directory."""
 
 from __future__ import annotations
 
@@ -24,8 +24,9 @@ from aisexec.host.state import (
 from aisexec.totem.limits import RING_SEQ_BEGIN_MAX
 
 
-def test_a_node_with_a_journal_passes_rings_that_it_may_have_forgotten(tmp_path: Path) -> None:
-    """Else a view of durable state that one node has begun just before a power cut outranks later ones."""
+def test_node_with_journal_skips_possibly_lost_ring_ids(tmp_path: Path) -> None:
+    """Otherwise a durable-state view that one node started just before a power cut would outrank later ones.
+    """
     file = RingIdFile(str(tmp_path), 1)
     file.store(100)
     assert file.load() == 100
@@ -34,7 +35,7 @@ def test_a_node_with_a_journal_passes_rings_that_it_may_have_forgotten(tmp_path:
     assert file.load(has_device=True) == 100
 
 
-def test_a_missing_file_is_created_private(tmp_path: Path) -> None:
+def test_missing_file_is_created_private(tmp_path: Path) -> None:
     seq = RingIdFile(str(tmp_path), 16909060).load()
     path = tmp_path / "ringid_16909060"
     assert path.read_bytes() == seq.to_bytes(8, sys.byteorder)
@@ -42,7 +43,7 @@ def test_a_missing_file_is_created_private(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", [None, b"", b"\xff\xff\xff", bytes(8)])
-def test_who_remembers_no_ring_begins_with_a_number_of_its_own(tmp_path: Path, content: bytes | None) -> None:
+def test_missing_ring_id_starts_at_random_number(tmp_path: Path, content: bytes | None) -> None:
     path = tmp_path / "ringid_1"
     numbers = set()
     for _ in range(3):
@@ -55,12 +56,12 @@ def test_who_remembers_no_ring_begins_with_a_number_of_its_own(tmp_path: Path, c
     assert 0 < min(numbers) <= max(numbers) <= RING_SEQ_BEGIN_MAX
 
 
-def test_what_corosync_wrote_is_read(tmp_path: Path) -> None:
+def test_file_written_by_corosync_is_read(tmp_path: Path) -> None:
     (tmp_path / "ringid_1").write_bytes(bytes.fromhex("2a00000000000000"))
     assert RingIdFile(str(tmp_path), 1).load() == 42
 
 
-def test_what_is_stored_is_loaded_by_the_next_process(tmp_path: Path) -> None:
+def test_stored_ring_id_is_loaded_by_next_process(tmp_path: Path) -> None:
     file = RingIdFile(str(tmp_path), 1)
     file.load()
     for seq in (9, 0x1234567890):
@@ -69,7 +70,7 @@ def test_what_is_stored_is_loaded_by_the_next_process(tmp_path: Path) -> None:
     assert (tmp_path / "ringid_1").stat().st_size == 8
 
 
-def test_a_file_removed_at_run_time_comes_back(tmp_path: Path) -> None:
+def test_file_removed_at_run_time_is_recreated(tmp_path: Path) -> None:
     file = RingIdFile(str(tmp_path), 1)
     file.load()
     (tmp_path / "ringid_1").unlink()
@@ -77,20 +78,20 @@ def test_a_file_removed_at_run_time_comes_back(tmp_path: Path) -> None:
     assert (tmp_path / "ringid_1").read_bytes() == bytes.fromhex("0d00000000000000")
 
 
-def test_nonsense_is_refused_with_advice(tmp_path: Path) -> None:
+def test_corrupt_file_is_rejected_with_advice(tmp_path: Path) -> None:
     (tmp_path / "ringid_1").write_bytes(b"\xff" * 8)
-    with pytest.raises(StateError, match=r"damaged .* remove it") as caught:
+    with pytest.raises(StateError, match=r"corrupt .* remove it") as caught:
         RingIdFile(str(tmp_path), 1).load()
     assert caught.value.exit_code == ExitCode.STORE_RINGID
 
 
-def test_an_unusable_directory_is_refused_at_load(tmp_path: Path) -> None:
+def test_unusable_directory_is_rejected_at_load(tmp_path: Path) -> None:
     with pytest.raises(StateError, match="Couldn't create ringid file") as caught:
         RingIdFile(str(tmp_path / "none"), 1).load()
     assert caught.value.exit_code == ExitCode.STORE_RINGID
 
 
-def test_a_failing_store_says_what_and_why(tmp_path: Path) -> None:
+def test_failed_store_reports_ring_id_and_cause(tmp_path: Path) -> None:
     state_dir = tmp_path / "state"
     state_dir.mkdir()
     file = RingIdFile(str(state_dir), 1)
@@ -102,7 +103,7 @@ def test_a_failing_store_says_what_and_why(tmp_path: Path) -> None:
     assert os.strerror(errno.ENOENT) in text
 
 
-def test_a_failing_write_leaves_the_old_number(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_write_keeps_old_ring_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file = RingIdFile(str(tmp_path), 1)
     file.load()
     assert file.store(17) is None
@@ -135,7 +136,7 @@ def _fill(disk: Path) -> None:
     assert os.statvfs(disk).f_bfree == 0
 
 
-def test_a_disk_that_fills_up_later_does_not_matter(full_disk: Path) -> None:
+def test_store_succeeds_after_disk_fills_up(full_disk: Path) -> None:
     file = RingIdFile(str(full_disk), 1)
     file.load()
     _fill(full_disk)
@@ -143,13 +144,13 @@ def test_a_disk_that_fills_up_later_does_not_matter(full_disk: Path) -> None:
     assert file.load() == 21
 
 
-def test_a_full_disk_at_start_is_refused(full_disk: Path) -> None:
+def test_full_disk_at_start_is_an_error(full_disk: Path) -> None:
     _fill(full_disk)
     with pytest.raises(StateError, match="No space left"):
         RingIdFile(str(full_disk), 1).load()
 
 
-def test_the_state_directory_must_exist(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_state_directory_must_exist(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with pytest.raises(StateError, match="Cannot chdir to state directory") as caught:
         enter_state_directory(str(tmp_path / "none"))
@@ -159,7 +160,7 @@ def test_the_state_directory_must_exist(tmp_path: Path, monkeypatch: pytest.Monk
     assert Path.cwd() == tmp_path / "there"
 
 
-def test_expected_votes_are_kept_as_corosync_lays_them_down(tmp_path: Path) -> None:
+def test_expected_votes_file_has_corosync_format(tmp_path: Path) -> None:
     file = ExpectedVotesFile(str(tmp_path))
     assert file.load() == 0
     assert (tmp_path / "ev_tracking").read_bytes() == bytes(4)
@@ -168,7 +169,7 @@ def test_expected_votes_are_kept_as_corosync_lays_them_down(tmp_path: Path) -> N
     assert ExpectedVotesFile(str(tmp_path)).load() == 13
 
 
-def test_expected_votes_that_cannot_be_kept(tmp_path: Path) -> None:
+def test_unwritable_expected_votes_file_is_reported(tmp_path: Path) -> None:
     file = ExpectedVotesFile(str(tmp_path / "gone"))
     assert "Unable to update ev_tracking_barrier 3" in (file.store(3) or "")
     with pytest.raises(StateError) as caught:

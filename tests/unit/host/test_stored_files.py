@@ -1,9 +1,9 @@
-"""Small files that outlive the power."""
+"""Tests of small files that survive a power cut."""
 
 from aisexec.host.stored_files import StoredFiles
 
 
-def test_the_newest_content_is_kept(tmp_path, monkeypatch):
+def test_newest_content_is_kept(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     files = StoredFiles()
     assert files.load("a") == b""
@@ -16,7 +16,7 @@ def test_the_newest_content_is_kept(tmp_path, monkeypatch):
     assert StoredFiles().load("a") == b"49"
 
 
-def test_what_cannot_be_written_is_told(tmp_path, monkeypatch):
+def test_write_failure_is_reported(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "a").mkdir()
     failures = []

@@ -1,4 +1,4 @@
-"""The loop around an executive that is a ring by itself, on a network that only keeps what it is told."""
+"""Tests the driver with a single-node executive and a fake network."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ SETTINGS = Settings(consensus=0.01, join=0.005)
 
 
 class Network(Transport):
-    """Has frames waiting; notes in `story` what is sent."""
+    """A transport that returns prepared frames and records what is sent in `events`."""
 
-    def __init__(self, story: list[str]) -> None:
+    def __init__(self, events: list[str]) -> None:
         self.stats = NetStats()
         self.waiting: list[Received] = []
-        self._story = story
+        self._events = events
 
     def start(self, on_ready: Any) -> None:
         pass
@@ -47,42 +47,42 @@ class Network(Transport):
         return taken + self.take_own()
 
     def broadcast(self, frames: list[bytes]) -> None:
-        self._story.append(f"all {len(frames)}")
+        self._events.append(f"all {len(frames)}")
 
     def unicast(self, nodeid: int, frames: list[bytes]) -> None:
         assert nodeid == ME
-        self._story.append("token")
+        self._events.append("token")
         self.own_frames += [(frame, "me") for frame in frames]
 
 
-class Broom(Garbage):
-    """Notes when it is used."""
+class RecordingGarbage(Garbage):
+    """A garbage collector that only records when it is called."""
 
-    def __init__(self, story: list[str]) -> None:
+    def __init__(self, events: list[str]) -> None:
         super().__init__()
-        self._story = story
+        self._events = events
 
     def token_passed(self) -> None:
-        self._story.append("swept")
+        self._events.append("swept")
 
 
-class Stage:
-    """A driver whose ring is up."""
+class Setup:
+    """A driver with an operational single-node ring."""
 
     def __init__(self) -> None:
-        self.story: list[str] = []
+        self.events: list[str] = []
         self.log: list[str] = []
-        self.network = Network(self.story)
+        self.network = Network(self.events)
         self.driver = Driver(
             lambda buffers: Executive(SETTINGS, ME, 0, ExecutiveOptions(), buffers),
             self.network,
             cast(Any, self),
             lambda subsystem, priority, text: self.log.append(text),
-            garbage=Broom(self.story),
+            garbage=RecordingGarbage(self.events),
         )
 
     def store(self, seq: int) -> None:
-        self.story.append("stored")
+        self.events.append("stored")
 
     def until_ready(self) -> None:
         executive = self.driver._executive
@@ -93,9 +93,9 @@ class Stage:
 
 
 @pytest.fixture
-def stage(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stage]:
+def env(monkeypatch: pytest.MonkeyPatch) -> Iterator[Setup]:
     monkeypatch.setattr(Server, "start", lambda self: None)
-    made = Stage()
+    made = Setup()
     made.driver.start()
     made.until_ready()
     yield made
@@ -103,26 +103,26 @@ def stage(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stage]:
     made.driver.finished.wait(10)
 
 
-def test_the_ring_id_is_stored_before_the_token_that_makes_it_known(stage: Stage) -> None:
-    sent = [word for word in stage.story if word != "swept"]
+def test_ring_id_is_stored_before_the_commit_token_is_sent(env: Setup) -> None:
+    sent = [word for word in env.events if word != "swept"]
     assert "stored" in sent
     assert sent.index("stored") < sent.index("token")
 
 
-def test_garbage_is_collected_when_the_token_is_gone(stage: Stage) -> None:
-    stage.story.clear()
-    stage.driver._executive.totem.wake()
+def test_garbage_is_collected_after_the_token_has_left(env: Setup) -> None:
+    env.events.clear()
+    env.driver._executive.totem.wake()
     for _ in range(3):
-        stage.driver.runner.network_ready()
-    words = [word for word in stage.story if word in ("token", "swept")]
+        env.driver.runner.network_ready()
+    words = [word for word in env.events if word in ("token", "swept")]
     assert words
     assert all(words[place - 1] == "token" for place, word in enumerate(words) if word == "swept")
 
 
-def test_counters_have_keys_of_the_statistics_map(stage: Stage) -> None:
-    stage.driver._executive.totem.stats.dropped["token of another ring"] += 2
-    stage.network.stats.refused["invalid"] += 4
-    counters = dict(stage.driver.counters())
+def test_counters_have_keys_of_the_statistics_map(env: Setup) -> None:
+    env.driver._executive.totem.stats.dropped["token of another ring"] += 2
+    env.network.stats.refused["invalid"] += 4
+    counters = dict(env.driver.counters())
     assert counters["stats.srp.dropped.token_of_another_ring"] == 2
     assert counters["stats.net.refused.invalid"] == 4
     assert counters["stats.ipcs.global.active"] == 0
@@ -131,36 +131,36 @@ def test_counters_have_keys_of_the_statistics_map(stage: Stage) -> None:
     assert not any(" " in key for key in counters)
 
 
-def test_a_mistake_in_the_middle_of_messages_ends_the_node(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch
+def test_internal_error_shuts_the_node_down(
+    env: Setup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A watcher whose callback has failed is not called again: nobody would look at the network any more."""
-    node = stage.driver
+    """The loop does not call a failed watcher again, so the node would stop reading the network."""
+    node = env.driver
     reported: list[BaseException] = []
     hub = gevent.get_hub()
     monkeypatch.setattr(hub, "handle_error", lambda where, kind, error, trace: reported.append(error))
-    monkeypatch.setattr(stage.network, "receive", lambda core=None, wait=False: 1 // 0)
+    monkeypatch.setattr(env.network, "receive", lambda core=None, wait=False: 1 // 0)
     node.runner.timer_due()
     assert [type(error) for error in reported] == [ZeroDivisionError]
     assert node.exit_code == ExitCode.FATAL_ERROR
-    assert any("Internal error" in text for text in stage.log)
+    assert any("Internal error" in text for text in env.log)
     node.finished.wait(10)
     node.runner.timer_due()
     assert len(reported) == 1
 
 
-def test_what_may_be_taken_back_does_not_wait_for_a_timer(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch
+def test_tentative_message_is_sent_without_waiting_for_a_timer(
+    env: Setup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As a lock that was given back: who has said it is done, and others want to hear of it."""
-    node = stage.driver
+    """An example is a released lock, of which other nodes must learn even if the client is now idle."""
+    node = env.driver
     totem = node._executive.totem
     turn = node.runner.turn
     quiet = Mock(wraps=turn, serve_clients=lambda: _turn.QUIET, run=lambda: _turn.QUIET, unfinished=False)
     monkeypatch.setattr(node.runner, "turn", quiet)
     assert node._executive.next_timer() > node.clock(), "nothing else is due"
-    stage.network.own_frames.clear()
+    env.network.own_frames.clear()
     assert totem.submit(b"nobody", [b"given back"], tentative=True)
     assert totem.packer.tentative
-    node.runner.clients_call()
+    node.runner.on_client_activity()
     assert not totem.packer.tentative

@@ -1,4 +1,4 @@
-"""Collections happen when the token has just been passed on, in bounded portions."""
+"""Tests that garbage is collected in bounded steps, right after the token has been forwarded."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from aisexec.loop.garbage import FULL_EVERY, FULL_SHARE, MIDDLE_EVERY, NET, YOUNG, Garbage
+from aisexec.loop.garbage import FALLBACK_THRESHOLDS, FULL_EVERY, FULL_SHARE, MIDDLE_EVERY, YOUNG, Garbage
 
 
 class Knot:
-    """Refers to itself: only a collection frees it."""
+    """An object in a reference cycle, which only a collection frees."""
 
     def __init__(self) -> None:
         self.self = self
@@ -44,7 +44,7 @@ def test_nothing_is_collected_before_the_token_is_passed(garbage: Garbage) -> No
     assert garbage.seconds > 0
 
 
-def test_little_garbage_waits(garbage: Garbage) -> None:
+def test_few_allocations_trigger_no_collection(garbage: Garbage) -> None:
     gc.collect(0)
     before = garbage.stats.collections
     litter(YOUNG // 4)
@@ -52,7 +52,7 @@ def test_little_garbage_waits(garbage: Garbage) -> None:
     assert garbage.stats.collections == before
 
 
-def test_what_start_up_made_is_not_looked_at() -> None:
+def test_start_up_objects_are_frozen() -> None:
     keep = [Knot() for _ in range(10)]
     garbage = Garbage()
     garbage.start()
@@ -64,11 +64,11 @@ def test_what_start_up_made_is_not_looked_at() -> None:
     assert gc.get_freeze_count() == 0
 
 
-def test_what_survives_is_collected_later(garbage: Garbage) -> None:
+def test_survivors_are_collected_later(garbage: Garbage) -> None:
     knot = Knot()
     old = weakref.ref(knot)
     litter()
-    garbage.token_passed()  # it is in use: it survives among the young ones
+    garbage.token_passed()  # the knot is in use, so it survives this collection
     del knot
     for _ in range(MIDDLE_EVERY):
         assert garbage.stats.full == 0
@@ -105,16 +105,16 @@ def test_full_collections_take_a_small_share_of_the_time(monkeypatch: pytest.Mon
 
 
 def test_without_a_token_python_collects_itself(garbage: Garbage) -> None:
-    last = litter(NET[0] + 2 * YOUNG)
+    last = litter(FALLBACK_THRESHOLDS[0] + 2 * YOUNG)
     assert garbage.stats.not_after_token == 1
-    assert last() is not None  # made after it
-    assert garbage.stats.objects >= NET[0] - YOUNG
+    assert last() is not None  # allocated after that collection
+    assert garbage.stats.objects >= FALLBACK_THRESHOLDS[0] - YOUNG
 
 
-def test_all_is_as_before_in_the_end() -> None:
+def test_stop_restores_the_collector_settings() -> None:
     thresholds, callbacks = gc.get_threshold(), list(gc.callbacks)
     garbage = Garbage()
-    garbage.token_passed()  # not started: nobody's business
+    garbage.token_passed()  # does nothing before start()
     garbage.start()
     garbage.stop()
     garbage.stop()

@@ -1,4 +1,4 @@
-"""The configuration is read beside the loop, one file at a time; programs' changes do not keep it busy."""
+"""Tests that configuration reads run in a thread, one at a time, and that cmap changes are rate-limited."""
 
 from __future__ import annotations
 
@@ -15,103 +15,107 @@ from aisexec.node.executive import Executive
 from aisexec.services.options import ConfigResult
 from aisexec.totem.settings import Settings
 
-PATIENCE = 10.0
+TIMEOUT = 10.0
 
 
 class Slow:
-    """A configuration that takes its time."""
+    """A configuration whose read() blocks until it is released."""
 
     def __init__(self) -> None:
-        self.go_on = threading.Event()
+        self.release = threading.Event()
         self.readings = 0
         self.at_once = 0
-        self.looks = 0
+        self.key_changes = 0
         self.fails = False
 
     def read(self) -> ConfigResult:
         self.readings += 1
         self.at_once += 1
-        self.go_on.wait(PATIENCE)
+        self.release.wait(TIMEOUT)
         time.sleep(0.01)
         assert self.at_once == 1
         self.at_once -= 1
         if self.fails:
-            raise RuntimeError("a mistake of our own")
+            raise RuntimeError("an internal error")
         return ConfigResult(("nothing to read",), None)
 
     def take_effect(self, world: object) -> list[str]:
         raise AssertionError
 
     def totem_keys_changed(self, map: Icmap) -> Settings | None:
-        self.looks += 1
+        self.key_changes += 1
         return None
 
     def logging_keys_changed(self, map: Icmap) -> None:
         raise AssertionError
 
 
-class Stage:
-    """As much of an executive as is asked for."""
+class FakeExecutive:
+    """The part of an executive that Reconfiguring uses."""
 
     def __init__(self) -> None:
         self.map = Icmap()
         self.read: list[tuple[int, ConfigResult]] = []
 
-    def configuration_read(self, serial: int, findings: ConfigResult, now: float) -> None:
-        self.read.append((serial, findings))
+    def configuration_read(self, serial: int, result: ConfigResult, now: float) -> None:
+        self.read.append((serial, result))
 
 
-def test_the_loop_goes_on_and_files_are_read_one_after_the_other() -> None:
-    stage, slow, turns = Stage(), Slow(), []
-    reconfiguring = Reconfiguring(cast(Executive, stage), slow, lambda: turns.append(1))
+def test_reads_run_one_at_a_time_without_blocking_the_loop() -> None:
+    executive, slow, turns = FakeExecutive(), Slow(), []
+    reconfiguring = Reconfiguring(cast(Executive, executive), slow, lambda: turns.append(1))
     for serial in (1, 2, 3):
         reconfiguring.carry_out(ReadConfiguration(serial))
-    gevent.sleep(0.05)
-    assert stage.read == []
-    slow.go_on.set()
-    with gevent.Timeout(PATIENCE):
-        while len(stage.read) < 3:
+    with gevent.Timeout(TIMEOUT):
+        while not slow.readings:
             gevent.sleep(0.005)
-    assert [serial for serial, _ in stage.read] == [1, 2, 3]
+    assert executive.read == []
+    slow.release.set()
+    with gevent.Timeout(TIMEOUT):
+        while len(executive.read) < 3:
+            gevent.sleep(0.005)
+    assert [serial for serial, _ in executive.read] == [1, 2, 3]
     assert len(turns) == 3
 
 
-def test_a_mistake_of_our_own_is_an_error_of_the_reload() -> None:
-    stage, slow = Stage(), Slow()
+def test_exception_during_a_read_becomes_a_reload_error() -> None:
+    executive, slow = FakeExecutive(), Slow()
     slow.fails = True
-    slow.go_on.set()
-    reconfiguring = Reconfiguring(cast(Executive, stage), slow, lambda: None)
+    slow.release.set()
+    reconfiguring = Reconfiguring(cast(Executive, executive), slow, lambda: None)
     reconfiguring.carry_out(ReadConfiguration(1))
-    with gevent.Timeout(PATIENCE):
-        while not stage.read:
+    with gevent.Timeout(TIMEOUT):
+        while not executive.read:
             gevent.sleep(0.005)
-    assert "a mistake of our own" in stage.read[0][1].errors[0]
+    assert "an internal error" in executive.read[0][1].errors[0]
 
 
-def test_nothing_comes_after_the_end() -> None:
-    stage, slow = Stage(), Slow()
-    reconfiguring = Reconfiguring(cast(Executive, stage), slow, lambda: None)
+def test_no_result_is_delivered_after_stop() -> None:
+    executive, slow = FakeExecutive(), Slow()
+    reconfiguring = Reconfiguring(cast(Executive, executive), slow, lambda: None)
     reconfiguring.carry_out(ReadConfiguration(1))
     reconfiguring.stop()
-    slow.go_on.set()
-    gevent.sleep(0.1)
-    assert stage.read == []
+    slow.release.set()
+    with gevent.Timeout(TIMEOUT):
+        while reconfiguring._readings:
+            gevent.sleep(0.005)
+    assert executive.read == []
 
 
-def test_a_program_that_keeps_on_changing_totems_keys() -> None:
-    stage, slow = Stage(), Slow()
-    reconfiguring = Reconfiguring(cast(Executive, stage), slow, lambda: None)
+def test_repeated_totem_key_changes_are_rate_limited() -> None:
+    executive, slow = FakeExecutive(), Slow()
+    reconfiguring = Reconfiguring(cast(Executive, executive), slow, lambda: None)
     for _ in range(1000):
         reconfiguring.carry_out(TotemKeysChanged())
-    assert slow.looks == TOTEM_KEYS_MAX
-    with gevent.Timeout(PATIENCE):
-        while slow.looks == TOTEM_KEYS_MAX:
+    assert slow.key_changes == TOTEM_KEYS_MAX
+    with gevent.Timeout(TIMEOUT):
+        while slow.key_changes == TOTEM_KEYS_MAX:
             gevent.sleep(0.05)
-    assert slow.looks == TOTEM_KEYS_MAX + 1
+    assert slow.key_changes == TOTEM_KEYS_MAX + 1
 
 
-def test_what_a_reload_could_not_do_is_in_the_map() -> None:
-    stage, slow = Stage(), Slow()
+def test_reload_failures_are_stored_in_cmap() -> None:
+    executive, slow = FakeExecutive(), Slow()
     slow.take_effect = lambda world: [f"no {world}"]  # type: ignore[method-assign]
-    Reconfiguring(cast(Executive, stage), slow, lambda: None).carry_out(Reconfigured("link"))
-    assert stage.map.get("config.reload_error_message") == text("no link")
+    Reconfiguring(cast(Executive, executive), slow, lambda: None).carry_out(Reconfigured("link"))
+    assert executive.map.get("config.reload_error_message") == text("no link")

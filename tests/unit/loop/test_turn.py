@@ -1,4 +1,4 @@
-"""Drivers with real sockets on loopback: the compiled turn, and who does what it leaves to others."""
+"""Tests of the compiled turn and its slow paths, with three drivers on loopback sockets."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from aisexec.node.executive import Executive, ExecutiveOptions
 from aisexec.services.messages import GROUP_SYNC
 from aisexec.totem.settings import Settings
 from aisexec_ipc.server.server import Server
-from tests.unit.net.support import PATIENCE, free_port
+from tests.unit.net.support import TIMEOUT, free_port
 
 MEMBERS = {1: "127.0.0.11", 2: "127.0.0.12", 3: "127.0.0.13"}
 COPIES = 32
 SECURITY = Security("sha256", b"k" * 128, "a test")
 UNREACHABLE = b"\xff\xff" + bytes(14)
-"""An address of a family that does not exist."""
+"""An address with an invalid address family."""
 
 
 class Disk:
@@ -57,7 +57,7 @@ class Ring:
         return self.drivers[nodeid]._executive.totem
 
     def wait(self, condition: Callable[[], bool]) -> None:
-        with gevent.Timeout(PATIENCE, AssertionError(f"waited in vain: {self.log[-20:]}")):
+        with gevent.Timeout(TIMEOUT, AssertionError(f"timed out: {self.log[-20:]}")):
             while not condition():
                 gevent.sleep(0.005)
 
@@ -86,7 +86,7 @@ def ring(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Ite
     made.wait(lambda: all(driver.finished.is_set() for driver in made.drivers.values()))
 
 
-def test_tokens_go_round_and_are_counted(ring: Ring) -> None:
+def test_token_rotations_are_counted(ring: Ring) -> None:
     before = {nodeid: ring.counters(nodeid) for nodeid in MEMBERS}
     ring.wait(
         lambda: all(
@@ -106,7 +106,7 @@ def test_tokens_go_round_and_are_counted(ring: Ring) -> None:
     assert len({ring.totem(nodeid).ring_id for nodeid in MEMBERS}) == 1
 
 
-def test_messages_reach_all_in_one_order(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_messages_are_delivered_in_same_order_everywhere(ring: Ring, monkeypatch: pytest.MonkeyPatch) -> None:
     got: dict[int, list[bytes]] = {nodeid: [] for nodeid in MEMBERS}
     for nodeid, driver in ring.drivers.items():
         executive = driver._executive
@@ -134,7 +134,7 @@ def test_messages_reach_all_in_one_order(ring: Ring, monkeypatch: pytest.MonkeyP
         assert ring.counters(nodeid)["stats.srp.mcast_retx"] == 0
 
 
-def test_a_token_that_cannot_be_sent_is_counted_and_sent_again(ring: Ring) -> None:
+def test_failed_token_send_is_counted_and_retried(ring: Ring) -> None:
     transport: Any = ring.drivers[2]._transport
     good = transport._peers[3]
     errors = ring.counters(2)["stats.net.send_errors"]
@@ -148,8 +148,8 @@ def test_a_token_that_cannot_be_sent_is_counted_and_sent_again(ring: Ring) -> No
     assert ring.totem(1).stats.operational_token_lost == 0
 
 
-def test_copies_of_a_token_are_taken_together(ring: Ring) -> None:
-    """A peer that sends them without end takes no turn of the loop for each."""
+def test_duplicate_tokens_are_received_in_one_batch(ring: Ring) -> None:
+    """A flood of duplicates must not cost one loop iteration per token."""
     transport: Any = ring.drivers[1]._transport
     old = ring.totem(1).core.last_token_frame
     stats = ring.totem(2).stats
@@ -163,10 +163,10 @@ def test_copies_of_a_token_are_taken_together(ring: Ring) -> None:
     assert ring.totem(2).members == tuple(MEMBERS)
 
 
-def test_what_a_service_wants_to_do_later_is_not_forgotten(
+def test_service_timer_fires_during_fast_path(
     ring: Ring, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Although nothing but tokens and messages goes through, and timers of the ring are a long time off."""
+    """The timer must fire although only tokens and messages arrive and no ring timer is due."""
     driver = ring.drivers[2]
     executive = driver._executive
     tokens: list[int] = []
@@ -181,10 +181,10 @@ def test_what_a_service_wants_to_do_later_is_not_forgotten(
     assert tokens[0] - before < 10
 
 
-def test_clients_that_were_stopped_go_on_as_soon_as_there_is_room(
+def test_throttled_clients_resume_when_queue_has_room(
     ring: Ring, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """They ask for nothing meanwhile, and timers of the ring are a long time off."""
+    """They must resume although they send no requests and no ring timer is due."""
     driver = ring.drivers[2]
     levels: list[tuple[int, int]] = []
     monkeypatch.setattr(
@@ -200,10 +200,10 @@ def test_clients_that_were_stopped_go_on_as_soon_as_there_is_room(
     assert tokens - before < 10
 
 
-def test_who_has_called_once_is_not_looked_after_at_each_turn(
+def test_idle_client_is_not_polled_every_turn(
     ring: Ring, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It may say nothing for a long time, and the long way costs more than all the rest."""
+    """A client may stay idle for a long time, and polling costs more than the rest of a turn."""
     server: Any = ring.drivers[2]._server
     polls: list[int] = []
 
@@ -218,30 +218,31 @@ def test_who_has_called_once_is_not_looked_after_at_each_turn(
         epoll.register(caller, select.EPOLLIN)
         monkeypatch.setattr(server, "poll", poll)
         server._epoll, server.waits_for_poll = epoll, True
-        assert ring.totem(2).submit(GROUP_SYNC, [bytes(100_000)])  # so much that the token goes first
+        # large enough that the token is forwarded first
+        assert ring.totem(2).submit(GROUP_SYNC, [bytes(100_000)])
         ring.wait(lambda: bool(polls) and ring.totem(2).stats.orf_token_rx > polls[0] + 100)
         assert len(polls) < 10
         server._epoll, server.waits_for_poll = None, False
         os.close(caller)
 
 
-def test_beside_stock_programs_hear_of_a_message_before_the_token_goes(
+def test_delivery_precedes_token_in_mixed_cluster(
     ring: Ring, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As they do there; among aisexec the token goes first."""
-    under_way: list[int] = []
+    """With corosync nodes in the ring, delivery comes first as in corosync. Otherwise the token does."""
+    in_flight: list[int] = []
 
     def delivered(group: bytes, sender: int, message: bytes) -> None:
-        """Tokens that node 1 has passed on, less those that node 2 has handled."""
-        under_way.append(ring.totem(1).stats.orf_token_tx - ring.totem(2).stats.orf_token_rx)
+        """Record the tokens that node 1 has forwarded minus those that node 2 has processed."""
+        in_flight.append(ring.totem(1).stats.orf_token_tx - ring.totem(2).stats.orf_token_rx)
 
     monkeypatch.setattr(ring.drivers[2]._executive, "deliver", delivered)
     for wide in (True, False):
         for nodeid in MEMBERS:
             ring.totem(nodeid).core.widen(wide)
         for size in (10, 5000):
-            heard = len(under_way)
+            heard = len(in_flight)
             assert ring.totem(1).submit(GROUP_SYNC, [bytes(size)])
-            ring.wait(lambda heard=heard: len(under_way) > heard)  # type: ignore[misc]
-    after = under_way[0]
-    assert under_way == [after, after, after + 1, after + 1]
+            ring.wait(lambda heard=heard: len(in_flight) > heard)  # type: ignore[misc]
+    after = in_flight[0]
+    assert in_flight == [after, after, after + 1, after + 1]

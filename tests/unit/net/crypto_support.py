@@ -1,4 +1,4 @@
-"""Two or more sealers that talk to each other without a network."""
+"""Test helper that connects several sealers without a network."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def keys(secret: bytes = SECRET, algorithm: str = "aes256", model: str | None = 
 
 
 class Nodes:
-    """Sealers by nodeid, a clock, and everything that was ever on the wire."""
+    """Sealers by nodeid, with a shared clock and a record of their handshakes."""
 
     def __init__(
         self,
@@ -30,10 +30,10 @@ class Nodes:
         self.make_keys = make_keys or (lambda nodeid: keys())
         self.now = 1000.0
         self.wire: list[tuple[int, bytes]] = []
-        """Target and datagram of each handshake."""
+        """Target and datagram of each handshake message."""
         self.proven: list[tuple[int, int, bool]] = []
         self.repeated = 0
-        """Frames that came a second time, since a session had to prove itself at the first."""
+        """Number of frames that were resent because the first copy triggered a handshake."""
         self.sealers: dict[int, Sealer] = {}
         for nodeid in self.nodeids:
             self.start(nodeid)
@@ -42,7 +42,7 @@ class Nodes:
         return self.sealers[nodeid]
 
     def start(self, nodeid: int) -> Sealer:
-        """Also again, with nothing left of what it knew."""
+        """Start a node, or restart it without any of its state."""
         sealer = Sealer(
             self.make_keys(nodeid),
             nodeid,
@@ -54,7 +54,7 @@ class Nodes:
         return sealer
 
     def pass_replies(self, lost: Callable[[int, bytes], bool] = lambda target, datagram: False) -> int:
-        """Carry handshakes until there are none; how many were sent."""
+        """Deliver handshake messages until none is left, and return how many were sent."""
         count = 0
         while any(sealer.replies for sealer in self.sealers.values()):
             for sealer in self.sealers.values():
@@ -67,13 +67,13 @@ class Nodes:
         return count
 
     def send(self, source: int, target: int, frame: bytes = b"frame") -> bytes | Verdict:
-        """What the target makes of a frame; handshakes are passed on."""
+        """Send a frame, complete any handshake, and return the target's result for the frame."""
         result = self[target].open(self[source].seal(frame, self.now), self.now)
         self.pass_replies()
         return result
 
     def meet(self) -> None:
-        """Everybody has proven himself to everybody."""
+        """Complete the handshakes between all pairs of nodes."""
         for source in self.nodeids:
             for target in self.nodeids:
                 if source != target and self.send(source, target) == Verdict.UNPROVEN:

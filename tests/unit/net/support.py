@@ -1,4 +1,4 @@
-"""A node's transport in a test: real sockets, frames collected as they arrive."""
+"""Test helpers that run transports on real sockets and collect the received frames."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from aisexec.net.settings import NetworkSettings
 from aisexec.net.transports import create_transport
 from aisexec.totem.types import LOG_WARNING
 
-PATIENCE = 10.0
-"""Seconds after which something that should happen is said not to."""
+TIMEOUT = 10.0
+"""Seconds to wait for an expected event."""
 
-# Each test run and each cluster in it has ports of its own.
+# Each test run, and each cluster in it, uses its own ports.
 _ports = itertools.count(20000 + os.getpid() % 2000 * 20, 4)
 
 
 def free_port() -> int:
-    """A port that, like the one below it, nobody on this machine uses."""
+    """Return an unused port whose predecessor is also unused."""
     for port in _ports:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as one, socket.socket(
             socket.AF_INET, socket.SOCK_DGRAM
@@ -39,14 +39,14 @@ def free_port() -> int:
 
 
 class Node:
-    """One transport; `log` and `received` grow as things happen."""
+    """One transport, with its log lines in `log` and its frames in `received`."""
 
     def __init__(self, settings: NetworkSettings, clock: Callable[[], float] | None = None) -> None:
         self.settings = settings
         self.log: list[tuple[int, str]] = []
         self.received: list[Received] = []
         self.turns = 0
-        """Turns of the loop in which something was received."""
+        """Number of loop iterations that received something."""
         self._changed = Event()
         arguments = () if clock is None else (clock,)
         self.transport = create_transport(settings, lambda *line: self.log.append(line), *arguments)
@@ -74,8 +74,8 @@ class Node:
         return [text for _, text in self.log if "Trying again" in text]
 
     def wait(self, condition: Callable[[], bool]) -> None:
-        """Let the hub run until the condition holds."""
-        with gevent.Timeout(PATIENCE, AssertionError(f"waited in vain; received {self.received!r:.500}")):
+        """Run the hub until the condition holds."""
+        with gevent.Timeout(TIMEOUT, AssertionError(f"timed out; received {self.received!r:.500}")):
             while not condition():
                 self._changed.wait(0.05)
                 self._changed.clear()
@@ -112,5 +112,5 @@ class Cluster:
 
 
 def frame(kind: int, payload: bytes = b"", nodeid: int = 1) -> bytes:
-    """As much of a Totem frame as a transport looks at."""
+    """Return a frame with just the Totem header fields that a transport reads."""
     return b"\x70\xc0\x03" + bytes([kind, 0]) + nodeid.to_bytes(4, "little") + bytes(4) + payload

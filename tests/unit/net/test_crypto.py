@@ -1,4 +1,4 @@
-"""Which sealed frames are taken: keys, sessions, replay, reflection, the handshake and its bounds."""
+"""Tests of sealed frames: keys, sessions, replay, reflection, the handshake and its limits."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from aisexec.net.limits import (
     DERIVATION_INTERVAL,
     DERIVATIONS_MAX,
     HANDSHAKE_INTERVAL,
+    KEEPALIVE_AFTER,
     KEY_FRAMES_BITS,
     LATENESS_MAX,
     REPEATED_AGE_MAX,
     REPLAY_WINDOW,
-    SILENCE_ASKED,
     SILENCE_MAX,
 )
 from aisexec.net.sealed_frame import HEADER, HEADER_SIZE, OVERHEAD, Purpose
@@ -36,7 +36,7 @@ def nodes() -> Nodes:
     return made
 
 
-def test_the_configuration_knows_the_overhead() -> None:
+def test_config_overhead_matches_frame_format() -> None:
     assert security.OVERHEAD == OVERHEAD
 
 
@@ -44,7 +44,7 @@ def test_the_configuration_knows_the_overhead() -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, 45, 1400, 65000])
-def test_a_frame_comes_out_as_it_went_in(nodes: Nodes, size: int) -> None:
+def test_frame_round_trip(nodes: Nodes, size: int) -> None:
     frame = random.Random(size).randbytes(size)
     datagram = nodes[1].seal(frame, nodes.now)
     assert len(datagram) == size + OVERHEAD
@@ -53,7 +53,7 @@ def test_a_frame_comes_out_as_it_went_in(nodes: Nodes, size: int) -> None:
     assert nodes[3].open(datagram, nodes.now) == frame
 
 
-def test_a_changed_bit_anywhere_is_noticed(nodes: Nodes) -> None:
+def test_any_flipped_bit_is_detected(nodes: Nodes) -> None:
     datagram = nodes[1].seal(b"a frame of some length", nodes.now)
     for position in range(len(datagram)):
         for bit in range(8):
@@ -63,7 +63,7 @@ def test_a_changed_bit_anywhere_is_noticed(nodes: Nodes) -> None:
     assert nodes[2].open(datagram, nodes.now) == b"a frame of some length"
 
 
-def test_a_frame_cut_short_or_made_longer_is_noticed(nodes: Nodes) -> None:
+def test_truncated_or_extended_frame_is_detected(nodes: Nodes) -> None:
     datagram = nodes[1].seal(b"a frame of some length", nodes.now)
     for size in range(len(datagram)):
         assert isinstance(nodes[2].open(datagram[:size], nodes.now), Verdict)
@@ -72,7 +72,7 @@ def test_a_frame_cut_short_or_made_longer_is_noticed(nodes: Nodes) -> None:
 
 @given(st.binary(max_size=200), st.binary(min_size=0, max_size=60))
 @settings(max_examples=200, deadline=None)
-def test_no_bytes_pass_or_raise(head: bytes, tail: bytes) -> None:
+def test_arbitrary_bytes_are_rejected_without_exception(head: bytes, tail: bytes) -> None:
     nodes = Nodes((1, 2))
     prefix = nodes[1].seal(b"", nodes.now)[: len(head) % (HEADER_SIZE + 1)]
     for datagram in (head, prefix + tail, prefix + head + tail):
@@ -82,8 +82,8 @@ def test_no_bytes_pass_or_raise(head: bytes, tail: bytes) -> None:
 
 @given(st.binary(max_size=120))
 @settings(max_examples=100, deadline=None)
-def test_handshakes_of_any_content_are_borne(content: bytes) -> None:
-    """Such as a later version may send."""
+def test_arbitrary_handshake_content_is_tolerated(content: bytes) -> None:
+    """A later version may send handshake messages that this one does not know."""
     nodes = Nodes((1, 2))
     for known in (False, True):
         if known:
@@ -109,12 +109,12 @@ def test_nonces_never_repeat_within_a_session_and_sessions_differ() -> None:
     assert len(seen) == 50 * 20
 
 
-def test_the_same_frame_never_looks_the_same(nodes: Nodes) -> None:
+def test_same_frame_gives_different_ciphertexts(nodes: Nodes) -> None:
     bodies = {nodes[1].seal(bytes(64), nodes.now)[HEADER_SIZE:] for _ in range(100)}
     assert len(bodies) == 100
 
 
-def test_another_key_is_told_from_a_damaged_frame() -> None:
+def test_wrong_key_is_distinguished_from_corrupt_frame() -> None:
     nodes = Nodes((1, 2, 3), make_keys=lambda nodeid: keys(bytes(256)) if nodeid == 3 else keys())
     assert nodes.send(1, 2) is Verdict.UNPROVEN
     assert nodes.send(1, 2) == b"frame"
@@ -127,36 +127,36 @@ def test_another_key_is_told_from_a_damaged_frame() -> None:
     assert not [proof for proof in nodes.proven if 3 in proof]
 
 
-def test_another_algorithm_is_named() -> None:
+def test_algorithm_mismatch_is_detected() -> None:
     nodes = Nodes((1, 2), make_keys=lambda nodeid: keys(algorithm="aes128" if nodeid == 1 else "sha256"))
     assert nodes.send(1, 2) is Verdict.ALGORITHM
     assert nodes.send(2, 1) is Verdict.ALGORITHM
 
 
 @pytest.mark.parametrize("datagram", [b"", b"\x70\xc0\x03" + bytes(80), b"\xfe\xfe" + bytes(80), bytes(80)])
-def test_foreign_formats(nodes: Nodes, datagram: bytes) -> None:
+def test_foreign_formats_are_rejected(nodes: Nodes, datagram: bytes) -> None:
     assert nodes[1].open(datagram, nodes.now) is Verdict.FOREIGN
 
 
-def test_another_version_of_the_format(nodes: Nodes) -> None:
+def test_other_format_version_is_rejected(nodes: Nodes) -> None:
     datagram = bytearray(nodes[1].seal(b"x", nodes.now))
     datagram[2] += 1
     assert nodes[2].open(bytes(datagram), nodes.now) is Verdict.FOREIGN
 
 
-def test_a_node_outside_the_nodelist() -> None:
+def test_node_outside_nodelist_is_rejected() -> None:
     nodes = Nodes((1, 2))
-    stranger = Nodes((1, 2, 9))
-    assert nodes[1].open(stranger[9].seal(b"x", nodes.now), nodes.now) is Verdict.STRANGER
+    outsider = Nodes((1, 2, 9))
+    assert nodes[1].open(outsider[9].seal(b"x", nodes.now), nodes.now) is Verdict.UNKNOWN_NODE
 
 
-def test_reflected_frames(nodes: Nodes) -> None:
+def test_reflected_frames_are_rejected(nodes: Nodes) -> None:
     assert nodes[1].open(nodes[1].seal(b"x", nodes.now), nodes.now) is Verdict.REFLECTED
     old = nodes[1].seal(b"x", nodes.now)
     assert nodes.start(1).open(old, nodes.now) is Verdict.REFLECTED
 
 
-def test_a_frame_for_one_node_is_good_for_no_other(nodes: Nodes) -> None:
+def test_unicast_frame_is_rejected_by_other_nodes(nodes: Nodes) -> None:
     datagram = nodes[1].seal(b"token", nodes.now, 2)
     assert nodes[3].open(datagram, nodes.now) is Verdict.MISDIRECTED
     for target in (0, 3):
@@ -165,26 +165,26 @@ def test_a_frame_for_one_node_is_good_for_no_other(nodes: Nodes) -> None:
     assert nodes[2].open(datagram, nodes.now) == b"token"
 
 
-def test_keys_change_before_they_wear_out(nodes: Nodes) -> None:
+def test_keys_rotate_at_frame_limit(nodes: Nodes) -> None:
     edge = 1 << KEY_FRAMES_BITS
     nodes[1].counter = edge - 4
     datagrams = [nodes[1].seal(bytes([number]), nodes.now) for number in range(8)]
-    order = [0, 5, 1, 4, 2, 3, 7, 6]  # also those of the old key behind those of the new one
+    order = [0, 5, 1, 4, 2, 3, 7, 6]  # includes frames with the old key after frames with the new key
     assert [nodes[2].open(datagrams[n], nodes.now) for n in order] == [bytes([n]) for n in order]
     nodes[1].counter = 7 * edge
     for number in range(3):
         assert nodes.send(1, 2, bytes([number])) == bytes([number])
-    nodes.now += SILENCE_ASKED + 1
+    nodes.now += KEEPALIVE_AFTER + 1
     nodes[2].ask_silent(nodes.now)
-    nodes.pass_replies()  # handshakes have keys of their own
+    nodes.pass_replies()  # handshakes use separate keys
     sides = (nodes[1]._keys, nodes[2]._peers[1].keys)
     assert all(side is not None and len(side._ciphers) <= 4 for side in sides)
     one, other = (nodes[1]._all_keys.cipher(Purpose.FRAME, 1, bytes(16), epoch) for epoch in (0, 1))
     assert one.seal(bytes(12), b"x", b"") != other.seal(bytes(12), b"x", b"")
 
 
-def test_a_key_is_bound_to_everything_in_its_context() -> None:
-    """Otherwise two nodes, or two lives of one, would use a key with the same nonces."""
+def test_derived_key_depends_on_whole_context() -> None:
+    """Otherwise two nodes, or two sessions of one node, would reuse nonces with the same key."""
     made = keys()
     contexts = [(1, 1, bytes(16), 0), (2, 1, bytes(16), 0), (1, 2, bytes(16), 0)]
     contexts += [(1, 1, bytes([*bytes(15), 1]), 0), (1, 1, bytes(16), 1)]
@@ -194,7 +194,7 @@ def test_a_key_is_bound_to_everything_in_its_context() -> None:
     assert len(sealed) == 7
 
 
-def test_forged_counters_leave_no_keys_behind(nodes: Nodes) -> None:
+def test_forged_counters_do_not_cache_keys(nodes: Nodes) -> None:
     head = HEADER.unpack(nodes[1].seal(b"x", nodes.now))
     for epoch in range(1, 200):
         forged = head._replace(counter=epoch << KEY_FRAMES_BITS)
@@ -208,7 +208,7 @@ def test_forged_counters_leave_no_keys_behind(nodes: Nodes) -> None:
 # Replay.
 
 
-def test_each_frame_is_taken_once_in_any_order(nodes: Nodes) -> None:
+def test_each_frame_is_accepted_once_in_any_order(nodes: Nodes) -> None:
     datagrams = [nodes[1].seal(bytes([number]), nodes.now) for number in range(200)]
     rng = random.Random(3)
     taken: Counter[bytes] = Counter()
@@ -221,7 +221,7 @@ def test_each_frame_is_taken_once_in_any_order(nodes: Nodes) -> None:
     assert taken == Counter({bytes([number]): 1 for number in range(200)})
 
 
-def test_too_far_behind_is_too_old(nodes: Nodes) -> None:
+def test_frame_older_than_window_is_rejected(nodes: Nodes) -> None:
     late = [nodes[1].seal(b"late", nodes.now) for _ in range(2)]
     for _ in range(REPLAY_WINDOW - 2):
         nodes[2].open(nodes[1].seal(b"x", nodes.now), nodes.now)
@@ -230,8 +230,8 @@ def test_too_far_behind_is_too_old(nodes: Nodes) -> None:
     assert nodes[2].open(late[0], nodes.now) is Verdict.REPLAYED
 
 
-def test_what_was_kept_from_us_is_soon_too_late(nodes: Nodes) -> None:
-    """Recorded where we could not hear it, played to us when we hear the sender again."""
+def test_withheld_frames_expire(nodes: Nodes) -> None:
+    """An attacker records frames that we missed and replays them once we receive from the sender again."""
     held = [nodes[1].seal(b"held", nodes.now) for _ in range(10)]
     for _ in range(3):
         assert nodes.send(1, 2) == b"frame"
@@ -245,7 +245,7 @@ def test_what_was_kept_from_us_is_soon_too_late(nodes: Nodes) -> None:
     st.integers(0, 50),
 )
 @settings(max_examples=300, deadline=None)
-def test_window_against_a_set(steps: list[tuple[int, float]], floor: int) -> None:
+def test_replay_window_matches_set_model(steps: list[tuple[int, float]], floor: int) -> None:
     window = ReplayWindow(floor, 0.0)
     seen: set[int] = set()
     now = 0.0
@@ -266,11 +266,11 @@ def test_window_against_a_set(steps: list[tuple[int, float]], floor: int) -> Non
 # Sessions.
 
 
-def test_the_first_frame_of_a_session_only_brings_about_the_handshake() -> None:
+def test_first_frame_of_session_only_starts_handshake() -> None:
     nodes = Nodes((1, 2))
     assert nodes[2].open(nodes[1].seal(b"join", nodes.now), nodes.now) is Verdict.UNPROVEN
     nodes.pass_replies()
-    # Challenge; answer with challenge, and the frame again; answer.
+    # Challenge; response with a challenge, plus the resent frame; response.
     assert [HEADER.unpack(datagram).purpose for _, datagram in nodes.wire] == [2, 2, 1, 2]
     assert nodes.repeated == 1
     assert nodes.proven == [(2, 1, False), (1, 2, False)]
@@ -278,7 +278,7 @@ def test_the_first_frame_of_a_session_only_brings_about_the_handshake() -> None:
     assert nodes.send(2, 1) == b"frame"
 
 
-def test_nothing_sealed_before_the_answer_is_taken() -> None:
+def test_frames_sealed_before_handshake_are_rejected() -> None:
     nodes = Nodes((1, 2))
     before = [nodes[1].seal(bytes([number]), nodes.now) for number in range(20)]
     nodes.meet()
@@ -286,7 +286,7 @@ def test_nothing_sealed_before_the_answer_is_taken() -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_handshakes_get_through_a_bad_network(seed: int) -> None:
+def test_handshake_completes_despite_loss(seed: int) -> None:
     nodes = Nodes((1, 2, 3), seed)
     rng = random.Random(seed)
     for _ in range(400):
@@ -298,29 +298,29 @@ def test_handshakes_get_through_a_bad_network(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_handshakes_out_of_order(seed: int) -> None:
+def test_handshake_completes_despite_reordering(seed: int) -> None:
     nodes = Nodes((1, 2), seed)
     rng = random.Random(seed)
-    under_way: list[tuple[int, bytes]] = []
+    in_flight: list[tuple[int, bytes]] = []
     for _ in range(100):
         for source, target in ((1, 2), (2, 1)):
-            under_way.append((target, nodes[source].seal(b"join", nodes.now)))
-            under_way += nodes[source].replies
+            in_flight.append((target, nodes[source].seal(b"join", nodes.now)))
+            in_flight += nodes[source].replies
             nodes[source].replies = []
-        rng.shuffle(under_way)
-        for target, datagram in under_way[: len(under_way) // 2]:
+        rng.shuffle(in_flight)
+        for target, datagram in in_flight[: len(in_flight) // 2]:
             nodes[target].open(datagram, nodes.now)
-        del under_way[: len(under_way) // 2]
+        del in_flight[: len(in_flight) // 2]
         nodes.now += 0.05
     nodes.meet()
     assert sorted(nodes.proven) == [(1, 2, False), (2, 1, False)]
 
 
-def test_a_node_that_starts_anew_replaces_its_former_session(nodes: Nodes) -> None:
+def test_restart_replaces_old_session(nodes: Nodes) -> None:
     former = nodes[1]
     late = former.seal(b"late", nodes.now)
     nodes.start(1)
-    assert nodes[2].open(late, nodes.now) == b"late"  # nothing is known of the new one yet
+    assert nodes[2].open(late, nodes.now) == b"late"  # node 2 does not know the new session yet
     assert nodes.send(1, 2) is Verdict.UNPROVEN
     assert nodes.send(1, 2) == b"frame"
     assert nodes.proven[-2:] == [(2, 1, True), (1, 2, False)]
@@ -328,7 +328,7 @@ def test_a_node_that_starts_anew_replaces_its_former_session(nodes: Nodes) -> No
     assert nodes.pass_replies() == 0
 
 
-def test_two_executives_with_one_nodeid_do_not_take_turns(nodes: Nodes) -> None:
+def test_duplicate_nodeid_does_not_flap_between_sessions(nodes: Nodes) -> None:
     first = nodes[1]
     second = nodes.start(1)
     nodes.meet()
@@ -341,15 +341,15 @@ def test_two_executives_with_one_nodeid_do_not_take_turns(nodes: Nodes) -> None:
     assert len(nodes.proven) == proofs
 
 
-def test_an_answer_is_good_for_one_session_of_one_node(nodes: Nodes) -> None:
-    """And only once: a later session makes it void, though it was kept back."""
+def test_response_is_valid_for_one_session_only(nodes: Nodes) -> None:
+    """A later session invalidates a delayed response."""
     first = nodes.start(1)
     nodes[2].open(first.seal(b"join", nodes.now), nodes.now)
     (_, challenge), = nodes[2].replies
     nodes[2].replies = []
     first.open(challenge, nodes.now)
     _, answer = first.replies[0]
-    nodes.start(1)  # the node ends before its answer arrives
+    nodes.start(1)  # the node restarts before its response arrives
     assert nodes.send(1, 2) is Verdict.UNPROVEN
     assert nodes.send(1, 2) == b"frame"
     assert nodes[2].open(answer, nodes.now) is Verdict.HANDSHAKE
@@ -358,7 +358,7 @@ def test_an_answer_is_good_for_one_session_of_one_node(nodes: Nodes) -> None:
     assert nodes[2].open(first.seal(b"x", nodes.now), nodes.now) is Verdict.UNPROVEN
 
 
-def test_only_what_was_just_sent_is_repeated() -> None:
+def test_only_recent_frames_are_resent() -> None:
     nodes = Nodes((1, 2))
     nodes[2].open(nodes[1].seal(b"join", nodes.now), nodes.now)
     nodes.now += 2 * REPEATED_AGE_MAX
@@ -367,14 +367,14 @@ def test_only_what_was_just_sent_is_repeated() -> None:
     assert nodes.repeated == 0
 
 
-def test_frames_for_one_node_are_not_repeated() -> None:
+def test_unicast_frames_are_not_resent() -> None:
     nodes = Nodes((1, 2))
     nodes[2].open(nodes[1].seal(b"token", nodes.now, 2), nodes.now)
     nodes.pass_replies()
     assert nodes.repeated == 0
 
 
-def test_a_challenge_is_bound_to_node_session_proofs_and_time(nodes: Nodes) -> None:
+def test_challenge_depends_on_node_session_generation_and_time(nodes: Nodes) -> None:
     peer = nodes[1]._peers[2]
     sessions = (bytes(16), bytes([*bytes(15), 1]))
     made = {
@@ -389,9 +389,9 @@ def test_a_challenge_is_bound_to_node_session_proofs_and_time(nodes: Nodes) -> N
     assert len(made) == 10
 
 
-def test_challenges_for_a_former_life_are_not_answered(nodes: Nodes) -> None:
+def test_challenge_for_old_session_is_ignored(nodes: Nodes) -> None:
     nodes[1].ask_silent(nodes.now)
-    nodes.now += SILENCE_ASKED + 1
+    nodes.now += KEEPALIVE_AFTER + 1
     nodes[1].ask_silent(nodes.now)
     challenge = next(datagram for target, datagram in nodes[1].replies if target == 2)
     nodes[1].replies = []
@@ -400,8 +400,8 @@ def test_challenges_for_a_former_life_are_not_answered(nodes: Nodes) -> None:
     assert nodes[2].replies == []
 
 
-def test_an_answer_of_a_session_that_is_trusted_changes_nothing(nodes: Nodes) -> None:
-    nodes.now += SILENCE_ASKED + 1
+def test_response_from_trusted_session_changes_nothing(nodes: Nodes) -> None:
+    nodes.now += KEEPALIVE_AFTER + 1
     nodes[2].ask_silent(nodes.now)
     before = nodes[1].seal(b"overtaken", nodes.now)
     assert nodes.pass_replies() >= 2
@@ -423,8 +423,8 @@ def test_challenges_expire() -> None:
     nodes.meet()
 
 
-def test_whole_captures_do_nothing_after_any_restarts() -> None:
-    """Every datagram ever sent, frames and handshakes, to everybody, in any order."""
+def test_replayed_traffic_is_rejected_after_restarts() -> None:
+    """Replays every frame and handshake message ever sent, to every node, in random order."""
     nodes = Nodes((1, 2, 3))
     captured: list[bytes] = []
 
@@ -450,13 +450,13 @@ def test_whole_captures_do_nothing_after_any_restarts() -> None:
                 assert isinstance(nodes[target].open(datagram, nodes.now), Verdict)
             nodes.pass_replies()
             nodes.now += 0.001
-        # Replay may make live nodes prove themselves earlier than they would, and nothing else.
+        # The only allowed effect of a replay is an earlier handshake with a live node.
         assert all(not replaces or nodeid != other for nodeid, other, replaces in nodes.proven[proofs:])
         assert len(nodes.proven) - proofs <= 4
 
 
-def test_single_frames_of_a_node_that_is_down_do_nothing(nodes: Nodes) -> None:
-    """Frames of a dead node that we never saw: soon they would need an answer it cannot give."""
+def test_withheld_frames_of_dead_node_are_rejected(nodes: Nodes) -> None:
+    """After SILENCE_MAX these frames need a handshake, which the dead node cannot complete."""
     held = [nodes[3].seal(b"held", nodes.now) for _ in range(3)]
     del nodes.sealers[3]
     nodes.now += SILENCE_MAX + 0.1
@@ -466,31 +466,31 @@ def test_single_frames_of_a_node_that_is_down_do_nothing(nodes: Nodes) -> None:
         nodes.now += 1
 
 
-def test_silence_is_asked_about_so_that_the_next_frame_is_taken(nodes: Nodes) -> None:
+def test_keepalive_keeps_silent_session_trusted(nodes: Nodes) -> None:
     for _ in range(100):
         nodes.now += 1
         for sealer in nodes.sealers.values():
             sealer.ask_silent(nodes.now)
         nodes.pass_replies()
     assert nodes.send(1, 2) == b"frame"
-    # Each pair once in SILENCE_ASKED seconds and a bit, in both directions, challenge and answer.
-    assert len(nodes.wire) < 6 * 2 * (100 / SILENCE_ASKED + 1)
+    # One challenge and one response per ordered pair, slightly more than KEEPALIVE_AFTER seconds apart.
+    assert len(nodes.wire) < 6 * 2 * (100 / KEEPALIVE_AFTER + 1)
 
 
-def test_after_long_silence_a_session_proves_itself_anew(nodes: Nodes) -> None:
+def test_long_silence_requires_new_handshake(nodes: Nodes) -> None:
     nodes.now += SILENCE_MAX + 1
     held = nodes[1].seal(b"held", nodes.now)
     proofs = list(nodes.proven)
     assert nodes.send(1, 2) is Verdict.UNPROVEN
     assert nodes.send(1, 2) == b"frame"
     assert nodes[2].open(held, nodes.now) is Verdict.REPLAYED
-    assert nodes.proven == proofs  # nothing new to tell
+    assert nodes.proven == proofs  # the same session, so it is not reported again
 
 
-# Bounds.
+# Limits.
 
 
-def test_strangers_bring_about_nothing(nodes: Nodes) -> None:
+def test_forged_sessions_have_no_effect(nodes: Nodes) -> None:
     rng = random.Random(9)
     head = HEADER.unpack(nodes[2].seal(b"x", nodes.now))
     verdicts: Counter[bytes | Verdict] = Counter()
@@ -500,7 +500,7 @@ def test_strangers_bring_about_nothing(nodes: Nodes) -> None:
         )
         datagram = HEADER.pack(forged) + rng.randbytes(rng.randrange(16, 200))
         verdicts[nodes[1].open(datagram, nodes.now)] += 1
-    # Keys are derived for a few of them; whoever has proven himself does not need one.
+    # Only a few of them cause a key derivation. Authenticated sessions do not need one.
     assert verdicts == {Verdict.INVALID: DERIVATIONS_MAX, Verdict.UNREAD: 3000 - DERIVATIONS_MAX}
     assert nodes[1].replies == []
     assert set(nodes[1]._peers) == {2, 3}
@@ -509,7 +509,7 @@ def test_strangers_bring_about_nothing(nodes: Nodes) -> None:
     assert nodes[1].open(datagram, nodes.now) is Verdict.INVALID
 
 
-def test_a_flood_of_forged_counters_does_not_stop_a_session(nodes: Nodes) -> None:
+def test_forged_counter_flood_does_not_break_session(nodes: Nodes) -> None:
     head = HEADER.unpack(nodes[1].seal(b"x", nodes.now))
     for epoch in range(1, 500):
         forged = head._replace(counter=epoch << KEY_FRAMES_BITS)
@@ -517,7 +517,7 @@ def test_a_flood_of_forged_counters_does_not_stop_a_session(nodes: Nodes) -> Non
     assert nodes.send(1, 2) == b"frame"
 
 
-def test_replayed_frames_of_a_session_bring_about_few_challenges() -> None:
+def test_replayed_frames_cause_few_challenges() -> None:
     nodes = Nodes((1, 2))
     captured = [nodes[1].seal(b"join", nodes.now) for _ in range(1000)]
     started = nodes.now
@@ -525,11 +525,11 @@ def test_replayed_frames_of_a_session_bring_about_few_challenges() -> None:
         assert nodes[2].open(datagram, nodes.now) in (Verdict.UNPROVEN, Verdict.UNREAD)
         nodes.now += 0.0001
     assert 1 <= len(nodes[2].replies) <= (nodes.now - started) / HANDSHAKE_INTERVAL + 1
-    # Never more bytes out than came in.
+    # No amplification: never more bytes out than in.
     assert sum(len(datagram) for _, datagram in nodes[2].replies) <= sum(map(len, captured * 3))
 
 
-def test_replayed_challenges_bring_about_few_answers(nodes: Nodes) -> None:
+def test_replayed_challenges_cause_few_responses(nodes: Nodes) -> None:
     former = nodes[1]
     nodes.start(1)
     nodes[1].open(nodes[2].seal(b"x", nodes.now), nodes.now)
@@ -539,7 +539,7 @@ def test_replayed_challenges_bring_about_few_answers(nodes: Nodes) -> None:
     for _ in range(1000):
         nodes[2].open(challenge, nodes.now)
         nodes.now += 0.0001
-    # Each an answer, and a repetition of what was just sent.
+    # Each time one response and one resent frame.
     assert 1 <= len(nodes[2].replies) <= 2 * (1000 * 0.0001 / HANDSHAKE_INTERVAL + 1)
 
 
@@ -554,16 +554,16 @@ def test_memory_does_not_grow_with_restarts() -> None:
     assert len(nodes[2]._replies_limit._entries) <= 1024
 
 
-def test_members_are_added_and_taken_away_while_it_runs(nodes: Nodes) -> None:
-    stranger = Nodes((1, 2, 3, 9))
-    stranger.now = nodes.now
-    nodes.sealers[9] = stranger[9]
-    assert nodes.send(9, 1) is Verdict.STRANGER
+def test_members_can_change_at_run_time(nodes: Nodes) -> None:
+    outsider = Nodes((1, 2, 3, 9))
+    outsider.now = nodes.now
+    nodes.sealers[9] = outsider[9]
+    assert nodes.send(9, 1) is Verdict.UNKNOWN_NODE
     nodes[1].set_members((1, 2, 3, 9))
     assert nodes.send(9, 1) is Verdict.UNPROVEN
     nodes.now += 1
     assert nodes.send(9, 1) == b"frame"
     assert nodes.send(2, 1) == b"frame"
     nodes[1].set_members((1, 2, 3))
-    assert nodes.send(9, 1) is Verdict.STRANGER
+    assert nodes.send(9, 1) is Verdict.UNKNOWN_NODE
     assert nodes.send(3, 1) == b"frame"

@@ -1,4 +1,4 @@
-"""Key derivation, and that all libraries seal alike."""
+"""Tests of key derivation, and that all crypto libraries produce the same bytes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def made(name: str, key: bytes, model: str | None = None) -> Cipher:
 
 
 def ciphers(name: str, key: bytes) -> list[Cipher]:
-    """Of all libraries that have the algorithm."""
+    """Return a cipher from each library that supports the algorithm."""
     modules = ("openssl", "cryptography", "pycryptodome") if name in CIPHERS else ("openssl", "hmac")
     return [import_module(f"aisexec.net.crypto_{each}").make(ALGORITHMS[name], key) for each in modules]
 
@@ -46,7 +46,7 @@ def ciphers(name: str, key: bytes) -> list[Cipher]:
         ),
     ],
 )  # fmt: skip
-def test_hkdf_of_rfc_5869(secret: str, salt: str, info: str, size: int, key: str, output: str) -> None:
+def test_hkdf_matches_rfc_5869(secret: str, salt: str, info: str, size: int, key: str, output: str) -> None:
     """Appendix A.1 and A.3."""
     extracted = extract(bytes.fromhex(salt), bytes.fromhex(secret))
     assert extracted.hex() == key
@@ -54,13 +54,13 @@ def test_hkdf_of_rfc_5869(secret: str, salt: str, info: str, size: int, key: str
 
 
 @pytest.mark.parametrize("size", [1, 16, 32, 33, 64, 100, 1000])
-def test_hkdf_against_another(size: int) -> None:
+def test_hkdf_matches_pycryptodome(size: int) -> None:
     theirs = HKDF(b"secret" * 40, size, b"salt", SHA256, context=b"info")
     assert expand(extract(b"salt", b"secret" * 40), b"info", size) == theirs
 
 
-def test_a_published_vector_of_aes_gcm() -> None:
-    """Test case 13 of the GCM specification: nothing, sealed with zeros."""
+def test_aes_gcm_matches_published_vector() -> None:
+    """Test case 13 of the GCM specification: empty plaintext, zero key and zero nonce."""
     for model in ("openssl", "pycryptodome"):
         sealed = made("aes256", bytes(32), model).seal(bytes(12), b"", b"")
         assert sealed.hex() == "530f8afbc74536b9a963b4f1c4cb738b"
@@ -68,7 +68,7 @@ def test_a_published_vector_of_aes_gcm() -> None:
 
 @pytest.mark.parametrize("name", [*CIPHERS, *HASHES])
 @pytest.mark.parametrize("size", [0, 1, 15, 16, 17, 1400, 9000])
-def test_libraries_seal_alike_byte_for_byte(name: str, size: int) -> None:
+def test_libraries_produce_identical_output(name: str, size: int) -> None:
     rng = random.Random(size)
     key, nonce, header = rng.randbytes(KEY_SIZES[ALGORITHMS[name]]), rng.randbytes(12), rng.randbytes(37)
     data = rng.randbytes(size)
@@ -80,7 +80,7 @@ def test_libraries_seal_alike_byte_for_byte(name: str, size: int) -> None:
 
 @pytest.mark.parametrize("name", [*CIPHERS, *HASHES])
 @pytest.mark.parametrize("library", range(3))
-def test_what_was_changed_does_not_open(name: str, library: int) -> None:
+def test_altered_data_is_rejected(name: str, library: int) -> None:
     key, nonce, header, data = bytes(KEY_SIZES[ALGORITHMS[name]]), bytes(12), bytes(37), b"some data"
     cipher = (ciphers(name, key) * 2)[library]
     sealed = cipher.seal(nonce, data, header)
@@ -113,7 +113,7 @@ def without(monkeypatch: pytest.MonkeyPatch, *modules: str) -> None:
         monkeypatch.setitem(sys.modules, module, None)
 
 
-def test_the_fastest_present_is_taken(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fastest_available_library_is_chosen(monkeypatch: pytest.MonkeyPatch) -> None:
     assert cipher_maker(Algorithm.AES256_GCM).library.startswith("OpenSSL ")
     assert cipher_maker(Algorithm.AES256_GCM, "pycryptodome").model == "pycryptodome"
     without(monkeypatch, "aisexec.net.crypto_openssl")
@@ -126,21 +126,21 @@ def test_the_fastest_present_is_taken(monkeypatch: pytest.MonkeyPatch) -> None:
         cipher_maker(Algorithm.AES256_GCM, "openssl")
 
 
-def test_hashes_do_without_openssl(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hashes_work_without_openssl(monkeypatch: pytest.MonkeyPatch) -> None:
     assert cipher_maker(Algorithm.HMAC_SHA256).library.startswith("OpenSSL ")
     assert cipher_maker(Algorithm.HMAC_SHA256, "pycryptodome").library == "hashlib"
     without(monkeypatch, "aisexec.net.crypto_openssl")
     assert cipher_maker(Algorithm.HMAC_SHA256, "openssl").library == "hashlib"
 
 
-def test_a_libcrypto_that_cannot_be_loaded_is_gone_round(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_libcrypto_falls_back_to_next_library(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delitem(sys.modules, "aisexec.net.crypto_openssl")
-    monkeypatch.setattr(_libcrypto, "TROUBLE", "cannot load libcrypto.so.3")
+    monkeypatch.setattr(_libcrypto, "LOAD_ERROR", "cannot load libcrypto.so.3")
     assert cipher_maker(Algorithm.AES256_GCM).library.startswith("cryptography ")
 
 
-def test_an_algorithm_that_a_library_refuses_is_left_to_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As OpenSSL does with MD5 and ChaCha20 where it is restricted to approved algorithms."""
+def test_unsupported_algorithm_falls_back_to_next_library(monkeypatch: pytest.MonkeyPatch) -> None:
+    """OpenSSL rejects MD5 and ChaCha20 when it is restricted to approved algorithms."""
 
     def refuse(algorithm: Algorithm, key: bytes) -> Cipher:
         raise LibcryptoError(f"refuses {algorithm.name}")

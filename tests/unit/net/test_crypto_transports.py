@@ -1,4 +1,4 @@
-"""udp and udpu with encryption, on loopback sockets: what arrives, and what the log says of the rest."""
+"""Tests of udp and udpu with encryption on loopback sockets: accepted frames and logged rejections."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ PLAIN = NetworkSettings("udpu", 1, "127.0.0.11", 0)
 
 @pytest.fixture(params=["udpu", "udp"])
 def settings(request: pytest.FixtureRequest) -> NetworkSettings:
-    # Between addresses of the loopback interface, multicast needs the group's interface only.
+    # On loopback addresses, multicast needs only the group's interface.
     return NetworkSettings(
         request.param, 1, "127.0.0.11", free_port(), mcast_address="239.192.77.1", security=KEY
     )
@@ -35,15 +35,15 @@ def cluster(settings: NetworkSettings) -> Iterator[Cluster]:
 
 
 def start(cluster: Cluster) -> None:
-    """And let all prove themselves to each other."""
+    """Start the cluster and complete all handshakes."""
     cluster.start()
     for source in cluster:
         for target in cluster:
             if source is not target:
-                meet(source, target)
+                connect(source, target)
 
 
-def meet(source: Node, target: Node) -> None:
+def connect(source: Node, target: Node) -> None:
     def heard() -> bool:
         source.transport.unicast(target.settings.nodeid, [hello])
         return hello in target.frames
@@ -62,17 +62,17 @@ def target(node: Node) -> tuple[str, int]:
 
 
 @pytest.fixture
-def stranger() -> Iterator[socket.socket]:
-    """Sends from an address of the nodelist, which udpu takes frames from."""
+def outsider() -> Iterator[socket.socket]:
+    """A socket on a nodelist address, so that udpu accepts its frames."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as made:
         made.bind(("127.0.0.12", 0))
         yield made
 
 
-def test_frames_cross(cluster: Cluster) -> None:
+def test_frames_are_delivered(cluster: Cluster) -> None:
     start(cluster)
     sent = [frame(MCAST, bytes([number]) * 1300) for number in range(50)]
-    if cluster[1].settings.transport == "udpu":  # the loopback interface carries no multicast by itself
+    if cluster[1].settings.transport == "udpu":  # the loopback interface does not carry multicast by default
         cluster[2].transport.broadcast(sent)
         for nodeid in (1, 3):
             cluster[nodeid].wait(lambda nodeid=nodeid: without_hellos(cluster[nodeid]) == sent)  # type: ignore[misc]
@@ -81,7 +81,7 @@ def test_frames_cross(cluster: Cluster) -> None:
     assert frame(TOKEN) not in cluster[1].frames
 
 
-def test_what_is_on_the_wire_is_sealed(settings: NetworkSettings) -> None:
+def test_frames_are_encrypted_on_the_wire(settings: NetworkSettings) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as peer:
         peer.bind(("127.0.0.12", settings.port))
         peer.settimeout(5)
@@ -98,13 +98,13 @@ def test_what_is_on_the_wire_is_sealed(settings: NetworkSettings) -> None:
         node.transport.close()
 
 
-def test_frames_to_ourselves_are_not_sealed(cluster: Cluster) -> None:
+def test_frames_to_self_are_not_sealed(cluster: Cluster) -> None:
     cluster.start()
     cluster[1].transport.unicast(1, [frame(TOKEN)])
     assert cluster[1].wait_frames(1) == [frame(TOKEN)]
 
 
-def test_the_start_names_cipher_library_and_key(cluster: Cluster) -> None:
+def test_startup_logs_cipher_library_and_key_file(cluster: Cluster) -> None:
     lines = [text for priority, text in cluster[1].log if priority == LOG_NOTICE and "security" in text]
     assert len(lines) == 1
     for part in ("(openssl)", "aes256", "AES-256-GCM", "OpenSSL ", "/etc/corosync/authkey"):
@@ -112,7 +112,7 @@ def test_the_start_names_cipher_library_and_key(cluster: Cluster) -> None:
     assert str(KEY.key) not in repr(cluster[1].settings)
 
 
-def test_models_and_all_algorithms_talk(settings: NetworkSettings) -> None:
+def test_models_interoperate_with_all_algorithms(settings: NetworkSettings) -> None:
     for algorithm in ("aes128", "aes192", "aes256", "chacha20", "sha256", "md5"):
         made = Cluster(replace(settings, port=free_port()), 2)
         for nodeid, model in ((1, "openssl"), (2, "pycryptodome")):
@@ -122,7 +122,7 @@ def test_models_and_all_algorithms_talk(settings: NetworkSettings) -> None:
         made.close()
 
 
-def test_another_key_is_told_on_both_sides(cluster: Cluster) -> None:
+def test_wrong_key_is_logged_on_both_sides(cluster: Cluster) -> None:
     other = Security("aes256", bytes(200), "/elsewhere/authkey")
     cluster.nodes[2] = Node(replace(cluster[2].settings, security=other))
     cluster.start()
@@ -147,7 +147,7 @@ def test_another_key_is_told_on_both_sides(cluster: Cluster) -> None:
         (b"\xfe\xfe" + bytes(100), "corosync 2.3 or a later 2.x"),
         (b"\xff\xff" + bytes(100), "corosync 2.2"),
         (b"\x03\x00\x22\xff" + bytes(100), "corosync 1.x or openais"),
-        (b"\x01\x81" + bytes(100), "kronosnet's"),
+        (b"\x01\x81" + bytes(100), "a kronosnet packet"),
         (b"\xc0\x70" + bytes(100), "other byte order"),
         (random.Random(1).randbytes(200), "encrypted by kronosnet or by corosync 1.x, or comes from another"),
         (b"", "not Totem's"),
@@ -155,12 +155,12 @@ def test_another_key_is_told_on_both_sides(cluster: Cluster) -> None:
         (b"\x5e\xa1\x02" + bytes(100), "version 2, this node uses 1"),
     ],
 )  # fmt: skip
-def test_foreign_formats_are_named(
-    cluster: Cluster, stranger: socket.socket, datagram: bytes, expected: str
+def test_foreign_formats_are_identified_in_log(
+    cluster: Cluster, outsider: socket.socket, datagram: bytes, expected: str
 ) -> None:
     node = cluster[1].start()
     for _ in range(3):
-        stranger.sendto(datagram, target(node))
+        outsider.sendto(datagram, target(node))
     node.wait(lambda: node.transport.stats.refused["foreign"] == 3)
     (line,) = node.warnings
     assert expected in line
@@ -168,7 +168,7 @@ def test_foreign_formats_are_named(
     assert node.frames == []
 
 
-def test_another_algorithm_is_named_on_both_sides(cluster: Cluster) -> None:
+def test_algorithm_mismatch_is_logged_on_both_sides(cluster: Cluster) -> None:
     cluster.nodes[2] = Node(replace(cluster[2].settings, security=replace(KEY, algorithm="sha1")))
     cluster.start()
     cluster[1].transport.unicast(2, [frame(JOIN)])
@@ -179,7 +179,7 @@ def test_another_algorithm_is_named_on_both_sides(cluster: Cluster) -> None:
         assert f"has different crypto type ({theirs}), this node uses {ours}" in node.warnings[0]
 
 
-def test_replayed_frames_are_named_once(cluster: Cluster, stranger: socket.socket) -> None:
+def test_replayed_frames_are_logged_once(cluster: Cluster, outsider: socket.socket) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as tap:
         cluster.nodes[3].transport.close()
         start_two(cluster)
@@ -188,8 +188,8 @@ def test_replayed_frames_are_named_once(cluster: Cluster, stranger: socket.socke
         cluster[1].transport.unicast(3, [frame(TOKEN, b"for node 3")])
         captured = tap.recv(2000)
     for _ in range(4):
-        stranger.sendto(captured, target(cluster[2]))
-        stranger.sendto(captured, target(cluster[1]))
+        outsider.sendto(captured, target(cluster[2]))
+        outsider.sendto(captured, target(cluster[1]))
     cluster[2].wait(lambda: cluster[2].transport.stats.refused["misdirected"] == 4)
     cluster[1].wait(lambda: cluster[1].transport.stats.refused["reflected"] == 4)
     assert [text for text in cluster[2].warnings if "a frame meant for node 3" in text] == cluster[2].warnings
@@ -201,5 +201,5 @@ def test_replayed_frames_are_named_once(cluster: Cluster, stranger: socket.socke
 def start_two(cluster: Cluster) -> None:
     cluster[1].start()
     cluster[2].start()
-    meet(cluster[1], cluster[2])
-    meet(cluster[2], cluster[1])
+    connect(cluster[1], cluster[2])
+    connect(cluster[2], cluster[1])

@@ -1,4 +1,4 @@
-"""What each transport does alike, plain and sealed, on loopback sockets."""
+"""Tests of the behaviour common to all transports, with and without encryption, on loopback sockets."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SIZES = (1, 1300, 1400)
 
 
 def udp(transport: str, *, sealed: bool) -> dict[int, NetworkSettings]:
-    """Of three nodes."""
+    """Return settings for three nodes."""
     members = {nodeid: f"127.0.0.{10 + nodeid}" for nodeid in (1, 2, 3)}
     security = Security("aes256", KEY, "a file") if sealed else None
     base = NetworkSettings(
@@ -29,7 +29,7 @@ def udp(transport: str, *, sealed: bool) -> dict[int, NetworkSettings]:
 
 
 def knet(mode: LinkMode, *, sealed: bool) -> dict[int, KnetSettings]:
-    """The same with two links."""
+    """Return settings for three nodes with two links."""
     port = free_port()
     links = tuple(
         LinkSettings(
@@ -58,7 +58,7 @@ Nodes = Mapping[int, Node]
 
 @pytest.fixture(params=KINDS)
 def nodes(request: pytest.FixtureRequest) -> Iterator[Nodes]:
-    """Three that have heard each other; what they have received is forgotten."""
+    """Three connected nodes with empty lists of received frames."""
     settings: Mapping[int, NetworkSettings | KnetSettings] = KINDS[request.param]()  # type: ignore[assignment]
     made = {nodeid: Node(each) for nodeid, each in settings.items()}  # type: ignore[arg-type]
     for node in made.values():
@@ -66,7 +66,7 @@ def nodes(request: pytest.FixtureRequest) -> Iterator[Nodes]:
     for nodeid, node in made.items():
         for other, target in made.items():
             if other != nodeid:
-                meet(node, nodeid, target, other)
+                connect(node, nodeid, target, other)
     for node in made.values():
         node.received.clear()
     yield made
@@ -75,7 +75,7 @@ def nodes(request: pytest.FixtureRequest) -> Iterator[Nodes]:
         node.transport.close()
 
 
-def meet(source: Node, nodeid: int, target: Node, other: int) -> None:
+def connect(source: Node, nodeid: int, target: Node, other: int) -> None:
     hello = frame(JOIN, b"hello", nodeid)
 
     def heard() -> bool:
@@ -86,52 +86,53 @@ def meet(source: Node, nodeid: int, target: Node, other: int) -> None:
 
 
 def contents(node: Node) -> list[bytes]:
-    """Frames as they were handed over: knet writes the node that they are for into their head."""
+    """Return the received frames without the target nodeid that knet writes into their header."""
     return [each[:9] + bytes(4) + each[13:] for each in node.frames]
 
 
-def news(node: Node) -> list[bytes]:
+def new_frames(node: Node) -> list[bytes]:
     return [each for each in contents(node) if b"hello" not in each]
 
 
-def hears_itself(node: Node) -> bool:
-    """What is multicast on the loopback interface comes back, whatever the sender asks for."""
+def receives_own_multicasts(node: Node) -> bool:
+    """Return whether the node gets its own multicasts, which loopback returns regardless of socket options.
+    """
     return isinstance(node.settings, NetworkSettings) and node.settings.transport == "udp"
 
 
-def test_who_gets_what_and_in_which_order(nodes: Nodes) -> None:
+def test_messages_reach_all_and_token_reaches_target_last(nodes: Nodes) -> None:
     messages = [frame(MCAST, bytes([number]) * SIZES[number % 3]) for number in range(1, 40)]
     token = frame(TOKEN, b"token")
     nodes[1].transport.broadcast_and_pass(messages, 2, token)
-    nodes[2].wait(lambda: len(news(nodes[2])) == 40)
-    nodes[3].wait(lambda: len(news(nodes[3])) == 39)
-    assert sorted(news(nodes[2])[:-1]) == sorted(news(nodes[3])) == sorted(messages)
-    assert news(nodes[2])[-1] == token
-    if not hears_itself(nodes[1]):
-        assert news(nodes[1]) == []
+    nodes[2].wait(lambda: len(new_frames(nodes[2])) == 40)
+    nodes[3].wait(lambda: len(new_frames(nodes[3])) == 39)
+    assert sorted(new_frames(nodes[2])[:-1]) == sorted(new_frames(nodes[3])) == sorted(messages)
+    assert new_frames(nodes[2])[-1] == token
+    if not receives_own_multicasts(nodes[1]):
+        assert new_frames(nodes[1]) == []
     assert nodes[1].transport.stats.sent_frames >= 40
     assert nodes[2].transport.stats.received_bytes > sum(map(len, messages))
 
 
-def test_frames_to_ourselves(nodes: Nodes) -> None:
+def test_frames_to_self_are_looped_back(nodes: Nodes) -> None:
     transport = nodes[1].transport
     transport.broadcast_and_pass([frame(MCAST)], 1, frame(TOKEN))
     assert [each for each, _ in transport.take_own()] == [frame(TOKEN)]
     transport.unicast(1, [frame(TOKEN, b"later")])
-    nodes[1].wait(lambda: frame(TOKEN, b"later") in news(nodes[1]))
-    nodes[2].wait(lambda: news(nodes[2]) == [frame(MCAST)])
+    nodes[1].wait(lambda: frame(TOKEN, b"later") in new_frames(nodes[1]))
+    nodes[2].wait(lambda: new_frames(nodes[2]) == [frame(MCAST)])
 
 
-def test_a_node_is_taken_out_of_the_list_and_comes_back(nodes: Nodes) -> None:
+def test_node_can_be_removed_and_added_again(nodes: Nodes) -> None:
     transport = nodes[1].transport
     before = nodes[1].settings
     assert transport.reconfigure(without_third(before)) == []
     transport.broadcast([frame(MCAST, b"for two")])
     transport.unicast(3, [frame(TOKEN, b"for nobody")])
-    nodes[2].wait(lambda: news(nodes[2]) == [frame(MCAST, b"for two")])
+    nodes[2].wait(lambda: new_frames(nodes[2]) == [frame(MCAST, b"for two")])
     assert transport.reconfigure(before) == []
-    meet(nodes[1], 1, nodes[3], 3)
-    assert frame(TOKEN, b"for nobody") not in news(nodes[3])
+    connect(nodes[1], 1, nodes[3], 3)
+    assert frame(TOKEN, b"for nobody") not in new_frames(nodes[3])
 
 
 def without_third(settings: NetworkSettings | KnetSettings) -> NetworkSettings | KnetSettings:
@@ -144,7 +145,7 @@ def without_third(settings: NetworkSettings | KnetSettings) -> NetworkSettings |
     return replace(settings, links=tuple(links))
 
 
-def test_the_rest_of_the_interface(nodes: Nodes) -> None:
+def test_check_descriptor_links_and_close(nodes: Nodes) -> None:
     transport = nodes[1].transport
     assert transport.check() is LinkChange.NONE
     transport.check_path(2)

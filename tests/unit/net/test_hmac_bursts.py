@@ -1,4 +1,4 @@
-"""HMACs made side by side are those that everybody else makes."""
+"""Tests that multi-buffer HMACs match those of the standard library."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def bursts(algorithm: str, key: bytes) -> HmacBursts:
 @pytest.mark.usefixtures("library")
 @pytest.mark.parametrize("key_size", [1, 64, 128, 129, 1024])
 @pytest.mark.parametrize("algorithm", ["sha1", "sha256", "sha384", "sha512"])
-def test_texts_of_all_lengths_against_another(algorithm: str, key_size: int) -> None:
+def test_digests_match_hmac_module(algorithm: str, key_size: int) -> None:
     rng = random.Random(f"{algorithm} {key_size}")
     key = rng.randbytes(key_size)
     together = bursts(algorithm, key)
@@ -44,27 +44,27 @@ def test_texts_of_all_lengths_against_another(algorithm: str, key_size: int) -> 
 
 
 @pytest.mark.usefixtures("library")
-def test_what_the_library_does_not_take_is_left_to_the_other_way() -> None:
+def test_unsupported_input_falls_back() -> None:
     assert bursts("sha256", b"key").digest_all([b"text", b""]) is None
     never = bursts("md5", b"key")
-    never.try_out()
+    never.measure_cost()
     assert never.cost == 0
 
 
 @pytest.mark.usefixtures("library")
-def test_what_is_worth_while_is_tried_once() -> None:
+def test_cost_is_measured_once() -> None:
     tried = bursts("sha256", b"key")
     assert tried.cost == -1
-    tried.try_out()
+    tried.measure_cost()
     assert tried.cost >= 0
     again = bursts("sha256", b"another")
-    again.try_out()
+    again.measure_cost()
     assert again.cost == tried.cost
 
 
-def test_without_the_library_nothing_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sealing_works_without_library(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(_hmac_bursts, "LIBRARY", "")
-    monkeypatch.setattr(_hmac_bursts, "TROUBLE", "cannot load it")
+    monkeypatch.setattr(_hmac_bursts, "LOAD_ERROR", "cannot load it")
     with pytest.raises(MultiBufferError, match="cannot load it"):
         _hmac_bursts.library()
     with pytest.raises(MultiBufferError, match="cannot load it"):
@@ -73,7 +73,7 @@ def test_without_the_library_nothing_changes(monkeypatch: pytest.MonkeyPatch) ->
     assert seal.open(seal.seal(b"packet")) == b"packet"
 
 
-def test_places_in_its_structures_are_those_of_its_header(tmp_path: Path) -> None:
+def test_struct_offsets_match_c_header(tmp_path: Path) -> None:
     if not HEADER.exists() or shutil.which("gcc") is None:
         pytest.skip("needs gcc and intel-ipsec-mb.h (Debian's libipsec-mb-dev)")
     members = [place.split(".", 1) for place in OFFSETS]

@@ -1,4 +1,4 @@
-"""OpenSSL called directly gives the same bytes as other libraries, and says what it does not take."""
+"""Tests that the OpenSSL binding matches other libraries and reports invalid arguments."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ HASHES = ("md5", "sha1", "sha256", "sha384", "sha512")
 SIZES = (0, 1, 15, 16, 17, 31, 32, 64, 1400, 9000, 70000)
 
 
-def test_it_is_found_and_says_its_version() -> None:
+def test_library_loads_and_reports_version() -> None:
     assert re.match(r"OpenSSL \d+\.\d+\.\d+", _libcrypto.library())
-    assert _libcrypto.TROUBLE == ""
+    assert _libcrypto.LOAD_ERROR == ""
 
 
-def test_libraries_that_are_missing_or_others_are_named() -> None:
+def test_missing_or_wrong_library_is_reported() -> None:
     with pytest.raises(LibcryptoError, match=r"cannot load libnone\.so\.1 or libnone\.so\.2"):
         _libcrypto.load(["libnone.so.1", "libnone.so.2"])
     with pytest.raises(LibcryptoError, match="libcrypto has no function OpenSSL_version"):
@@ -42,8 +42,8 @@ def test_libraries_that_are_missing_or_others_are_named() -> None:
 
 
 @pytest.mark.parametrize("name", _libcrypto.NAMES[1:])
-def test_other_versions_do_the_same(name: str) -> None:
-    """All tests of this file and those of whole packets, with another library of OpenSSL's."""
+def test_other_versions_behave_the_same(name: str) -> None:
+    """Runs this file and the packet-level tests with another version of libcrypto."""
     try:
         ctypes.CDLL(name)
     except OSError:
@@ -60,7 +60,7 @@ def test_other_versions_do_the_same(name: str) -> None:
 
 
 @pytest.mark.parametrize("algorithm", AEADS)
-def test_aead_against_another(algorithm: str) -> None:
+def test_aead_matches_cryptography(algorithm: str) -> None:
     rng = random.Random(algorithm)
     key = rng.randbytes(AEADS[algorithm])
     ours = Aead(algorithm, key)
@@ -73,7 +73,7 @@ def test_aead_against_another(algorithm: str) -> None:
 
 
 @pytest.mark.parametrize("algorithm", AEADS)
-def test_a_refused_frame_does_no_harm_to_the_next(algorithm: str) -> None:
+def test_rejected_frame_does_not_affect_next(algorithm: str) -> None:
     cipher = Aead(algorithm, bytes(AEADS[algorithm]))
     sealed = cipher.seal(bytes(12), b"some data", b"header")
     for changed in (b"", sealed[:15], sealed[:-1], sealed[1:], sealed[:-1] + bytes([sealed[-1] ^ 1])):
@@ -84,7 +84,7 @@ def test_a_refused_frame_does_no_harm_to_the_next(algorithm: str) -> None:
 
 
 @pytest.mark.parametrize("algorithm", CBCS)
-def test_cbc_against_another(algorithm: str) -> None:
+def test_cbc_matches_cryptography(algorithm: str) -> None:
     rng = random.Random(algorithm)
     key = rng.randbytes(CBCS[algorithm])
     ours = Cbc(algorithm, key)
@@ -97,7 +97,7 @@ def test_cbc_against_another(algorithm: str) -> None:
         assert ours.decrypt(iv, encrypted) == data
 
 
-def test_cbc_by_a_published_vector() -> None:
+def test_cbc_matches_published_vector() -> None:
     """NIST SP 800-38A, F.2.5, first block; the padding follows."""
     key = "603deb1015ca71be2b73aef0857d77811f352c073b6108d72d9810a30914dff4"
     data = bytes.fromhex("6bc1bee22e409f96e93d7e117393172a")
@@ -106,7 +106,7 @@ def test_cbc_by_a_published_vector() -> None:
     assert len(encrypted) == 32
 
 
-def test_cbc_of_a_wrong_length_or_padding() -> None:
+def test_cbc_rejects_wrong_length_or_padding() -> None:
     cipher = Cbc("aes-256-cbc", bytes(32))
     encrypted = cipher.encrypt(bytes(16), b"x" * 20)
     for wrong in (b"", encrypted[:-1], encrypted[:16], encrypted + b"x"):
@@ -115,7 +115,7 @@ def test_cbc_of_a_wrong_length_or_padding() -> None:
 
 
 @pytest.mark.parametrize("name", HASHES)
-def test_hmac_against_another(name: str) -> None:
+def test_hmac_matches_standard_library(name: str) -> None:
     rng = random.Random(name)
     for key_size in (0, 32, 64, 65, 128, 200, 4096):
         key = rng.randbytes(key_size)
@@ -129,19 +129,19 @@ def test_hmac_against_another(name: str) -> None:
 @pytest.mark.parametrize(
     ("make", "text"),
     [
-        (lambda: Aead("aes-256-cbc", bytes(32)), "aes-256-cbc is none of aes-128-gcm, "),
-        (lambda: Aead("aes-256-gcm", bytes(16)), "aes-256-gcm takes a key of 32 bytes, not of 16"),
-        (lambda: Cbc("aes-256-gcm", bytes(32)), "aes-256-gcm is none of aes-128-cbc, "),
-        (lambda: Cbc("aes-128-cbc", bytes(17)), "aes-128-cbc takes a key of 16 bytes, not of 17"),
-        (lambda: Hmac("sha3", b""), "sha3 is none of md5, "),
+        (lambda: Aead("aes-256-cbc", bytes(32)), "aes-256-cbc is not one of aes-128-gcm, "),
+        (lambda: Aead("aes-256-gcm", bytes(16)), "aes-256-gcm needs a key of 32 bytes, not 16"),
+        (lambda: Cbc("aes-256-gcm", bytes(32)), "aes-256-gcm is not one of aes-128-cbc, "),
+        (lambda: Cbc("aes-128-cbc", bytes(17)), "aes-128-cbc needs a key of 16 bytes, not 17"),
+        (lambda: Hmac("sha3", b""), "sha3 is not one of md5, "),
     ],
 )
-def test_what_is_not_taken(make: Callable[[], object], text: str) -> None:
+def test_invalid_algorithm_or_key_is_rejected(make: Callable[[], object], text: str) -> None:
     with pytest.raises(LibcryptoError, match=text):
         make()
 
 
-def test_nonces_of_another_length() -> None:
+def test_wrong_nonce_length_is_rejected() -> None:
     for size in (0, 11, 13):
         with pytest.raises(ValueError, match=f"a nonce has 12 bytes, not {size}"):
             Aead("aes-256-gcm", bytes(32)).seal(bytes(size), b"", b"")
@@ -149,7 +149,7 @@ def test_nonces_of_another_length() -> None:
         Cbc("aes-256-cbc", bytes(32)).encrypt(bytes(12), b"")
 
 
-def test_keys_are_given_back() -> None:
+def test_cipher_contexts_are_freed() -> None:
     def resident() -> int:
         return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
@@ -161,5 +161,5 @@ def test_keys_are_given_back() -> None:
 
     make(100)
     before = resident()
-    make(10000)  # what they take is 20 MB and more
+    make(10000)  # a leak would cost 20 MB or more
     assert resident() - before < 2 << 20

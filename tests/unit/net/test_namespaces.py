@@ -1,4 +1,4 @@
-"""Both transports between two network namespaces: IPv6, broadcast, interfaces that come and go."""
+"""Tests of udp and udpu between two network namespaces: IPv6, broadcast and interface changes."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def ip(*arguments: str) -> None:
 
 
 class Lab:
-    """Two namespaces joined by a cable; node n has 10.197.0.n, fd97::n and fe80::n."""
+    """Two namespaces connected by a veth pair. Node n has 10.197.0.n, fd97::n and fe80::n."""
 
     def __init__(self) -> None:
         stem = f"nt{os.getpid()}x{next(_serial)}"
@@ -76,7 +76,7 @@ class Lab:
 
     @contextmanager
     def inside(self, nodeid: int) -> Iterator[None]:
-        """This thread's new sockets belong to the node's namespace."""
+        """Switch this thread to the node's namespace, so that new sockets belong to it."""
         with open("/proc/thread-self/ns/net") as home, open(f"/run/netns/{self.names[nodeid]}") as there:
             assert _libc.setns(there.fileno(), CLONE_NEWNET) == 0
             try:
@@ -131,8 +131,8 @@ def heard(receiver: Node) -> list[bytes]:
     return [each for each in receiver.frames if each != PROBE]
 
 
-def wait_for_the_way(sender: Node, receiver: Node) -> None:
-    """A fresh interface does not carry IPv6 multicast for a second or so; totem repeats its JOINs."""
+def wait_for_multicast(sender: Node, receiver: Node) -> None:
+    """Wait until multicast works. A new interface drops IPv6 multicast for about a second."""
 
     def probe() -> bool:
         sender.transport.broadcast([PROBE])
@@ -144,9 +144,9 @@ def wait_for_the_way(sender: Node, receiver: Node) -> None:
 
 
 def exchange(one: Node, two: Node) -> None:
-    """Both kinds of frame, both ways."""
+    """Check multicast and unicast in both directions."""
     for sender, receiver in ((one, two), (two, one)):
-        wait_for_the_way(sender, receiver)
+        wait_for_multicast(sender, receiver)
         sender.transport.broadcast([frame(MCAST, b"m")])
         receiver.wait(lambda receiver=receiver: len(heard(receiver)) == 1)  # type: ignore[misc]
         sender.transport.unicast(receiver.settings.nodeid, [frame(TOKEN, b"t")])
@@ -169,21 +169,21 @@ def exchange(one: Node, two: Node) -> None:
     ],
     ids=["udp", "udp6", "udp6-link-local", "broadcast", "udpu", "udpu6", "udpu6-link-local"],
 )
-def test_frames_cross(lab: Lab, settings: NetworkSettings, address: Callable[[int], str]) -> None:
+def test_frames_are_delivered(lab: Lab, settings: NetworkSettings, address: Callable[[int], str]) -> None:
     one, two = lab.start(settings, address)
     exchange(one, two)
     assert lab.check(1) == LinkChange.NONE
 
 
-def test_own_broadcasts_are_not_taken_for_foreign_ones(lab: Lab) -> None:
+def test_own_broadcasts_are_filtered(lab: Lab) -> None:
     one, two = lab.start(BROADCAST, four)
     one.transport.broadcast([frame(MCAST)] * 3)
     two.wait_frames(3)
-    one.wait(lambda: one.transport.stats.own_echoes > 0)  # three, or one that carries all
+    one.wait(lambda: one.transport.stats.own_echoes > 0)  # three datagrams, or one GRO batch
     assert one.frames == []
 
 
-def test_an_interface_that_is_down_is_noticed_once_and_mended(lab: Lab) -> None:
+def test_interface_down_is_reported_once_and_recovers(lab: Lab) -> None:
     one, two = lab.start(UDP, four)
     lab.link(1, "down")
     assert lab.check(1) == LinkChange.DOWN
@@ -202,7 +202,7 @@ def test_an_interface_that_is_down_is_noticed_once_and_mended(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("settings", [UDP, UDPU, BROADCAST], ids=["udp", "udpu", "broadcast"])
-def test_an_address_that_goes_and_comes_back(lab: Lab, settings: NetworkSettings) -> None:
+def test_removed_address_recovers(lab: Lab, settings: NetworkSettings) -> None:
     one, two = lab.start(settings, four)
     lab.address(1, "delete")
     assert lab.check(1) == LinkChange.DOWN
@@ -212,7 +212,7 @@ def test_an_address_that_goes_and_comes_back(lab: Lab, settings: NetworkSettings
 
 
 @pytest.mark.parametrize(("settings", "address"), [(UDP, four), (UDP6, six)], ids=["ipv4", "ipv6"])
-def test_an_interface_that_is_replaced(
+def test_replaced_interface_recovers(
     lab: Lab, settings: NetworkSettings, address: Callable[[int], str]
 ) -> None:
     one, two = lab.start(settings, address)
@@ -220,12 +220,12 @@ def test_an_interface_that_is_replaced(
     assert lab.check(1) == LinkChange.DOWN
     lab.plug_in()
     assert lab.check(1) == LinkChange.UP
-    # The other end has not looked meanwhile: a new interface under the same address.
+    # Node 2 did not check in between, so it sees a new interface with the same address.
     assert lab.check(2) == LinkChange.UP
     exchange(one, two)
 
 
-def test_starting_with_the_interface_down(lab: Lab) -> None:
+def test_start_with_interface_down_recovers(lab: Lab) -> None:
     lab.link(1, "down")
     one, two = lab.start(UDP, four)
     assert any("ntv is down" in text for text in one.warnings)
@@ -236,23 +236,23 @@ def test_starting_with_the_interface_down(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("settings", [UDP, UDPU, BROADCAST], ids=["udp", "udpu", "broadcast"])
-def test_starting_before_the_address_is_there(lab: Lab, settings: NetworkSettings) -> None:
+def test_start_without_address_recovers(lab: Lab, settings: NetworkSettings) -> None:
     lab.address(1, "delete")
     one, two = lab.start(settings, four)
-    assert any("stays alone until it is there" in text for text in one.warnings)
+    assert any("isolated until the address exists" in text for text in one.warnings)
     assert lab.check(1) == LinkChange.NONE
     lab.address(1, "add")
     assert lab.check(1) == LinkChange.UP
     exchange(one, two)
 
 
-def test_a_named_interface_must_carry_the_address(lab: Lab) -> None:
+def test_named_interface_with_address_works(lab: Lab) -> None:
     one, two = lab.start(replace(UDP, interface_name="ntv"), four)
     exchange(one, two)
 
 
 @pytest.mark.skipif(shutil.which("nft") is None, reason="needs the nft command (package nftables)")
-def test_a_firewall_that_forbids_sending_is_named(lab: Lab) -> None:
+def test_firewall_blocking_output_is_logged(lab: Lab) -> None:
     one, _ = lab.start(UDPU, four)
     rules = "add table ip t; add chain ip t out { type filter hook output priority 0; policy drop; }"
     subprocess.run(
@@ -265,7 +265,7 @@ def test_a_firewall_that_forbids_sending_is_named(lab: Lab) -> None:
 
 
 def drop(lab: Lab, rule: str) -> None:
-    """What the first node receives."""
+    """Add a firewall rule to the input chain of node 1."""
     chain = "add table inet t; add chain inet t i { type filter hook input priority 0; }"
     rules = f"{chain}; add rule inet t i {rule}"
     subprocess.run(
@@ -275,27 +275,27 @@ def drop(lab: Lab, rule: str) -> None:
 
 @pytest.mark.skipif(shutil.which("nft") is None, reason="needs the nft command (package nftables)")
 @pytest.mark.parametrize(
-    ("address", "rule", "said"),
+    ("address", "rule", "expected"),
     [
-        (four, "meta length > 1400 drop", "of more than 1400 bytes get lost between this node and node 2"),
-        (six, "meta length > 1399 drop", "of more than 1399 bytes get lost between this node and node 2"),
-        (four, "meta l4proto icmp drop", "It answers no ping"),
+        (four, "meta length > 1400 drop", "of more than 1400 bytes are lost between this node and node 2"),
+        (six, "meta length > 1399 drop", "of more than 1399 bytes are lost between this node and node 2"),
+        (four, "meta l4proto icmp drop", "It does not answer pings"),
     ],
     ids=["ipv4", "ipv6", "no pings"],
 )
-def test_a_path_that_drops_long_packets_is_named(
-    lab: Lab, address: Callable[[int], str], rule: str, said: str
+def test_path_dropping_long_packets_is_logged(
+    lab: Lab, address: Callable[[int], str], rule: str, expected: str
 ) -> None:
     one, two = lab.start(UDPU, address)
-    exchange(one, two)  # also waits until a fresh IPv6 address can be used
+    exchange(one, two)  # also waits until a new IPv6 address is usable
     drop(lab, rule)
     with lab.inside(1):
         one.transport.check_path(2)
-    one.wait(lambda: any(said in text and "netmtu" in text for text in one.warnings))
+    one.wait(lambda: any(expected in text and "netmtu" in text for text in one.warnings))
 
 
 @pytest.mark.skipif(shutil.which("nft") is None, reason="needs the nft command (package nftables)")
-def test_a_path_that_takes_all_is_not_named(lab: Lab) -> None:
+def test_healthy_path_is_not_logged(lab: Lab) -> None:
     one, _ = lab.start(UDPU, four)
     with lab.inside(1):
         one.transport.check_path(2)
@@ -303,13 +303,13 @@ def test_a_path_that_takes_all_is_not_named(lab: Lab) -> None:
     assert not one.warnings
 
 
-def test_a_group_is_heard_on_its_own_interface_only(lab: Lab) -> None:
+def test_group_is_received_only_on_own_interface(lab: Lab) -> None:
     ip("-n", lab.names[1], "link", "add", "nto", "type", "veth", "peer", "name", "nto", "netns", lab.names[2])
     for nodeid, name in lab.names.items():
         ip("-n", name, "address", "add", f"10.198.0.{nodeid}/24", "dev", "nto")
         ip("-n", name, "link", "set", "nto", "up")
     one, two = lab.start(UDP, four)
-    # Another cluster on the second cable with the same group and port, as on the receiving machine.
+    # A second cluster uses the same group and port on another link of the same machines.
     other_settings = replace(UDP, nodeid=2, local_address="10.198.0.2", members={2: "10.198.0.2"})
     other = Node(other_settings)
     listener = Node(replace(other_settings, nodeid=1, local_address="10.198.0.1"))

@@ -1,4 +1,4 @@
-"""The compiled replay window and its twin in plain Python."""
+"""Compares the compiled replay window with its plain Python twin."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.twins.replay_window import ReplayWindow as Twin
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_same_counters_are_new(seed: int) -> None:
+def test_replay_window_matches_twin(seed: int) -> None:
     draw = random.Random(seed)
     floor = draw.choice((0, 1, 4095, 1 << 40))
     now = 100.0
@@ -33,7 +33,7 @@ def test_same_counters_are_new(seed: int) -> None:
         assert (ours.highest, ours.heard_at) == (theirs.highest, theirs.heard_at)
 
 
-def test_the_end_of_the_numbers() -> None:
+def test_highest_counters_are_accepted_once() -> None:
     last = (1 << 64) - 1
     window = ReplayWindow(last - 2, 0.0)
     for counter in (last, last - 1):

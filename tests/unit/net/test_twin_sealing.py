@@ -1,4 +1,4 @@
-"""Batches are sealed and opened as the `Sealer` does it frame by frame."""
+"""Tests that `BatchSealer` gives the same results as `Sealer` does frame by frame."""
 
 from __future__ import annotations
 
@@ -19,36 +19,36 @@ ALGORITHMS = ("aes128", "aes256", "chacha20", "md5", "sha256", "sha512")
 
 
 class Batches:
-    """A `BatchSealer` that notes what it leaves to its `Sealer`."""
+    """A `BatchSealer` that records the datagrams it passes on to its `Sealer`."""
 
     def __init__(self, nodes: Nodes, nodeid: int) -> None:
         self.nodes = nodes
         self.sealer = nodes[nodeid]
         self.left: list[bytes | Verdict] = []
         self.asked = 0
-        self.batches = BatchSealer(self.sealer, lambda: nodes.now, self._open_one, self._ask_silent)
+        self.batches = BatchSealer(self.sealer, lambda: nodes.now, self._open_one, self._challenge_silent)
 
     def _open_one(self, datagram: bytes, sender: str, now: float) -> bytes | None:
         result = self.sealer.open(datagram, now)
         self.left.append(result)
         return result if isinstance(result, bytes) else None
 
-    def _ask_silent(self, now: float) -> float:
+    def _challenge_silent(self, now: float) -> float:
         self.asked += 1
         return self.sealer.ask_silent(now)
 
     def open(self, datagrams: list[bytes]) -> list[bytes]:
-        """In trains, as the kernel hands them over; also that each sender's name stays with its frames."""
+        """Open datagrams in GRO batches, and check that each frame keeps its sender's name."""
         frames = []
         for length in runs(datagrams):
-            train, datagrams = datagrams[:length], datagrams[length:]
-            opened = self.batches.open(b"".join(train), max(1, len(train[0])), f"sender {length}")
+            batch, datagrams = datagrams[:length], datagrams[length:]
+            opened = self.batches.open(b"".join(batch), max(1, len(batch[0])), f"sender {length}")
             assert {name for _, name in opened} <= {f"sender {length}"}
             frames += [frame for frame, _ in opened]
         return frames
 
 
-def met(algorithm: str = "aes256", model: str | None = None) -> Nodes:
+def connected_nodes(algorithm: str = "aes256", model: str | None = None) -> Nodes:
     nodes = Nodes(make_keys=lambda nodeid: keys(algorithm=algorithm, model=model))
     nodes.meet()
     return nodes
@@ -56,8 +56,8 @@ def met(algorithm: str = "aes256", model: str | None = None) -> Nodes:
 
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
 @pytest.mark.parametrize("count", [0, 1, 16, 64, 65, 200])
-def test_whole_batches(algorithm: str, count: int) -> None:
-    nodes = met(algorithm)
+def test_batches_round_trip_on_fast_path(algorithm: str, count: int) -> None:
+    nodes = connected_nodes(algorithm)
     draw = random.Random(count)
     frames = [draw.randbytes(draw.choice((0, 1, 64, 1400, 8000))) for _ in range(count)]
     sender, receiver = Batches(nodes, 1), Batches(nodes, 2)
@@ -69,8 +69,8 @@ def test_whole_batches(algorithm: str, count: int) -> None:
 
 
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
-def test_the_same_bytes_as_one_by_one(algorithm: str) -> None:
-    one, other = met(algorithm), met(algorithm)
+def test_batch_output_matches_single_frames(algorithm: str) -> None:
+    one, other = connected_nodes(algorithm), connected_nodes(algorithm)
     frames = [bytes([number]) * number for number in range(100)]
     datagrams = Batches(one, 1).batches.seal(frames, 3)
     assert datagrams == [other[1].seal(frame, other.now, 3) for frame in frames]
@@ -78,7 +78,7 @@ def test_the_same_bytes_as_one_by_one(algorithm: str) -> None:
 
 
 def traffic(nodes: Nodes, draw: random.Random, heard: list[bytes]) -> list[bytes]:
-    """What node 2 finds at once: ordinary, repeated, damaged, for others, of new sessions."""
+    """Return a batch for node 2: valid, replayed, corrupt and misdirected frames, and new sessions."""
     batch = []
     for _ in range(draw.randrange(1, 90)):
         kind, source = draw.random(), draw.choice((1, 1, 1, 3))
@@ -104,7 +104,7 @@ def traffic(nodes: Nodes, draw: random.Random, heard: list[bytes]) -> list[bytes
 
 
 def carry(nodes: Nodes, twin: Sealer) -> list[bytes]:
-    """Handshakes reach nodes 1 and 3; what these answer to node 2 is given back."""
+    """Deliver handshake messages to nodes 1 and 3, and return their replies to node 2."""
     replies, nodes[2].replies, twin.replies = nodes[2].replies, [], []
     answers = []
     while replies:
@@ -127,8 +127,8 @@ def state(sealer: Sealer) -> object:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_any_traffic_is_taken_alike(seed: int) -> None:
-    """Two receivers with the same random numbers: one opens batches, the other datagram after datagram."""
+def test_random_traffic_matches_single_frame_sealer(seed: int) -> None:
+    """Two receivers share a random seed. One opens batches, the other single datagrams."""
     nodes, twin = Nodes(seed=seed), Nodes(seed=seed)[2]
     draw = random.Random(seed)
     receiver = Batches(nodes, 2)
@@ -150,12 +150,12 @@ def test_any_traffic_is_taken_alike(seed: int) -> None:
         assert state(receiver.sealer) == state(twin)
         answers = carry(nodes, twin)
         nodes.now += SILENCE_MAX + 1 if draw.random() < 0.03 else draw.choice((0.0, 0.01, 0.1, 0.5))
-    assert taken > 500  # in batches
+    assert taken > 500  # accepted on the fast path
     assert {Verdict.REPLAYED, Verdict.ALTERED, Verdict.MISDIRECTED, Verdict.HANDSHAKE} <= set(seen)
 
 
-def test_a_refused_datagram_stands_in_the_way_of_no_other() -> None:
-    nodes = met()
+def test_rejected_datagram_does_not_affect_others() -> None:
+    nodes = connected_nodes()
     good = [nodes[1].seal(bytes([number]), nodes.now) for number in range(100)]
     forged = [good[number][:-1] + bytes([good[number][-1] ^ 1]) for number in range(100)]
     receiver = Batches(nodes, 2)
@@ -164,20 +164,20 @@ def test_a_refused_datagram_stands_in_the_way_of_no_other() -> None:
     assert receiver.left == [Verdict.ALTERED, Verdict.REPLAYED] * 100
 
 
-def test_a_change_of_keys_within_a_batch() -> None:
-    nodes = met()
+def test_key_rotation_within_batch() -> None:
+    nodes = connected_nodes()
     nodes[1].counter = (1 << KEY_FRAMES_BITS) - 10
     sender, receiver = Batches(nodes, 1), Batches(nodes, 2)
     for _ in range(3):
         frames = [bytes([number]) for number in range(20)]
         assert receiver.open(sender.batches.seal(frames, 0)) == frames
-    # The first before the change made a key, and the first behind it.
+    # Only the first frame with the new key takes the slow path, which derives the key.
     assert receiver.left == [bytes([9])]
 
 
-def test_sessions_that_end_are_not_opened_any_more() -> None:
-    """By a new session of the same node, by silence, and by leaving the nodelist."""
-    nodes = met()
+def test_ended_sessions_are_rejected() -> None:
+    """A session ends by a restart of its node, by silence or by removal from the nodelist."""
+    nodes = connected_nodes()
     former, receiver = nodes[1], Batches(nodes, 2)
     nodes.start(1)
     assert receiver.open([former.seal(b"x", nodes.now)]) == [b"x"]
@@ -186,13 +186,13 @@ def test_sessions_that_end_are_not_opened_any_more() -> None:
     assert receiver.left.pop() is Verdict.OUTDATED
     nodes[2].set_members((1, 2))
     assert receiver.open([nodes[3].seal(b"x", nodes.now), nodes[1].seal(b"y", nodes.now)]) == [b"y"]
-    assert receiver.left.pop() is Verdict.STRANGER
+    assert receiver.left.pop() is Verdict.UNKNOWN_NODE
     nodes.now += SILENCE_MAX + 0.1
     assert receiver.open([nodes[1].seal(b"x", nodes.now)]) == []
     assert receiver.left.pop() is Verdict.UNPROVEN
 
 
-def test_the_last_frame_to_all_is_remembered_for_who_had_to_drop_it() -> None:
+def test_last_broadcast_is_resent_after_handshake() -> None:
     nodes = Nodes((1, 2))
     datagrams = Batches(nodes, 1).batches.seal([b"first", b"join"], 0)
     assert Batches(nodes, 2).open(datagrams) == []
@@ -200,16 +200,16 @@ def test_the_last_frame_to_all_is_remembered_for_who_had_to_drop_it() -> None:
     assert nodes.repeated == 1
 
 
-def test_other_libraries_do_it_frame_by_frame() -> None:
-    nodes = met(model="pycryptodome")
+def test_other_libraries_use_slow_path() -> None:
+    nodes = connected_nodes(model="pycryptodome")
     frames = [b"one", b"two"]
     receiver = Batches(nodes, 2)
     assert receiver.open(Batches(nodes, 1).batches.seal(frames, 0)) == frames
     assert receiver.left == frames
 
 
-def test_silence_is_looked_for_now_and_then() -> None:
-    nodes = met()
+def test_keepalive_check_is_periodic() -> None:
+    nodes = connected_nodes()
     receiver = Batches(nodes, 2)
     for _ in range(100):
         receiver.batches.open(b"", 1, "sender")
@@ -217,8 +217,8 @@ def test_silence_is_looked_for_now_and_then() -> None:
     assert receiver.asked == 5
 
 
-def test_what_is_no_frame_is_no_crash() -> None:
-    batches = Batches(met(), 1).batches
+def test_invalid_arguments_raise() -> None:
+    batches = Batches(connected_nodes(), 1).batches
     for wrong in (["text"], [None], [bytearray(3)]):
         with pytest.raises(TypeError):
             batches.seal(wrong, 0)
@@ -228,8 +228,8 @@ def test_what_is_no_frame_is_no_crash() -> None:
         batches.open(b"text", 0, "name")
 
 
-def test_whom_a_frame_is_for() -> None:
-    nodes = met()
+def test_is_for_one_matches_only_unicast_frames() -> None:
+    nodes = connected_nodes()
     sealed = nodes[1].seal(b"token", nodes.now, 2)
     assert _sealing.is_for_one(sealed, 2)
     assert not _sealing.is_for_one(sealed, 3)

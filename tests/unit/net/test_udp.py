@@ -1,4 +1,4 @@
-"""Transport udp on loopback sockets: multicast and broadcast."""
+"""Tests of the udp transport (multicast and broadcast) on loopback sockets."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def cluster(settings: NetworkSettings) -> Iterator[Cluster]:
     made.close()
 
 
-def test_a_broadcast_reaches_all_others_in_order_from_the_port_below(cluster: Cluster) -> None:
+def test_broadcast_reaches_all_others_in_order(cluster: Cluster) -> None:
     sent = [frame(MCAST, bytes([i]) * 1400) for i in range(100)]
     cluster[2].transport.broadcast(sent)
     for nodeid in (1, 3):
@@ -40,7 +40,7 @@ def test_a_broadcast_reaches_all_others_in_order_from_the_port_below(cluster: Cl
     assert cluster[2].transport.stats.sent_frames == 100
 
 
-def test_everything_leaves_from_the_port_below(settings: NetworkSettings) -> None:
+def test_source_port_is_one_below_configured_port(settings: NetworkSettings) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as peer:
         peer.bind(("127.0.0.12", settings.port))
         peer.settimeout(5)
@@ -50,7 +50,7 @@ def test_everything_leaves_from_the_port_below(settings: NetworkSettings) -> Non
         node.transport.close()
 
 
-def test_messages_go_before_tokens_and_joins_after(settings: NetworkSettings) -> None:
+def test_messages_are_received_before_tokens_and_joins_after(settings: NetworkSettings) -> None:
     cluster = Cluster(settings, 2).start()
     sender, receiver = cluster[1], cluster[2]
     token, commit = frame(TOKEN), frame(COMMIT)
@@ -65,13 +65,13 @@ def test_messages_go_before_tokens_and_joins_after(settings: NetworkSettings) ->
     cluster.close()
 
 
-def test_without_a_token_messages_and_joins_keep_their_order(cluster: Cluster) -> None:
+def test_order_is_kept_without_token(cluster: Cluster) -> None:
     sent = [frame(MCAST), frame(JOIN), frame(MERGE), frame(JOIN), b"\x70"]
     cluster[1].transport.broadcast(sent)
     assert cluster[2].wait_frames(5) == sent
 
 
-def test_a_token_to_ourselves_comes_after_the_messages(cluster: Cluster) -> None:
+def test_token_to_self_follows_messages(cluster: Cluster) -> None:
     cluster[1].transport.broadcast([frame(JOIN), frame(MCAST)])
     cluster[2].transport.unicast(2, [frame(TOKEN)])
     assert cluster[2].wait_frames(3) == [frame(MCAST), frame(TOKEN), frame(JOIN)]
@@ -87,16 +87,16 @@ def test_socket_options(cluster: Cluster) -> None:
     assert sender.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY) == 6
 
 
-def test_a_second_executive_with_the_same_address_is_refused(
+def test_second_daemon_on_same_address_is_rejected(
     settings: NetworkSettings, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(datagram, "BIND_PAUSE", 0.0001)
-    with pytest.raises(NetError, match="Another program has the port") as caught:
+    with pytest.raises(NetError, match="Another program uses the port") as caught:
         Node(settings).start()
     assert caught.value.exit_code == ExitCode.FAILURE
 
 
-def test_other_groups_on_the_same_port_are_not_heard(settings: NetworkSettings) -> None:
+def test_other_groups_on_same_port_are_ignored(settings: NetworkSettings) -> None:
     node = Node(settings).start()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
         sender.bind(("127.0.0.12", 0))
@@ -115,7 +115,7 @@ def test_other_groups_on_the_same_port_are_not_heard(settings: NetworkSettings) 
         {"local_address": "::1", "broadcast": True},
     ],
 )
-def test_groups_that_do_not_fit_are_an_error(settings: NetworkSettings, change: dict[str, object]) -> None:
+def test_unusable_group_is_an_error(settings: NetworkSettings, change: dict[str, object]) -> None:
     with pytest.raises(NetError) as caught:
         Node(replace(settings, **change))  # type: ignore[arg-type]
     assert caught.value.exit_code == ExitCode.FATAL_ERROR

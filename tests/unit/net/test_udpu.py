@@ -1,4 +1,4 @@
-"""Transport udpu on loopback sockets."""
+"""Tests of the udpu transport on loopback sockets."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def cluster(settings: NetworkSettings) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def stranger() -> Iterator[socket.socket]:
+def outsider() -> Iterator[socket.socket]:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as made:
         made.bind(("127.0.0.99", 0))
         yield made
@@ -45,7 +45,7 @@ def target(node: Node) -> tuple[str, int]:
     return node.settings.local_address, node.settings.port
 
 
-def test_a_broadcast_reaches_all_others_in_order(cluster: Cluster) -> None:
+def test_broadcast_reaches_all_others_in_order(cluster: Cluster) -> None:
     sent = [frame(MCAST, bytes([i]) * 1400) for i in range(100)]
     cluster[2].transport.broadcast(sent)
     for nodeid in (1, 3):
@@ -56,7 +56,7 @@ def test_a_broadcast_reaches_all_others_in_order(cluster: Cluster) -> None:
     assert cluster[2].transport.stats.sent_frames == 200
 
 
-def test_a_burst_is_one_batch(cluster: Cluster) -> None:
+def test_burst_is_received_in_one_batch(cluster: Cluster) -> None:
     cluster[2].transport.broadcast([frame(MCAST, bytes(100))] * 50)
     cluster[1].wait_frames(50)
     assert cluster[1].turns == 1
@@ -83,7 +83,7 @@ def test_frames_leave_from_the_local_address_and_port(settings: NetworkSettings)
         node.transport.close()
 
 
-def test_a_frame_to_ourselves_comes_back_on_the_next_turn(cluster: Cluster) -> None:
+def test_frame_to_self_arrives_on_next_turn(cluster: Cluster) -> None:
     node = cluster[1]
     node.transport.unicast(1, [frame(TOKEN)])
     assert node.turns == 0
@@ -92,7 +92,7 @@ def test_a_frame_to_ourselves_comes_back_on_the_next_turn(cluster: Cluster) -> N
     assert node.transport.stats.sent_frames == 0
 
 
-def test_a_frame_to_ourselves_before_start_is_kept(settings: NetworkSettings) -> None:
+def test_frame_to_self_before_start_is_kept(settings: NetworkSettings) -> None:
     node = Node(settings)
     node.transport.unicast(1, [frame(TOKEN)])
     node.start()
@@ -100,7 +100,7 @@ def test_a_frame_to_ourselves_before_start_is_kept(settings: NetworkSettings) ->
     node.transport.close()
 
 
-def test_a_token_that_goes_round_and_round_lets_clients_in(settings: NetworkSettings) -> None:
+def test_looped_back_token_does_not_starve_clients(settings: NetworkSettings) -> None:
     node = Node(settings)
     mine, theirs = socket.socketpair()
     turn_of_client: list[int] = []
@@ -130,7 +130,7 @@ def test_a_token_that_goes_round_and_round_lets_clients_in(settings: NetworkSett
     node.transport.close()
 
 
-def test_frames_to_ourselves_are_limited(settings: NetworkSettings) -> None:
+def test_frames_to_self_are_limited(settings: NetworkSettings) -> None:
     node = Node(settings).start()
     node.transport.unicast(1, [frame(TOKEN)] * (OWN_FRAMES_MAX + 5))
     assert len(node.wait_frames(OWN_FRAMES_MAX)) == OWN_FRAMES_MAX
@@ -139,36 +139,36 @@ def test_frames_to_ourselves_are_limited(settings: NetworkSettings) -> None:
     node.transport.close()
 
 
-def test_unlisted_senders_are_dropped_counted_and_named_once(
-    cluster: Cluster, stranger: socket.socket
+def test_unlisted_senders_are_dropped_counted_and_logged_once(
+    cluster: Cluster, outsider: socket.socket
 ) -> None:
     node = cluster[1]
     for _ in range(20):
-        stranger.sendto(frame(MCAST), target(node))
+        outsider.sendto(frame(MCAST), target(node))
     node.wait(lambda: node.transport.stats.rejected_unlisted == 20)
     assert node.frames == []
     assert [text for text in node.warnings if "127.0.0.99" in text] == node.warnings
     assert len(node.warnings) == 1
 
 
-def test_unlisted_senders_are_accepted_when_asked_for(
-    settings: NetworkSettings, stranger: socket.socket
+def test_unlisted_senders_are_accepted_if_configured(
+    settings: NetworkSettings, outsider: socket.socket
 ) -> None:
     node = Node(replace(settings, block_unlisted_ips=False, members={1: "127.0.0.11"})).start()
-    stranger.sendto(frame(MCAST), target(node))
+    outsider.sendto(frame(MCAST), target(node))
     node.wait_frames(1)
     assert node.received == [(frame(MCAST), "127.0.0.99")]
     node.transport.close()
 
 
-def test_the_log_limit_lets_a_line_through_after_the_interval_and_counts_the_rest(
-    settings: NetworkSettings, stranger: socket.socket
+def test_rate_limited_log_reports_suppressed_count(
+    settings: NetworkSettings, outsider: socket.socket
 ) -> None:
     now = [100.0]
     node = Node(settings, lambda: now[0]).start()
     for count in (5, 6):
         for _ in range(count - node.transport.stats.rejected_unlisted):
-            stranger.sendto(frame(MCAST), target(node))
+            outsider.sendto(frame(MCAST), target(node))
         node.wait(lambda count=count: node.transport.stats.rejected_unlisted == count)  # type: ignore[misc]
         now[0] += REPORT_INTERVAL
     assert len(node.warnings) == 2
@@ -176,10 +176,10 @@ def test_the_log_limit_lets_a_line_through_after_the_interval_and_counts_the_res
     node.transport.close()
 
 
-def test_too_long_datagrams_are_dropped(
+def test_oversized_datagrams_are_dropped(
     settings: NetworkSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # UDP over IPv4 cannot carry a datagram beyond the real limit, so the limit comes down to it.
+    # UDP over IPv4 cannot exceed the real limit, so the test lowers it.
     monkeypatch.setattr(datagram, "RECEIVE_SIZE_MAX", 1000)
     cluster = Cluster(settings, 2).start()
     cluster[1].transport.broadcast([bytes(1001)])
@@ -190,15 +190,15 @@ def test_too_long_datagrams_are_dropped(
     cluster.close()
 
 
-def test_empty_and_tiny_datagrams_are_handed_on(cluster: Cluster) -> None:
+def test_empty_and_tiny_datagrams_are_passed_up(cluster: Cluster) -> None:
     cluster[1].transport.broadcast([b"", b"\x70"])
     assert cluster[2].wait_frames(2) == [b"", b"\x70"]
 
 
-def test_a_failed_send_is_counted_and_explained_and_the_others_get_theirs(
+def test_failed_send_is_logged_and_other_nodes_still_receive(
     settings: NetworkSettings,
 ) -> None:
-    # From a loopback address nothing can be sent to the world: EINVAL, like a lost local address.
+    # Sending from a loopback address to an external one fails with EINVAL, like a lost local address.
     members = {2: "192.0.2.77", 1: "127.0.0.11", 3: "127.0.0.13"}
     node = Node(replace(settings, members=members)).start()
     other = Node(replace(settings, nodeid=3, local_address="127.0.0.13", members=members)).start()
@@ -214,7 +214,7 @@ def test_a_failed_send_is_counted_and_explained_and_the_others_get_theirs(
     other.transport.close()
 
 
-def test_many_failures_in_a_row_get_the_warning_that_corosync_gives(settings: NetworkSettings) -> None:
+def test_repeated_send_failures_log_corosync_warning(settings: NetworkSettings) -> None:
     node = Node(replace(settings, members={1: "127.0.0.11", 2: "192.0.2.77"})).start()
     node.transport.broadcast([frame(MCAST)] * SEND_FAILURES_WARNED)
     assert not any("firewall" in text for text in node.warnings)
@@ -224,32 +224,32 @@ def test_many_failures_in_a_row_get_the_warning_that_corosync_gives(settings: Ne
 
 
 @pytest.mark.parametrize("number", [errno.EAGAIN, errno.ENOBUFS])
-def test_a_full_queue_counts_as_dropped(
+def test_full_queue_counts_as_dropped(
     cluster: Cluster, number: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = cluster[1]
 
     def full(fd: int, frames: list[bytes], start: int, *rest: object) -> tuple[int, int, int, int]:
-        """A send buffer or device queue without room, which loopback never is."""
+        """Simulate a full send buffer or device queue, which loopback never has."""
         return start, 0, number, len(frames) - start
 
     monkeypatch.setattr(datagram, "send", full)
     for nodeid in (2, 3):
-        node.transport.takes_runs = False
+        node.transport.accepts_gso = False
         node.transport.unicast(nodeid, [frame(MCAST)] * 2)
     assert (node.transport.stats.send_dropped, node.transport.stats.send_errors) == (4, 0)
-    assert len(node.warnings) == 2  # one a destination
+    assert len(node.warnings) == 2  # one per destination
 
 
-def test_a_node_without_address_is_named_once(cluster: Cluster) -> None:
+def test_unknown_node_is_logged_once(cluster: Cluster) -> None:
     cluster[1].transport.unicast(77, [frame(TOKEN)])
     cluster[1].transport.unicast(77, [frame(TOKEN)])
     assert cluster[1].transport.stats.unknown_nodes == 2
     (line,) = cluster[1].warnings
-    assert "Node 77" in line
+    assert "node 77" in line
 
 
-def test_sockets_ask_for_priority_and_buffers(cluster: Cluster) -> None:
+def test_sockets_request_priority_and_buffers(cluster: Cluster) -> None:
     sock: socket.socket = cluster[1].transport._sockets[0]
     assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY) == 6
     assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR) == 0
@@ -258,18 +258,20 @@ def test_sockets_ask_for_priority_and_buffers(cluster: Cluster) -> None:
     assert granted >= min(16 * 136192, int(Path("/proc/sys/net/core/rmem_max").read_text()))
 
 
-def test_a_taken_port_is_waited_for(settings: NetworkSettings, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_bind_retries_while_port_is_in_use(
+    settings: NetworkSettings, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(datagram, "BIND_PAUSE", 0.001)
     holder = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     holder.bind(("127.0.0.11", settings.port))
     node = Node(settings)
 
-    def let_go_after_the_third_try() -> None:
+    def release_after_third_retry() -> None:
         while len(node.retries) < 3:
             gevent.sleep(0)
         holder.close()
 
-    helper = gevent.spawn(let_go_after_the_third_try)
+    helper = gevent.spawn(release_after_third_retry)
     node.start()
     helper.join()
     assert len(node.retries) >= 3
@@ -278,7 +280,7 @@ def test_a_taken_port_is_waited_for(settings: NetworkSettings, monkeypatch: pyte
     node.transport.close()
 
 
-def test_a_taken_port_is_an_error_in_the_end(
+def test_bind_fails_if_port_stays_in_use(
     settings: NetworkSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(datagram, "BIND_PAUSE", 0.0001)
@@ -289,13 +291,13 @@ def test_a_taken_port_is_an_error_in_the_end(
             node.start()
     assert caught.value.exit_code == ExitCode.FAILURE
     assert f"127.0.0.11:{settings.port}" in caught.value.text
-    assert "Another program has the port" in caught.value.text
+    assert "Another program uses the port" in caught.value.text
     assert len(node.retries) == BIND_RETRIES
     assert len(node.warnings) == 1
 
 
 @pytest.mark.parametrize("missing", [{"local_address": "198.51.100.7"}, {"interface_name": "nt-none"}])
-def test_what_is_not_there_yet_is_waited_for(settings: NetworkSettings, missing: dict[str, str]) -> None:
+def test_missing_address_or_interface_only_warns(settings: NetworkSettings, missing: dict[str, str]) -> None:
     node = Node(replace(settings, **missing))  # type: ignore[arg-type]
     node.start()
     assert [text for text in node.warnings if next(iter(missing.values())) in text]
@@ -303,7 +305,7 @@ def test_what_is_not_there_yet_is_waited_for(settings: NetworkSettings, missing:
     node.transport.close()
 
 
-def test_a_link_local_address_needs_its_interface(
+def test_link_local_address_needs_interface(
     settings: NetworkSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(datagram, "BIND_PAUSE", 0.0001)
@@ -323,19 +325,19 @@ def test_ipv6(settings: NetworkSettings) -> None:
     members = {1: "0:0:0:0:0:0:0:1"}
     node = Node(replace(settings, local_address="::1", members=members)).start()
     with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as sender:
-        # Same address, so it is listed, though spelt differently.
+        # This is the listed address in a different notation.
         sender.sendto(frame(MCAST), ("::1", settings.port))
         node.wait_frames(1)
     assert node.received == [(frame(MCAST), "::1")]
     node.transport.close()
 
 
-def test_test_loss_is_deterministic_announced_and_counted(
+def test_simulated_loss_is_deterministic_logged_and_counted(
     settings: NetworkSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent = [frame(MCAST, i.to_bytes(2, "big")) for i in range(400)]
 
-    def survivors() -> list[bytes]:
+    def surviving_frames() -> list[bytes]:
         monkeypatch.delenv("AISEXEC_TEST_DROP_RX", raising=False)
         sender = Node(replace(settings, members={1: "127.0.0.11", 2: "127.0.0.12"})).start()
         monkeypatch.setenv("AISEXEC_TEST_DROP_RX", "25,42")
@@ -351,13 +353,13 @@ def test_test_loss_is_deterministic_announced_and_counted(
         lossy.transport.close()
         return lossy.frames
 
-    first = survivors()
+    first = surviving_frames()
     assert 250 < len(first) < 350
-    assert survivors() == first
+    assert surviving_frames() == first
 
 
 @pytest.mark.parametrize("value", ["5", "a,b", "101,1", "-1,1", "nan,1"])
-def test_a_wrong_test_loss_is_an_error(
+def test_invalid_simulated_loss_is_an_error(
     settings: NetworkSettings, value: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("AISEXEC_TEST_DROP_RX", value)
@@ -365,7 +367,7 @@ def test_a_wrong_test_loss_is_an_error(
         Node(settings)
 
 
-def test_closed_is_silent(cluster: Cluster) -> None:
+def test_closed_transport_does_nothing(cluster: Cluster) -> None:
     node = cluster[1]
     node.transport.unicast(1, [frame(TOKEN)])
     node.transport.close()
@@ -374,63 +376,63 @@ def test_closed_is_silent(cluster: Cluster) -> None:
     node.transport.unicast(2, [frame(TOKEN)])
     assert node.transport.receive() == []
     cluster[2].transport.unicast(3, [frame(TOKEN)])
-    cluster[3].wait_frames(1)  # the hub has been round
+    cluster[3].wait_frames(1)  # the hub has run at least once
     assert node.turns == 0
     assert node.warnings == []
 
 
-def test_check_of_a_healthy_interface_changes_nothing(cluster: Cluster) -> None:
+def test_check_of_healthy_interface_changes_nothing(cluster: Cluster) -> None:
     assert cluster[1].transport.check() == LinkChange.NONE
 
 
-def test_nodes_are_added_and_taken_away_while_it_runs(settings: NetworkSettings) -> None:
-    everybody = Cluster(settings, 3)
-    members = everybody[1].settings.members
+def test_members_can_change_at_run_time(settings: NetworkSettings) -> None:
+    all_nodes = Cluster(settings, 3)
+    members = all_nodes[1].settings.members
     pair = {nodeid: members[nodeid] for nodeid in (1, 2)}
-    for node in everybody:
+    for node in all_nodes:
         node.transport.reconfigure(replace(settings, members=pair))
-    everybody.start()
-    one = everybody[1].transport
+    all_nodes.start()
+    one = all_nodes[1].transport
     assert set(one.addresses) == {2}
 
-    everybody[3].transport.reconfigure(replace(settings, members=members))
-    everybody[3].transport.broadcast([frame(MCAST, b"too early")])
-    everybody[1].wait(lambda: everybody[1].transport.stats.rejected_unlisted > 0)
-    assert everybody[1].received == []
-    for node in everybody:
+    all_nodes[3].transport.reconfigure(replace(settings, members=members))
+    all_nodes[3].transport.broadcast([frame(MCAST, b"too early")])
+    all_nodes[1].wait(lambda: all_nodes[1].transport.stats.rejected_unlisted > 0)
+    assert all_nodes[1].received == []
+    for node in all_nodes:
         node.transport.reconfigure(replace(settings, members=members))
     assert set(one.addresses) == {2, 3}
-    everybody[3].transport.broadcast([frame(MCAST, b"now")])
-    everybody[1].transport.unicast(3, [frame(TOKEN)])
-    assert everybody[1].wait_frames(1) == [frame(MCAST, b"now")]
-    assert everybody[3].wait_frames(1) == [frame(TOKEN)]
+    all_nodes[3].transport.broadcast([frame(MCAST, b"now")])
+    all_nodes[1].transport.unicast(3, [frame(TOKEN)])
+    assert all_nodes[1].wait_frames(1) == [frame(MCAST, b"now")]
+    assert all_nodes[3].wait_frames(1) == [frame(TOKEN)]
 
     for nodeid in (1, 2):
-        everybody[nodeid].transport.reconfigure(replace(settings, members=pair))
+        all_nodes[nodeid].transport.reconfigure(replace(settings, members=pair))
     assert set(one.addresses) == {2}
-    everybody[3].transport.broadcast([frame(MCAST, b"too late")])
-    rejected = everybody[1].transport.stats
-    everybody[1].wait(lambda: rejected.rejected_unlisted > 1)
-    assert len(everybody[1].received) == 1
-    everybody[1].transport.broadcast_and_pass([frame(MCAST, b"both")], 2, frame(TOKEN))
-    everybody[2].wait(lambda: frame(TOKEN) in everybody[2].frames)
-    assert frame(MCAST, b"both") not in everybody[3].frames
-    everybody.close()
+    all_nodes[3].transport.broadcast([frame(MCAST, b"too late")])
+    rejected = all_nodes[1].transport.stats
+    all_nodes[1].wait(lambda: rejected.rejected_unlisted > 1)
+    assert len(all_nodes[1].received) == 1
+    all_nodes[1].transport.broadcast_and_pass([frame(MCAST, b"both")], 2, frame(TOKEN))
+    all_nodes[2].wait(lambda: frame(TOKEN) in all_nodes[2].frames)
+    assert frame(MCAST, b"both") not in all_nodes[3].frames
+    all_nodes.close()
 
 
-def test_strangers_may_be_let_in_and_shut_out_again(cluster: Cluster, stranger: socket.socket) -> None:
+def test_block_unlisted_ips_can_change_at_run_time(cluster: Cluster, outsider: socket.socket) -> None:
     node = cluster[1]
     node.transport.reconfigure(replace(node.settings, block_unlisted_ips=False))
-    stranger.sendto(frame(MCAST), target(node))
+    outsider.sendto(frame(MCAST), target(node))
     node.wait_frames(1)
     node.transport.reconfigure(node.settings)
-    stranger.sendto(frame(MCAST), target(node))
+    outsider.sendto(frame(MCAST), target(node))
     node.wait(lambda: node.transport.stats.rejected_unlisted == 1)
     assert len(node.received) == 1
 
 
 @pytest.mark.parametrize("address", ["127.0.0.11", "::1"])
-def test_packets_have_the_class_of_service_that_is_asked_for(
+def test_configured_dscp_is_set(
     settings: NetworkSettings, address: str
 ) -> None:
     node = Node(replace(settings, local_address=address, members={1: address}, dscp=46)).start()

@@ -1,4 +1,4 @@
-"""Messages survive packing, cutting and joining, whatever their sizes; malformed packets are refused."""
+"""Tests that messages of any size survive packing and reassembly, and that malformed packets are rejected."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def contents(sizes: list[list[int]]) -> list[list[bytes]]:
 @given(SIZES)
 @example([[199], [198], [197], [196], [195]])
 @example([[200], [400], [600]])
-def test_what_goes_in_comes_out(sizes: list[list[int]]) -> None:
+def test_packing_and_reassembly_round_trip(sizes: list[list[int]]) -> None:
     messages = contents(sizes)
     packets = pack(messages)
     assert all(len(packet) <= NET_MTU for packet in packets)
@@ -59,14 +59,14 @@ def test_fragment_numbers_wrap_without_zero() -> None:
     assert assemble(packets) == [message]
 
 
-def test_a_newcomer_throws_away_only_the_tail_it_does_not_know() -> None:
+def test_joining_node_discards_only_the_orphaned_tail() -> None:
     packets = pack([[bytes(500)], [b"small"], [b"big" * 200]])
     late = assemble(packets[1:])
     assert late == [b"small", b"big" * 200]
 
 
 def test_an_interrupted_message_is_sent_again_from_its_beginning() -> None:
-    """Veterans and newcomers deliver the same: the whole message, once."""
+    """Old and new members both deliver the whole message exactly once."""
     packets = pack([[b"first"], [b"x" * 900], [b"behind"]])
     half = len(packets) // 2
     memory = InterruptedMessage()
@@ -79,7 +79,7 @@ def test_an_interrupted_message_is_sent_again_from_its_beginning() -> None:
     assert newcomer == [b"x" * 900, b"behind"]
 
 
-def test_nothing_is_restarted_when_nothing_is_open() -> None:
+def test_nothing_is_restarted_without_a_partly_sent_message() -> None:
     memory = InterruptedMessage()
     for packet in pack([[b"a" * 900], [b"b"]]):
         memory.sent(packet, 0)
@@ -95,7 +95,7 @@ def test_random_bytes_are_a_packet_or_an_error(data: bytes) -> None:
     assert sum(map(len, pieces)) + 8 + 2 * len(pieces) == len(data)
 
 
-def test_a_message_without_end_is_refused() -> None:
+def test_endless_message_is_rejected() -> None:
     assembly = Assembly(lambda nodeid, message: None)
     piece = bytes(60000)
 

@@ -1,4 +1,4 @@
-"""Sequence numbers that wrap, the window of frames, flow control arithmetic."""
+"""Tests wrapping sequence numbers, the sort queue's window, and flow control arithmetic."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_the_start_values_come_before_the_first_number() -> None:
 def test_numbers_near_each_other_compare_as_integers(base: int, a: int, b: int) -> None:
     x, y = (base + a) & 0xFFFFFFFF, (base + b) & 0xFFFFFFFF
     if 0x80000000 in range(min(x, y), max(x, y) + 1):
-        return  # stock's comparison changes there (docs/protocol/totem.md 2.2); no ring gets that far
+        return  # corosync's comparison is discontinuous there (docs/protocol/totem.md 2.2)
     assert lt(x, y) == (a < b)
     assert lte(x, y) == (a <= b)
     assert earlier(x, y) == (x if a <= b else y)
@@ -33,7 +33,7 @@ def test_numbers_near_each_other_compare_as_integers(base: int, a: int, b: int) 
     assert distance(x, y) == max(0, b - a)
 
 
-def test_queue_keeps_what_lies_in_its_window_once() -> None:
+def test_queue_stores_frames_in_its_window_once() -> None:
     queue = SortQueue()
     assert queue.add(1, b"one")
     assert not queue.add(1, b"again")
@@ -78,7 +78,7 @@ def test_flow_control_never_exceeds_window_nor_visit() -> None:
 
 
 @given(st.lists(st.tuples(st.integers(0, 200), st.integers(0, 17)), min_size=1, max_size=50))
-def test_what_a_member_puts_into_the_token_it_takes_out_again(visits: list[tuple[int, int]]) -> None:
+def test_member_replaces_its_previous_contribution_to_the_token(visits: list[tuple[int, int]]) -> None:
     flow = FlowControl()
     fcc = backlog = 0
     for queued, sent in visits:

@@ -1,4 +1,4 @@
-"""The compiled assembly and its twin in plain Python put the same messages together."""
+"""Tests that the compiled reassembly and its Python twin deliver the same messages."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Delivered = list[tuple[int, bytes]]
 
 
 def packets_of(draw: random.Random) -> list[bytes]:
-    """What one sender sends, some of it lost or spoilt."""
+    """Return one sender's packets, some of them lost or corrupted."""
     made: list[bytes] = []
     packer = Packer(draw.choice((60, 200, 1410)), lambda packet, _: made.append(packet))
     for _ in range(draw.randrange(1, 12)):
@@ -26,10 +26,10 @@ def packets_of(draw: random.Random) -> list[bytes]:
         if draw.random() < 0.3:
             packer.flush()
     packer.flush()
-    return [spoilt(draw, packet) for packet in made if draw.random() < 0.97]
+    return [corrupted(draw, packet) for packet in made if draw.random() < 0.97]
 
 
-def spoilt(draw: random.Random, packet: bytes) -> bytes:
+def corrupted(draw: random.Random, packet: bytes) -> bytes:
     if draw.random() < 0.95:
         return packet
     changed = bytearray(packet)
@@ -39,7 +39,7 @@ def spoilt(draw: random.Random, packet: bytes) -> bytes:
 
 
 def streams(draw: random.Random) -> list[tuple[int, bytes]]:
-    """Packets of several senders mixed, each sender's in order."""
+    """Return several senders' packets interleaved, each sender's in order."""
     waiting = {nodeid: packets_of(draw) for nodeid in (1, 2, 300)}
     mixed = []
     while any(waiting.values()):
@@ -71,14 +71,14 @@ def test_random_streams(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_frames_are_packets_with_a_head(seed: int) -> None:
+def test_frames_are_reassembled_like_their_packets(seed: int) -> None:
     mixed = streams(random.Random(seed))
     got: Delivered = []
     expected: Delivered = []
-    said: list[int] = []
+    reported: list[int] = []
     refused = []
     assembly = Assembly(
-        lambda nodeid, message: got.append((nodeid, message)), lambda nodeid, text: said.append(nodeid)
+        lambda nodeid, message: got.append((nodeid, message)), lambda nodeid, text: reported.append(nodeid)
     )
     twin = Twin(lambda nodeid, message: expected.append((nodeid, bytes(message))))
     frames = []
@@ -90,10 +90,10 @@ def test_frames_are_packets_with_a_head(seed: int) -> None:
         except PacketError:
             refused.append(nodeid)
     assert assembly.frames(frames) == len(frames)
-    assert (got, said) == (expected, refused)
+    assert (got, reported) == (expected, refused)
 
 
-def test_a_delivery_may_end_the_run() -> None:
+def test_stop_flag_ends_processing_after_the_current_frame() -> None:
     packet = PACKET_HEAD.struct.pack(0, 0, 0, 0, 2) + b"\x01\x00\x01\x00ab"
     head = wire.pack_mcast_header(wire.Encapsulated.PLAIN, 1, 1, 0, RingId(1, 4), 0)
     got: list[bytes] = []
@@ -109,7 +109,7 @@ def test_a_delivery_may_end_the_run() -> None:
     assert assembly.frames([head + packet] * 4, 2) == 4
 
 
-def test_the_longest_message() -> None:
+def test_message_size_limit_is_exact() -> None:
     got: list[int] = []
     assembly = Assembly(lambda nodeid, message: got.append(len(message)))
     piece = bytes(65000)

@@ -1,4 +1,4 @@
-"""The compiled numbering and its twin in plain Python make the same frames and remember the same packets."""
+"""Tests that the compiled numbering and its Python twin build the same frames and record the same packets."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.twins import numbering as twin
 
 
 def packet(draw: random.Random, *, long: bool) -> bytes:
-    """long: mostly one piece in the middle of a message."""
+    """Return a random packet. With `long`, it is usually a middle fragment of a message."""
     middle = draw.random() < (0.95 if long else 0.2)
     count = 1 if middle else draw.randrange(1, 4)
     fragmented = draw.randrange(1, 256) if middle else draw.choice((0, 0, 0, 1, 200))
@@ -53,7 +53,7 @@ def test_same_frames_and_memory(seed: int) -> None:
             assert memory.restart() == expected.restart()
 
 
-def test_a_packet_has_a_head() -> None:
+def test_packet_without_a_header_is_rejected() -> None:
     queue = deque([(b"\0" * 7, 0)])
     with pytest.raises(ValueError, match="packet of 7 bytes"):
         number_queued(queue, 1, InterruptedMessage(), 1, 0, 0, RingId(1, 4))

@@ -1,4 +1,4 @@
-"""The compiled packer and its twin in plain Python make the same packets of the same messages."""
+"""Tests that the compiled packer and its Python twin build the same packets."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ Queued = tuple[bytes, int]
 
 
 class Pair:
-    """Both packers side by side; what they make is compared at every step."""
+    """Runs both packers and compares their output after every step."""
 
     def __init__(self, net_mtu: int) -> None:
         self.sizes: list[int] = []
-        """Of all packets so far."""
+        """The sizes of all packets so far."""
         self._packets: list[Queued] = []
         self._expected: list[Queued] = []
         self._packer = Packer(net_mtu, lambda *queued: self._packets.append(queued))
@@ -51,7 +51,7 @@ class Pair:
 
 
 def message(draw: random.Random, net_mtu: int) -> list[bytes]:
-    """Sizes that meet each other at the edges of packets."""
+    """Return a message whose parts tend to end near packet boundaries."""
     def size() -> int:
         near = draw.choice((0, 0, net_mtu, 2 * net_mtu, 5 * net_mtu))
         return max(0, near + draw.randrange(-40, 40)) if draw.random() < 0.5 else draw.randrange(200)
@@ -65,7 +65,7 @@ def test_random_streams(seed: int) -> None:
     net_mtu = draw.choice((NET_MTU_MIN, 65, 66, 100, 210, 500, 1410, 8910, NET_MTU_MAX))
     pair = Pair(net_mtu)
     for _ in range(200):
-        if draw.random() < 0.15:  # the token is here
+        if draw.random() < 0.15:  # a token arrives
             pair.flush()
         guarantee = 0 if draw.random() < 0.9 else 1
         parts = message(draw, net_mtu)
@@ -91,8 +91,8 @@ def test_sizes(sizes: list[list[int]]) -> None:
     pair.flush()
 
 
-def test_every_size_behind_every_fill() -> None:
-    """All ways in which the end of a small packet can fall."""
+def test_every_message_size_after_every_fill_level() -> None:
+    """Cover every position of the packet boundary in a small packet."""
     for first in range(60):
         for second in range(130):
             pair = Pair(NET_MTU_MIN)
@@ -102,7 +102,7 @@ def test_every_size_behind_every_fill() -> None:
             pair.flush()
 
 
-def test_a_copy_goes_on_where_it_was() -> None:
+def test_deep_copy_continues_from_the_same_state() -> None:
     made: list[Queued] = []
     packer = Packer(210, lambda *queued: made.append(queued))
     packer.add([b"x" * 300], 1)
@@ -115,7 +115,7 @@ def test_a_copy_goes_on_where_it_was() -> None:
     assert made[:half] == made[half:]
 
 
-def test_only_what_was_said_last_can_be_taken_back() -> None:
+def test_only_the_last_message_can_be_cancelled() -> None:
     pair = Pair(210)
     pair.add([b"first"], 0)
     pair.add([b"second"], 0)
@@ -129,7 +129,7 @@ def test_only_what_was_said_last_can_be_taken_back() -> None:
     assert len(pair.sizes) == 1
 
 
-def test_the_end_of_a_message_that_has_begun_cannot_be_taken_back() -> None:
+def test_tail_of_a_fragmented_message_cannot_be_cancelled() -> None:
     pair = Pair(210)
     pair.add([b"x" * 250], 0)
     assert not any(pair.take_back(b"x" * size) for size in range(250))
@@ -143,12 +143,12 @@ def test_fragment_numbers_wrap() -> None:
 
 
 @pytest.mark.parametrize("net_mtu", [NET_MTU_MIN - 1, NET_MTU_MAX + 1, -1, 0])
-def test_impossible_sizes_of_packets_are_refused(net_mtu: int) -> None:
-    with pytest.raises(ValueError, match="packets of"):
+def test_invalid_packet_sizes_are_rejected(net_mtu: int) -> None:
+    with pytest.raises(ValueError, match="packet size"):
         Packer(net_mtu, print)
 
 
-def test_what_is_no_message_is_refused_and_leaves_nothing() -> None:
+def test_invalid_message_is_rejected_and_nothing_is_staged() -> None:
     packer = Packer(210, print)
     with pytest.raises(ValueError, match="limit"):
         packer.add([b"x"] * (PARTS_MAX + 1), 0)
@@ -157,7 +157,7 @@ def test_what_is_no_message_is_refused_and_leaves_nothing() -> None:
     assert not packer.staged
 
 
-def test_a_queue_that_fails_is_reported() -> None:
+def test_exception_from_enqueue_propagates() -> None:
     def fail(packet: bytes, guarantee: int) -> None:
         raise KeyError(len(packet))
 

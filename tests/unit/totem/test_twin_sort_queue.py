@@ -1,4 +1,4 @@
-"""The compiled sort queue and its twin in plain Python keep, miss, order and release the same frames."""
+"""Tests that the compiled sort queue and its Python twin behave identically."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ STARTS = (0, 1, 7, 0x7FFFFF00, 0xFFFFC000, 0xFFFFFF80)
 
 
 def mcast(draw: random.Random, seq: int) -> bytes:
-    """Mostly an ordinary frame."""
+    """Return an mcast frame that is usually valid."""
     nodeid = draw.choice((1, 2, 3, 3, 3)) if draw.random() < 0.97 else 9
     ring = RING if draw.random() < 0.97 else RingId(1, 36)
     kind = wire.Encapsulated.PLAIN if draw.random() < 0.97 else wire.Encapsulated.RECOVERY
@@ -34,7 +34,7 @@ def mcast(draw: random.Random, seq: int) -> bytes:
 
 
 class Pair:
-    """Both queues; each question is put to both."""
+    """Calls each method on both queues and compares the results."""
 
     def __init__(self, head: int) -> None:
         self.queue, self.twin = SortQueue(), Twin()
@@ -90,7 +90,7 @@ def test_random_rings(seed: int, head: int) -> None:
         pair.compare()
 
 
-def test_the_window_ends_where_it_should() -> None:
+def test_window_boundaries() -> None:
     pair = Pair(5)
     frame = mcast(random.Random(0), 5)
     for seq in (4, 5, 4 + SORT_QUEUE_SIZE, 5 + SORT_QUEUE_SIZE):
@@ -99,7 +99,7 @@ def test_the_window_ends_where_it_should() -> None:
     assert sorted(pair.queue.frames) == [5, 4 + SORT_QUEUE_SIZE]
 
 
-def test_a_copy_is_its_own() -> None:
+def test_deep_copy_is_independent() -> None:
     queue = SortQueue()
     queue.add_run(3, [b"three", b"four"])
     queue.miss(9)
@@ -111,7 +111,7 @@ def test_a_copy_is_its_own() -> None:
     assert len(queue) == 0
 
 
-def test_what_is_there_is_not_missed() -> None:
+def test_miss_of_a_stored_frame_and_non_bytes_frames_are_rejected() -> None:
     queue = SortQueue()
     queue.add(3, b"three")
     with pytest.raises(ValueError, match="not missing"):

@@ -1,4 +1,4 @@
-"""The compiled timers and their twin in plain Python."""
+"""Tests that the compiled timers and their Python twin behave identically."""
 
 from __future__ import annotations
 

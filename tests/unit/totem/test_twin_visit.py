@@ -1,4 +1,4 @@
-"""The compiled visit of the token against its twin: two rings live the same life."""
+"""Tests that a ring behaves identically with the compiled token visit and with its Python twin."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ NOT_COMPARED = {
     "anomalies",
     "connectivity",
     "staging",
-    "story",
+    "change_report",
     "cut_message",
     "has_room",
     "widen",
     "adapt",
     "keeps_token",
-    "look_for_others",
+    "schedule_merge_detect",
     "note_running",
     "restart_pause_check",
     "resend_delay",
@@ -46,13 +46,13 @@ NOT_COMPARED = {
     "slots_free",
     "wants_staged",
     "visit",
-    "one_frame",
+    "on_frame",
     "take_own_frames",
 }
 
 
 class Upper:
-    """Keeps what is delivered; now and then answers at once."""
+    """Records deliveries, and sometimes submits a reply from within one."""
 
     def __init__(self) -> None:
         self.totem: Totem
@@ -72,8 +72,8 @@ class Upper:
         self.delivered.append(b"token passed")
 
 
-def under_way(nodeid: int, effects: Iterable[object]) -> Iterator[tuple[int, bytes]]:
-    """What a node sends, with whom it is for."""
+def sent_frames(nodeid: int, effects: Iterable[object]) -> Iterator[tuple[int, bytes]]:
+    """Yield (target, frame) for each frame that a node's effects send."""
     for effect in effects:
         if isinstance(effect, Unicast):
             yield effect.nodeid, effect.frame
@@ -99,8 +99,8 @@ def state(totem: Totem) -> dict[str, Any]:
     }
 
 
-def life(seed: int) -> list[object]:
-    """All that three nodes do and are, event by event."""
+def run_trace(seed: int) -> list[object]:
+    """Run three nodes with random events, and return their effects and state after each event."""
     draw = random.Random(seed)
     settings = Settings(
         token=1.0,
@@ -124,13 +124,13 @@ def life(seed: int) -> list[object]:
     for nodeid, upper in uppers.items():
         upper.totem = nodes[nodeid]
     flights: list[tuple[int, bytes]] = []
-    story: list[object] = []
+    trace: list[object] = []
     now = 0.0
 
     def happened(nodeid: int) -> None:
         effects = nodes[nodeid].take_effects()
-        story.append((nodeid, effects, state(nodes[nodeid]), len(uppers[nodeid].delivered)))
-        flights.extend(under_way(nodeid, effects))
+        trace.append((nodeid, effects, state(nodes[nodeid]), len(uppers[nodeid].delivered)))
+        flights.extend(sent_frames(nodeid, effects))
 
     for nodeid in NODES:
         nodes[nodeid].start(now)
@@ -164,22 +164,22 @@ def life(seed: int) -> list[object]:
             if (nodes[nodeid].next_timer() or now + 1) <= now:
                 nodes[nodeid].handle_timer(now)
                 happened(nodeid)
-    story.append([upper.delivered for upper in uppers.values()])
-    return story
+    trace.append([upper.delivered for upper in uppers.values()])
+    return trace
 
 
 @pytest.mark.parametrize("seed", range(15))
-def test_same_life(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    ours = life(seed)
+def test_compiled_and_python_visits_give_the_same_trace(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    ours = run_trace(seed)
     visits = [0, 0]
 
     def counted(core: Core, frame: bytes, sender: str) -> bool:
-        taken_up = visit.token_arrived(core, frame, sender)
-        visits[taken_up] += 1
-        return taken_up
+        token_reclaimed = visit.token_arrived(core, frame, sender)
+        visits[token_reclaimed] += 1
+        return token_reclaimed
 
     monkeypatch.setattr(ring, "token_arrived", counted)
-    theirs = life(seed)
+    theirs = run_trace(seed)
     for number, (mine, other) in enumerate(zip(ours, theirs, strict=False)):
         assert mine == other, f"event {number}"
     assert len(ours) == len(theirs)
@@ -187,16 +187,16 @@ def test_same_life(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("size", [0, 3, 56])
-def test_a_shorter_frame_is_no_token(size: int) -> None:
+def test_truncated_token_is_rejected(size: int) -> None:
     core = Totem(Settings(), 1, 0, Upper()).core
     head = wire.header(wire.FrameType.ORF_TOKEN, 2)
     token = wire.OrfToken(head, 0, 1, 0, 0, core.ring_id, 0, 0, 0, ()).pack()
-    with pytest.raises(ValueError, match="no token"):
+    with pytest.raises(ValueError, match="not a token"):
         token_arrived(core, token[:size], "sender")
 
 
 class Member:
-    """One of a ring of two that is up, with what it has sent."""
+    """One member of an operational two-node ring, driven by hand."""
 
     def __init__(self) -> None:
         self.upper = Upper()
@@ -206,7 +206,7 @@ class Member:
         self.core.waiting_trans_ack = False
         self.totem.synchronised()
 
-    def say(self, *sizes: int, safe: bool = False) -> None:
+    def queue(self, *sizes: int, safe: bool = False) -> None:
         for size in sizes:
             assert self.totem.submit(GROUP, [bytes(size)], safe=safe)
             self.totem.packer.flush()  # or the next one would share the last frame
@@ -227,16 +227,16 @@ class Member:
         return token._replace(**fields).pack()
 
 
-def test_what_is_said_while_the_token_stays_counts_as_said_at_its_visit() -> None:
-    """Same frames, same token, same state as of who had all of it from the beginning."""
+def test_messages_sent_early_count_as_part_of_the_visit() -> None:
+    """Frames, token and state equal those of a node that had all messages queued from the start."""
     one, other = Member(), Member()
-    one.say(2000, 3000, 100)
+    one.queue(2000, 3000, 100)
     one.totem.receive([(one.token(1), "sender")], 1.0)
     frames_at_once, token_at_once = one.sent()
     early: list[bytes] = []
     token = other.token(1)
     for size in (2000, 3000):
-        other.say(size)
+        other.queue(size)
         assert other.totem.send_early(token, 4, 1.0)
         frames, passed_on = other.sent()
         assert frames
@@ -244,7 +244,7 @@ def test_what_is_said_while_the_token_stays_counts_as_said_at_its_visit() -> Non
         other.totem.deliver()
         assert other.upper.delivered[-1] == bytes(size)
         early += frames
-    other.say(100)
+    other.queue(100)
     other.totem.receive([(token, "sender")], 1.0)
     frames, passed_on = other.sent()
     assert [*early, *frames] == frames_at_once
@@ -253,28 +253,28 @@ def test_what_is_said_while_the_token_stays_counts_as_said_at_its_visit() -> Non
     assert one.upper.delivered == other.upper.delivered == [bytes(2000), bytes(3000), bytes(100)]
 
 
-def test_who_speaks_in_parts_leaves_another_visit_its_room_in_the_window() -> None:
+def test_early_sends_leave_room_in_the_window_for_another_visit() -> None:
     member = Member()
     token = member.token(1)
     sent = 0
     for _ in range(20):
-        member.say(2500)
+        member.queue(2500)
         if not member.totem.send_early(token, 4, 1.0):
             break
         sent += len(member.sent()[0])
         member.totem.deliver()
-    assert sent == 28  # of 50 - 17, of which another two would leave fewer than four
-    member.say(*[2500] * 10)
+    assert sent == 28  # the limit is 50 - 17, and two more would leave fewer than four
+    member.queue(*[2500] * 10)
     member.totem.receive([(token, "sender")], 1.0)
     frames, passed_on = member.sent()
-    assert not frames  # at once it would have been 17
+    assert not frames  # a normal visit could have sent only 17
     assert passed_on is not None
     assert passed_on.fcc == passed_on.seq == 28
 
 
-def test_a_safe_message_is_not_delivered_for_being_said_early() -> None:
+def test_safe_message_sent_early_is_not_delivered_early() -> None:
     member = Member()
-    member.say(10, safe=True)
+    member.queue(10, safe=True)
     assert member.totem.send_early(member.token(1), 4, 1.0)
     member.totem.deliver()
     assert member.upper.delivered == []
@@ -285,18 +285,18 @@ def test_a_safe_message_is_not_delivered_for_being_said_early() -> None:
 
 
 @pytest.mark.parametrize("fields", [{"fcc": 1}, {"backlog": 1}, {"seq": 5}, {"token_seq": 2**32 - 1}])
-def test_the_token_goes_on_at_once_when_others_have_something_to_say(fields: dict[str, int]) -> None:
-    """Or something is missing, or it is a copy."""
+def test_no_early_send_when_other_members_are_sending(fields: dict[str, int]) -> None:
+    """The same applies when messages are missing or the token is a duplicate."""
     member = Member()
-    member.say(10)
+    member.queue(10)
     assert not member.totem.send_early(member.token(1, **fields), 4, 1.0)
     assert member.sent() == ([], None)
     assert member.totem.send_early(member.token(1), 4, 1.0)
 
 
-def test_what_was_said_to_a_lost_ring_is_not_counted_on_the_next() -> None:
+def test_early_send_count_is_reset_when_the_ring_is_lost() -> None:
     member = Member()
-    member.say(10)
+    member.queue(10)
     assert member.totem.send_early(member.token(1), 4, 1.0)
     assert member.core.sent_early == 1
     member.totem.force_gather(1.0)

@@ -1,4 +1,4 @@
-"""How many messages a visit of the token sends where all members are executives of our kind."""
+"""Tests adaptive token visits and retransmission timeouts on rings in which all members run aisexec."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ WIDEST = 20
 
 
 class Sender(Member):
-    """Always has more to say than it may."""
+    """A member that always has more to send than a visit allows."""
 
     def __init__(self, *, wide: bool = True) -> None:
         super().__init__()
@@ -26,11 +26,11 @@ class Sender(Member):
         self.now = 1.0
 
     def visit(self, *, lost: int = 0, after: float = 0.001) -> int:
-        """How many messages it sends.
+        """Run a token visit and return how many messages it sends.
 
-        lost: of those of the last visit, the others have not got so many; after: seconds since then.
+        `lost` of the last visit's messages are missing elsewhere, and `after` seconds have passed since then.
         """
-        self.say(*[1000] * (2 * WIDEST - len(self.core.send_queue)))
+        self.queue(*[1000] * (2 * WIDEST - len(self.core.send_queue)))
         self.visits += 1
         aru = {"aru": self.seq - lost, "aru_addr": 2 if lost else 0}
         fcc = self.core.flow.sent_last_visit
@@ -48,7 +48,7 @@ def test_visits_grow_while_nothing_is_lost() -> None:
     assert [sender.visit() for _ in range(6)] == [USUAL, USUAL + 1, USUAL + 2, WIDEST, WIDEST, WIDEST]
 
 
-def test_what_is_lost_makes_them_shorter() -> None:
+def test_message_loss_shrinks_visits() -> None:
     sender = Sender()
     while sender.visit() < WIDEST:
         pass
@@ -58,7 +58,7 @@ def test_what_is_lost_makes_them_shorter() -> None:
     assert sender.visit() == USUAL + 1
 
 
-def test_slow_rotations_make_them_shorter() -> None:
+def test_slow_rotations_shrink_visits() -> None:
     sender = Sender()
     while sender.visit() < WIDEST:
         pass
@@ -67,20 +67,20 @@ def test_slow_rotations_make_them_shorter() -> None:
     assert late == [WIDEST - 1, WIDEST - 2, USUAL, USUAL]
 
 
-def test_who_has_said_all_needs_no_more() -> None:
+def test_visits_do_not_grow_when_the_queue_is_emptied() -> None:
     sender = Sender()
-    sender.say = lambda *sizes: Member.say(sender, *sizes[:3])  # type: ignore[method-assign]
+    sender.queue = lambda *sizes: Member.queue(sender, *sizes[:3])  # type: ignore[method-assign]
     assert [sender.visit() for _ in range(5)] == [3] * 5
     assert sender.core.grown == 0
     assert sender.core.window() == Settings().window_size
 
 
-def test_beside_corosync_they_stay_as_they_are() -> None:
+def test_visits_do_not_grow_on_a_ring_with_corosync() -> None:
     sender = Sender(wide=False)
     assert [sender.visit() for _ in range(4)] == [USUAL] * 4
 
 
-def test_other_settings_hold_at_once() -> None:
+def test_new_settings_reset_the_visit_size() -> None:
     sender = Sender()
     while sender.visit() < WIDEST:
         pass
@@ -88,7 +88,7 @@ def test_other_settings_hold_at_once() -> None:
     assert [sender.visit() for _ in range(3)] == [USUAL] * 3
 
 
-def test_a_token_that_does_not_come_back_is_soon_sent_again() -> None:
+def test_lost_token_is_retransmitted_early_with_back_off() -> None:
     sender = Sender()
     for _ in range(3):
         sender.visit()
@@ -106,7 +106,7 @@ def test_a_token_that_does_not_come_back_is_soon_sent_again() -> None:
     assert delays[-1] <= Settings().token_retransmit
 
 
-def test_one_lost_token_does_not_make_the_ring_patient() -> None:
+def test_one_slow_rotation_does_not_raise_the_retransmission_timeout() -> None:
     sender = Sender()
     sender.visit()
     sender.visit()
@@ -116,7 +116,7 @@ def test_one_lost_token_does_not_make_the_ring_patient() -> None:
     assert sender.core.resend_delay() == pytest.approx(4 * 0.1)
 
 
-def test_beside_corosync_and_on_an_idle_ring_it_is_waited_for() -> None:
+def test_configured_timeout_applies_with_corosync_and_on_an_idle_ring() -> None:
     beside = Sender(wide=False)
     beside.visit()
     assert beside.core.resend_delay() == Settings().token_retransmit
@@ -127,7 +127,7 @@ def test_beside_corosync_and_on_an_idle_ring_it_is_waited_for() -> None:
     assert sender.core.resend_delay() == Settings().token_retransmit
 
 
-def test_who_wants_a_held_token_asks_until_it_comes() -> None:
+def test_hold_cancel_is_repeated_until_the_token_arrives() -> None:
     sender = Sender()
     sender.core.ring_id = RingId(2, 4)  # the other one holds the token
     sender.visit()
@@ -147,7 +147,7 @@ def test_who_wants_a_held_token_asks_until_it_comes() -> None:
     assert not any(isinstance(effect, Broadcast) for effect in sender.totem.take_effects())
 
 
-def test_a_token_lost_on_its_way_to_who_holds_it_is_sent_again_for_who_asks_twice() -> None:
+def test_second_hold_cancel_retransmits_the_token() -> None:
     sender = Sender()
     sender.core.ring_id = RingId(2, 4)
     sender.visit()
@@ -162,14 +162,14 @@ def test_a_token_lost_on_its_way_to_who_holds_it_is_sent_again_for_who_asks_twic
     assert token.seq == sender.seq
 
 
-def test_beside_stock_nodes_packets_are_not_cut_by_the_transport() -> None:
-    """Where links are used in turn or all at once libknet loses frames that take several datagrams."""
+def test_packets_fit_one_datagram_on_a_ring_with_corosync() -> None:
+    """In rr and active link modes, libknet loses frames that need several datagrams."""
     sender = Sender(wide=False)
     sender.core.settings = Settings(own_mtu=1400, uncut_packet=500)
     sizes = {}
     for wide in (False, True, False):
         sender.core.widen(wide)
-        sender.say(*[2000] * 5)
+        sender.queue(*[2000] * 5)
         sizes[wide] = max(len(packet) for packet, _ in sender.core.send_queue)
         sender.core.send_queue.clear()
     assert sizes == {False: 500, True: 1400}

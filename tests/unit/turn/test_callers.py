@@ -1,20 +1,20 @@
-"""The token waits for several programs that call again and again and get no processor, and no others."""
+"""Tests that the token waits only for several busy clients that are starved of CPU."""
 
 from types import SimpleNamespace
 
 import pytest
 
 from aisexec.turn.callers import PAUSE, PAUSES_OF_A_ROTATION_MAX, Callers
-from aisexec.turn.starvation import LOOK_EVERY
+from aisexec.turn.starvation import CHECK_INTERVAL
 
 
-def crowded(answered, share=0.5):
-    """answered: programs, for each look; share: of the time in which each waits for a processor."""
+def callers_starved(answered, share=0.5):
+    """Run one check for each list of pids in `answered`. Each waits for a CPU for `share` of the time."""
     now = 0.0
     callers = Callers(lambda pid: now * share)
     programs = {pid: SimpleNamespace(pid=pid, is_answered=True) for some in answered for pid in some}
     for some in answered:
-        now += LOOK_EVERY
+        now += CHECK_INTERVAL
         found = callers.look({pid: programs[pid] for pid in some}, now)
     return found, callers, programs
 
@@ -30,21 +30,21 @@ def crowded(answered, share=0.5):
         pytest.param([(1, 2, 3)] * 3 + [(1,)], 0.5, False, id="the others have stopped"),
     ],
 )
-def test_who_is_waited_for(answered, share, expected):
-    assert crowded(answered, share)[0] is expected
+def test_only_several_busy_starved_clients_are_awaited(answered, share, expected):
+    assert callers_starved(answered, share)[0] is expected
 
 
 @pytest.mark.parametrize("members", [2, 3, 32])
-def test_a_rotation_has_its_limit_though_they_never_call_again(members):
-    _, callers, _ = crowded([(1, 2, 3)] * 3)
+def test_total_wait_in_a_rotation_is_limited(members):
+    _, callers, _ = callers_starved([(1, 2, 3)] * 3)
     waited = 0.0
     while pause := callers.pause(waited, members):
         waited += pause
     assert waited * members == pytest.approx(PAUSES_OF_A_ROTATION_MAX)
 
 
-def test_the_token_goes_on_when_they_have_called():
-    _, callers, programs = crowded([(1, 2, 3)] * 3)
+def test_wait_ends_when_the_clients_have_called():
+    _, callers, programs = callers_starved([(1, 2, 3)] * 3)
     programs[1].is_answered = programs[2].is_answered = False
     assert callers.pause(0.0, 3) == PAUSE
     assert callers.pause(PAUSE, 3) == 0.0

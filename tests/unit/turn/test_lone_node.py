@@ -1,10 +1,10 @@
-"""A ring of one, whose token does not leave the process."""
+"""Tests a single-node ring, whose token never leaves the process."""
 
 from tests.harness.simulated import formed
 
 
-def test_who_waits_for_somebody_outside_does_not_keep_the_node_busy(monkeypatch):
-    """As services that are to come in step and have no word of the quorum device yet."""
+def test_rearmed_token_callback_does_not_spin(monkeypatch):
+    """A synchronising service re-arms the callback like this while it waits for the quorum device."""
     net = formed([1])
     executive = net.nodes[1].executive
     asked = []

@@ -1,4 +1,4 @@
-"""Which visits of the token wait for clients, and how long."""
+"""Tests which token visits wait for clients, and for how long."""
 
 from __future__ import annotations
 
@@ -53,31 +53,31 @@ def holds(hold: TokenHold, visits: int, *, replied: bool) -> int:
     return count
 
 
-def test_who_never_replies_is_waited_for_less_and_less_often() -> None:
+def test_token_is_held_less_often_for_a_client_that_never_replies() -> None:
     hold = TokenHold()
     assert holds(hold, 2 ** (MISSES_MAX + 1), replied=False) <= MISSES_MAX + 1
     assert 1 <= holds(hold, 10 * 2**MISSES_MAX, replied=False) <= 10
     assert hold.replies == 0
 
 
-def test_one_reply_is_enough_to_wait_at_each_visit_again() -> None:
+def test_one_reply_restores_holding_at_every_visit() -> None:
     hold = TokenHold()
     holds(hold, 5000, replied=False)
     assert holds(hold, 5000, replied=True) > 5000 - 2**MISSES_MAX
     assert holds(hold, 100, replied=True) == 100
 
 
-def test_the_token_is_not_held_for_longer_than_its_rotation_is_worth() -> None:
+def test_hold_time_stays_within_its_limits() -> None:
     hold = TokenHold()
     for away in (0.0, 0.0002, 0.01, 5.0):
         assert hold.begin(1.0, away, 1)
-        assert hold.goes_on(1.0 + HOLD_MIN / 2)
-        assert not hold.goes_on(1.0 + HOLD_MAX)
+        assert hold.may_continue(1.0 + HOLD_MIN / 2)
+        assert not hold.may_continue(1.0 + HOLD_MAX)
         assert REPLY_MIN <= hold.reply_time <= REPLY_MAX
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_the_plain_twin_holds_as_often_and_as_long(seed: int) -> None:
+def test_compiled_hold_matches_its_python_twin(seed: int) -> None:
     draw = random.Random(seed)
     hold, twin = TokenHold(), PlainTokenHold()
     now = 0.0
@@ -88,7 +88,7 @@ def test_the_plain_twin_holds_as_often_and_as_long(seed: int) -> None:
         begun = twin.begin(now, away, said)
         assert hold.begin(now, away, said) == begun
         assert (hold.reply_time, hold.replies) == (twin.reply_time, twin.replies)
-        assert hold.goes_on(now + away) == twin.goes_on(now + away)
+        assert hold.may_continue(now + away) == twin.may_continue(now + away)
         assert hold.reserve(visit) == twin.reserve(visit)
         if begun:
             hold.ended(replied)

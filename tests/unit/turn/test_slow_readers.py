@@ -1,4 +1,4 @@
-"""The ring waits for its readers, but not for ever."""
+"""Tests that the token waits for slow readers, but only for a limited time."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from aisexec.turn.slow_readers import (
     FAR_BEHIND,
     LONGEST,
     PAUSE_MAX,
-    READS_ON,
+    READING_WINDOW,
     TOO_FAR,
     Reader,
     SlowReaders,
@@ -15,13 +15,13 @@ from aisexec.turn.slow_readers import (
 from aisexec_ipc.limits import EVENT_QUEUE_BYTES_MAX
 
 
-def test_nobody_waits_for_a_reader_that_keeps_up() -> None:
+def test_no_wait_for_a_reader_that_keeps_up() -> None:
     readers = SlowReaders()
     assert [readers.pause(n) for n in (0, 1000, BEHIND, 0)] == [0.0] * 4
     assert readers.pauses == 0
 
 
-def test_each_visit_waits_longer_while_more_and_more_is_unread() -> None:
+def test_wait_grows_with_the_backlog() -> None:
     readers = SlowReaders()
     middle = (BEHIND + FAR_BEHIND) // 2
     assert 0.0 < readers.pause(BEHIND + 1) < PAUSE_MAX / 1000
@@ -32,25 +32,25 @@ def test_each_visit_waits_longer_while_more_and_more_is_unread() -> None:
     assert readers.pauses == 5
 
 
-def test_who_does_not_read_at_all_holds_up_nobody_for_nothing() -> None:
+def test_no_wait_while_the_backlog_is_constant() -> None:
     readers = SlowReaders()
     assert readers.pause(2 * BEHIND) > 0.0
     assert [readers.pause(2 * BEHIND) for _ in range(5)] == [0.0] * 5
 
 
-def test_a_reader_that_catches_up_is_left_alone() -> None:
+def test_no_wait_while_the_backlog_shrinks() -> None:
     readers = SlowReaders()
     assert readers.pause(3 * BEHIND) > 0.0
     assert readers.pause(2 * BEHIND) == 0.0
     assert readers.pause(3 * BEHIND) > 0.0
 
 
-def test_the_more_a_rotation_brings_the_longer() -> None:
+def test_wait_grows_with_the_load() -> None:
     assert SlowReaders().pause(FAR_BEHIND, load=0.5) == PAUSE_MAX
     assert SlowReaders().pause(FAR_BEHIND, load=6.0) == 6 * PAUSE_MAX
 
 
-def test_who_reads_on_is_waited_for_as_long_as_it_is_far_behind() -> None:
+def test_reading_client_is_awaited_while_it_is_far_behind() -> None:
     readers, longest = SlowReaders(), 4 * LONGEST
     middle = (FAR_BEHIND + TOO_FAR) // 2
     assert [readers.pause(middle, longest=longest) for _ in range(3)] == [longest / 2] * 3
@@ -58,10 +58,10 @@ def test_who_reads_on_is_waited_for_as_long_as_it_is_far_behind() -> None:
     assert readers.pause(TOO_FAR, load=0.0, longest=longest) == 0.0, "nobody sends"
 
 
-def test_only_that_program_reads_on_that_takes_events() -> None:
+def test_client_counts_as_reading_only_after_recent_progress() -> None:
     reader = Reader()
     assert not reader.reads(7, 100, 0.0)
     assert reader.reads(7, 101, 0.1)
-    assert reader.reads(7, 101, 0.1 + READS_ON / 2)
-    assert not reader.reads(7, 101, 0.1 + READS_ON)
+    assert reader.reads(7, 101, 0.1 + READING_WINDOW / 2)
+    assert not reader.reads(7, 101, 0.1 + READING_WINDOW)
     assert not reader.reads(8, 200, 5.0)

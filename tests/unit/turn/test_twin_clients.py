@@ -1,4 +1,4 @@
-"""Clients served the compiled way have the same life as those that the server serves alone."""
+"""Tests that clients see the same results on the compiled fast path as with the plain server."""
 
 from __future__ import annotations
 
@@ -50,22 +50,22 @@ NO_CALL = REQUEST_HEADER.pack(RequestHeader(99, REQUEST_HEADER.size))
 _numbers = itertools.count()
 
 
-class Program:
-    """A client and what it has seen."""
+class ClientState:
+    """A client and the events and responses that it has received."""
 
     def __init__(self, client: Client, number: int) -> None:
         self.client = client
         self.number = number
         self.conn = 0
-        self.said = 0
+        self.sent = 0
         self.events: list[bytes] = []
         self.announced = 0
         self.answers: list[bytes] = []
         self.waiting: list[bytes] = []
-        """Requests for which its ring had no room."""
+        """The requests that did not fit in the client's ring yet."""
 
     def write(self, announce: bool = True) -> None:
-        """As much as there is room for, and a byte for each."""
+        """Write as many waiting requests as fit, and announce each with one byte."""
         written = 0
         with suppress(RingError):
             while self.waiting and self.client.rings[0].write(self.waiting[0]):
@@ -77,8 +77,8 @@ class Program:
     def messages(self, sizes: list[int], guarantees: list[int]) -> list[bytes]:
         made = []
         for size, guarantee in zip(sizes, guarantees, strict=True):
-            text = b"%d %d " % (self.number, self.said)
-            self.said += 1
+            text = b"%d %d " % (self.number, self.sent)
+            self.sent += 1
             made.append(mcast_request(text.ljust(size, b"."), guarantee))
         return made
 
@@ -96,8 +96,8 @@ class Program:
             while (answer := self.client.rings[1].read()) is not None:
                 self.answers.append(answer)
 
-    def heard(self) -> dict[object, list[bytes]]:
-        """In order, for each sender: who is served first may differ."""
+    def deliveries(self) -> dict[object, list[bytes]]:
+        """Return the delivered messages by sender, since the order between senders may differ."""
         found: dict[object, list[bytes]] = {}
         for event in self.events:
             if RESPONSE_HEADER.unpack(event).id == cpg.CpgEvent.DELIVER:
@@ -109,7 +109,7 @@ class Program:
 
 
 class Side:
-    """An executive in a ring of its own, a server, and their clients."""
+    """A single-node executive with its server and clients."""
 
     def __init__(self, compiled: bool) -> None:
         self.loop = ManualLoop()
@@ -126,7 +126,7 @@ class Side:
         self.taken_compiled = 0
         self.opened_last = 0
         self.past: dict[int, Any] = {}
-        self.programs: dict[int, Program] = {}
+        self.programs: dict[int, ClientState] = {}
         self.frames: list[bytes] = []
         self.closed_for: list[tuple[int, str]] = []
         self.seen = Counter[str]()
@@ -148,7 +148,7 @@ class Side:
     def opened(self, conn: Connection) -> None:
         self.executive.client_opened(conn.id, "cpg", conn.creds.pid, 0, 0)
         self.opened_last = conn.id
-        # So that it is soon full of bytes that the client does not take.
+        # A tiny buffer soon fills with notifications that the client does not read.
         conn.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
 
     def requests(self, conn: Connection, messages: list[bytes], deadline: float) -> int:
@@ -183,7 +183,7 @@ class Side:
         self.carry_out()
 
     def serve(self) -> None:
-        """As the driver does when the token is here."""
+        """Take client requests as the driver does at a token visit."""
         more = True
         if self.clients is not None:
             self.listens = not self.listens
@@ -204,7 +204,7 @@ class Side:
                 self.carry_out_one(effect)
             self.server.flush_follows = False
             if self.clients is not None:
-                # Announces what there is.
+                # An empty batch announces the pending events.
                 self.clients.send(EventBatch())
             self.server.flush()
         self.server.set_flow_level(self.service, self.executive.flow_level())
@@ -238,7 +238,7 @@ class Side:
                 pass
 
     def rest(self) -> None:
-        """What waits for room, for a timer or to be closed."""
+        """Resume the clients that wait for queue space, a timer or closing."""
         if self.clients is None:
             self.server.resume()
         else:
@@ -254,10 +254,10 @@ class Side:
             self.rest()
             if condition():
                 return
-        raise AssertionError("never came")
+        raise AssertionError("the condition was never met")
 
     def settled(self) -> bool:
-        """Everything that was written has been taken and delivered."""
+        """Return whether every request that was written has been taken and delivered."""
         totem, server = self.executive.totem, self.server
         for program in self.programs.values():
             program.write()
@@ -303,29 +303,29 @@ class Side:
         self.opened_last = 0
         self.until(lambda: self.opened_last != 0)
         assert client.open_rings()
-        self.programs[step.number] = program = Program(client, step.number)
+        self.programs[step.number] = program = ClientState(client, step.number)
         program.conn = self.opened_last
         program.waiting.append(join_request(GROUP, 100 + step.number))
         program.write()
         self.until(lambda: self.settled() and len(program.answers) == 1)
 
-    def burst(self, program: Program, step: Step) -> None:
+    def burst(self, program: ClientState, step: Step) -> None:
         program.waiting += program.messages(step.sizes, step.guarantees)
         program.write()
 
-    def mixed(self, program: Program, step: Step) -> None:
-        """Questions, and what is no request, among the messages."""
+    def mixed(self, program: ClientState, step: Step) -> None:
+        """Send multicasts interleaved with queries and invalid requests."""
         odd = itertools.cycle((LOCAL_GET, NO_CALL))
         for message in program.messages(step.sizes, step.guarantees):
             program.waiting += [message, next(odd)]
         program.write()
 
-    def bytes_alone(self, program: Program, step: Step) -> None:
-        """They announce what is not there."""
+    def bytes_alone(self, program: ClientState, step: Step) -> None:
+        """Announce requests that were never written."""
         program.client.send(bytes(len(step.sizes)))
 
-    def late_bytes(self, program: Program, step: Step) -> None:
-        """The requests are there before they are announced."""
+    def late_bytes(self, program: ClientState, step: Step) -> None:
+        """Write requests, and announce them only after the server has polled."""
         self.until(self.settled)
         program.waiting += program.messages(step.sizes, step.guarantees)
         before = len(program.waiting)
@@ -334,17 +334,17 @@ class Side:
         for _ in range(before - len(program.waiting)):
             program.client.send(b"x")
 
-    def read(self, program: Program, step: Step) -> None:
+    def read(self, program: ClientState, step: Step) -> None:
         program.read()
 
-    def hang_up(self, program: Program, step: Step) -> None:
-        """With something on its lips."""
+    def hang_up(self, program: ClientState, step: Step) -> None:
+        """Disconnect with requests still in the ring."""
         self.until(self.settled)
         self.burst(program, step)
         program.client.sock.close()
 
-    def spoil(self, program: Program, step: Step) -> None:
-        """Behind some good requests, of which nobody can say any more where they begin."""
+    def corrupt(self, program: ClientState, step: Step) -> None:
+        """Corrupt the chunk header in front of some valid requests."""
         self.until(self.settled)
         scribbler = program.client.scribblers[0]
         at = scribbler.read_point()
@@ -354,23 +354,25 @@ class Side:
         program.client.send(b"x")
         program.waiting.clear()
 
-    def spoil_events(self, program: Program, step: Step) -> None:
-        """The reader says that it is where no chunk is."""
+    def corrupt_events(self, program: ClientState, step: Step) -> None:
+        """Corrupt the event ring's read position."""
         self.until(self.settled)
         program.client.scribblers[2].truncate(True, 0)
         self.burst(program, step)
 
-    def short(self, program: Program, step: Step) -> None:
-        """Behind good ones a request that has no header: the end."""
+    def short(self, program: ClientState, step: Step) -> None:
+        """Send valid requests and then one without a header, which closes the connection."""
         self.until(self.settled)
         program.waiting += [*program.messages(step.sizes[:20], step.guarantees[:20]), b"short"]
         program.write()
         program.waiting.clear()
 
-    # What came of it.
+    # Results.
 
     def result(self) -> dict[str, object]:
-        """Who is served first may differ, and so does how much is taken of one that hangs up meanwhile."""
+        """Return what must be equal on both sides; the order of clients and requests of closed ones may
+        differ.
+        """
         alive = self.server.connections
         return {
             "answers": {n: p.answers for n, p in self.programs.items() if p.conn in alive},
@@ -385,22 +387,22 @@ class Side:
         }
 
     def check(self) -> None:
-        """Everybody has heard what everybody has said, each message once and in order, from joining on."""
+        """Assert that each client got every message since it joined, once and in order."""
         alive = {n: p for n, p in self.programs.items() if p.conn in self.server.connections}
         for number, program in self.programs.items():
             assert number not in alive or program.announced == len(program.events)
-            for sender, bodies in program.heard().items():
+            for sender, bodies in program.deliveries().items():
                 if not isinstance(sender, bytes):
                     continue
-                said = [int(body.split()[1].rstrip(b".")) for body in bodies]
-                assert said == list(range(said[0], said[0] + len(said)))
-                if number in alive and (speaker := alive.get(int(sender))) is not None:
-                    assert said[-1] == speaker.said - 1
-                    assert speaker is not program or said[0] == 0
+                sent = [int(body.split()[1].rstrip(b".")) for body in bodies]
+                assert sent == list(range(sent[0], sent[0] + len(sent)))
+                if number in alive and (origin := alive.get(int(sender))) is not None:
+                    assert sent[-1] == origin.sent - 1
+                    assert origin is not program or sent[0] == 0
 
 
 class Step(NamedTuple):
-    """What a client does, and how many tokens go by."""
+    """One action of a client, and the number of token visits that follow it."""
 
     what: str
     number: int
@@ -418,29 +420,29 @@ SIZES: tuple[Callable[[random.Random], list[int]], ...] = (
     lambda draw: [3000] * draw.randint(20, 60),
     lambda draw: [30, draw.randrange(READ_BYTES_MAX - 200, 3 * READ_BYTES_MAX), 30],
 )
-DOINGS = ("burst",) * 12 + ("mixed", "mixed", "bytes_alone", "late_bytes", "read", "read", "read")
-ENDS = ("hang_up", "hang_up", "spoil", "short", "spoil_events")
+ACTIONS = ("burst",) * 12 + ("mixed", "mixed", "bytes_alone", "late_bytes", "read", "read", "read")
+ENDS = ("hang_up", "hang_up", "corrupt", "short", "corrupt_events")
 
 
-def life(seed: int) -> Iterator[Step]:
-    """Of three or more clients."""
+def random_steps(seed: int) -> Iterator[Step]:
+    """Yield a random sequence of steps for three or more clients."""
     draw = random.Random(seed)
     sizes_of: dict[int, int] = {}
     born = 0
     for _ in range(40):
         if len(sizes_of) < 3 or draw.random() < 0.05:
             born += 1
-            # A ring that is soon full, or one that takes requests of any length.
+            # Either a ring that fills quickly, or one that takes requests of any length.
             sizes_of[born] = draw.choice((MESSAGE_SIZE_MIN, MESSAGE_SIZE, MESSAGE_SIZE))
             yield Step("connect", born, size=sizes_of[born])
             continue
         number = draw.choice(list(sizes_of))
         ends = draw.random() < 0.06
-        what = draw.choice(ENDS if ends else DOINGS)
+        what = draw.choice(ENDS if ends else ACTIONS)
         sizes = draw.choice(SIZES)(draw)
         if ends or what in ("late_bytes", "bytes_alone"):
             sizes = [draw.randrange(20, 100) for _ in range(draw.randint(1, 30))]
-        # The rings take no longer ones.
+        # Longer requests would not fit in the ring.
         sizes = [min(size, sizes_of[number] - 200) for size in sizes]
         guarantees = [draw.choice((2, 2, 2, 3)) for _ in sizes]
         tokens = draw.choice((0, 0, 0, 1, 3))
@@ -450,15 +452,15 @@ def life(seed: int) -> Iterator[Step]:
 
 
 @pytest.fixture(autouse=True)
-def no_hurry(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What fits into a turn must not depend on how busy this machine is."""
+def no_time_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Remove the time limits of a turn, so that results do not depend on this machine's load."""
     monkeypatch.setattr(requests_module, "TURN_TIME", 60.0)
     monkeypatch.setattr(server_module, "CLOSING_TIME", 60.0)
 
 
 @pytest.fixture
 def sides() -> Iterator[tuple[Side, Side]]:
-    """The compiled way, and the long one."""
+    """Yield one side that uses the compiled fast path and one that does not."""
     both = Side(compiled=True), Side(compiled=False)
     yield both
     for side in both:
@@ -466,7 +468,7 @@ def sides() -> Iterator[tuple[Side, Side]]:
 
 
 def finish(side: Side) -> dict[str, object]:
-    """Everybody has read everything."""
+    """Let all clients read everything, and return the side's result."""
 
     def read() -> bool:
         for program in side.programs.values():
@@ -479,9 +481,9 @@ def finish(side: Side) -> dict[str, object]:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_a_life(seed: int, sides: tuple[Side, Side]) -> None:
+def test_random_client_activity_gives_the_same_results(seed: int, sides: tuple[Side, Side]) -> None:
     compiled, plain = sides
-    for step in life(seed):
+    for step in random_steps(seed):
         for side in sides:
             side.step(step)
     results = [finish(side) for side in sides]
@@ -494,7 +496,7 @@ def test_a_life(seed: int, sides: tuple[Side, Side]) -> None:
     assert all(side.seen["blocked"] and side.seen["stopped"] for side in sides)
 
 
-def test_of_what_finds_no_room_little_is_kept_in_memory(sides: tuple[Side, Side]) -> None:
+def test_requests_without_queue_space_mostly_stay_in_their_rings(sides: tuple[Side, Side]) -> None:
     compiled, _ = sides
     for number in range(1, 5):
         compiled.step(Step("connect", number, size=MESSAGE_SIZE))
@@ -510,10 +512,10 @@ def test_of_what_finds_no_room_little_is_kept_in_memory(sides: tuple[Side, Side]
     assert 0 < sum(held) <= READ_BYTES_MAX
     finish(compiled)
     for program in compiled.programs.values():
-        assert len(program.heard()[b"%d" % program.number]) == 25
+        assert len(program.deliveries()[b"%d" % program.number]) == 25
 
 
-def test_who_is_alone_is_served_without_the_server(sides: tuple[Side, Side]) -> None:
+def test_single_client_is_served_without_the_server(sides: tuple[Side, Side]) -> None:
     compiled, _ = sides
     compiled.step(Step("connect", 1, size=MESSAGE_SIZE))
     program = compiled.programs[1]
@@ -532,7 +534,7 @@ def test_who_is_alone_is_served_without_the_server(sides: tuple[Side, Side]) -> 
     assert compiled.clients.poll(compiled.now) == (0, False)
 
 
-def test_a_question_behind_multicasts_needs_no_room(sides: tuple[Side, Side]) -> None:
+def test_query_after_multicasts_needs_no_queue_space(sides: tuple[Side, Side]) -> None:
     for side in sides:
         side.connect(Step("connect", 1, size=MESSAGE_SIZE))
         program = side.programs[1]
@@ -542,13 +544,13 @@ def test_a_question_behind_multicasts_needs_no_room(sides: tuple[Side, Side]) ->
         program.write()
         side.serve()
         assert conn.stopped
-        conn.held = conn.held[-1:]  # the multicast has found its place, and nothing else does
+        conn.held = conn.held[-1:]  # as if the multicast had taken the last free slot
         side.rest()
         program.read_answers()
         assert len(program.answers) == 2
 
 
-def test_questions_are_answered_while_others_are_waited_for(sides: tuple[Side, Side]) -> None:
+def test_queries_are_answered_during_a_wait(sides: tuple[Side, Side]) -> None:
     side, _ = sides
     side.step(Step("connect", 1, size=MESSAGE_SIZE))
     program, clients = side.programs[1], side.clients

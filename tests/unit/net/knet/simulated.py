@@ -1,4 +1,4 @@
-"""Cores on a virtual clock, joined by links that a test can break."""
+"""Test helper: knet cores on a virtual clock, connected by links that a test can break."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ def address(link: int, nodeid: int) -> str:
 
 
 def frame(payload: bytes = b"payload") -> bytes:
-    """As much of a frame of Totem's as knet looks at."""
+    """Return a frame with just the Totem header fields that knet reads."""
     return b"\x70\xc0\x03\x01\x02" + bytes(8) + payload
 
 
 class Wires:
-    """Nodes 1..n, all on every link; `drops` says which datagrams get lost: link, from, to, IP size."""
+    """Nodes 1..n, connected on every link. `drops(link, from, to, IP size)` selects datagrams to drop."""
 
     def __init__(
         self, nodes: int = 2, links: int = 1, crypto: Crypto | None = CRYPTO, mode: LinkMode = "passive",
@@ -62,7 +62,7 @@ class Wires:
         self.carry(sender, self.cores[sender].send(frames, self.now, target))
 
     def run(self, seconds: float) -> None:
-        """Let time pass."""
+        """Advance the clock, running timers and delivering packets."""
         end = self.now + seconds
         while self.now < end:
             self.now = min(end, max(self.now, min(core.next_timer for core in self.cores.values())))

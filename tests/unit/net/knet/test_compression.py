@@ -1,4 +1,4 @@
-"""Compressed frames: all models there are, hostile data, and stock's default level."""
+"""Tests of frame compression with every model, malformed data and corosync's default level."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TEXT = frame(b"the same again and again " * 500)
 
 @pytest.mark.parametrize("model", COMPRESSIONS)
 @pytest.mark.parametrize("level", [0, 1, 9])
-def test_what_was_compressed_comes_back(model: str, level: int) -> None:
+def test_compression_round_trip(model: str, level: int) -> None:
     if COMPRESSIONS[model] and library(COMPRESSIONS[model]) is None:
         pytest.skip(f"needs {COMPRESSIONS[model]}")
     number, data = compress(Compression(model, level), TEXT)
@@ -26,10 +26,10 @@ def test_what_was_compressed_comes_back(model: str, level: int) -> None:
     assert len(data) < len(TEXT) // 10
     assert decompress(number, data) == TEXT
     for cut in range(0, len(data), 7):
-        assert TEXT.startswith(decompress(number, data[:cut]) or b"")  # some formats have no end
+        assert TEXT.startswith(decompress(number, data[:cut]) or b"")  # some formats have no end marker
 
 
-def test_short_frames_and_those_that_get_longer_stay() -> None:
+def test_short_and_incompressible_frames_are_not_compressed() -> None:
     short = frame()
     assert compress(Compression("zlib"), short) == (0, short)
     noise = frame(random.Random(1).randbytes(5000))
@@ -37,7 +37,7 @@ def test_short_frames_and_those_that_get_longer_stay() -> None:
 
 
 @pytest.mark.parametrize("model", COMPRESSIONS)
-def test_a_bomb_is_refused(model: str) -> None:
+def test_decompression_bomb_is_rejected(model: str) -> None:
     if COMPRESSIONS[model] and library(COMPRESSIONS[model]) is None:
         pytest.skip(f"needs {COMPRESSIONS[model]}")
     number, most = compress(Compression(model), bytes(FRAME_BYTES_MAX))
@@ -46,7 +46,7 @@ def test_a_bomb_is_refused(model: str) -> None:
         assert decompress(number, compress(Compression(model), bytes(size))[1]) is None
 
 
-def test_noise_is_no_frame() -> None:
+def test_random_data_never_exceeds_frame_limit() -> None:
     generator = random.Random(2)
     for number in range(256):
         for size in (0, 1, 100, 2000):
@@ -54,7 +54,7 @@ def test_noise_is_no_frame() -> None:
             assert frame is None or len(frame) <= FRAME_BYTES_MAX
 
 
-def test_only_who_is_configured_so_compresses() -> None:
+def test_only_configured_node_compresses() -> None:
     wires = Wires()
     wires.run(1.0)
     core = wires.cores[1]

@@ -1,4 +1,4 @@
-"""Links, failover, path MTU and hostile packets, on a virtual clock."""
+"""Tests of knet links, failover, path MTU and malformed packets, on a virtual clock."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_links_come_up_and_frames_of_all_sizes_pass() -> None:
     assert "pmtud: Global data MTU changed to: 1397" in wires.log[1]
 
 
-def test_a_token_reaches_its_node_alone() -> None:
+def test_token_reaches_only_its_target() -> None:
     wires = Wires(nodes=3)
     wires.run(1.0)
     wires.send(1, [frame()], 3)
@@ -33,7 +33,7 @@ def test_a_token_reaches_its_node_alone() -> None:
     assert wires.received[3][0][9:13] == b"\3\0\0\0"
 
 
-def test_the_better_link_carries_the_traffic_whenever_it_is_up() -> None:
+def test_highest_priority_link_is_used_when_up() -> None:
     wires = Wires(links=2)
     wires.run(1.0)
     core = wires.cores[1]
@@ -56,7 +56,7 @@ def test_the_better_link_carries_the_traffic_whenever_it_is_up() -> None:
     ]
 
 
-def test_a_link_that_works_one_way_is_left_at_once_and_once() -> None:
+def test_one_way_link_goes_down_without_flapping() -> None:
     wires = Wires(links=2)
     wires.run(1.0)
     wires.drops = lambda link, sender, *_: link == 0 and sender == 1
@@ -67,18 +67,18 @@ def test_a_link_that_works_one_way_is_left_at_once_and_once() -> None:
     assert len(wires.received[1]) == 40
     assert len(wires.received[2]) > 30
     for nodeid in 1, 2:
-        assert sum("link: 0 is" in line for line in wires.log[nodeid]) == 2  # up, and down for good
+        assert sum("link: 0 is" in line for line in wires.log[nodeid]) == 2  # up once, down once
 
 
 @pytest.mark.parametrize("lost", [1, 2])
-def test_what_comes_on_a_link_that_we_have_left_is_taken(lost: int) -> None:
-    """A stock node stays for long on a link that came up just now."""
+def test_frames_are_accepted_on_link_marked_down(lost: int) -> None:
+    """A corosync node keeps using a link for a long time after it came up."""
     wires = Wires(links=2)
     wires.run(1.0)
     for link in wires.cores[2].topology.links:
         link.heartbeat.settings = replace(link.heartbeat.settings, ping_timeout=20.0)
     wires.drops = lambda link, sender, *_: link == 0 and sender == 1
-    if lost == 2:  # both ways: then nobody hears the other on it
+    if lost == 2:  # broken in both directions
         wires.drops = lambda link, *_: link == 0
     for _ in range(20):
         wires.run(0.25)
@@ -86,8 +86,8 @@ def test_what_comes_on_a_link_that_we_have_left_is_taken(lost: int) -> None:
     assert len(wires.received[1]) == (20 if lost == 1 else 0)
 
 
-def test_a_node_that_no_link_reaches_is_not_heard() -> None:
-    """Its frames would make a ring that ours cannot take part in."""
+def test_frames_from_unreachable_node_are_dropped() -> None:
+    """They would start a ring that this node cannot take part in."""
     wires = Wires()
     wires.run(1.0)
     wires.drops = lambda _link, sender, *_: sender == 1
@@ -98,7 +98,7 @@ def test_a_node_that_no_link_reaches_is_not_heard() -> None:
     assert wires.received[1] == []
 
 
-def test_a_token_that_is_sent_again_takes_all_links() -> None:
+def test_retransmitted_token_uses_all_links() -> None:
     wires = Wires(links=2)
     wires.run(1.0)
     wires.drops = lambda link, *_: link == 0
@@ -109,15 +109,15 @@ def test_a_token_that_is_sent_again_takes_all_links() -> None:
     wires.drops = lambda *_: False
     wires.send(1, [frame(b"next")], 2)
     wires.send(1, [frame(b"next")], 2)
-    assert len(wires.received[2]) == 3, "a copy has a number of its own, and Totem knows it"
+    assert len(wires.received[2]) == 3, "a retransmission has its own number; Totem drops it"
 
 
 @pytest.mark.parametrize(
     ("mode", "links"),
     [("passive", [[0] * 4]), ("active", [[0, 1] * 4]), ("rr", [[0, 1, 0, 1], [1, 0, 1, 0]])],
 )
-def test_links_of_a_token_visit(mode: LinkMode, links: list[list[int]]) -> None:
-    """The link changes with each frame, so that none is joined long after the next; the token comes last."""
+def test_link_selection_during_token_visit(mode: LinkMode, links: list[list[int]]) -> None:
+    """The link changes per frame, so that frames are reassembled roughly in order. The token comes last."""
     wires = Wires(links=2, mode=mode)
     wires.run(1.0)
     core = wires.cores[1]
@@ -130,12 +130,12 @@ def test_links_of_a_token_visit(mode: LinkMode, links: list[list[int]]) -> None:
 
 
 def undelivered(wires: Wires, link: int, port: int = 5405) -> None:
-    """As node 1 hears it of what it has sent to node 2."""
+    """Report to node 1 that a datagram to node 2 was undeliverable."""
     control = wires.cores[1].control
     control.undelivered((address(link, 1), port), (address(link, 2), port), wires.now)
 
 
-def test_who_says_that_a_link_is_dead_is_believed_when_it_does_not_answer() -> None:
+def test_icmp_error_takes_link_down_only_without_pong() -> None:
     wires = Wires(links=2)
     wires.run(1.0)
     for _ in range(20):
@@ -143,7 +143,7 @@ def test_who_says_that_a_link_is_dead_is_believed_when_it_does_not_answer() -> N
         wires.run(0.1)
     assert not [line for line in wires.log[1] if "is down" in line]
     wires.drops = lambda link, *_: link == 0
-    undelivered(wires, 0, port=5406)  # nobody is there, and nobody need be
+    undelivered(wires, 0, port=5406)  # a port that the link does not use
     wires.run(0.2)
     assert not [line for line in wires.log[1] if "is down" in line]
     undelivered(wires, 0)
@@ -151,7 +151,7 @@ def test_who_says_that_a_link_is_dead_is_believed_when_it_does_not_answer() -> N
     assert [line for line in wires.log[1] if "is down" in line] == ["link: host: 2 link: 0 is down"]
 
 
-def test_the_only_link_is_judged_by_its_silence_alone() -> None:
+def test_last_link_goes_down_only_by_timeout() -> None:
     wires = Wires()
     wires.run(1.0)
     wires.drops = lambda *_: True
@@ -164,7 +164,7 @@ def test_the_only_link_is_judged_by_its_silence_alone() -> None:
     assert not link.heartbeat.up
 
 
-def test_a_frame_that_comes_over_two_links_is_delivered_once() -> None:
+def test_frame_on_two_links_is_delivered_once() -> None:
     wires = Wires(links=2, mode="active")
     wires.run(1.0)
     frames = [frame(bytes(5000)), frame(b"x")]
@@ -172,7 +172,7 @@ def test_a_frame_that_comes_over_two_links_is_delivered_once() -> None:
     assert wires.received[2] == frames
 
 
-def test_links_take_turns() -> None:
+def test_round_robin_alternates_links() -> None:
     wires = Wires(links=3, mode="rr")
     wires.run(1.0)
     used = [wires.cores[1].send([frame()], wires.now)[0].link.number for _ in range(6)]
@@ -180,7 +180,7 @@ def test_links_take_turns() -> None:
     assert used[:3] == used[3:]
 
 
-def test_lost_pings_take_no_link_down() -> None:
+def test_lost_pings_do_not_take_link_down() -> None:
     wires = Wires(nodes=3)
     wires.run(1.0)
     chance = random.Random(1)
@@ -189,7 +189,7 @@ def test_lost_pings_take_no_link_down() -> None:
     assert not [line for log in wires.log.values() for line in log if "is down" in line]
 
 
-def test_a_pause_of_ours_takes_no_link_down() -> None:
+def test_local_pause_does_not_take_link_down() -> None:
     wires = Wires()
     wires.run(1.0)
     wires.now += 5
@@ -201,7 +201,7 @@ def test_a_pause_of_ours_takes_no_link_down() -> None:
 
 
 @pytest.mark.parametrize("hole", [1300, 700, 1499])
-def test_a_path_that_swallows_long_packets_is_used_up_to_its_size(hole: int) -> None:
+def test_path_mtu_black_hole_limits_packet_size(hole: int) -> None:
     wires = Wires()
     wires.drops = lambda _link, _from, _to, size: size > hole
     wires.run(3.0)
@@ -210,7 +210,7 @@ def test_a_path_that_swallows_long_packets_is_used_up_to_its_size(hole: int) -> 
     assert hole - 16 < longest <= hole
 
 
-def test_a_hole_that_opens_later_is_found_and_then_forgotten() -> None:
+def test_later_black_hole_is_detected_and_expires() -> None:
     wires = Wires()
     wires.run(2.0)
     wires.drops = lambda _link, _from, _to, size: size > 1300
@@ -223,7 +223,7 @@ def test_a_hole_that_opens_later_is_found_and_then_forgotten() -> None:
     assert wires.cores[1].topology.payload == 1397
 
 
-def test_packets_stay_long_when_a_better_link_comes_up() -> None:
+def test_payload_size_is_kept_when_better_link_comes_up() -> None:
     wires = Wires(links=2)
     wires.drops = lambda link, *_: link == 0
     wires.run(2.0)
@@ -236,7 +236,7 @@ def test_packets_stay_long_when_a_better_link_comes_up() -> None:
 
 
 @pytest.mark.parametrize("crypto", [None, CRYPTO])
-def test_the_loopback_interface_takes_longer_packets_than_there_are(crypto: Crypto | None) -> None:
+def test_loopback_mtu_above_maximum_packet_size_works(crypto: Crypto | None) -> None:
     wires = Wires(crypto=crypto, mtu=65536)
     wires.run(1.0)
     wires.send(1, [frame(bytes(65000))])
@@ -244,7 +244,7 @@ def test_the_loopback_interface_takes_longer_packets_than_there_are(crypto: Cryp
     assert wires.cores[1].topology.payload > 65000
 
 
-def test_a_kernel_that_refuses_a_size_is_believed() -> None:
+def test_emsgsize_lowers_path_mtu() -> None:
     wires = Wires()
     wires.run(1.0)
     (burst,) = wires.cores[1].send([frame(bytes(20000))], wires.now)
@@ -258,30 +258,30 @@ def core_of(wires: Wires) -> Core:
     return wires.cores[1]
 
 
-def test_strangers_and_damaged_packets_have_no_effect() -> None:
-    """CVE-2026-15812 and -15813 of libknet among them."""
+def test_malformed_packets_are_ignored() -> None:
+    """Includes CVE-2026-15812 and CVE-2026-15813 of libknet."""
     core = core_of(Wires(crypto=None))
     head = b"\x01\x00\x00\x02\x00\x00"
     for packet in [
         b"", b"\x01", head, head + bytes(8),  # too short
         b"\x02" + head[1:] + b"\x00\x09\x00\x00\x01\x01\x00\x00" + frame(),  # another version
-        head + b"\x00\x09\x00\x00\x01\x02\x03\x00" + frame(),  # piece 3 of 2
-        head + b"\x00\x09\x00\x00\x01\x02\x00\x00" + frame(),  # piece 0 of 2
-        head + b"\x00\x09\x00\x00\x01\x00\x00\x00" + frame(),  # of none
-        head + b"\x00\x09\x09\x00\x01\x01\x00\x00" + frame(),  # compressed, nobody knows how
+        head + b"\x00\x09\x00\x00\x01\x02\x03\x00" + frame(),  # fragment 3 of 2
+        head + b"\x00\x09\x00\x00\x01\x02\x00\x00" + frame(),  # fragment 0 of 2
+        head + b"\x00\x09\x00\x00\x01\x00\x00\x00" + frame(),  # zero fragments
+        head + b"\x00\x09\x09\x00\x01\x01\x00\x00" + frame(),  # unknown compression
         head + b"\x00\x09\x00\x00\x01\x01\x00\x05" + frame(),  # another channel
         b"\x01\x81\x00\x02\x00\x00\xff" + bytes(19),  # a ping on link 255
-        b"\x01\x81\x00\x02\x00\x00\x01" + bytes(19),  # ... on one that is not configured
-        b"\x01\x81\x00\x02\x00\x00\x00",  # a ping cut short
-        b"\x01\x83\x00\x02\x00\x00\x00",  # a probe cut short
+        b"\x01\x81\x00\x02\x00\x00\x01" + bytes(19),  # a ping on an unconfigured link
+        b"\x01\x81\x00\x02\x00\x00\x00",  # a truncated ping
+        b"\x01\x83\x00\x02\x00\x00\x00",  # a truncated probe
     ]:  # fmt: skip
         assert core.receive(0, [(packet, address(0, 2))], 101.0) == []
     assert not core.packets
 
 
 @pytest.mark.parametrize("block", [True, False])
-def test_a_node_is_heard_on_its_own_address_only(block: bool) -> None:
-    """CVE-2026-15812 of libknet, whatever block_unlisted_ips says."""
+def test_node_is_accepted_only_from_its_own_address(block: bool) -> None:
+    """CVE-2026-15812 of libknet. The check applies regardless of block_unlisted_ips."""
     wires = Wires(nodes=3, crypto=None)
     wires.run(1.0)
     reconfigure(wires, 1, block_unlisted_ips=block)
@@ -291,11 +291,11 @@ def test_a_node_is_heard_on_its_own_address_only(block: bool) -> None:
     ping = b"\x01\x81\x00\x02\x00\x00\x00" + bytes(19)
     for sender, answers in ((3, 0), (2, 1)):
         wires.cores[1].receive(0, [(ping, address(0, sender))], wires.now)
-        sent = [burst.trains[0][0] for burst in wires.cores[1].packets]
+        sent = [burst.batches[0][0] for burst in wires.cores[1].packets]
         assert sum(packet[1] == PacketType.PONG for packet in sent) == answers
 
 
-def test_another_key_is_named_in_the_log() -> None:
+def test_wrong_key_is_logged() -> None:
     wires = Wires(crypto=CRYPTO)
     assert core_of(wires).receive(0, [(bytes(80), address(0, 2))], wires.now) == []
     wires.run(2.0)
@@ -314,13 +314,13 @@ def reconfigure(wires: Wires, nodeid: int, **changes: object) -> list[bytes]:
      (CRYPTO, Crypto("aes256", "sha256", bytes(256)))],
     ids=["cipher", "to none", "from none", "key"],
 )  # fmt: skip
-def test_the_key_is_changed_while_frames_go_round(old: Crypto | None, new: Crypto | None) -> None:
-    """In stock's phases, in which nodes are one after another."""
+def test_key_change_loses_no_frames(old: Crypto | None, new: Crypto | None) -> None:
+    """The change follows corosync's three phases, which the nodes enter one at a time."""
     wires = Wires(nodes=3, crypto=old)
     wires.run(1.0)
     sent: list[bytes] = []
 
-    def all_hear_all() -> None:
+    def assert_all_connected() -> None:
         sent.append(frame(b"%d" % len(sent)))
         for nodeid, core in wires.cores.items():
             wires.received = {each: [] for each in wires.cores}
@@ -335,19 +335,19 @@ def test_the_key_is_changed_while_frames_go_round(old: Crypto | None, new: Crypt
     ):
         for nodeid in wires.cores:
             step(nodeid)
-            all_hear_all()
+            assert_all_connected()
     wires.run(RETIRED_FOR + 1)
     assert [len(core.keys.opening) for core in wires.cores.values()] == [1, 1, 1]
     assert {core.keys.crypto for core in wires.cores.values()} == {new}
-    all_hear_all()
+    assert_all_connected()
 
 
-def test_keys_are_wiped_when_they_are_out_of_use() -> None:
+def test_retired_keys_are_wiped() -> None:
     wires = Wires(nodes=2, crypto=CRYPTO)
     wires.run(1.0)
     contents = [b"1" * 256, b"1" * 256, b"2" * 256, b"3" * 256]
     keys = [Crypto("aes256", "sha256", bytearray(content)) for content in contents]
-    for key in keys[:3]:  # the second is the first one, read again
+    for key in keys[:3]:  # the second is the first key, read again
         for step in (
             lambda nodeid, key=key: reconfigure(wires, nodeid, crypto=key),
             lambda nodeid: wires.cores[nodeid].use_key(),
@@ -365,7 +365,7 @@ def test_keys_are_wiped_when_they_are_out_of_use() -> None:
     assert [any(key.key) for key in keys] == [False, False, True, False]
 
 
-def test_a_key_that_cannot_be_used_changes_nothing() -> None:
+def test_unusable_key_changes_nothing() -> None:
     wires = Wires(nodes=2, crypto=CRYPTO)
     wires.run(1.0)
     before = wires.cores[1].settings
@@ -377,8 +377,8 @@ def test_a_key_that_cannot_be_used_changes_nothing() -> None:
     assert len(wires.received[1]) == len(wires.received[2]) == 1
 
 
-def test_a_key_may_be_expected_again_and_again() -> None:
-    """When several nodes order a reload at once the file is read each time, and all of it has to last."""
+def test_same_key_can_be_expected_repeatedly() -> None:
+    """Concurrent reloads read the key file several times, and none of the copies may be wiped early."""
     wires = Wires(nodes=2, crypto=Crypto("aes256", "sha256", bytearray(KEY)))
     wires.run(1.0)
     for content in KEY, b"2" * 256:
@@ -397,15 +397,15 @@ def test_a_key_may_be_expected_again_and_again() -> None:
     assert len(wires.received[1]) == len(wires.received[2]) == 2
 
 
-def test_an_expected_key_is_new_to_who_configures_it() -> None:
-    """Packets that came too early for it are read then."""
+def test_loading_expected_key_reports_it_as_new() -> None:
+    """The caller then retries the packets that arrived before the key."""
     keys = Wires(nodes=2, crypto=Crypto("aes256", "sha256", bytearray(KEY))).cores[1].keys
     new = [Crypto("aes256", "sha256", bytearray(b"2" * 256)) for _ in range(3)]
     keys.expect(new[0])
     assert [keys.load(each) for each in new] == [True, False, False]
 
 
-def test_who_reads_the_new_key_late_misses_nothing() -> None:
+def test_late_key_load_loses_no_frames() -> None:
     wires = Wires(crypto=CRYPTO)
     wires.run(1.0)
     new = Crypto("aes256", "sha256", bytes(256))
@@ -416,7 +416,7 @@ def test_who_reads_the_new_key_late_misses_nothing() -> None:
     assert reconfigure(wires, 1, crypto=new) == [frame(b"early")]
 
 
-def test_a_link_is_added_and_the_old_one_removed() -> None:
+def test_link_can_be_replaced_at_run_time() -> None:
     wires = Wires(nodes=2, links=2)
     first, second = wires.settings
     for nodeid in wires.cores:
@@ -433,7 +433,7 @@ def test_a_link_is_added_and_the_old_one_removed() -> None:
     assert list(wires.cores[1].topology.hosts[2].links) == [1]
 
 
-def test_a_node_is_removed() -> None:
+def test_removed_node_is_cut_off() -> None:
     wires = Wires(nodes=3)
     wires.run(1.0)
     addresses = {nodeid: address(0, nodeid) for nodeid in (1, 2)}
@@ -443,8 +443,8 @@ def test_a_node_is_removed() -> None:
     assert (len(wires.received[1]), len(wires.received[2]), len(wires.received[3])) == (0, 2, 0)
 
 
-def test_pings_go_out_together_and_no_timer_is_for_nothing() -> None:
-    """An idle node is woken up once for each time between pings, not for each link."""
+def test_pings_share_one_timer_wakeup() -> None:
+    """An idle node wakes up once per ping interval, not once per link."""
     wires = Wires(nodes=3, links=2)
     wires.run(3.0)
     core, pings = wires.cores[1], []
@@ -464,8 +464,8 @@ def test_pings_go_out_together_and_no_timer_is_for_nothing() -> None:
     assert len(pings) <= 1.1 * intervals
 
 
-def test_the_token_of_an_idle_ring_takes_pings_along() -> None:
-    """Nobody is woken up for them."""
+def test_pings_are_sent_with_idle_token() -> None:
+    """The pings then need no wakeups of their own."""
     wires = Wires(nodes=3)
     wires.run(3.0)
 
@@ -487,7 +487,7 @@ def test_the_token_of_an_idle_ring_takes_pings_along() -> None:
     assert all(link.heartbeat.up for link in links)
 
 
-def test_a_pong_from_the_future_puts_no_ping_off() -> None:
+def test_pong_with_future_timestamp_does_not_delay_ping() -> None:
     wires = Wires(crypto=None)
     wires.run(2.0)
     link = next(iter(wires.cores[1].topology.links))

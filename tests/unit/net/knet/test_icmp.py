@@ -1,4 +1,4 @@
-"""What the network says of datagrams that did not arrive: as captured, cut short, and real."""
+"""Tests of ICMP error parsing with captured, truncated and live packets."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ V6 = bytes.fromhex(
 )
 
 
-def test_the_datagram_is_found() -> None:
+def test_port_unreachable_is_parsed() -> None:
     assert parse_v4(V4) == Undelivered("10.0.0.1", 5405, "10.0.0.2", 5406)
     assert parse_v6(V6) == Undelivered("2001:db8::1", 5405, "2001:db8::2", 5406)
 
 
-def test_anything_else_is_nothing() -> None:
+def test_other_packets_are_ignored() -> None:
     for size in range(20 + 8 + 20 + 4):
         assert parse_v4(V4[:size]) is None
     for size in range(8 + 40 + 4):
@@ -41,10 +41,10 @@ def test_anything_else_is_nothing() -> None:
 
 
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
-def test_nobody_at_a_port(family: socket.AddressFamily) -> None:
+def test_closed_port_is_reported(family: socket.AddressFamily) -> None:
     errors = error_socket(family)
     if errors is None:
-        pytest.skip("needs the right CAP_NET_RAW")
+        pytest.skip("needs CAP_NET_RAW")
     host = "127.0.0.1" if family == socket.AF_INET else "::1"
     with errors, socket.socket(family, socket.SOCK_DGRAM) as sender:
         sender.bind((host, 0))
@@ -53,4 +53,4 @@ def test_nobody_at_a_port(family: socket.AddressFamily) -> None:
             free = taken.getsockname()[1]
         sender.sendto(b"anybody?", (host, free))
         expected = Undelivered(host, sender.getsockname()[1], host, free)
-        wait_until(lambda: expected in read(errors), 5.0, "word of it")
+        wait_until(lambda: expected in read(errors), 5.0, "the ICMP error")

@@ -1,4 +1,4 @@
-"""Frames come out once and whole, in whatever order their pieces come."""
+"""Tests that each frame is delivered once and complete, in whatever order its fragments arrive."""
 
 from __future__ import annotations
 
@@ -19,21 +19,21 @@ if TYPE_CHECKING:
     from aisexec.net.knet._incoming import Other
 
 
-def test_each_frame_once() -> None:
+def test_duplicates_are_dropped() -> None:
     incoming = Incoming(1)
     for seq in (5, 4, 6):
         assert incoming.take(seq, 1, 0, b"%d" % seq) == b"%d" % seq
         assert incoming.take(seq, 1, 0, b"again") is None
 
 
-def test_sequence_numbers_begin_again_at_one() -> None:
+def test_sequence_numbers_wrap_to_one() -> None:
     incoming = Incoming(1)
     seqs = [seq % SEQ_MAX + 1 for seq in range(SEQ_MAX - 2 * WINDOW, SEQ_MAX + 2 * WINDOW)]
     assert all(incoming.take(seq, 1, 0, b"x") for seq in seqs)
     assert not any(incoming.take(seq, 1, 0, b"x") for seq in seqs[-WINDOW:])
 
 
-def test_pieces_in_any_order_and_twice() -> None:
+def test_reordered_and_duplicated_fragments_are_reassembled() -> None:
     generator = random.Random(1)
     incoming = Incoming(1)
     frames = {seq: generator.randbytes(1000) for seq in range(1, JOINS_MAX + 1)}
@@ -48,7 +48,7 @@ def test_pieces_in_any_order_and_twice() -> None:
     assert out == frames
 
 
-def test_a_late_copy_does_not_disturb_newer_frames() -> None:
+def test_late_duplicate_does_not_disturb_newer_frames() -> None:
     incoming = Incoming(1)
     incoming.take(1, 1, 0, b"one")
     assert incoming.take(3, 2, 1, b"thr") is None
@@ -56,7 +56,7 @@ def test_a_late_copy_does_not_disturb_newer_frames() -> None:
     assert incoming.take(3, 2, 2, b"ee") == b"three"
 
 
-def test_who_begins_too_many_frames_loses_the_oldest() -> None:
+def test_oldest_incomplete_frame_is_evicted() -> None:
     incoming = Incoming(1)
     for seq in range(1, JOINS_MAX + 2):
         assert incoming.take(seq, 2, 1, b"a") is None
@@ -64,7 +64,7 @@ def test_who_begins_too_many_frames_loses_the_oldest() -> None:
     assert incoming.take(2, 2, 2, b"b") == b"ab"
 
 
-def test_a_node_whose_links_were_down_is_heard_at_once() -> None:
+def test_reset_accepts_any_sequence_number() -> None:
     incoming = Incoming(1)
     assert incoming.take(300, 1, 0, b"before")
     incoming.reset()
@@ -72,7 +72,7 @@ def test_a_node_whose_links_were_down_is_heard_at_once() -> None:
     assert incoming.take(300, 1, 0, b"after")
 
 
-def test_a_node_that_was_silent_towards_us_is_followed() -> None:
+def test_window_follows_sequence_numbers_in_pings() -> None:
     incoming = Incoming(1)
     assert incoming.take(10, 1, 0, b"x")
     incoming.follow(8191)
@@ -81,8 +81,8 @@ def test_a_node_that_was_silent_towards_us_is_followed() -> None:
     assert incoming.take(2 * 8191 + 1, 1, 0, b"x") is None
 
 
-def test_a_ping_on_the_second_link_tells_nothing_new() -> None:
-    """What has come meanwhile is not taken again, and what is being joined goes on."""
+def test_same_ping_on_second_link_changes_nothing() -> None:
+    """Frames received in between stay marked as seen, and reassembly continues."""
     incoming = Incoming(1)
     for ping in lambda: incoming.follow(8191), incoming.begin:
         incoming.reset()
@@ -95,8 +95,8 @@ def test_a_ping_on_the_second_link_tells_nothing_new() -> None:
         assert incoming.take(8192, 1, 0, b"x") is None
 
 
-def test_a_node_that_was_away_for_a_moment_begins_anew() -> None:
-    """No link went down meanwhile."""
+def test_quickly_restarted_node_is_accepted() -> None:
+    """The restart was too quick for any link to go down."""
     incoming = Incoming(1)
     for seq in range(1, 51):
         assert incoming.take(seq, 1, 0, b"before")
@@ -104,7 +104,7 @@ def test_a_node_that_was_away_for_a_moment_begins_anew() -> None:
     assert all(incoming.take(seq, 1, 0, b"after") for seq in range(1, 101))
 
 
-def test_the_twin_agrees_whatever_comes() -> None:
+def test_incoming_matches_twin() -> None:
     generator = random.Random(2)
     for _ in range(40):
         incoming, twin = Incoming(1), knet_incoming.Incoming()
@@ -124,17 +124,17 @@ def test_the_twin_agrees_whatever_comes() -> None:
 
 
 def read(receiver: Receiver, datagrams: list[bytes], *seals: Seal) -> tuple[list[bytes], list[bytes]]:
-    """Frames, and what is none, of datagrams side by side as a kernel hands them up."""
+    """Receive datagrams in GRO batches, and return the frames and the other packets."""
     frames: list[bytes] = []
     others: list[Other] = []
     for run in runs(datagrams):
-        train = b"".join(run)
-        got = receiver.read(train, len(train), len(run[0]), "there", 3, seals, others)
+        batch = b"".join(run)
+        got = receiver.read(batch, len(batch), len(run[0]), "there", 3, seals, others)
         frames += [each for each, _ in got]
     return frames, [each for each, _, _ in others]
 
 
-def test_what_goes_out_comes_in() -> None:
+def test_outgoing_frames_round_trip() -> None:
     generator = random.Random(3)
     seal = Seal("aes128", "sha1", KEY, generator.randbytes)
     outgoing, incoming = Outgoing(7), Incoming(7)
@@ -142,7 +142,7 @@ def test_what_goes_out_comes_in() -> None:
     receiver = Receiver(9, {7: incoming}, lambda *_: None, lambda: 0)
     sizes = (0, 5, 1383, 1384, 9000, 65000)
     frames = [frame(generator.randbytes(generator.choice(sizes))) for _ in range(40)]
-    datagrams = split(outgoing.trains(frames, 9, 1397, seal))
+    datagrams = split(outgoing.batches(frames, 9, 1397, seal))
     got, others = read(receiver, datagrams, seal)
     assert [each[:9] + bytes(4) + each[13:] for each in got] == frames
     assert read(receiver, datagrams, seal) == ([], [])
@@ -150,7 +150,7 @@ def test_what_goes_out_comes_in() -> None:
     assert incoming.counted(3)[0] == 2 * len(datagrams)
 
 
-def test_among_damaged_datagrams_and_those_with_other_keys_the_rest_is_taken() -> None:
+def test_valid_datagrams_survive_among_corrupt_and_foreign_ones() -> None:
     generator = random.Random(4)
     seal, new, strange = (Seal("aes256", "sha256", KEY[place:], generator.randbytes) for place in range(3))
     outgoing, incoming = Outgoing(7), Incoming(7)
@@ -161,7 +161,7 @@ def test_among_damaged_datagrams_and_those_with_other_keys_the_rest_is_taken() -
         for _ in range(generator.randint(1, 90)):
             each = frame(generator.randbytes(generator.choice((5, 1380))))
             used = generator.choice((seal, seal, seal, new, strange))
-            datagram = outgoing.trains([each], 0, 1397, used)[0][0]
+            datagram = outgoing.batches([each], 0, 1397, used)[0][0]
             if generator.random() < 0.05:
                 datagram, used = damaged(generator, datagram), strange
             datagrams.append(datagram)
@@ -180,17 +180,17 @@ def damaged(generator: random.Random, datagram: bytes) -> bytes:
     return bytes(changed)
 
 
-def test_what_is_damaged_is_no_frame() -> None:
+def test_malformed_packets_yield_no_frame() -> None:
     seal = Seal(None, None, b"", bytes)
     incoming = Incoming(2)
     incoming.listen(0, "")
     receiver = Receiver(1, {2: incoming}, lambda *_: None, lambda: 0)
     head = b"\x01\x00\x00\x02\x00\x00"
     for rest in [
-        b"\x00\x09\x00\x00\x01\x02\x03\x00",  # piece 3 of 2
-        b"\x00\x09\x00\x00\x01\x02\x00\x00",  # piece 0 of 2
-        b"\x00\x09\x00\x00\x01\x00\x00\x00",  # of none
-        b"\x00\x09\x09\x00\x01\x01\x00\x00",  # compressed, nobody knows how
+        b"\x00\x09\x00\x00\x01\x02\x03\x00",  # fragment 3 of 2
+        b"\x00\x09\x00\x00\x01\x02\x00\x00",  # fragment 0 of 2
+        b"\x00\x09\x00\x00\x01\x00\x00\x00",  # zero fragments
+        b"\x00\x09\x09\x00\x01\x01\x00\x00",  # unknown compression
         b"\x00\x09\x00\x00\x01\x01\x00\x05",  # another channel
         b"\x00\x00\x00\x00\x01\x01\x00\x00",  # frame 0
     ]:

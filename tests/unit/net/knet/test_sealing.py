@@ -1,4 +1,4 @@
-"""Packets as stock nodes seal them: the vectors of docs/protocol/knet.md."""
+"""Tests that packets are encrypted as libknet does it, with the vectors from docs/protocol/knet.md."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def seal_of(crypto: Crypto | None, random: Random = os.urandom) -> Seal:
     return Keys(crypto, random).sealing
 
 
-def test_a_stock_node_reads_it() -> None:
+def test_sealed_packets_match_libknet_vectors() -> None:
     salted = seal_of(Crypto("aes256", "sha256", KEY), lambda size: bytes(n % 256 for n in range(size)))
     assert salted.seal(PING) == SEALED
     authenticated = seal_of(Crypto(None, "sha1", KEY), os.urandom).seal(PING)
@@ -45,7 +45,7 @@ def test_a_stock_node_reads_it() -> None:
 
 
 @pytest.mark.parametrize("crypto", ALGORITHMS, ids=str)
-def test_all_algorithms_open_what_they_seal(crypto: Crypto | None) -> None:
+def test_all_algorithms_round_trip(crypto: Crypto | None) -> None:
     seal, twin = seal_of(crypto), knet_seal.seal_of(crypto, os.urandom)
     for size in (1, 15, 16, 17, 1400):
         datagram = seal.seal(b"x" * size)
@@ -58,8 +58,8 @@ def test_all_algorithms_open_what_they_seal(crypto: Crypto | None) -> None:
 
 
 @pytest.mark.parametrize("crypto", ALGORITHMS, ids=str)
-def test_many_at_once_are_sealed_and_opened_like_one(crypto: Crypto | None) -> None:
-    """Of one size and of many, and more than go side by side."""
+def test_batches_match_single_packets(crypto: Crypto | None) -> None:
+    """Covers equal and mixed sizes, and more packets than one multi-buffer call takes."""
     generator = random.Random(str(crypto))
     seal, twin = seal_of(crypto, generator.randbytes), knet_seal.seal_of(crypto, generator.randbytes)
     incoming = Incoming(1)
@@ -69,18 +69,18 @@ def test_many_at_once_are_sealed_and_opened_like_one(crypto: Crypto | None) -> N
     for count in (1, 6, 7, 17, 40, 130):
         sizes = generator.choice(((0, 60, 1300), (1300,), (20000, 30), range(1400)))
         frames = [frame(generator.randbytes(generator.choice(sizes))) for _ in range(count)]
-        datagrams = split(outgoing.trains(frames, 0, 1365, seal))
+        datagrams = split(outgoing.batches(frames, 0, 1365, seal))
         packets = [twin.open(datagram) or b"" for datagram in datagrams]
         assert b"".join(packet[DATA.size :] for packet in packets) == b"".join(frames)
         got = []
         for each in segmentation.runs(twin.seal(packets)):
-            train = b"".join(each)
-            got += receiver.read(train, len(train), len(each[0]), "there", 0, (seal,), [])
+            batch = b"".join(each)
+            got += receiver.read(batch, len(batch), len(each[0]), "there", 0, (seal,), [])
         assert [each for each, _ in got] == frames
 
 
 @pytest.mark.parametrize("crypto", ALGORITHMS[1:], ids=str)
-def test_what_was_altered_or_cut_is_refused(crypto: Crypto) -> None:
+def test_altered_or_truncated_packet_is_rejected(crypto: Crypto) -> None:
     seal = seal_of(crypto, os.urandom)
     datagram = seal.seal(PING)
     for at in range(len(datagram)):
@@ -97,7 +97,7 @@ def test_what_was_altered_or_cut_is_refused(crypto: Crypto) -> None:
     [(None, None, 1500, 1446), (None, "sha256", 1500, 1414), ("aes256", "sha1", 1500, 1397),
      ("aes256", "sha256", 1500, 1397), ("aes128", "sha512", 1500, 1365), ("aes256", "sha256", 9000, 8885)],
 )  # fmt: skip
-def test_as_much_of_a_frame_fits_as_with_stock(
+def test_payload_size_matches_libknet(
     cipher: str | None, hash: str | None, mtu: int, expected: int
 ) -> None:
     crypto = Crypto(cipher, hash, KEY) if hash else None
@@ -105,10 +105,10 @@ def test_as_much_of_a_frame_fits_as_with_stock(
 
 
 @pytest.mark.parametrize("crypto", [*ALGORITHMS, Crypto("aes256", "sha512", KEY)], ids=str)
-def test_our_longest_frame_goes_out_in_one_call(crypto: Crypto | None) -> None:
+def test_longest_frame_is_sent_in_one_call(crypto: Crypto | None) -> None:
     keys = Keys(crypto, os.urandom)
     longest = bytes(MCAST_SIZE + KNET_PACKET_MAX)
     for mtu in (1280, 1400, 1420, 1450, 1492, 1500, 4500, 9000):
         for ipv6 in (False, True):
             payload = payload_max(mtu, ipv6, keys.overhead)
-            assert len(Outgoing(1).trains([longest], 0, payload, keys.sealing)) == 1
+            assert len(Outgoing(1).batches([longest], 0, payload, keys.sealing)) == 1

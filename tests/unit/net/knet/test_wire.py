@@ -1,4 +1,4 @@
-"""Packets of stock nodes, as captured (docs/protocol/knet.md, appendix)."""
+"""Tests against packets captured from corosync nodes (docs/protocol/knet.md, appendix)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ FIRST_OF_TWO = bytes.fromhex("0100000200000009000001020100")
 PROBE_OF_1 = bytes.fromhex("01830001000000dc05") + bytes(1463)
 
 
-def test_heads_are_read() -> None:
+def test_headers_are_parsed() -> None:
     ping = PING.unpack(PING_OF_1)
     assert (ping.header.type, ping.header.nodeid) == (PacketType.PING, 1)
     assert (ping.link, ping.seq, ping.timed) == (0, 0, 1)
@@ -22,8 +22,8 @@ def test_heads_are_read() -> None:
     assert int.from_bytes(PROBE.unpack(PROBE_OF_1).size, "little") == len(PROBE_OF_1) + 28
 
 
-def test_answers_are_those_of_a_stock_node() -> None:
-    """But for the highest version, which these nodes do not say."""
+def test_replies_match_libknet() -> None:
+    """Ignores the maximum version field, which the captured nodes leave at zero."""
     wires = Wires(crypto=None)
     core = wires.cores[2]
     core.receive(0, [(PING_OF_1, address(0, 1)), (PROBE_OF_1, address(0, 1))], wires.now)
@@ -32,7 +32,7 @@ def test_answers_are_those_of_a_stock_node() -> None:
     assert answer == bytes.fromhex("01840002010000dc05")
 
 
-def test_frames_go_out_as_theirs_do() -> None:
+def test_data_packets_match_libknet() -> None:
     wires = Wires(crypto=None)
     wires.run(1.0)
     whole = wires.cores[1].send([frame()], wires.now)[0].datagrams[0]

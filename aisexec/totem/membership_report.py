@@ -1,7 +1,7 @@
-"""Why the membership changed and how long it took, told in one line when services are in step again.
+"""Builds the log line that explains why the membership changed and how long the change took.
 
-The protocol notes what it learns on the way: who said goodbye, who did not answer, who gave whom up, when
-the token was here last.  Nothing here decides anything.
+The protocol records events here as they happen, and the line is written when the services have synchronised.
+Nothing here affects the protocol. tools/top parses parts of the line.
 """
 
 from __future__ import annotations
@@ -15,47 +15,47 @@ from aisexec.totem.types import RingId
 
 
 class Trigger(Enum):
-    """What ended a ring, or began the search for the first one."""
+    """The event that ended a ring, or that started the search for the first ring."""
 
     TOKEN_LOST = "the token was lost"
-    LEAVE = "node {node} said that it leaves"
+    LEAVE = "node {node} announced that it is leaving"
     JOIN = "node {node} asked for a new ring"
-    FOREIGN = "node {node} of another ring was heard"
+    FOREIGN = "node {node} of another ring was detected"
     NOT_RECEIVING = "this node failed to receive"
     INTERFACE = "the network interface came up"
     FORCED = "an operator asked for a new ring"
 
 
 class Reason(Enum):
-    """Why a node is not in the new ring, the surest first."""
+    """Why a node is not in the new ring, in order of decreasing certainty."""
 
     KILLED = "killed by order of {by}"
     LEFT = "left cleanly"
-    GAVE_US_UP = "it had given this node up: partitioned, or it does not hear us"
-    SILENT = "no answer to our JOINs{within}: killed, stopped or cut off"
-    QUARREL = "was heard, but agreed on no ring with us{within}: partly cut off"
-    EXCLUDED = "left out, as not everybody hears everybody"
-    GIVEN_UP = "given up by {by}, which had no answer from it"
-    UNKNOWN = "the others agreed on a ring without it"
+    MARKED_US_FAILED = "it declared this node failed: network partition or one-way link"
+    SILENT = "no response{within}: crashed, stopped or unreachable"
+    NO_CONSENSUS = "reachable, but no consensus{within}: partial connectivity"
+    EXCLUDED = "excluded because not all nodes can reach each other"
+    REPORTED_FAILED = "no response, detected by {by}"
+    UNKNOWN = "the other nodes formed a ring without it"
 
 
 class Departure(NamedTuple):
-    """What is known of a node that is missing."""
+    """The reason why one node left the ring."""
 
     reason: Reason
     detail: str
-    """The reason in words."""
+    """The reason as it is written in the log."""
 
 
-class ChangeStory:
-    """One node's notes of the change that goes on; they begin anew when services are in step."""
+class MembershipReport:
+    """One node's record of the membership change in progress. It is reset when services have synchronised."""
 
     def __init__(self, now: float = 0.0) -> None:
         self._before: tuple[int, ...] = ()
-        """Members when services were in step last."""
+        """The members when the services last synchronised."""
         self._members: tuple[int, ...] = ()
         self._gone: dict[int, float] = {}
-        """When nodes left that are not back, the oldest first."""
+        """The departure times of the nodes that have not returned, oldest first."""
         self._trigger: Trigger | None = None
         self._trigger_node = 0
         self._suspect = 0
@@ -67,17 +67,17 @@ class ChangeStory:
         self._departures: dict[int, Departure] = {}
         self._missed: set[int] = set()
 
-    # What the protocol notes.
+    # Events that the protocol records.
 
-    def disturbed_by(self, nodeid: int, *, leaves: bool = False) -> None:
-        """The ring may be given up because of what this node has just sent."""
+    def on_disturbance(self, nodeid: int, *, leaves: bool = False) -> None:
+        """Record the node whose frame may be about to end the ring."""
         self._suspect, self._suspect_leaves = nodeid, leaves
 
-    def ring_lost(self, trigger: Trigger, last_token: float, patience: float, now: float) -> None:
-        """From OPERATIONAL to GATHER.
+    def on_ring_lost(self, trigger: Trigger, last_token: float, threshold: float, now: float) -> None:
+        """Record the transition from OPERATIONAL to GATHER.
 
-        last_token: when the token was here.  If that is longer ago than `patience`, whoever noticed it
-        first, services have stood still since.
+        `last_token` is when this node last had the token. If that is more than `threshold` seconds ago, the
+        outage counts from then, whichever node noticed the loss first.
         """
         if trigger is Trigger.JOIN and self._suspect_leaves:
             trigger = Trigger.LEAVE
@@ -87,57 +87,57 @@ class ChangeStory:
         if self._trigger is None:
             self._trigger, self._trigger_node = trigger, self._suspect
             self._began = now
-            self._last_token = last_token if now - last_token > patience and self._before else now
+            self._last_token = last_token if now - last_token > threshold and self._before else now
         self._suspect, self._suspect_leaves = 0, False
 
-    def forced(self) -> None:
-        """An operator wants the ring to be given up, now."""
+    def on_forced(self) -> None:
+        """Record that an operator has requested a new ring."""
         self._forced = True
 
-    def paused(self, seconds: float) -> None:
-        """This process did not run."""
+    def on_pause(self, seconds: float) -> None:
+        """Record that this process was not scheduled for `seconds`."""
         self._paused = max(self._paused, seconds)
 
-    def attempt_failed(self) -> None:
-        """A ring that was being formed came to nothing."""
+    def on_attempt_failed(self) -> None:
+        """Record a failed attempt to form a ring."""
         self._attempts += 1
 
-    def said_goodbye(self, nodeid: int) -> None:
-        """LEAVE."""
+    def on_leave(self, nodeid: int) -> None:
+        """Record a node's leave message."""
         self._note(nodeid, Reason.LEFT, Reason.LEFT.value)
 
-    def killed(self, nodeid: int, by: str) -> None:
-        """It was ordered to end at once."""
+    def on_kill_request(self, nodeid: int, by: str) -> None:
+        """Record that `by` has told the node to exit immediately."""
         self._note(nodeid, Reason.KILLED, Reason.KILLED.value.format(by=by))
 
-    def gave_us_up(self, nodeid: int) -> None:
-        """We are in the failed list of its JOIN."""
-        self._note(nodeid, Reason.GAVE_US_UP, Reason.GAVE_US_UP.value)
+    def on_marked_us_failed(self, nodeid: int) -> None:
+        """Record that the node's JOIN lists this node as failed."""
+        self._note(nodeid, Reason.MARKED_US_FAILED, Reason.MARKED_US_FAILED.value)
 
-    def given_up(self, by: int, nodes: Iterable[int]) -> None:
-        """A member of our ring names nodes failed."""
-        text = Reason.GIVEN_UP.value.format(by=f"node {by}")
+    def on_reported_failed(self, by: int, nodes: Iterable[int]) -> None:
+        """Record that the ring member `by` has declared `nodes` failed."""
+        text = Reason.REPORTED_FAILED.value.format(by=f"node {by}")
         for nodeid in nodes:
-            self._note(nodeid, Reason.GIVEN_UP, text)
+            self._note(nodeid, Reason.REPORTED_FAILED, text)
 
-    def no_consensus(self, nodes: Iterable[int], heard: Collection[int], waited: float) -> None:
-        """These did not agree within `waited` seconds; of `heard` there was word meanwhile."""
+    def on_consensus_timeout(self, nodes: Iterable[int], heard: Collection[int], waited: float) -> None:
+        """Record that `nodes` did not agree within `waited` seconds. Those in `heard` did send frames."""
         for nodeid in nodes:
-            reason = Reason.QUARREL if nodeid in heard else Reason.SILENT
+            reason = Reason.NO_CONSENSUS if nodeid in heard else Reason.SILENT
             self._note(nodeid, reason, reason.value.format(within=f" within {waited:.2f} s"))
 
-    def left_out(self, nodes: Iterable[int], silent: Collection[int]) -> None:
-        """They were not chosen where links are broken; `silent` ones were not heard at all."""
+    def on_excluded(self, nodes: Iterable[int], silent: Collection[int]) -> None:
+        """Record that a probe round excluded `nodes`. No frames came from those in `silent`."""
         for nodeid in nodes:
             reason = Reason.SILENT if nodeid in silent else Reason.EXCLUDED
             self._note(nodeid, reason, reason.value.format(within=""))
 
-    def agreed(self, now: float) -> None:
-        """From GATHER to COMMIT."""
+    def on_commit(self, now: float) -> None:
+        """Record the transition from GATHER to COMMIT."""
         self._agreed = now
 
-    def installed(self, members: tuple[int, ...], left: Iterable[int], now: float) -> None:
-        """A ring is up; if it does not last until services are in step there will be another."""
+    def on_installed(self, members: tuple[int, ...], left: Iterable[int], now: float) -> None:
+        """Record a new ring. Another may follow before the services have synchronised."""
         self._installed = now
         self._members = members
         self._missed.update(left)
@@ -149,10 +149,10 @@ class ChangeStory:
         if known is None or _RANK[reason] < _RANK[known.reason]:
             self._departures[nodeid] = Departure(reason, detail)
 
-    # The line.
+    # Formatting of the log line.
 
-    def in_service(self, ring_id: RingId, now: float) -> str:
-        """Services are in step: tell the change, and begin anew."""
+    def finish(self, ring_id: RingId, now: float) -> str:
+        """Return the log line for the change, now that services have synchronised, and reset the record."""
         before, members = set(self._before), set(self._members)
         left = sorted(before - members)
         joined = sorted(members - before)
@@ -161,15 +161,15 @@ class ChangeStory:
         if joined:
             parts.append("joined: " + self._joined(joined, now))
         if left:
-            parts.append("left: " + self._left(left) + self._at_once(left))
+            parts.append("left: " + self._left(left) + self._partition_hint(left))
         if returned:
-            parts.append(f"away for a moment: {_list(returned)}")
+            parts.append(f"left and rejoined: {_list(returned)}")
         if before and not (joined or left or returned):
-            parts.append("the same as before")
+            parts.append("members unchanged")
         parts.append(self._duration(now))
         text = "; ".join(parts)
         self._remember(left, now)
-        self._begin_anew()
+        self._reset()
         return text
 
     def _joined(self, nodes: list[int], now: float) -> str:
@@ -186,14 +186,15 @@ class ChangeStory:
     def _departure(self, nodeid: int) -> Departure:
         return self._departures.get(nodeid, Departure(Reason.UNKNOWN, Reason.UNKNOWN.value))
 
-    def _at_once(self, left: list[int]) -> str:
-        """Nodes seldom die together."""
+    def _partition_hint(self, left: list[int]) -> str:
+        """Return a hint about a network fault if several nodes were lost, since nodes seldom crash together.
+        """
         lost = [n for n in left if self._departure(n).reason not in (Reason.LEFT, Reason.KILLED)]
         if len(lost) < 2:
             return ""
         if len(self._members) == 1:
-            return ", all at once: perhaps it is this node that is cut off"
-        return ", at once: perhaps the network is partitioned"
+            return ", all at once: this node may be isolated"
+        return ", at once: the network may be partitioned"
 
     def _duration(self, now: float) -> str:
         if self._trigger is None:
@@ -206,10 +207,10 @@ class ChangeStory:
             ("new ring", self._installed - self._agreed),
             ("services", now - self._installed),
         ]
-        told = ", ".join(f"{name} {seconds:.3f} s" for name, seconds in phases if seconds >= 0.0005)
+        breakdown = ", ".join(f"{name} {seconds:.3f} s" for name, seconds in phases if seconds >= 0.0005)
         text = f"{now - self._last_token:.3f} s without service since {why}"
-        if told:
-            text += f" ({told})"
+        if breakdown:
+            text += f" ({breakdown})"
         if self._attempts:
             text += f", {self._attempts} attempt{'s' * (self._attempts > 1)} failed"
         if self._paused:
@@ -225,7 +226,7 @@ class ChangeStory:
                 del self._gone[next(iter(self._gone))]
             self._gone[nodeid] = now
 
-    def _begin_anew(self) -> None:
+    def _reset(self) -> None:
         self._before = self._members
         self._trigger = None
         self._trigger_node = 0

@@ -1,4 +1,6 @@
-"""The guard, from when there is an amf.conf: most nodes have none, and need neither process nor code."""
+"""Starts the guard only when there is an amf.conf. Most nodes have none and need neither its process nor
+code.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +16,10 @@ if TYPE_CHECKING:
     from aisexec.host.programs import GuardedPrograms, Log, Loop
 
 
-class LatePrograms:
-    """aisexec.services.programs.Programs: nothing comes of what is asked for before begin()."""
+class LazyPrograms:
+    """An aisexec.services.programs.Programs that ignores all requests until begin() has started the guard."""
 
     def __init__(self, state_dir: str, log: Log) -> None:
-        """See GuardedPrograms."""
         self._state_dir = state_dir
         self._log = log
         self._guard: GuardedPrograms | None = None
@@ -26,35 +27,37 @@ class LatePrograms:
 
     @property
     def left_behind(self) -> bool:
-        """A guard may still have what an executive before this one has started."""
+        """True if a guard may still be running what a previous executive started."""
         return record_of(self._state_dir).with_suffix(SOCKET_SUFFIX).exists()
 
     def begin(self) -> None:
-        """Start the guard, unless it runs."""
+        """Start the guard unless it is already running."""
         if self._guard is None:
             from aisexec.host.programs import GuardedPrograms
 
             try:
                 self._guard = GuardedPrograms(self._state_dir, self._log)
             except OSError as error:
-                self._log(LOG_ERR, f"No guard can be started, so no services of amf.conf: {error}")
+                self._log(LOG_ERR, f"Cannot start the guard; the services in amf.conf will not run: {error}")
                 return
             if self._connection is not None:
                 self._guard.connect(*self._connection)
 
     def connect(self, loop: Loop, deliver: Callable[[ProgramEvent], object]) -> None:
-        """From now on services can be told."""
+        """Pass the guard's events to `deliver` from now on."""
         self._connection = loop, deliver
         if self._guard is not None:
             self._guard.connect(loop, deliver)
 
     def close(self) -> None:
-        """At the end."""
+        """Shut the guard down, if it was started."""
         if self._guard is not None:
             self._guard.close()
 
     def __getattr__(self, name: str) -> Any:
-        """A method of Programs, which may be asked for long before it is called."""
+        """Return a Programs method that looks up the guard on each call, since it may be bound before
+        begin().
+        """
 
         def call(*arguments: Any, **more: Any) -> None:
             programs: Programs = self._guard or NoPrograms()
