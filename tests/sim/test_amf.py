@@ -1,4 +1,4 @@
-"""What users rely on when they write `service web { run = ... }`."""
+"""Failover, recovery and administration of a simple `service web { run = ... }`."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def cluster():
     return Failover(WEB).start()
 
 
-def test_first_choice_first_and_then_whoever_is_left(cluster):
+def test_service_starts_on_the_preferred_node_and_fails_over_without_failback(cluster):
     assert cluster.runs("web", "alpha")
     assert cluster.running("web", "address") == ["alpha"]
     cluster.node("alpha").end("crash")
@@ -35,10 +35,10 @@ def test_first_choice_first_and_then_whoever_is_left(cluster):
     cluster.node("alpha").start()
     cluster.settle(cluster.nodes)
     cluster.pass_time(20)
-    assert cluster.running("web") == ["beta"], "it does not go back by itself"
+    assert cluster.running("web") == ["beta"], "there is no automatic failback"
 
 
-def test_a_program_that_dies_is_started_again_at_once(cluster):
+def test_dead_process_is_restarted_at_once(cluster):
     assert cluster.runs("web", "alpha")
     for _ in range(3):
         cluster.node("alpha").programs_held.kill("web")
@@ -47,8 +47,8 @@ def test_a_program_that_dies_is_started_again_at_once(cluster):
 
 
 @pytest.mark.parametrize("token", [1.0, 3.0, 10.0])
-def test_others_go_on_undisturbed_when_a_node_dies(token):
-    """Whenever that is: their leases last until the new ring is there."""
+def test_loss_of_an_idle_node_does_not_disturb_services(token):
+    """Whenever the node crashes, the survivors' leases last until the new ring has formed."""
     cluster = Failover(WEB, settings=replace(FAST, token=token, consensus=1.2 * token)).start(10 * token)
     assert cluster.runs("web", "alpha", within=10 * token)
     begin = len(cluster.history.records)
@@ -61,70 +61,70 @@ def test_others_go_on_undisturbed_when_a_node_dies(token):
     assert not [one for one in cluster.history.records[begin:] if getattr(one, "event", "") == "ended"]
 
 
-def test_a_node_that_leaves_hands_over_at_once(cluster):
+def test_clean_shutdown_hands_services_over_at_once(cluster):
     assert cluster.runs("web", "alpha")
     cluster.node("alpha").leave()
     assert cluster.runs("web", "beta", within=0.5)
 
 
 def starts(cluster, since):
-    """Of programs."""
+    """Return the times at which the service's process has been started since `since`."""
     records = [one for one in cluster.history.records if getattr(one, "event", "") == "runs"]
     return [one.at for one in records if one.at >= since and one.content[0].startswith("safComp=program")]
 
 
-def test_a_service_that_fails_everywhere_is_tried_again_ever_more_rarely(cluster):
+def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
     for node in cluster.nodes.values():
-        node.programs_held.trouble("fail", "web", 10_000)
+        node.programs_held.inject("fail", "web", 10_000)
     begin = cluster.now
     cluster.pass_time(1000)
     assert len([at for at in starts(cluster, begin) if at < begin + 2]) < 8
     assert len(starts(cluster, begin + 700)) <= 12
     first, *places = cluster.why("web")
-    assert first == "Nobody is active for web."
+    assert first == "web is not active on any node."
     assert places[0].startswith("alpha (first choice): it has failed: program ended with status 1; tried")
     assert all(re.search("tried again after 600 s, [0-9]+ (s|min) ago$", place) for place in places)
-    cluster.node("beta").programs_held.trouble("fail", "web", 0)
+    cluster.node("beta").programs_held.inject("fail", "web", 0)
     assert cluster.order(Operation.REPAIRED, "web/beta") == "OK"
     assert cluster.runs("web", "beta")
 
 
 @pytest.mark.parametrize("seconds", [5, 60])
-def test_a_problem_that_passes_leaves_a_service_that_runs(cluster, seconds):
-    """As a mount that comes late."""
+def test_service_recovers_from_a_temporary_failure_on_all_nodes(cluster, seconds):
+    """An example is a file system that is mounted late."""
     for node in cluster.nodes.values():
-        node.programs_held.trouble("fail", "web", seconds)
+        node.programs_held.inject("fail", "web", seconds)
     cluster.pass_time(seconds)
     assert cluster.wait(lambda: cluster.running("web"), seconds)
     cluster.pass_time(60)
     assert len(cluster.running("web")) == 1
 
 
-def test_moving_leaves_nothing_behind(cluster):
+def test_move_stops_the_service_on_its_old_node(cluster):
     assert cluster.runs("web", "alpha")
     cluster.pass_time(0.5)
     assert cluster.order(Operation.SI_SWAP, "web", "gamma") == "OK"
     assert cluster.runs("web", "gamma", within=0.5)
     cluster.pass_time(0.5)
-    assert cluster.order(Operation.SI_SWAP, "web", "gamma") == "it is there"
+    assert cluster.order(Operation.SI_SWAP, "web", "gamma") == "it already runs there"
     assert cluster.order(Operation.SI_SWAP, "web") == "OK"
     assert cluster.runs("web", "beta", within=0.5)
     assert cluster.order(Operation.SI_SWAP, "web", "delta") == "there is no delta"
 
 
-def test_locked_nodes_get_no_work_until_they_are_unlocked(cluster):
+def test_locked_node_or_service_runs_nothing_until_unlocked(cluster):
     assert cluster.runs("web", "alpha")
     assert cluster.order(Operation.LOCK, "alpha") == "OK"
     assert cluster.runs("web", "beta", within=0.5)
     assert cluster.order(Operation.LOCK, "alpha") == "it is locked"
     assert cluster.order(Operation.LOCK, "web") == "OK"
     assert cluster.runs("web", within=0.5)
-    assert cluster.why("web")[:2] == ["Nobody is active for web.", "It is locked."]
+    assert cluster.why("web")[:2] == ["web is not active on any node.", "It is locked."]
     assert cluster.order(Operation.UNLOCK, "web") == "OK"
     assert cluster.runs("web", "beta", within=0.5)
 
 
-def test_restart_counts_for_no_escalation(cluster):
+def test_restart_command_does_not_count_towards_escalation(cluster):
     assert cluster.runs("web", "alpha")
     for _ in range(20):
         assert cluster.order(Operation.RESTART, "web") == "OK"
@@ -132,7 +132,7 @@ def test_restart_counts_for_no_escalation(cluster):
     assert cluster.running("web") == ["alpha"]
 
 
-def test_maintenance_moves_nothing_and_goes_on_with_what_runs(cluster):
+def test_recovery_is_postponed_until_maintenance_ends(cluster):
     assert cluster.runs("web", "alpha")
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.node("alpha").programs_held.kill("web")
@@ -142,31 +142,31 @@ def test_maintenance_moves_nothing_and_goes_on_with_what_runs(cluster):
     assert cluster.runs("web", "alpha", within=0.5)
 
 
-def test_a_move_that_would_wait_for_quorum_is_refused(cluster):
+def test_move_that_would_wait_for_quorum_is_refused(cluster):
     assert cluster.runs("web", "alpha")
     cluster.pass_time(1)
-    cluster.node("alpha").programs_held.trouble("stuck", "web", 100.0)
+    cluster.node("alpha").programs_held.inject("stuck", "web", 100.0)
     assert cluster.order(Operation.SI_SWAP, "web") == "OK"
     cluster.pass_time(1)
     cluster.partition([3], [1, 2])
     cluster.settle([3])
-    refusal = "something is under way, and cannot go on without quorum"
+    refusal = "a start or stop is in progress, and cannot finish without quorum"
     assert cluster.order(Operation.SI_SWAP, "web", at="gamma") == refusal
 
 
-def test_a_move_that_would_wait_for_the_end_of_maintenance_is_refused(cluster):
+def test_move_that_would_wait_for_the_end_of_maintenance_is_refused(cluster):
     assert cluster.runs("web", "alpha")
     cluster.pass_time(1)
-    cluster.node("alpha").programs_held.trouble("stuck", "web", 100.0)
+    cluster.node("alpha").programs_held.inject("stuck", "web", 100.0)
     assert cluster.order(Operation.SI_SWAP, "web") == "OK"
     cluster.pass_time(1)
-    assert cluster.order(Operation.SI_SWAP, "web") == "something is under way"
+    assert cluster.order(Operation.SI_SWAP, "web") == "a start or stop is in progress"
     assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
     cluster.pass_time(1)
-    assert cluster.order(Operation.SI_SWAP, "web") == "maintenance is on there"
+    assert cluster.order(Operation.SI_SWAP, "web") == "a node involved is in maintenance"
 
 
-def test_what_operators_have_ordered_outlives_the_cluster(cluster):
+def test_locks_and_maintenance_survive_a_cluster_restart(cluster):
     assert cluster.runs("web", "alpha")
     assert cluster.order(Operation.LOCK, "alpha") == "OK"
     assert cluster.runs("web", "beta", within=0.5)
@@ -183,7 +183,7 @@ def test_what_operators_have_ordered_outlives_the_cluster(cluster):
     assert cluster.runs("web", "beta", within=1.0)
 
 
-def test_what_there_is_and_what_has_happened(cluster):
+def test_status_history_and_what_if_describe_the_service(cluster):
     assert cluster.runs("web", "alpha")
     cluster.pass_time(1)
     places = {
@@ -202,20 +202,22 @@ def test_what_there_is_and_what_has_happened(cluster):
     assert [row.note for row in cluster.what_if("beta", "gamma")] == ["nobody: there is no quorum"]
 
 
-def test_a_changed_file_changes_only_what_has_changed(cluster):
+def test_reload_affects_only_changed_services(cluster):
     assert cluster.runs("web", "alpha")
     before = len(cluster.history.records)
     cluster.reload(WEB + "service db {\nrun = db\nnodes = beta\n}\n")
     assert cluster.runs("db", "beta", within=2.0)
     cluster.pass_time(5)
-    told = [one for one in cluster.history.records[before:] if getattr(one, "event", "") in ("runs", "ended")]
-    assert not [one for one in told if one.content[0].endswith("safApp=web")]
+    events = [
+        one for one in cluster.history.records[before:] if getattr(one, "event", "") in ("runs", "ended")
+    ]
+    assert not [one for one in events if one.content[0].endswith("safApp=web")]
     cluster.reload(WEB.replace("address", "nodes = beta gamma\naddress"))
     assert cluster.runs("web", "beta", within=2.0)
     assert cluster.runs("db", within=2.0)
 
 
-def test_a_node_with_another_file_runs_nothing_until_it_has_the_same(cluster):
+def test_node_with_a_different_amf_conf_runs_nothing_until_it_matches(cluster):
     assert cluster.runs("web", "alpha")
     other = WEB.replace("nginx", "apache")
     cluster.reload(other, "alpha")
@@ -243,42 +245,42 @@ def test_two_hundred_services_on_eight_nodes():
     assert cluster.wait(lambda: len(places()) == 200 and "gamma" not in places(), 10.0)
 
 
-def test_a_node_that_was_switched_off_is_not_waited_for():
+def test_fenced_node_fails_over_before_its_lease_expires():
     cluster = Failover(WEB, keys={"amf.fence": text("/sbin/fence --off")}).start()
     assert cluster.runs("web", "alpha")
     cluster.node("alpha").end("lost")
-    assert cluster.runs("web", "beta", within=2.5)  # the ring's formation alone
+    assert cluster.runs("web", "beta", within=2.5)  # only the time to form a new ring
 
 
-def test_changes_are_told_on_an_event_channel():
-    cluster, told = Failover(WEB), []
+def test_role_changes_are_published_on_an_event_channel():
+    cluster, events = Failover(WEB), []
     for node in cluster.nodes.values():
         node.start()
-        node.executive.services[Evt.id].announce = lambda *event: told.append(event)
+        node.executive.services[Evt.id].announce = lambda *event: events.append(event)
     assert cluster.runs("web", "alpha")
     cluster.pass_time(1)
-    assert told == [
+    assert events == [
         (b"amf", [b"web", b"alpha", b"active"], b"active"),
         (b"amf", [b"web", b"beta", b"standby"], b"standby"),
     ]
 
 
-def test_without_a_quorum_provider_each_part_goes_on_and_one_keeps_it_when_they_meet():
+def test_without_a_quorum_provider_both_partitions_run_the_service_until_they_merge():
     cluster = Failover(WEB, quorum=None).start()
     assert cluster.runs("web", "alpha")
     cluster.partition([1], [2, 3])
     assert cluster.runs("web", "alpha", "beta", within=5.0)
     cluster.heal()
     cluster.settle(cluster.nodes)
-    assert cluster.runs("web", "beta", within=2.0), "where more nodes are"
+    assert cluster.runs("web", "beta", within=2.0), "the larger partition keeps it"
     cluster.pass_time(5)
     assert cluster.running("web") == ["beta"]
 
 
 @pytest.mark.parametrize("takeover", ["no", "yes"])
-def test_of_two_nodes_one_takes_over_only_if_it_may(takeover):
+def test_two_node_failover_requires_two_node_takeover(takeover):
     keys = {"amf.two_node_takeover": text(takeover)}
-    # corosync.conf gives two nodes wait_for_all, unless it says otherwise.
+    # In corosync.conf, two_node implies wait_for_all by default.
     quorum = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
     cluster = Failover(WEB, 2, keys=keys, quorum=quorum).start()
     assert cluster.runs("web", "alpha")
@@ -291,13 +293,15 @@ def test_of_two_nodes_one_takes_over_only_if_it_may(takeover):
     assert cluster.wait(lambda: len(cluster.running("web")) == 1, 5.0)
     last = cluster.running("web")[0]
     cluster.pass_time(0.1)
-    assert cluster.running("web") == [last], "it does not go back by itself"
+    assert cluster.running("web") == [last], "there is no automatic failback"
     cluster.node(last).leave()
-    assert cluster.runs("web", "beta" if last == "alpha" else "alpha", within=2.0), "it has said goodbye"
+    assert cluster.runs("web", "beta" if last == "alpha" else "alpha", within=2.0), "it has left cleanly"
 
 
-def test_a_node_that_was_cut_off_earlier_does_not_know_who_is_active_now():
-    """Alpha knows of beta, which moves the service to gamma; then all but gamma and alpha forget it."""
+def test_outdated_table_does_not_start_a_service_before_absent_leases_expire():
+    """Alpha last saw the service on beta. It has moved to gamma since, and the nodes that knew have
+    restarted.
+    """
     cluster = Failover(WEB, 5).start()
     assert cluster.runs("web", "alpha")
     cluster.pass_time(1)
@@ -314,24 +318,26 @@ def test_a_node_that_was_cut_off_earlier_does_not_know_who_is_active_now():
         cluster.node(name).start()
     begin = len(cluster.history.records)
     assert cluster.wait(lambda: "gamma" not in cluster.running("web"), 10.0)
-    told = [one.content[0] for one in cluster.history.records[begin:] if getattr(one, "event", "") == "runs"]
-    assert told == [], "nobody else before gamma has ended"
+    events = [
+        one.content[0] for one in cluster.history.records[begin:] if getattr(one, "event", "") == "runs"
+    ]
+    assert events == [], "nothing starts before gamma has stopped"
     assert cluster.wait(lambda: len(cluster.running("web")) == 1, 10.0)
 
 
-def test_a_unit_of_systemd_that_cannot_be_asked_for_is_left_alone():
-    """As while systemd is upgraded: `systemctl is-active` has no answer then, and says so by status 1."""
+def test_systemd_unit_is_left_running_when_systemd_does_not_answer():
+    """While systemd is being upgraded, `systemctl is-active` exits with status 1."""
     cluster = Failover("service web {\n unit = nginx.service\n}\n").start()
     cluster.pass_time(15)
     begin = cluster.now
-    cluster.node("alpha").programs_held.trouble("ill", "web", 10)
+    cluster.node("alpha").programs_held.inject("ill", "web", 10)
     cluster.pass_time(30)
     records = [one for one in cluster.history.records if getattr(one, "event", "") in ("runs", "ended")]
     assert records
     assert not [one for one in records if one.at > begin]
 
 
-def test_others_hear_why_programs_of_a_node_were_ended(cluster):
+def test_history_shows_why_the_guard_stopped_a_service(cluster):
     assert cluster.runs("web", "alpha")
     cluster.node("alpha").programs_held.kill_guard()
     assert cluster.runs("web", "beta", within=2.0)

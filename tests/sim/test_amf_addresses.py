@@ -1,4 +1,4 @@
-"""Addresses of services: who has them is told to the neighbours, and what these say counts."""
+"""Virtual IP addresses: gratuitous ARP after a merge, and recovery from an address conflict."""
 
 from aisexec_guard.protocol import UNKNOWN_STATUS
 from tests.harness.failover import Failover
@@ -18,7 +18,7 @@ def started():
     return cluster
 
 
-def test_an_address_is_announced_within_a_second_when_nodes_meet_again(monkeypatch):
+def test_address_is_announced_within_a_second_of_a_merge(monkeypatch):
     cluster = started()
     guard, announced = cluster.node("alpha").programs_held, []
     monkeypatch.setattr(guard, "announce", lambda: announced.append(cluster.now))
@@ -31,12 +31,12 @@ def test_an_address_is_announced_within_a_second_when_nodes_meet_again(monkeypat
     assert announced[0] - met < 1
 
 
-def test_a_service_whose_address_another_host_has_is_started_again():
+def test_address_conflict_restarts_the_service():
     cluster = started()
     alpha = cluster.node("alpha")
     (name,) = (name for name in alpha.programs_held._held if "address" in name)
     runner = next(iter(cluster.engine().local.runners.values()))
-    number = runner._starter.started[name]
+    number = runner.unit.env.exit_requests[name]
     alpha.programs_held._died(name, number, UNKNOWN_STATUS)
     assert cluster.runs("web", "alpha")
     assert cluster.wait(lambda: cluster.running("web", "address") == ["alpha"], 5)

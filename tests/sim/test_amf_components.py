@@ -1,4 +1,4 @@
-"""Components that take part: the documents' story of OpenAIS 0.70.1, and AMF's callbacks."""
+"""SA-aware components: the walkthrough in the OpenAIS 0.70.1 documentation, and AMF's callbacks."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aisexec.icmap import u32
-from aisexec.services.amf import admin, commands
+from aisexec.services.amf.admin import commands, operations
 from aisexec.services.programs import Clean, Ended
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
@@ -15,7 +15,7 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.amf import AmfRequest, Callbacks, HaState, Invoked, Operation, TrackFlag, Transition
 from tests.harness.failover import NEEDED, Failover
 
-STORY = """
+WALKTHROUGH = """
 group {
     name = testamf
     model = nplusm
@@ -43,9 +43,9 @@ PLACES = ("alpha alpha alpha alpha", "alpha beta gamma alpha", "beta beta gamma 
 
 
 @pytest.mark.parametrize("places", PLACES)
-def test_the_story_of_the_documents(places):
-    """Chapter 10, with programs on one node or anywhere."""
-    cluster = Failover(STORY).start()
+def test_openais_walkthrough_gives_the_documented_callbacks(places):
+    """Follow chapter 10, with the components on one node or spread over several."""
+    cluster = Failover(WALKTHROUGH).start()
     cluster.pass_time(2)
     names = ("comp_a_in_su_x", "comp_b_in_su_x", "comp_a_in_su_y", "comp_b_in_su_y")
     nodes = places.split()
@@ -107,7 +107,7 @@ X, Y = (f"safComp=a,safSu={unit},safSg=raid,safApp=testamf" for unit in "xy")
 CSI = "safCsi=a,safSi=raid,safApp=testamf"
 
 
-def test_a_node_on_which_too_much_fails_gets_no_work_until_it_is_repaired():
+def test_node_with_too_many_unit_failures_gets_no_work_until_repaired():
     text = """
     safAmfCluster = demo {
         safAmfNode = alpha { saAmfNodeSuFailoverMax = 1 }
@@ -134,9 +134,9 @@ def test_a_node_on_which_too_much_fails_gets_no_work_until_it_is_repaired():
     runner = cluster.engine("alpha").local.runners
 
     def fail(unit):
-        component = runner[unit].unit.components[0]
-        runner[unit].blame(component, "is broken", 3)
-        runner[unit].look()
+        component = runner[unit].unit.config.components[0]
+        runner[unit].on_fault(component, "is broken", 3)
+        runner[unit].reconcile()
         cluster.pass_time(1)
 
     fail(0)
@@ -148,7 +148,7 @@ def test_a_node_on_which_too_much_fails_gets_no_work_until_it_is_repaired():
     assert "one (first choice): standby (a is broken)" in cluster.why("first")
 
 
-def test_components_that_amf_starts():
+def test_components_started_by_amf_register_get_roles_and_fail_over():
     cluster = Failover(RAID).start()
     cluster.pass_time(1)
     assert cluster.component("badname", "alpha").error is CsError.INVALID_PARAM
@@ -176,8 +176,8 @@ def test_components_that_amf_starts():
     assert "ACTIVE" in y.heard()
 
 
-def test_a_component_that_hangs_is_not_asked_to_end():
-    """It would not answer that either, and somebody else waits for its work."""
+def test_hung_component_is_killed_without_a_terminate_callback():
+    """It would not answer that callback either, and the failover would have to wait for the timeout."""
     cluster = Failover(RAID).start()
     cluster.pass_time(1)
     x, _ = cluster.component(X, "alpha"), cluster.component(Y, "beta")
@@ -191,7 +191,8 @@ def test_a_component_that_hangs_is_not_asked_to_end():
 
 @pytest.fixture
 def pair():
-    """Components that AMF has started: one is active, the other standby."""
+    """Return a cluster and its two components that AMF has started, the first active and the second standby.
+    """
     cluster = Failover(RAID).start()
     cluster.pass_time(1)
     x, y = cluster.component(X, "alpha"), cluster.component(Y, "beta")
@@ -200,7 +201,7 @@ def pair():
     return cluster, x, y
 
 
-def test_work_in_hand_is_finished_when_a_node_is_shut_down(pair):
+def test_shutdown_command_waits_for_quiescing_to_complete(pair):
     cluster, x, y = pair
     assert cluster.order(Operation.SHUTDOWN, "alpha") == "OK"
     cluster.pass_time(5)
@@ -208,7 +209,7 @@ def test_work_in_hand_is_finished_when_a_node_is_shut_down(pair):
     assert x.state() is HaState.QUIESCING
     x.hangs = True
     assert x.finish() is CsError.OK
-    assert x.state() is HaState.QUIESCED  # a program asks that before it hears what comes next
+    assert x.state() is HaState.QUIESCED  # queried before the next callback is dispatched
     cluster.pass_time(0.2)
     assert x.state() is HaState.QUIESCED
     x.hangs = False
@@ -221,7 +222,7 @@ def test_work_in_hand_is_finished_when_a_node_is_shut_down(pair):
     assert x.heard() == ["TERMINATE"]
 
 
-def test_roles_are_exchanged_one_after_the_other(pair):
+def test_swap_quiesces_the_active_component_before_activating_the_standby(pair):
     cluster, x, y = pair
     assert cluster.order(Operation.SI_SWAP, "raid") == "OK"
     cluster.pass_time(0.5)
@@ -229,7 +230,7 @@ def test_roles_are_exchanged_one_after_the_other(pair):
     assert Transition(y.last.transition) is Transition.QUIESCED
 
 
-def test_who_does_not_answer_is_started_again(pair):
+def test_component_that_misses_a_healthcheck_is_restarted(pair):
     cluster, x, y = pair
     x.hangs = True
     assert x.healthcheck("key1", Invoked.BY_AMF) is CsError.OK
@@ -239,18 +240,18 @@ def test_who_does_not_answer_is_started_again(pair):
     assert y.heard() == []
 
 
-def test_a_process_is_watched(pair):
+def test_passive_monitoring_reports_a_process_exit(pair):
     cluster, x, _ = pair
     assert x.watch(0) is CsError.INVALID_PARAM
     assert x.watch(4711) is CsError.OK
-    number = max(cluster.engine("alpha")._requests._watched)
+    number = max(cluster.engine("alpha")._requests._monitored)
     cluster.node("alpha").program_event(Ended(number, -11, ""), x.life)
     cluster.pass_time(0.1)
     (first, *_) = cluster.rows(AmfRequest.HISTORY, X.partition(",")[2])
     assert "4711 was killed by signal 11" in first.note
 
 
-def test_units_that_others_start_are_waited_for_but_not_for_ever():
+def test_startup_waits_for_external_components_only_until_its_timeout():
     cluster = Failover(RAID.replace("            saAmfCompInstantiateCmd = /opt/testamf1\n", "")).start()
     x = cluster.component(X, "alpha")
     cluster.pass_time(1)
@@ -260,7 +261,7 @@ def test_units_that_others_start_are_waited_for_but_not_for_ever():
     assert cluster.component(Y, "alpha").error is CsError.BAD_OPERATION, "it belongs to beta"
 
 
-def test_who_tracks_a_group_hears_what_becomes_of_it(pair):
+def test_protection_group_tracking_reports_changes(pair):
     cluster, _, y = pair
     assert y.track(CSI, TrackFlag.CURRENT | TrackFlag.CHANGES_ONLY, room=1) == (CsError.NO_SPACE, [])
     assert cluster.order(Operation.SI_SWAP, "raid") == "OK"
@@ -273,7 +274,7 @@ def test_who_tracks_a_group_hears_what_becomes_of_it(pair):
 
 
 @pytest.mark.parametrize("removed", ["itself", "another"])
-def test_a_reload_gives_instances_other_numbers(removed):
+def test_components_keep_working_when_a_reload_renumbers_instances(removed):
     first = RAID.replace("testamf {", "first {").replace("/opt/testamf1", "/opt/first")
     both = first.rstrip().removesuffix("}") + RAID.partition("{")[2]
     cluster = Failover(both, keys={"quorum.expected_votes": u32(3)}).start()
@@ -291,7 +292,7 @@ def test_a_reload_gives_instances_other_numbers(removed):
 
 @pytest.mark.parametrize("order", [(Operation.LOCK, "alpha"), (Operation.SI_SWAP, "raid")])
 @pytest.mark.parametrize("how", ["hangs", "dies"])
-def test_who_fails_when_it_is_to_hand_over_is_not_waited_for(pair, how, order):
+def test_handover_completes_when_the_active_component_hangs_or_dies(pair, how, order):
     cluster, x, y = pair
     x.hangs = True
     ordered = cluster.now
@@ -307,7 +308,7 @@ def test_who_fails_when_it_is_to_hand_over_is_not_waited_for(pair, how, order):
     assert again.heard() in ([], ["STANDBY"]), "it was never active"
 
 
-def test_a_standby_that_has_failed_is_used_again(pair):
+def test_failed_standby_is_assigned_again(pair):
     cluster, _, y = pair
     assert y.report_error(recovery=3) is CsError.OK
     cluster.pass_time(1)
@@ -318,8 +319,8 @@ def test_a_standby_that_has_failed_is_used_again(pair):
     assert cluster.wait(lambda: "ACTIVE" in y.told, 10.0)
 
 
-def test_nobody_is_active_before_a_component_has_stopped_that_others_started():
-    """Also when only the guard is killed, to which it does not belong."""
+def test_failover_waits_for_an_external_component_to_quiesce():
+    """This holds even if the guard is killed, because the guard does not control that component."""
     cluster = Failover(RAID.replace("            saAmfCompInstantiateCmd = /opt/testamf1\n", "")).start()
     x, y = cluster.component(X, "alpha"), cluster.component(Y, "beta")
     cluster.pass_time(6)
@@ -353,7 +354,7 @@ safAmfCluster = c {
 """
 
 
-def test_two_are_active_for_one_thing_and_standby_for_the_other():
+def test_n_way_units_are_active_for_one_instance_and_standby_for_the_other():
     cluster = Failover(N_WAY).start()
     x = cluster.component("safComp=a,safSu=one,safSg=db,safApp=shop", "alpha")
     y = cluster.component("safComp=a,safSu=two,safSg=db,safApp=shop", "beta")
@@ -365,20 +366,20 @@ def test_two_are_active_for_one_thing_and_standby_for_the_other():
     assert y.heard() == ["ACTIVE"]
 
 
-def test_a_program_speaks_for_another_component():
-    cluster = Failover(STORY).start()
+def test_proxy_registers_another_component():
+    cluster = Failover(WALKTHROUGH).start()
     cluster.pass_time(2)
-    speaker = cluster.component("comp_a_in_su_x", "alpha", callbacks=A)
-    speaker.name = "comp_b_in_su_x"
-    assert speaker.register(A, proxy="comp_a_in_su_z") is CsError.BAD_OPERATION
-    assert speaker.register(A, proxy="comp_a_in_su_x") is CsError.OK
+    client = cluster.component("comp_a_in_su_x", "alpha", callbacks=A)
+    client.name = "comp_b_in_su_x"
+    assert client.register(A, proxy="comp_a_in_su_z") is CsError.BAD_OPERATION
+    assert client.register(A, proxy="comp_a_in_su_x") is CsError.OK
     cluster.pass_time(0.5)
-    assert speaker.heard() == ["IN_SERVICE", "IN_SERVICE", "ACTIVE", "ACTIVE"]
-    speaker.name = "comp_a_in_su_x"
-    assert speaker.unregister() is CsError.BAD_OPERATION, "it speaks for another one"
-    speaker.exit()
+    assert client.heard() == ["IN_SERVICE", "IN_SERVICE", "ACTIVE", "ACTIVE"]
+    client.name = "comp_a_in_su_x"
+    assert client.unregister() is CsError.BAD_OPERATION, "it is still the proxy of another component"
+    client.exit()
     cluster.pass_time(0.5)
-    assert cluster.engine().local.participants.registered == {}
+    assert cluster.engine().local.host.registry.registered == {}
 
 
 BEHIND_A_PROXY = """
@@ -396,18 +397,18 @@ safAmfCluster = c {
 """
 
 
-def test_a_proxy_that_amf_has_started_registers_what_it_starts():
+def test_proxy_started_by_amf_can_register_a_proxied_component():
     cluster = Failover(BEHIND_A_PROXY).start()
     rest = ",safSu=one,safSg=db,safApp=shop"
     assert cluster.wait(lambda: cluster.running("db", "a") or cluster.running("shop", "a"), 20)
-    speaker = cluster.component(f"safComp=a{rest}", "alpha")
-    speaker.name = f"safComp=b{rest}"
-    assert speaker.register(proxy=f"safComp=a{rest}") is CsError.OK
+    client = cluster.component(f"safComp=a{rest}", "alpha")
+    client.name = f"safComp=b{rest}"
+    assert client.register(proxy=f"safComp=a{rest}") is CsError.OK
     cluster.pass_time(10)
-    assert speaker.heard() == ["ACTIVE", "ACTIVE"]
+    assert client.heard() == ["ACTIVE", "ACTIVE"]
 
 
-def test_who_is_ordered_to_stand_by_while_he_is_away_and_active_stops_first(monkeypatch):
-    monkeypatch.setattr(commands, "check_request", admin.check)  # as older nodes take a move
+def test_component_made_standby_during_a_partition_is_quiesced_first(monkeypatch):
+    monkeypatch.setattr(commands, "validate_request", operations.validate)  # accept a move from a lost node
     result = run(parse(Path(__file__).with_name("found").joinpath("amf-102407.plan").read_text()))
     assert not result.failed, result.what

@@ -1,4 +1,4 @@
-"""Nodes that are lost are switched off before others do their work, where somebody has written how."""
+"""Fencing of lost nodes, and failover in two-node clusters and during maintenance."""
 
 from __future__ import annotations
 
@@ -33,21 +33,21 @@ def three(keys, **more):
     return cluster
 
 
-def told(cluster, since):
-    """What has been started and has ended."""
+def events(cluster, since):
+    """Return the records of components that have started or stopped since `since`."""
     records = [one for one in cluster.history.records if getattr(one, "event", "") in ("runs", "ended")]
     return [one for one in records if one.at > since]
 
 
 @pytest.mark.parametrize("keys", [FENCE, AGENT], ids=["command", "agent"])
-def test_of_two_nodes_the_other_one_takes_over_when_its_partner_is_off(keys):
+def test_two_node_cluster_fails_over_after_fencing(keys):
     cluster = two(keys)
     cluster.node("alpha").end("lost")
     assert cluster.runs("web", "beta", within=10.0)
     assert cluster.outlets.switched == [("alpha", "off")]
 
 
-def test_of_two_halves_that_who_runs_something_goes_first():
+def test_fence_race_is_won_by_the_node_running_services():
     cluster = two(FENCE)
     assert cluster.order(Operation.SI_SWAP, "web", "beta") == "OK"
     cluster.pass_time(1)
@@ -57,7 +57,7 @@ def test_of_two_halves_that_who_runs_something_goes_first():
     assert cluster.running("web") == ["beta"]
 
 
-def test_nothing_is_taken_over_before_the_node_is_off():
+def test_failover_waits_for_fencing_to_succeed():
     cluster = three(FENCE)
     cluster.outlets.delay = 9.0
     cluster.partition([1], [2, 3])
@@ -66,24 +66,24 @@ def test_nothing_is_taken_over_before_the_node_is_off():
     assert cluster.runs("web", "beta", within=5.0)
 
 
-def test_a_fence_that_fails_is_tried_again():
+def test_failed_fencing_is_retried():
     cluster = three(FENCE)
     cluster.outlets.fails = True
     cluster.node("alpha").end("lost")
     cluster.pass_time(30)
     assert cluster.running("web") == []
-    assert "Waited for: alpha could not be switched off" in cluster.why("web", at="beta")[-1]
+    assert "Waiting for fencing of alpha, which has failed so far" in cluster.why("web", at="beta")[-1]
     cluster.outlets.fails = False
     assert cluster.runs("web", "beta", within=60.0)
 
 
-def test_an_operator_may_say_that_a_node_is_off():
+def test_gone_command_replaces_failed_fencing():
     cluster = two(FENCE)
     cluster.outlets.fails = True
     cluster.node("alpha").end("lost")
     cluster.pass_time(30)
     assert cluster.running("web") == []
-    assert cluster.order(Operation.GONE, "beta", at="beta") == "the node is there"
+    assert cluster.order(Operation.GONE, "beta", at="beta") == "the node is still a member of the cluster"
     assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
     assert cluster.runs("web", "beta", within=1.0)
     cluster.outlets.fails = False
@@ -91,24 +91,24 @@ def test_an_operator_may_say_that_a_node_is_off():
     assert cluster.outlets.switched == []
 
 
-def test_leases_are_enough_if_that_is_wanted():
+def test_expired_lease_suffices_if_fencing_is_not_required():
     cluster = three(FENCE, **{"amf.fence_required": text("no")})
     cluster.outlets.fails = True
     cluster.node("alpha").end("lost")
     assert cluster.runs("web", "beta", within=7.0)
 
 
-def test_an_agent_that_says_off_is_not_believed_when_the_status_is_on():
+def test_fencing_fails_if_the_device_still_reports_on():
     cluster = three(AGENT)
     cluster.outlets.lies = True
     cluster.partition([1], [2, 3])
     cluster.pass_time(10)
-    assert cluster.running("web") == [], "its lease is over, but nobody knows what else it does"
+    assert cluster.running("web") == [], "the lease has expired, but the node has not been fenced"
     cluster.outlets.lies = False
     assert cluster.runs("web", "beta", within=20.0)
 
 
-def test_a_reboot_is_off_and_then_on():
+def test_reboot_action_powers_the_node_off_and_then_on():
     cluster = three(AGENT, **{"amf.fence": text("fence_ipmilan action=reboot")})
     cluster.node("alpha").end("lost")
     assert cluster.runs("web", "beta", within=5.0)
@@ -119,7 +119,7 @@ def test_a_reboot_is_off_and_then_on():
     assert cluster.outlets.switched == [("alpha", "off"), ("alpha", "on")]
 
 
-def test_in_maintenance_a_cable_may_be_pulled():
+def test_partition_during_maintenance_stops_and_fences_nothing():
     cluster = three(FENCE)
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.pass_time(1)
@@ -138,8 +138,8 @@ def test_in_maintenance_a_cable_may_be_pulled():
 
 @pytest.mark.parametrize("where", ["cluster", "alpha"])
 @pytest.mark.parametrize("after", [0.5, 2.5])
-def test_maintenance_that_only_a_part_without_quorum_knows_of_keeps_nothing_from_moving(where, after):
-    """The others take over when the lease is over; until then it is ended there."""
+def test_maintenance_set_in_an_inquorate_partition_does_not_prevent_failover(where, after):
+    """The majority takes over when the lease expires, so the minority must have stopped by then."""
     cluster = three({})
     cluster.partition([1], [2, 3])
     cluster.pass_time(after)
@@ -148,7 +148,7 @@ def test_maintenance_that_only_a_part_without_quorum_knows_of_keeps_nothing_from
     assert cluster.running("web") == ["beta"]
 
 
-def test_what_was_lost_during_maintenance_does_not_end_by_itself():
+def test_node_lost_in_maintenance_keeps_its_services_until_declared_gone():
     cluster = three({})
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.pass_time(1)
@@ -163,8 +163,8 @@ def test_what_was_lost_during_maintenance_does_not_end_by_itself():
 
 
 @pytest.mark.parametrize("after", [0.01, 0.05])
-def test_a_node_that_is_lost_before_it_hears_that_maintenance_is_off_is_waited_for(after):
-    """The token rests with who has spoken last, so the order still goes into the old ring."""
+def test_node_lost_before_it_learns_that_maintenance_has_ended_is_waited_for(after):
+    """The token is held by the node that sent last, so the command is still ordered in the old ring."""
     cluster = three({})
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster", at="beta") == "OK"
     cluster.pass_time(after)
@@ -174,14 +174,14 @@ def test_a_node_that_is_lost_before_it_hears_that_maintenance_is_off_is_waited_f
     assert not cluster.engine("beta").table.maintenance
 
 
-def test_what_a_node_has_it_keeps_when_its_partner_is_lost():
-    """Nobody else can take it over: it goes on, and is started again when it fails."""
+def test_one_of_two_nodes_keeps_its_services_when_its_peer_is_lost():
+    """No node can take the service over, so it keeps running and is restarted if it fails."""
     cluster = two({})
     begin = cluster.now
     cluster.node("beta").end("lost")
     cluster.pass_time(30)
     assert cluster.running("web") == ["alpha"]
-    assert not told(cluster, begin)
+    assert not events(cluster, begin)
     cluster.node("alpha").programs_held.kill("web")
     assert cluster.runs("web", "alpha", within=0.5)
     cluster.node("beta").start()
@@ -190,7 +190,7 @@ def test_what_a_node_has_it_keeps_when_its_partner_is_lost():
     assert cluster.running("web") == ["alpha"]
 
 
-def test_neither_of_two_nodes_takes_the_others_place_when_the_cable_is_pulled():
+def test_two_node_partition_causes_no_failover():
     both = WEB + "service db {\n run = /usr/bin/db\n nodes = beta alpha\n}\n"
     cluster = Failover(both, 2, quorum=TWO).start()
     assert cluster.runs("web", "alpha")
@@ -202,12 +202,12 @@ def test_neither_of_two_nodes_takes_the_others_place_when_the_cable_is_pulled():
     cluster.heal()
     cluster.settle(cluster.nodes)
     cluster.pass_time(10)
-    assert not told(cluster, begin)
+    assert not events(cluster, begin)
     assert cluster.order(Operation.SI_SWAP, "web", "beta") == "OK"
     assert cluster.runs("web", "beta", within=1.0)
 
 
-def test_an_operator_says_which_of_two_nodes_is_off():
+def test_gone_command_allows_a_two_node_failover():
     cluster = two({})
     cluster.node("alpha").end("lost")
     cluster.pass_time(20)
@@ -216,8 +216,8 @@ def test_an_operator_says_which_of_two_nodes_is_off():
     assert cluster.runs("web", "beta", within=1.0)
 
 
-def test_of_two_nodes_one_that_stands_still_keeps_what_it_has():
-    """Nobody can take over, so its lease does not matter."""
+def test_paused_node_of_two_keeps_its_services():
+    """Its peer cannot take over, so the lease does not apply."""
     cluster = two({})
     begin = cluster.now
     cluster.node("alpha").pause()
@@ -225,12 +225,11 @@ def test_of_two_nodes_one_that_stands_still_keeps_what_it_has():
     cluster.node("alpha").resume()
     cluster.settle(cluster.nodes)
     cluster.pass_time(10)
-    assert not told(cluster, begin)
+    assert not events(cluster, begin)
     assert cluster.running("web") == ["alpha"]
 
 
-def test_one_of_two_comes_back_alone_after_a_power_cut():
-    """It waits for its partner, and says so, until an operator says that it is off."""
+def test_one_of_two_nodes_starting_alone_waits_until_its_peer_is_declared_gone():
     cluster = two({})
     for name in ("alpha", "beta"):
         cluster.node(name).end("lost")
@@ -246,18 +245,18 @@ def test_one_of_two_comes_back_alone_after_a_power_cut():
     assert cluster.running("web") == ["beta"]
 
 
-def test_a_move_from_a_lost_node_is_refused_with_what_to_do():
+def test_move_from_a_lost_node_is_refused_with_advice():
     cluster = two({})
     cluster.partition([1], [2])
     cluster.pass_time(5)
     assert cluster.order(Operation.SI_SWAP, "web", at="beta") == (
-        "it may run on alpha, which is lost. If that is off, say so: aisexec-amf gone alpha"
+        "it may still run on the lost node alpha. If that is powered off, run: aisexec-amf gone alpha"
     )
 
 
-def test_a_node_whose_guard_was_killed_starts_nothing_by_its_old_orders():
+def test_node_whose_guard_was_killed_ignores_its_old_assignments():
     cluster = three({})
     since = cluster.now
     cluster.node("alpha").programs_held.kill_guard()
     cluster.pass_time(5)
-    assert [one.event for one in told(cluster, since)] == ["ended", "runs"]
+    assert [one.event for one in events(cluster, since)] == ["ended", "runs"]

@@ -1,9 +1,7 @@
-"""In maintenance programs need no lease: nobody takes over before it is certain that they do again."""
+"""The end of maintenance: a node's services fail over only after it has confirmed its lease again."""
 
 import pytest
 
-from aisexec.services.amf.greetings import Greeting, Greetings
-from aisexec.services.amf.maintenance import Maintenance
 from aisexec.sim.programs.program import Pending
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Operation
@@ -13,7 +11,7 @@ from tests.harness.simulated import Client
 
 WEB = "service web {\n run = /usr/sbin/nginx\n}\n"
 MOMENTS = [step * 0.0003 for step in range(16)]
-"""Seconds: some rotations of the token."""
+"""Delays in seconds that span a few token rotations."""
 
 
 def maintained():
@@ -24,18 +22,18 @@ def maintained():
     return cluster
 
 
-def begin_to_end_it(cluster, at):
+def request_maintenance_off(cluster, at):
     layout, names = amf.AMF_ENTITY_REQUEST, (pack_name(b"cluster"), pack_name(b""))
     request = amf.AmfEntityRequest(amf.AmfRequest.ADMIN, layout.size, Operation.MAINTENANCE_OFF, *names)
     cluster.let_in(cluster.node(at), 4001, amf.SERVICE_NAME, Client).want(Pending("", layout.pack(request)))
     cluster.node(at).carry_out()
 
 
-def outcomes(scene):
-    """Where it runs in the end, when alpha's executive stops at one moment or another."""
+def outcomes(scenario):
+    """Return the nodes on which the service ends up when alpha pauses after each of the delays."""
     found = set()
     for moment in MOMENTS:
-        cluster = scene(moment)
+        cluster = scenario(moment)
         cluster.pass_time(8.0)
         assert len(cluster.running("web")) <= 1, moment
         found.update(cluster.running("web"))
@@ -43,19 +41,19 @@ def outcomes(scene):
 
 
 @pytest.mark.parametrize("at", ["beta", "gamma"])
-def test_an_executive_stands_still_just_as_maintenance_ends(at):
-    def scene(moment):
+def test_service_never_runs_twice_if_its_daemon_pauses_as_maintenance_ends(at):
+    def scenario(moment):
         cluster = maintained()
-        begin_to_end_it(cluster, at)
+        request_maintenance_off(cluster, at)
         cluster.pass_time(moment * 2)
         cluster.node("alpha").pause()
         return cluster
 
-    assert outcomes(scene) == {"alpha", "beta"}
+    assert outcomes(scenario) == {"alpha", "beta"}
 
 
-def test_an_executive_comes_back_after_maintenance_and_dies_at_once():
-    def scene(moment):
+def test_service_never_runs_twice_if_its_daemon_rejoins_after_maintenance_and_pauses():
+    def scenario(moment):
         cluster = maintained()
         alpha = cluster.node("alpha")
         alpha.leave()
@@ -67,7 +65,7 @@ def test_an_executive_comes_back_after_maintenance_and_dies_at_once():
         alpha.pause()
         return cluster
 
-    assert outcomes(scene) == {"alpha", "beta"}
+    assert outcomes(scenario) == {"alpha", "beta"}
 
 
 def lost_in_maintenance():
@@ -86,7 +84,7 @@ def restart_the_others(cluster):
         cluster.node(name).start()
 
 
-def test_who_was_lost_in_maintenance_is_not_forgotten_when_the_others_are_restarted():
+def test_node_lost_in_maintenance_is_remembered_across_restarts():
     cluster = lost_in_maintenance()
     restart_the_others(cluster)
     cluster.pass_time(60)
@@ -96,10 +94,10 @@ def test_who_was_lost_in_maintenance_is_not_forgotten_when_the_others_are_restar
     assert cluster.runs("web", "beta", within=120.0)
     restart_the_others(cluster)
     cluster.pass_time(60)
-    assert not cluster.engine("beta").table.unheard, "nor that it is off"
+    assert not cluster.engine("beta").table.absent_without_lease, "the gone command is remembered too"
 
 
-def test_who_has_come_back_is_not_waited_for_at_the_next_start():
+def test_node_that_rejoined_after_maintenance_does_not_block_the_next_startup():
     cluster = lost_in_maintenance()
     cluster.heal()
     cluster.settle(cluster.nodes)
@@ -110,7 +108,7 @@ def test_who_has_come_back_is_not_waited_for_at_the_next_start():
     assert cluster.runs("web", "beta", within=120.0)
 
 
-def test_a_node_that_has_missed_the_end_of_maintenance_makes_nobody_wait_for_another():
+def test_outdated_maintenance_file_does_not_block_the_startup():
     cluster = maintained()
     cluster.node("alpha").power_off()
     cluster.settle([2, 3])
@@ -122,23 +120,3 @@ def test_a_node_that_has_missed_the_end_of_maintenance_makes_nobody_wait_for_ano
     cluster.pass_time(1)
     cluster.node("beta").start()
     assert cluster.runs("web", "alpha", within=120.0)
-
-
-def test_a_node_of_an_older_version_is_replaced_after_maintenance(monkeypatch):
-    """It says neither that it will confirm its lease, nor does it."""
-    say, look = Greetings.say, Maintenance.confirm
-
-    def greet(self, **what):
-        said = say(self, **what)
-        return {**said, "unit": said["unit"] & ~Greeting.CONFIRMS} if self._context.nodeid == 1 else said
-
-    def confirm(self, *, leased):
-        look(self, leased=leased and self._context.nodeid != 1)
-
-    monkeypatch.setattr(Greetings, "say", greet)
-    monkeypatch.setattr(Maintenance, "confirm", confirm)
-    cluster = maintained()
-    assert cluster.order(Operation.MAINTENANCE_OFF, "cluster", at="beta") == "OK"
-    cluster.pass_time(0.1)
-    cluster.node("alpha").power_off()
-    assert cluster.runs("web", "beta", within=10.0)

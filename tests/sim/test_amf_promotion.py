@@ -1,4 +1,4 @@
-"""Replicas of a service: one is promoted, the best of the others takes over."""
+"""Promotable replicas: one is promoted, and the best of the others takes over from it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ service db {
 
 
 def events(cluster, begin=0):
-    """What agents and guards have done, but for the clients of the agents."""
+    """Return the starts, stops, promotions and demotions since history record number `begin`."""
     found = []
     for one in cluster.history.records[begin:]:
         if isinstance(one, Heard) and one.event in ("runs", "ended", "promoted", "demoted"):
@@ -42,7 +42,7 @@ def promoted(cluster):
 
 
 def scores(cluster):
-    """Those that were said last."""
+    """Return the latest promotion score of each node."""
     return {
         NAMES[one.life[0] - 1]: one.about[0]
         for one in cluster.history.records
@@ -63,14 +63,14 @@ def best(cluster, *names):
     return max(names, key=found.__getitem__)
 
 
-def test_the_best_replica_is_promoted_and_has_the_address(cluster):
+def test_best_replica_is_promoted_before_it_gets_the_address(cluster):
     first = best(cluster, "alpha", "beta", "gamma")
     assert promoted(cluster) == cluster.running("db", "address") == [first]
-    told = events(cluster)
-    assert told.index(f"{first} pgsql promoted") < told.index(f"{first} address runs")
+    history = events(cluster)
+    assert history.index(f"{first} pgsql promoted") < history.index(f"{first} address runs")
 
 
-def test_the_best_of_the_others_takes_over(cluster):
+def test_best_remaining_replica_takes_over(cluster):
     first = promoted(cluster)[0]
     others = [name for name in NAMES[:3] if name != first]
     cluster.pass_time(0.5)
@@ -85,7 +85,7 @@ def test_the_best_of_the_others_takes_over(cluster):
     assert cluster.running("db", "address") == [second]
 
 
-def test_a_move_demotes_before_the_address_goes(cluster):
+def test_move_demotes_the_primary_before_removing_its_address(cluster):
     first = promoted(cluster)[0]
     second = next(name for name in NAMES[:3] if name != first)
     cluster.pass_time(0.5)
@@ -99,7 +99,7 @@ def test_a_move_demotes_before_the_address_goes(cluster):
     ]  # fmt: skip
 
 
-def test_a_primary_that_fails_is_replaced_and_stands_by(cluster):
+def test_failed_primary_is_replaced_and_restarted_as_a_replica(cluster):
     first = promoted(cluster)[0]
     cluster.pass_time(0.5)
     cluster.node(first).programs_held.kill("db", "pgsql")
@@ -108,7 +108,7 @@ def test_a_primary_that_fails_is_replaced_and_stands_by(cluster):
     assert len(promoted(cluster)) == 1
 
 
-def test_a_replica_that_fails_is_started_again(cluster):
+def test_failed_replica_is_restarted_without_a_failover(cluster):
     first = promoted(cluster)[0]
     other = next(name for name in NAMES[:3] if name != first)
     cluster.pass_time(0.5)
@@ -119,7 +119,7 @@ def test_a_replica_that_fails_is_started_again(cluster):
 
 
 @pytest.mark.parametrize("everywhere", [False, True])
-def test_a_primary_stays_one_when_its_executive_is_started_anew(cluster, everywhere):
+def test_primary_stays_promoted_across_a_daemon_restart(cluster, everywhere):
     first = promoted(cluster)[0]
     cluster.pass_time(1)
     begin = len(cluster.history.records)
@@ -145,19 +145,19 @@ service entry {
 """
 
 
-def test_a_primary_that_cannot_say_so_when_its_executive_is_started_anew_is_not_promoted_again(cluster):
+def test_primary_is_not_promoted_again_if_its_probe_fails_after_a_daemon_restart(cluster):
     first = promoted(cluster)[0]
     cluster.pass_time(1)
     begin = len(cluster.history.records)
     node = cluster.node(first)
     node.programs_held.restart("kill")
-    node.programs_held.trouble("bad monitor", "db", 0.5)
+    node.programs_held.inject("bad monitor", "db", 0.5)
     cluster.pass_time(3)
     assert events(cluster, begin) == []
 
 
 @pytest.mark.parametrize(("number", "count"), [("all", 3), ("2", 2)])
-def test_several_are_promoted_and_an_address_is_where_one_is(number, count):
+def test_address_follows_one_of_several_promoted_replicas(number, count):
     cluster = Failover(SEVERAL.replace("NUMBER", number)).start()
     assert cluster.wait(lambda: len(promoted(cluster)) == count and cluster.running("entry", "address"), 20)
     assert len(cluster.running("db", "galera")) == 3
@@ -177,8 +177,8 @@ def test_several_are_promoted_and_an_address_is_where_one_is(number, count):
 
 
 @pytest.mark.parametrize("first", ["ill", "primary"])
-def test_a_primary_that_all_have_forgotten_stays_the_only_one(cluster, first):
-    """Its guard has it yet; on another node the agent can neither say whether it runs nor stop it."""
+def test_primary_that_no_table_remembers_stays_the_only_primary(cluster, first):
+    """Its guard still holds it, while on another node the agent can neither probe nor stop its resource."""
     (primary,) = promoted(cluster)
     ill, third = (name for name in NAMES[:3] if name != primary)
     assert cluster.order(Operation.MAINTENANCE_ON, primary) == "OK"
@@ -187,7 +187,7 @@ def test_a_primary_that_all_have_forgotten_stays_the_only_one(cluster, first):
     cluster.node(primary).end("crash")
     for name in (ill, third):
         cluster.node(name).power_off()
-    cluster.node(ill).programs_held.trouble("ill", "db", 4.0)
+    cluster.node(ill).programs_held.inject("ill", "db", 4.0)
     for name in (ill, third, primary) if first == "ill" else (primary, third, ill):
         cluster.node(name).start()
         cluster.pass_time(1)
@@ -199,7 +199,7 @@ def test_a_primary_that_all_have_forgotten_stays_the_only_one(cluster, first):
 
 
 @pytest.mark.parametrize(("score", "expected"), [("1000", True), ("-INFINITY", False)])
-def test_a_score_counts_that_is_given_while_the_primary_is_being_fenced(score, expected):
+def test_score_set_while_the_primary_is_being_fenced_takes_effect(score, expected):
     cluster = Failover(DB, 2, FENCE, quorum=TWO).start()
     assert cluster.wait(lambda: promoted(cluster), 20)
     (primary,) = promoted(cluster)
@@ -217,7 +217,7 @@ def test_a_score_counts_that_is_given_while_the_primary_is_being_fenced(score, e
     assert promoted(cluster) == [other] * expected
 
 
-def test_of_two_nodes_a_replica_that_has_forgotten_its_partner_is_not_promoted():
+def test_restarted_replica_is_not_promoted_while_its_only_peer_is_unreachable():
     cluster = Failover(DB, 2, quorum=replace(TWO, wait_for_all=False)).start()
     assert cluster.wait(lambda: promoted(cluster), 20)
     (primary,) = promoted(cluster)
@@ -234,7 +234,7 @@ def test_of_two_nodes_a_replica_that_has_forgotten_its_partner_is_not_promoted()
     assert cluster.wait(lambda: promoted(cluster) == [other], 20)
 
 
-def test_replicas_that_a_reload_removes_are_demoted_and_ended():
+def test_replicas_removed_by_a_reload_are_demoted_and_stopped():
     web = "service web {\n run = /usr/bin/web\n}\n"
     cluster = Failover(web + DB, keys={"quorum.expected_votes": u32(3)}).start()
     assert cluster.wait(lambda: promoted(cluster), 20)

@@ -1,4 +1,4 @@
-"""Components that a proxy starts and ends when it is asked to."""
+"""Proxied components, which a proxy starts and stops at AMF's request."""
 
 import pytest
 
@@ -43,7 +43,7 @@ def name(application, node):
 
 
 def behind_a_proxy(cluster, node, *, hangs=False):
-    """The second handle of a program, by which it has registered the database."""
+    """Register a proxy, and return its second handle, through which it registers the database."""
     proxy = cluster.component(name("proxy", node), node)
     handle = cluster.let_in(cluster.node(node), proxy.pid, SERVICE_NAME, Component)
     handle.name, handle.hangs, handle.proxy = name("db", node), hangs, proxy
@@ -67,16 +67,16 @@ def pair():
     return cluster, alpha, beta
 
 
-def test_what_has_failed_is_cleaned_up_and_started_again(pair):
+def test_failed_proxied_component_is_cleaned_up_and_restarted(pair):
     cluster, alpha, beta = pair
     assert alpha.healthcheck("alive", Invoked.BY_AMF) is CsError.OK
     assert alpha.report_error() is CsError.OK
     cluster.pass_time(2)
     assert (alpha.heard(), beta.heard()) == (["PROXIED_CLEANUP", "PROXIED_INSTANTIATE", "ACTIVE"], [])
-    assert alpha.healthcheck("alive", Invoked.BY_AMF) is CsError.OK, "the old one has ended with it"
+    assert alpha.healthcheck("alive", Invoked.BY_AMF) is CsError.OK, "the old healthcheck has been stopped"
 
 
-def test_nobody_takes_over_before_it_is_cleaned_up(pair):
+def test_failover_waits_for_the_cleanup(pair):
     cluster, alpha, beta = pair
     alpha.hangs = True
     assert alpha.report_error(recovery=3) is CsError.OK
@@ -88,7 +88,7 @@ def test_nobody_takes_over_before_it_is_cleaned_up(pair):
     assert beta.heard() == ["ACTIVE"]
 
 
-def test_an_operator_has_it_ended_and_started(pair):
+def test_instantiation_lock_stops_a_proxied_component_and_unlock_starts_it(pair):
     cluster, alpha, beta = pair
     for operation in (Operation.LOCK, Operation.LOCK_INSTANTIATION):
         assert cluster.order(operation, "db/alpha") == "OK"
@@ -99,21 +99,21 @@ def test_an_operator_has_it_ended_and_started(pair):
     assert alpha.heard() == ["PROXIED_INSTANTIATE"]
 
 
-def test_it_ends_before_its_node_leaves(pair):
+def test_proxied_component_is_terminated_before_its_node_leaves(pair):
     cluster, alpha, beta = pair
     cluster.node("alpha").leave()
     cluster.pass_time(1)
     assert (alpha.heard(), beta.heard()) == (["TERMINATE"], ["ACTIVE"])
 
 
-def test_the_standby_takes_over_when_the_proxy_is_gone(pair):
+def test_standby_takes_over_when_the_proxy_exits(pair):
     cluster, alpha, beta = pair
     alpha.exit()
     cluster.pass_time(1)
     assert beta.heard() == ["ACTIVE"]
 
 
-def test_one_that_does_not_start_gets_no_work():
+def test_proxied_component_that_does_not_start_gets_no_assignment():
     cluster = started("saAmfCompInstantiateTimeout = 1s")
     alpha, beta = behind_a_proxy(cluster, "alpha", hangs=True), behind_a_proxy(cluster, "beta")
     cluster.pass_time(15)
@@ -121,7 +121,7 @@ def test_one_that_does_not_start_gets_no_work():
     assert beta.heard() == ["PROXIED_INSTANTIATE", "ACTIVE"]
 
 
-def test_one_that_runs_only_with_work_is_not_started_before():
+def test_non_preinstantiable_component_is_not_started_before_its_assignment():
     cluster = started("saAmfCompCapability = non_preinstantiable")
     alpha = behind_a_proxy(cluster, "alpha")
     cluster.pass_time(12)
@@ -133,7 +133,7 @@ def test_one_that_runs_only_with_work_is_not_started_before():
     assert (alpha.heard(), beta.heard()) == (["CSI_REMOVE"], ["ACTIVE"])
 
 
-def test_another_program_cannot_speak_in_the_name_of_a_proxy():
+def test_another_process_cannot_register_in_the_name_of_a_proxy():
     cluster = started()
     proxy, other = cluster.component(name("proxy", "alpha"), "alpha"), cluster.component("none", "alpha")
     other.name = name("db", "alpha")
@@ -144,7 +144,7 @@ ON_DEMAND = "saAmfCompCapability = non_preinstantiable\n"
 CHANGED = "saAmfCompInstantiateTimeout = 7s\n"
 
 
-def test_one_that_runs_only_with_work_is_ended_before_another_takes_over():
+def test_non_preinstantiable_component_is_stopped_before_failover():
     cluster = started(ON_DEMAND + "saAmfCompRecoveryOnError = component_failover")
     alpha, beta = behind_a_proxy(cluster, "alpha"), behind_a_proxy(cluster, "beta")
     cluster.pass_time(12)
@@ -157,7 +157,7 @@ def test_one_that_runs_only_with_work_is_ended_before_another_takes_over():
     assert beta.heard() == ["ACTIVE"]
 
 
-def test_a_component_that_others_start_goes_on_when_amf_conf_says_something_else_of_it():
+def test_external_component_keeps_its_role_when_a_reload_changes_it():
     cluster = started()
     alpha = cluster.component(name("db", "alpha"), "alpha")
     cluster.pass_time(12)
@@ -167,7 +167,7 @@ def test_a_component_that_others_start_goes_on_when_amf_conf_says_something_else
     assert cluster.engine().table.actives(1)
 
 
-def test_the_proxy_dies_while_its_component_ends_for_another_amf_conf(pair):
+def test_standby_takes_over_if_the_proxy_dies_during_a_reload(pair):
     cluster, alpha, beta = pair
     alpha.hangs = True
     cluster.reload(CONF.replace("MORE", CHANGED))
@@ -177,7 +177,7 @@ def test_the_proxy_dies_while_its_component_ends_for_another_amf_conf(pair):
     assert beta.heard()[-1] == "ACTIVE"
 
 
-def test_an_error_is_over_with_the_registration(pair):
+def test_unregistering_clears_a_pending_error(pair):
     cluster, alpha, _ = pair
     assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
     cluster.pass_time(1)
@@ -188,7 +188,7 @@ def test_an_error_is_over_with_the_registration(pair):
     assert alpha.heard()[0] == "PROXIED_INSTANTIATE"
 
 
-def test_more_errors_do_not_disturb_the_cleanup(pair):
+def test_repeated_errors_do_not_interrupt_the_cleanup(pair):
     cluster, alpha, beta = pair
     alpha.hangs = True
     for _ in range(3):
@@ -199,7 +199,7 @@ def test_more_errors_do_not_disturb_the_cleanup(pair):
     assert beta.heard() == ["ACTIVE"]
 
 
-def test_a_node_that_stops_ends_a_proxy_behind_its_components():
+def test_shutdown_stops_proxied_components_before_their_proxy():
     conf = CONF.replace("MORE", "").replace("nwayactive", "nwayactive\nsaAmfCompInstantiateCmd = /bin/proxy")
     cluster = Failover(conf).start()
     assert cluster.wait(lambda: "alpha" in cluster.running("proxy", "one"), 20)

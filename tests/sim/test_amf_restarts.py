@@ -1,4 +1,4 @@
-"""What runs goes on while the executive beside it is started anew."""
+"""Services keep running while their node's daemon restarts, and are re-adopted afterwards."""
 
 from __future__ import annotations
 
@@ -7,12 +7,11 @@ from dataclasses import replace
 import pytest
 
 from aisexec.icmap import text
-from aisexec.services.amf.engine import Amf
-from aisexec.services.amf.greetings import Greetings
-from aisexec.services.amf.names import find
-from aisexec.services.amf.returning import Returning
-from aisexec.services.amf.takeover import Takeover
-from aisexec.services.amf.why import why
+from aisexec.services.amf.admin.why import why
+from aisexec.services.amf.cluster.hello import Handshake
+from aisexec.services.amf.cluster.readoption import Readoption
+from aisexec.services.amf.cluster.supervisor import Supervisor
+from aisexec.services.amf.names import find_entity
 from aisexec.services.programs import Clean
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Heard
@@ -26,7 +25,7 @@ service web {
 }
 """
 LEASE = 3.2
-"""Seconds."""
+"""The length of a lease in seconds, with the test cluster's timeouts."""
 
 
 def make(count=3, conf=WEB, **more):
@@ -41,7 +40,7 @@ def restart(cluster, how, *names):
         cluster.node(name).programs_held.restart(how)
 
 
-def undisturbed(cluster, since, seconds=20.0):
+def assert_undisturbed(cluster, since, seconds=20.0):
     cluster.pass_time(seconds)
     cluster.settle(cluster.nodes)
     seen = [one for one in cluster.history.records[since:] if getattr(one, "event", "") in ("runs", "ended")]
@@ -51,26 +50,26 @@ def undisturbed(cluster, since, seconds=20.0):
 
 @pytest.mark.parametrize("how", ["kill", "upgrade"])
 @pytest.mark.parametrize("count", [1, 2, 3])
-def test_one_is_restarted(how, count):
-    """A single node has nobody who remembers."""
+def test_service_survives_a_restart_of_its_daemon(how, count):
+    """In a one-node cluster, no other node remembers the service."""
     cluster = make(count)
     since = len(cluster.history.records)
     restart(cluster, how, "alpha")
-    undisturbed(cluster, since)
+    assert_undisturbed(cluster, since)
     cluster.node("alpha").programs_held.kill("web")
-    assert cluster.runs("web", "alpha", within=0.5), "it is looked after as before"
+    assert cluster.runs("web", "alpha", within=0.5), "it is monitored again"
 
 
 @pytest.mark.parametrize("how", ["kill", "upgrade"])
-def test_all_are_restarted_at_the_same_time(how):
+def test_service_survives_a_simultaneous_restart_of_all_daemons(how):
     cluster = make()
     since = len(cluster.history.records)
     restart(cluster, how, "alpha", "beta", "gamma")
-    undisturbed(cluster, since)
+    assert_undisturbed(cluster, since)
 
 
 @pytest.mark.parametrize("quorum", [QuorumOptions(), None], ids=["quorum", "none"])
-def test_in_maintenance_it_takes_as_long_as_it_takes(quorum):
+def test_service_in_maintenance_survives_a_long_absence_of_daemons(quorum):
     cluster = make(quorum=quorum)
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.pass_time(0.5)
@@ -85,21 +84,21 @@ def test_in_maintenance_it_takes_as_long_as_it_takes(quorum):
     cluster.pass_time(60)
     cluster.start()
     cluster.pass_time(10)
-    assert HaState.ACTIVE in [row.role for row in cluster.rows()], "as before, and not about to start"
+    assert HaState.ACTIVE in [row.role for row in cluster.rows()], "the service has been re-adopted"
     assert cluster.order(Operation.MAINTENANCE_OFF, "cluster") == "OK"
-    undisturbed(cluster, since)
+    assert_undisturbed(cluster, since)
     cluster.node("alpha").leave()
     assert cluster.runs("web", "beta", within=0.5)
 
 
-def test_a_fence_waits_for_who_returns():
+def test_node_is_not_fenced_during_an_announced_restart():
     cluster = make(keys={"amf.fence": text("/sbin/fence --off")})
     since = len(cluster.history.records)
     restart(cluster, "upgrade", "alpha")
-    undisturbed(cluster, since)
+    assert_undisturbed(cluster, since)
 
 
-def test_who_does_not_return_in_time_is_replaced():
+def test_service_fails_over_if_the_daemon_does_not_return_within_the_lease():
     cluster = make(keys={"amf.fence": text("/sbin/fence --off")})
     node = cluster.node("alpha")
     node.machine.returns = True
@@ -113,8 +112,8 @@ def test_who_does_not_return_in_time_is_replaced():
     assert cluster.running("web") == ["beta"]
 
 
-def test_of_two_nodes_the_last_one_is_restarted():
-    """It has no quorum then, and nobody may take over."""
+def test_service_survives_a_daemon_restart_on_the_last_of_two_nodes():
+    """The restarted node has no quorum, but no other node may take over."""
     quorum = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
     cluster = make(2, quorum=quorum)
     cluster.node("beta").end("lost")
@@ -123,10 +122,10 @@ def test_of_two_nodes_the_last_one_is_restarted():
     restart(cluster, "kill", "alpha")
     cluster.pass_time(60)
     cluster.node("beta").start()
-    undisturbed(cluster, since)
+    assert_undisturbed(cluster, since)
 
 
-def test_what_amf_conf_has_in_another_way_is_started_again():
+def test_restart_with_a_changed_amf_conf_restarts_changed_services_and_stops_removed_ones():
     cluster = make(1, WEB + "service db {\nrun = db\n}\nservice old {\nrun = old\n}\n")
     assert cluster.runs("old", "alpha")
     since = len(cluster.history.records)
@@ -141,7 +140,7 @@ def test_what_amf_conf_has_in_another_way_is_started_again():
     ]
 
 
-def test_a_program_that_has_died_meanwhile_is_started_again():
+def test_process_that_died_during_the_daemon_restart_is_restarted():
     cluster = make()
     restart(cluster, "kill", "alpha")
     cluster.pass_time(0.1)
@@ -150,7 +149,7 @@ def test_a_program_that_has_died_meanwhile_is_started_again():
     assert cluster.runs("web", "alpha", within=2.0)
 
 
-def test_in_maintenance_a_node_may_be_restarted_twice_while_it_is_alone():
+def test_service_in_maintenance_survives_two_daemon_restarts_in_a_partition():
     cluster = make()
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.pass_time(1)
@@ -162,13 +161,13 @@ def test_in_maintenance_a_node_may_be_restarted_twice_while_it_is_alone():
         cluster.node("alpha").start()
         cluster.pass_time(20)
     cluster.heal()
-    undisturbed(cluster, since)
+    assert_undisturbed(cluster, since)
 
 
 @pytest.mark.parametrize("returns", [True, False])
 @pytest.mark.parametrize("where", ["cluster", "alpha"])
-def test_what_runs_in_maintenance_is_not_forgotten(where, returns):
-    """Its executive does not run, and all others are started anew."""
+def test_service_in_maintenance_is_not_started_elsewhere_after_all_tables_are_lost(where, returns):
+    """The service's daemon is down, and all other daemons restart."""
     cluster = make()
     assert cluster.order(Operation.MAINTENANCE_ON, where) == "OK"
     cluster.pass_time(1)
@@ -183,11 +182,11 @@ def test_what_runs_in_maintenance_is_not_forgotten(where, returns):
     assert cluster.order(Operation.MAINTENANCE_OFF, where, at="beta") == "OK"
     cluster.pass_time(20)
     assert cluster.running("web") == ["alpha"]
-    hint = "alpha may still run something. If it is off, say so: aisexec-amf gone alpha"
+    hint = "alpha may still be running services. If it is powered off, run: aisexec-amf gone alpha"
     assert hint in cluster.why("web", "beta")
     if returns:
         cluster.node("alpha").start()
-        undisturbed(cluster, since)
+        assert_undisturbed(cluster, since)
     else:
         cluster.node("alpha").power_off()
         assert cluster.order(Operation.GONE, "alpha", at="gamma") == "OK"
@@ -225,11 +224,12 @@ safAmfCluster = demo {
 """
 
 
-@pytest.mark.parametrize("greeted", [True, False], ids=["in time", "too late"])
-def test_who_meets_a_node_that_remembers_nothing_keeps_what_it_runs(greeted, monkeypatch):
-    """Of two whose knowledge is as new that of the lower one counts: alpha's, who was started anew."""
-    if not greeted:
-        monkeypatch.setattr(Greetings, "waits", False)
+@pytest.mark.parametrize("in_time", [True, False], ids=["in time", "too late"])
+def test_node_keeps_its_services_when_it_merges_with_a_restarted_peer(in_time, monkeypatch):
+    """Of two equally new tables, that of the lower node id wins: here the empty table of the restarted alpha.
+    """
+    if not in_time:
+        monkeypatch.setattr(Handshake, "is_waiting", False)
     cluster = make(2, BOTH, quorum=replace(TWO, wait_for_all=False))
     assert cluster.runs("db", "beta")
     since = len(cluster.history.records)
@@ -239,52 +239,36 @@ def test_who_meets_a_node_that_remembers_nothing_keeps_what_it_runs(greeted, mon
     cluster.pass_time(10)
     cluster.heal()
     table = cluster.engine("alpha").table
-    assert cluster.wait(lambda: len(table.present) == 2 and table.decides, 10.0)
-    reasons = list(why(table, find(table.cluster, "db"), 0))
-    assert ("It may run on beta, which has not said yet what does." in reasons) is not greeted
-    undisturbed(cluster, since)
+    assert cluster.wait(lambda: len(table.present) == 2 and table.may_assign, 10.0)
+    reasons = list(why(table, find_entity(table.cluster, "db"), 0))
+    assert ("It may be running on beta, which has not yet reported its services." in reasons) is not in_time
+    assert_undisturbed(cluster, since)
     assert cluster.running("db") == ["beta"]
 
 
 @pytest.mark.parametrize("name", ["beta", "gamma"])
-def test_nothing_ends_while_a_node_that_is_back_does_not_say_what_runs_there(name, monkeypatch):
+def test_services_keep_running_while_a_rejoined_node_stays_unsure(name, monkeypatch):
     cluster = make()
     since, slow = len(cluster.history.records), NAMES.index(name) + 1
-    monkeypatch.setattr(Amf, "_is_unsure", property(lambda engine: engine.context.nodeid == slow))
+    monkeypatch.setattr(Supervisor, "_is_unsure", property(lambda one: one._status.nodeid == slow))
     restart(cluster, "kill", name)
-    undisturbed(cluster, since)
+    assert_undisturbed(cluster, since)
 
 
-def test_nothing_ends_when_a_reload_overtakes_the_greetings(monkeypatch):
+def test_services_keep_running_when_a_reload_overtakes_the_hellos(monkeypatch):
     cluster = make()
-    since, greet, late = len(cluster.history.records), Amf._greet, []
-    monkeypatch.setattr(Amf, "_greet", lambda engine: late.append(engine))
+    since, send_hello, late = len(cluster.history.records), Supervisor.send_hello, []
+    monkeypatch.setattr(Supervisor, "send_hello", lambda one: late.append(one._status.nodeid))
     restart(cluster, "kill", "gamma")
-    assert cluster.wait(lambda: cluster.engine("alpha") in late and cluster.in_step(cluster.nodes), 5.0)
-    monkeypatch.setattr(Amf, "_greet", greet)
+    assert cluster.wait(lambda: 1 in late and cluster.in_step(cluster.nodes), 5.0)
+    monkeypatch.setattr(Supervisor, "send_hello", send_hello)
     cluster.reload(WEB + "service other {\n    run = /bin/other\n}\n")
     assert cluster.wait(lambda: cluster.running("other"), 10.0)
     ended = [one for one in cluster.history.records[since:] if getattr(one, "event", "") == "ended"]
     assert not ended
 
 
-def test_who_meets_a_node_that_has_never_heard_of_such_a_message_ends_at_once(monkeypatch):
-    """Nodes of version 0.1.0 start what runs here as soon as they have quorum."""
-    knows = Returning.knows
-    monkeypatch.setattr(Returning, "knows", lambda one, node, **what: node == 1 or knows(one, node, **what))
-    monkeypatch.setattr(Takeover, "_partner_is_unknown", False)
-    cluster = make(2, BOTH, quorum=replace(TWO, wait_for_all=False))
-    assert cluster.runs("db", "beta")
-    cluster.partition([1], [2])
-    cluster.pass_time(2)
-    restart(cluster, "kill", "alpha")
-    cluster.pass_time(10)
-    cluster.heal()
-    assert not cluster.wait(lambda: len(cluster.running("db")) > 1, 20.0)
-    assert len(cluster.running("db")) == 1
-
-
-def test_in_maintenance_programs_that_take_part_go_on_when_all_others_have_forgotten_them():
+def test_sa_aware_components_in_maintenance_keep_their_roles_when_the_peer_has_forgotten_them():
     cluster = Failover(SHOP, 2, quorum=None).start()
     assert cluster.wait(lambda: roles(cluster) == {"alpha": "active", "beta": "standby"}, 10.0)
     cluster.pass_time(1)
@@ -301,34 +285,34 @@ def test_in_maintenance_programs_that_take_part_go_on_when_all_others_have_forgo
     cluster.pass_time(20)
     assert cluster.order(Operation.MAINTENANCE_OFF, "cluster") == "OK"
     cluster.pass_time(5)
-    assert not [one for one in heard(cluster, since) if one.life[0] == 2]
+    assert not [one for one in role_records(cluster, since) if one.life[0] == 2]
     assert roles(cluster) == {"alpha": "standby", "beta": "active"}
 
 
-def heard(cluster, since=0):
-    """What programs that take part are told."""
+def role_records(cluster, since=0):
+    """Return the records of role callbacks and of stopped components."""
     records = (one for one in cluster.history.records[since:] if isinstance(one, Heard))
     return [one for one in records if one.event in ("role", "ended")]
 
 
 def roles(cluster):
-    return {NAMES[one.life[0] - 1]: one.content[0] for one in heard(cluster) if one.event == "role"}
+    return {NAMES[one.life[0] - 1]: one.content[0] for one in role_records(cluster) if one.event == "role"}
 
 
-def test_what_has_ended_since_it_was_said_to_run_is_started_again(monkeypatch):
-    """The guard ends it between the message and its delivery."""
+def test_service_that_stops_while_its_claim_is_in_flight_is_restarted(monkeypatch):
+    """The guard stops it after `NodeRunning` is sent and before that is delivered."""
     cluster = make(2, BOTH, quorum=TWO)
     assert cluster.runs("db", "beta")
-    said = []
+    claims = []
 
-    def claim(returning, usual=Returning.claim):
-        if (units := usual(returning)) is not None:
-            said.append(returning)
+    def claim(readoption, usual=Readoption.claim):
+        if (units := usual(readoption)) is not None:
+            claims.append(readoption)
         return units
 
-    monkeypatch.setattr(Returning, "claim", claim)
+    monkeypatch.setattr(Readoption, "claim", claim)
     restart(cluster, "kill", "alpha", "beta")
-    assert cluster.wait(lambda: said, 10.0)
+    assert cluster.wait(lambda: claims, 10.0)
     for name in ("alpha", "beta"):
         node = cluster.node(name)
         node.programs_held._end_all()
@@ -338,7 +322,7 @@ def test_what_has_ended_since_it_was_said_to_run_is_started_again(monkeypatch):
 
 
 @pytest.mark.parametrize("how", ["kill", "upgrade"])
-def test_what_has_died_in_maintenance_is_started_again_by_the_next_executive(how):
+def test_process_that_died_in_maintenance_is_restarted_by_the_next_daemon(how):
     cluster = make()
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.pass_time(1)
@@ -351,7 +335,7 @@ def test_what_has_died_in_maintenance_is_started_again_by_the_next_executive(how
     assert cluster.runs("web", "alpha", within=5.0)
 
 
-def test_who_is_told_to_stop_in_its_first_moment_ends_its_services_before_it_goes():
+def test_daemon_stopped_right_after_its_start_stops_its_services_first():
     cluster = make()
     alpha = cluster.node("alpha")
     alpha.end("crash")
@@ -362,7 +346,7 @@ def test_who_is_told_to_stop_in_its_first_moment_ends_its_services_before_it_goe
 
 
 @pytest.mark.parametrize("after", [0.0, 0.5])
-def test_in_maintenance_an_executive_may_be_stopped_before_it_has_met_the_others(after):
+def test_daemon_stopped_before_it_joins_leaves_services_in_maintenance_running(after):
     cluster = make()
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.pass_time(1)

@@ -1,11 +1,12 @@
-"""Services of several steps: started from the top, ended from the bottom."""
+"""Services with several steps, which start in order and stop in reverse, and dependencies between services.
+"""
 
 from __future__ import annotations
 
 import pytest
 
 from aisexec.services.amf.limits import STEPS_AT_ONCE_MAX
-from aisexec.services.amf.unit import UnitRunner
+from aisexec.services.amf.runner.unit import UnitRunner
 from aisexec.sim.cluster.history import Heard
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from tests.harness.failover import NAMES, Failover
@@ -21,13 +22,13 @@ service db {
 STEPS = ["address", "postgresql", "pgbouncer", "exporter"]
 
 
-class Story:
-    """What happens from now on, as guards see it."""
+class EventLog:
+    """Reads the starts and stops that the guards have recorded since the previous read."""
 
     def __init__(self, cluster):
         self.cluster, self.begin = cluster, len(cluster.history.records)
 
-    def told(self):
+    def read(self):
         return [name for name, _ in self.with_services()]
 
     def with_services(self):
@@ -49,65 +50,65 @@ def on(node, sign, steps):
 @pytest.fixture
 def cluster():
     cluster = Failover(DB)
-    cluster.story = Story(cluster)
+    cluster.log = EventLog(cluster)
     cluster.start()
     assert cluster.wait(lambda: cluster.running("db", "exporter") == ["alpha"], 20)
-    assert cluster.story.told() == on("alpha", "+", STEPS)
+    assert cluster.log.read() == on("alpha", "+", STEPS)
     return cluster
 
 
-def test_a_service_moves_from_the_bottom_to_the_top(cluster):
+def test_move_stops_steps_in_reverse_and_starts_them_in_order(cluster):
     cluster.pass_time(0.5)
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
     assert cluster.wait(lambda: cluster.running("db", "exporter") == ["beta"], 1)
-    assert cluster.story.told() == on("alpha", "-", STEPS[::-1]) + on("beta", "+", STEPS)
+    assert cluster.log.read() == on("alpha", "-", STEPS[::-1]) + on("beta", "+", STEPS)
 
 
-def test_what_needs_a_step_that_has_failed_is_started_again_with_it(cluster):
+def test_failed_step_is_restarted_with_the_steps_after_it(cluster):
     cluster.node("alpha").programs_held.kill("db", "pgbouncer")
     cluster.pass_time(0.5)
     again = ["-pgbouncer", "-exporter", "+pgbouncer", "+exporter"]
-    assert cluster.story.told() == [f"alpha{one}" for one in again]
+    assert cluster.log.read() == [f"alpha{one}" for one in again]
 
 
-def test_steps_that_die_together_are_all_started_again(cluster):
-    """The last one is heard of first."""
+def test_steps_that_die_together_are_all_restarted(cluster):
+    """The exit of the last step is reported first."""
     for step in ("exporter", "pgbouncer"):
         cluster.node("alpha").programs_held.kill("db", step)
     cluster.pass_time(1.0)
     assert cluster.running("db", "pgbouncer") == cluster.running("db", "exporter") == ["alpha"]
-    told = cluster.story.told()
-    assert told.index("alpha+pgbouncer") < len(told) - 1
-    assert told[-1] == "alpha+exporter"
+    events = cluster.log.read()
+    assert events.index("alpha+pgbouncer") < len(events) - 1
+    assert events[-1] == "alpha+exporter"
 
 
-def test_an_address_alone_goes_where_its_check_succeeds():
+def test_service_with_only_an_address_moves_when_its_check_fails():
     cluster = Failover("service ip {\naddress = 192.0.2.9/24\ncheck = /bin/well\nevery = 1s\nstart = 1s\n}")
     cluster.node("alpha").start()
     cluster.start()
     assert cluster.wait(lambda: cluster.running("ip", "address") == ["alpha"], 20)
-    cluster.node("alpha").programs_held.trouble("ill", "ip", 1000)
+    cluster.node("alpha").programs_held.inject("ill", "ip", 1000)
     assert cluster.wait(lambda: cluster.running("ip", "address") == ["beta"], 3)
 
 
-def test_what_has_not_ended_yet_stays_when_maintenance_begins(cluster):
-    """A step has failed, and of those that need it the last cannot be ended for a while."""
+def test_maintenance_postpones_the_remaining_stops_of_a_recovery(cluster):
+    """One step has failed, and the last of the steps after it cannot be stopped for a while."""
     programs = cluster.node("alpha").programs_held
-    programs.trouble("stuck", "db", 2.0)
+    programs.inject("stuck", "db", 2.0)
     programs.kill("db", "postgresql")
     cluster.pass_time(1)
     assert cluster.order(Operation.MAINTENANCE_ON, "alpha") == "OK"
     cluster.pass_time(20)
-    assert cluster.story.told() == ["alpha-postgresql", "alpha-exporter"]
+    assert cluster.log.read() == ["alpha-postgresql", "alpha-exporter"]
     assert cluster.order(Operation.MAINTENANCE_OFF, "alpha") == "OK"
     assert cluster.wait(lambda: cluster.running("db", "exporter") == ["alpha"], 5)
 
 
-def test_a_disk_that_somebody_uses_keeps_the_others_waiting_and_he_is_named():
+def test_busy_file_system_blocks_the_move_and_why_names_its_user():
     cluster = Failover("service db {\nrun = x\nmount = /dev/drbd0 /srv\n}").start()
     assert cluster.runs("db", "alpha")
     cluster.pass_time(0.5)
-    cluster.node("alpha").programs_held.trouble("busy", "db", 20)
+    cluster.node("alpha").programs_held.inject("busy", "db", 20)
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
     cluster.pass_time(15)
     assert cluster.running("db", "mount") == ["alpha"]
@@ -117,28 +118,28 @@ def test_a_disk_that_somebody_uses_keeps_the_others_waiting_and_he_is_named():
     assert cluster.running("db", "mount") == ["beta"]
 
 
-def test_nobody_takes_over_before_an_agent_has_stopped():
+def test_failover_waits_for_an_agents_stop():
     agents = ["Filesystem", "IPaddr2", "pgsql"]
     cluster = Failover("service db {\n" + "".join(f"agent = ocf:heartbeat:{one}\n" for one in agents) + "}")
-    cluster.story = Story(cluster)
+    cluster.log = EventLog(cluster)
     cluster.start()
     assert cluster.wait(lambda: cluster.running("db", "pgsql") == ["alpha"], 20)
     cluster.pass_time(0.5)
-    cluster.node("alpha").programs_held.trouble("stuck", "db", 20)
+    cluster.node("alpha").programs_held.inject("stuck", "db", 20)
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
     cluster.pass_time(15)
-    assert cluster.story.told() == on("alpha", "+", agents)
+    assert cluster.log.read() == on("alpha", "+", agents)
     assert any("pgsql cannot be ended" in line for line in cluster.why("db"))
     assert cluster.wait(lambda: cluster.running("db", "pgsql") == ["beta"], 20)
-    assert cluster.story.told() == on("alpha", "-", agents[::-1]) + on("beta", "+", agents)
+    assert cluster.log.read() == on("alpha", "-", agents[::-1]) + on("beta", "+", agents)
 
 
-def test_all_nodes_know_what_a_service_waits_for():
+def test_all_nodes_show_the_step_that_a_service_is_waiting_for():
     cluster = Failover("service db {\nrun = x\nmount = /dev/drbd0 /srv\n}").start()
     assert cluster.runs("db", "alpha")
     cluster.pass_time(0.5)
     assert [row for row in cluster.rows(at="gamma") if row.entity is Entity.COMPONENT] == []
-    cluster.node("alpha").programs_held.trouble("busy", "db", 20)
+    cluster.node("alpha").programs_held.inject("busy", "db", 20)
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
     cluster.pass_time(5)
     parts = {row.label: row for row in cluster.rows(at="gamma") if row.entity is Entity.COMPONENT}
@@ -152,9 +153,9 @@ def test_all_nodes_know_what_a_service_waits_for():
     }  # fmt: skip
 
 
-def test_the_cleanup_comes_last_and_the_others_wait_for_it():
+def test_cleanup_runs_last_and_before_the_service_starts_elsewhere():
     cluster = Failover("service db {\nrun = x\nmount = /dev/drbd0 /srv\ncleanup = /bin/clean\n}")
-    cluster.story = Story(cluster)
+    cluster.log = EventLog(cluster)
     cluster.start()
     assert cluster.runs("db", "alpha")
     steps = ["cleanup", "mount", "program"]
@@ -162,10 +163,10 @@ def test_the_cleanup_comes_last_and_the_others_wait_for_it():
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
     assert cluster.runs("db", "beta")
     moved = on("alpha", "-", steps[::-1]) + on("beta", "+", steps)
-    assert cluster.story.told() == on("alpha", "+", steps) + moved
+    assert cluster.log.read() == on("alpha", "+", steps) + moved
 
 
-def test_each_copy_takes_its_address_along():
+def test_each_copy_moves_together_with_its_address():
     cluster = Failover("service web {\nrun = x\ncopies = 2\naddress = 192.0.2.8/24 192.0.2.9/24\n}").start()
     assert cluster.runs("web", "alpha", "beta")
 
@@ -203,80 +204,80 @@ service shop {
 """
 
 
-def test_a_service_is_where_another_one_is_and_runs_while_that_one_does():
+def test_with_and_after_colocate_and_order_services():
     cluster = Failover(TOGETHER)
-    cluster.story = Story(cluster)
+    cluster.log = EventLog(cluster)
 
-    def told():
-        return [name.replace("program", service) for name, service in cluster.story.with_services()]
+    def events():
+        return [name.replace("program", service) for name, service in cluster.log.with_services()]
 
     cluster.start()
     assert cluster.runs("shop", "alpha")
-    assert told() == ["beta+db", "beta+app", "alpha+shop"]
+    assert events() == ["beta+db", "beta+app", "alpha+shop"]
     cluster.pass_time(0.5)
     assert cluster.order(Operation.SI_SWAP, "app", "alpha") == "db is not there"
     assert [(row.label, row.note) for row in cluster.what_if("beta")] == [("db", "gamma"), ("app", "gamma")]
     assert cluster.order(Operation.SI_SWAP, "db", "gamma") == "OK"
     assert cluster.runs("app", "gamma")
     assert cluster.runs("shop", "alpha")
-    assert told() == ["alpha-shop", "beta-app", "beta-db", "gamma+db", "gamma+app", "alpha+shop"]
+    assert events() == ["alpha-shop", "beta-app", "beta-db", "gamma+db", "gamma+app", "alpha+shop"]
     cluster.pass_time(0.5)
     assert cluster.order(Operation.LOCK, "db") == "OK"
     assert cluster.runs("db")
-    assert told() == ["alpha-shop", "gamma-app", "gamma-db"]
+    assert events() == ["alpha-shop", "gamma-app", "gamma-db"]
     assert cluster.why("shop")[:3] == [
-        "Nobody is active for shop.", "It is started when app runs.", "It is started when db runs."
+        "shop is not active on any node.", "It starts when app is running.", "It starts when db is running."
     ]  # fmt: skip
     assert cluster.order(Operation.UNLOCK, "db") == "OK"
     assert cluster.runs("app", "beta")
-    told()
+    events()
     cluster.node("beta").end("crash")
     assert cluster.runs("app", "gamma")
     assert cluster.running("db") == ["gamma"]
     assert cluster.runs("shop", "alpha")
 
 
-def test_a_node_that_leaves_ends_what_others_need_behind_them():
+def test_shutdown_stops_dependents_before_their_dependencies():
     cluster = Failover(TOGETHER.replace("beta gamma alpha", "alpha beta")).start()
     assert cluster.runs("shop", "alpha")
     assert cluster.runs("app", "alpha")
     cluster.pass_time(0.5)
-    story = Story(cluster)
+    log = EventLog(cluster)
     cluster.node("alpha").end("leave")
     assert cluster.runs("app", "beta")
-    ended = [service for name, service in story.with_services() if name.startswith("alpha-")]
+    ended = [service for name, service in log.with_services() if name.startswith("alpha-")]
     assert ended == ["shop", "app", "db"]
 
 
-def test_what_is_started_anew_as_a_whole_takes_those_along_that_need_it():
-    """They may use its disk."""
+def test_restarting_a_whole_service_restarts_its_dependents():
+    """The dependents may be using its file system."""
     db = "service db {\nmount = /dev/drbd0 /srv\nrun = x\n}\n"
     cluster = Failover(db + "service app {\nrun = y\nwith = db\nafter = db\n}").start()
     assert cluster.runs("app", "alpha")
     cluster.pass_time(0.5)
-    story = Story(cluster)
+    log = EventLog(cluster)
     assert cluster.order(Operation.RESTART, "db") == "OK"
     assert cluster.wait(lambda: cluster.running("app") == [], 1)
     assert cluster.runs("app", "alpha", within=2)
-    told = [f"{name[5:]} of {service}" for name, service in story.with_services()]
+    events = [f"{name[5:]} of {service}" for name, service in log.with_services()]
     ended = ["-program of app", "-program of db", "-mount of db"]
-    assert told == [*ended, "+mount of db", "+program of db", "+program of app"]
-    cluster.node("alpha").programs_held.trouble("fail", "db", 1000)
+    assert events == [*ended, "+mount of db", "+program of db", "+program of app"]
+    cluster.node("alpha").programs_held.inject("fail", "db", 1000)
     cluster.node("alpha").programs_held.kill("db")
     assert cluster.runs("app", "beta")
-    told = [f"{name} of {service}" for name, service in story.with_services()]
-    assert told.index("alpha-program of app") < told.index("alpha-mount of db")
-    assert told[-1] == "beta+program of app"
+    events = [f"{name} of {service}" for name, service in log.with_services()]
+    assert events.index("alpha-program of app") < events.index("alpha-mount of db")
+    assert events[-1] == "beta+program of app"
 
 
-def test_what_a_file_system_lies_on_ends_behind_it_when_the_guard_ends_all():
+def test_guard_is_told_to_stop_a_backing_device_after_its_file_system():
     steps = "unit = drbd-promote@r0.service\nmount = /dev/drbd0 /srv\nunit = postgresql.service"
     cluster = Failover(f"service db {{\n{steps}\n}}")
     programs, asked = cluster.node("alpha").programs_held, {}
     run = programs.run
 
     def listen(number, component, command, timeout):
-        if component.startswith("safComp="):  # not those that it looks for before
+        if component.startswith("safComp="):  # skip the search for strays
             asked.setdefault(component.partition(",")[0], command.last)
         run(number, component, command, timeout)
 
@@ -286,18 +287,18 @@ def test_what_a_file_system_lies_on_ends_behind_it_when_the_guard_ends_all():
     assert asked == {"safComp=drbd-promote@r0": True, "safComp=mount": False, "safComp=postgresql": False}
 
 
-def test_a_unit_whose_steps_come_to_nothing_does_not_hang_the_executive(monkeypatch):
+def test_unit_whose_steps_never_wait_does_not_hang_the_daemon(monkeypatch):
     cluster = Failover(DB, 2).start()
     assert cluster.wait(lambda: cluster.running("db", "exporter") == ["alpha"], 10.0)
     asked = []
 
-    def in_vain(runner):
+    def empty_step(runner):
         asked.append(runner)
-        assert len(asked) < 100_000, "it hangs"
+        assert len(asked) < 100_000, "the loop never yields"
         return (step for step in ())
 
     with monkeypatch.context() as patch:
-        patch.setattr(UnitRunner, "_next", in_vain)
+        patch.setattr(UnitRunner, "_next_step", empty_step)
         cluster.node("alpha").programs_held.kill("db")
         cluster.pass_time(0.5)
     assert len(asked) > STEPS_AT_ONCE_MAX

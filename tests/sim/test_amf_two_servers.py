@@ -1,4 +1,4 @@
-"""What operators do with two servers that both have quorum alone: other files, other names, orders."""
+"""Reloads, renames and commands in small clusters, mostly of two nodes that each have quorum alone."""
 
 from dataclasses import replace
 
@@ -11,7 +11,7 @@ from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.sim.cluster.history import Heard, Regular
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
-from aisexec.sim.services.amf.holdings import hold
+from aisexec.sim.services.amf.snapshot import hold
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import lck
 from aisexec_ipc.layouts.amf import Operation
@@ -22,7 +22,7 @@ from tests.harness.simulated import Client
 DB = "service db {\n run = /usr/bin/db\n}\n"
 TWO = QuorumOptions(expected_votes=2, two_node=True, wait_for_all=True)
 KEYS = {"quorum.expected_votes": u32(2), "quorum.two_node": u8(1)}
-"""What votequorum reads at a reload."""
+"""The cmap keys that votequorum reads at a reload."""
 
 
 def on_beta(keys=()):
@@ -35,70 +35,70 @@ def on_beta(keys=()):
     return cluster
 
 
-def parted(cluster):
+def partition(cluster):
     cluster.partition([1], [2])
     for nodeid in cluster.nodes:
         cluster.settle([nodeid])
     cluster.pass_time(1)
 
 
-def met(cluster):
+def heal(cluster):
     cluster.heal()
     cluster.settle(cluster.nodes)
     cluster.pass_time(2)
 
 
-def test_who_has_another_file_than_its_partner_has_ended_all_when_that_takes_over():
+def test_mismatched_node_stops_its_services_before_its_peer_takes_over():
     cluster = on_beta()
-    cluster.node("beta").programs_held.trouble("stuck", "db", 30)
+    cluster.node("beta").programs_held.inject("stuck", "db", 30)
     cluster.reload(DB.replace("bin", "sbin"), "alpha")
     assert not cluster.wait(lambda: len(cluster.running("db")) > 1, 20.0)
     assert cluster.running("db") == ["alpha"]
 
 
-def test_a_service_begins_under_its_new_name_when_it_has_ended_under_the_old_one():
+def test_renamed_service_starts_after_the_old_one_has_stopped():
     cluster = on_beta()
-    cluster.node("beta").programs_held.trouble("stuck", "db", 3)
+    cluster.node("beta").programs_held.inject("stuck", "db", 3)
     cluster.reload(DB.replace("service db", "service pg"))
     assert not cluster.wait(lambda: cluster.running("db") and cluster.running("pg"), 30.0)
     assert (cluster.running("db"), cluster.running("pg")) == ([], ["alpha"])
 
 
-def test_a_service_that_is_added_on_both_sides_of_a_pulled_cable_waits_until_they_meet():
+def test_service_added_in_both_partitions_waits_for_the_merge():
     cluster = on_beta()
-    parted(cluster)
+    partition(cluster)
     for name in ("alpha", "beta"):
         cluster.reload(DB + DB.replace("service db", "service web"), name, at=name)
     cluster.pass_time(20)
     assert (cluster.running("db"), cluster.running("web")) == (["beta"], [])
-    met(cluster)
+    heal(cluster)
     assert (cluster.running("db"), cluster.running("web")) == (["beta"], ["alpha"])
 
 
-def test_an_order_counts_when_they_meet_on_whichever_side_it_was_given():
+def test_command_from_either_partition_survives_the_merge():
     for name in ("alpha", "beta"):
         cluster = on_beta()
-        parted(cluster)
+        partition(cluster)
         assert cluster.order(Operation.MAINTENANCE_ON, "cluster", at=name) == "OK"
-        met(cluster)
+        heal(cluster)
         assert [cluster.engine(each).table.maintenance for each in ("alpha", "beta")] == [{0}, {0}]
         assert cluster.running("db") == ["beta"]
 
 
-def test_a_service_can_be_renamed_that_came_by_a_reload():
+def test_service_added_by_the_first_reload_can_be_renamed_safely():
     cluster = Failover(DB, 2, KEYS, quorum=TWO)
     for node in cluster.nodes.values():
         node.options = replace(node.options, amf=NOTHING)
     cluster.start().reload(DB)
     assert cluster.runs("db", "alpha", within=60.0)
-    cluster.node("alpha").programs_held.trouble("stuck", "db", 3)
+    cluster.node("alpha").programs_held.inject("stuck", "db", 3)
     cluster.reload(DB.replace("service db", "service pg"))
     assert not cluster.wait(lambda: cluster.running("db") and cluster.running("pg"), 30.0)
     assert cluster.running("pg") == ["alpha"]
 
 
-def asks_for_lock(cluster, name, flags):
-    """What a new program is told."""
+def request_lock(cluster, name, flags):
+    """Request a lock from a new client, and return the status of the request."""
     program = cluster.let_in(cluster.node(name), 4100, lck.SERVICE_NAME, Client)
     size, create = lck.LCK_OPEN_REQUEST.size, lck.LckOpenFlag.CREATE
     opening = lck.LckOpenRequest(lck.LckRequest.RESOURCE_OPEN, size, 1, create, pack_name(b"disk"))
@@ -108,18 +108,18 @@ def asks_for_lock(cluster, name, flags):
     return lck.LckStatus(lck.LCK_LOCK_RESPONSE.unpack(program.call(lck.LCK_LOCK_REQUEST.pack(wanted))).status)
 
 
-def test_a_lock_that_is_to_stay_does_when_its_node_is_started_anew():
+def test_orphan_lock_survives_a_restart_of_its_node():
     cluster = on_beta()
-    assert asks_for_lock(cluster, "beta", lck.LckFlag.ORPHAN) is lck.LckStatus.GRANTED
+    assert request_lock(cluster, "beta", lck.LckFlag.ORPHAN) is lck.LckStatus.GRANTED
     cluster.node("beta").power_off()
     cluster.settle([1])
     cluster.node("beta").start()
-    met(cluster)
-    assert asks_for_lock(cluster, "alpha", lck.LckFlag.ORPHAN) is lck.LckStatus.ORPHANED
+    heal(cluster)
+    assert request_lock(cluster, "alpha", lck.LckFlag.ORPHAN) is lck.LckStatus.ORPHANED
 
 
-def test_locks_hear_of_it_each_time_that_a_node_is_gone():
-    """In between it was there with another amf.conf."""
+def test_lock_service_learns_of_every_gone_command():
+    """Between the two commands, the node was a member with a different amf.conf."""
     cluster = on_beta()
 
     def is_gone():
@@ -131,13 +131,13 @@ def test_locks_hear_of_it_each_time_that_a_node_is_gone():
     is_gone()
     cluster.reload(DB.replace("bin", "sbin"), "alpha")
     cluster.node("beta").start()
-    met(cluster)
+    heal(cluster)
     is_gone()
-    assert asks_for_lock(cluster, "alpha", lck.LckFlag.NO_QUEUE) is lck.LckStatus.GRANTED
+    assert request_lock(cluster, "alpha", lck.LckFlag.NO_QUEUE) is lck.LckStatus.GRANTED
 
 
 def rewrite(cluster, name, keys=(), **changes):
-    """Its corosync.conf, and a reload there."""
+    """Change a node's corosync.conf, and reload on that node."""
     node = cluster.node(name)
     node.options = replace(node.options, keys={**node.options.keys, **dict(keys)}, **changes)
     cluster.reload(DB, name, at=name)
@@ -146,15 +146,15 @@ def rewrite(cluster, name, keys=(), **changes):
 ONE_VOTE = {"quorum.expected_votes": u32(1), "quorum.two_node": u8(0)}
 
 
-def test_two_node_counts_however_votequorum_has_got_it():
-    """As with corosync-cmapctl."""
+def test_two_node_set_through_cmap_takes_effect():
+    """This is what corosync-cmapctl does."""
     cluster = Failover(DB, 2, {"quorum.expected_votes": u32(2)}).start()
     assert cluster.runs("db", "alpha")
     for node in cluster.nodes.values():
         node.executive.map.set("quorum.two_node", u8(1))
         node.carry_out()
     cluster.pass_time(1)
-    parted(cluster)
+    partition(cluster)
     assert not cluster.wait(lambda: cluster.running("db") != ["alpha"], 20.0)
     for key, value in reversed(ONE_VOTE.items()):
         cluster.node("beta").executive.map.set(key, value)
@@ -162,9 +162,9 @@ def test_two_node_counts_however_votequorum_has_got_it():
     assert not cluster.wait(lambda: cluster.running("db") != ["alpha"], 20.0)
 
 
-def test_a_partner_that_has_not_heard_of_the_end_of_two_node_is_waited_for():
+def test_lost_peer_that_missed_the_removal_of_two_node_is_waited_for():
     cluster = on_beta()
-    parted(cluster)
+    partition(cluster)
     rewrite(cluster, "alpha", ONE_VOTE, quorum=QuorumOptions(expected_votes=1))
     assert not cluster.wait(lambda: cluster.running("db") != ["beta"], 20.0)
     cluster.node("beta").power_off()
@@ -172,7 +172,7 @@ def test_a_partner_that_has_not_heard_of_the_end_of_two_node_is_waited_for():
     assert cluster.runs("db", "alpha")
 
 
-def test_a_takeover_that_is_allowed_long_after_the_loss_takes_place():
+def test_enabling_two_node_takeover_after_the_loss_triggers_the_failover():
     cluster = on_beta()
     cluster.node("beta").power_off()
     cluster.pass_time(20)
@@ -191,7 +191,7 @@ def with_a_fence_that_fails():
     return cluster
 
 
-def test_a_fence_that_is_not_required_any_more_is_not_waited_for():
+def test_disabling_fence_required_unblocks_the_failover():
     cluster = with_a_fence_that_fails()
     for name in ("gamma", "beta"):
         rewrite(cluster, name, {"amf.fence_required": text("no")})
@@ -199,7 +199,7 @@ def test_a_fence_that_is_not_required_any_more_is_not_waited_for():
 
 
 @pytest.mark.parametrize("name", ["alpha", "1"])
-def test_a_node_can_be_gone_that_is_not_in_the_nodelist_any_more(name):
+def test_node_removed_from_the_nodelist_can_be_declared_gone(name):
     cluster = with_a_fence_that_fails()
     for nodeid in (2, 3):
         node = cluster.nodes[nodeid]
@@ -212,24 +212,24 @@ def test_a_node_can_be_gone_that_is_not_in_the_nodelist_any_more(name):
     assert cluster.runs("db", "beta")
 
 
-def test_who_has_another_file_is_not_switched_off():
+def test_mismatched_node_is_not_fenced():
     cluster = on_beta({"amf.fence": text("/bin/off")})
     cluster.reload(DB.replace("bin", "sbin"), "beta")
     assert cluster.runs("db", "alpha")
     cluster.pass_time(20)
     assert not cluster.outlets.switched
-    assert "this node has another amf.conf" in cluster.order(Operation.LOCK, "db", at="beta")
+    assert "amf.conf on this node differs" in cluster.order(Operation.LOCK, "db", at="beta")
 
 
-def test_who_had_another_file_does_not_go_on_by_its_old_orders_when_the_cable_is_pulled():
+def test_mismatched_node_does_not_resume_old_assignments_in_a_partition():
     cluster = on_beta()
     cluster.reload(DB.replace("bin", "sbin"), "beta")
     assert cluster.runs("db", "alpha")
-    parted(cluster)
+    partition(cluster)
     assert not cluster.wait(lambda: cluster.running("db") != ["alpha"], 20.0)
 
 
-def test_nodes_that_reload_one_after_the_other_know_the_same():
+def test_nodes_that_reload_one_after_the_other_end_with_the_same_table():
     cluster = on_beta()
     more = DB + DB.replace("service db", "service web")
     cluster.reload(more, "alpha")
@@ -238,19 +238,19 @@ def test_nodes_that_reload_one_after_the_other_know_the_same():
     cluster.pass_time(20)
     assert cluster.order(Operation.SI_SWAP, "web", "beta", at="beta") == "OK"
     assert cluster.runs("web", "beta")
-    assert hold(cluster.engine("alpha"), {}).facts == hold(cluster.engine("beta"), {}).facts
+    assert hold(cluster.engine("alpha"), {}).entries == hold(cluster.engine("beta"), {}).entries
 
 
-def test_a_new_service_is_not_started_before_the_partner_has_it_too():
+def test_new_service_waits_until_the_peer_has_reloaded():
     cluster = on_beta()
     more = DB + "service web {\n run = /usr/bin/web\n nodes = beta alpha\n}\n"
-    cluster.node("beta").programs_held.trouble("stuck", "web", 30)
+    cluster.node("beta").programs_held.inject("stuck", "web", 30)
     cluster.reload(more, "beta")
     cluster.pass_time(1.2)
     cluster.reload(more, "alpha")
     assert not cluster.wait(lambda: len(cluster.running("web")) > 1, 20.0)
     assert cluster.running("web")
-    assert cluster.engine("beta").takes_part
+    assert cluster.engine("beta").status.participates
 
 
 def ended(cluster):
@@ -264,7 +264,7 @@ def three(conf=DB):
     return cluster
 
 
-def test_reloads_one_after_the_other_end_nothing_while_a_node_is_off():
+def test_staggered_reloads_stop_nothing_while_a_node_is_off():
     cluster, more = three(), DB + DB.replace("service db", "service web")
     cluster.node("gamma").power_off()
     cluster.pass_time(10)
@@ -276,20 +276,7 @@ def test_reloads_one_after_the_other_end_nothing_while_a_node_is_off():
     assert not ended(cluster)
 
 
-def test_nodes_that_do_not_count_reloads_are_not_taken_to_know_something_else(monkeypatch):
-    """As those before 1.3.4."""
-    cluster = three()
-    for name in ("beta", "gamma"):
-        monkeypatch.setattr(cluster.engine(name).meeting, "reloaded", lambda: None)
-    cluster.engine("alpha").meeting.counting = {1}
-    cluster.reload(DB + DB.replace("service db", "service web"))
-    monkeypatch.setattr(cluster.engine("beta"), "_adopt", lambda version: pytest.fail("they merge"))
-    cluster.node("gamma").power_off()
-    cluster.pass_time(20)
-    assert cluster.running("db") == ["alpha"]
-
-
-def test_a_node_that_was_lost_in_maintenance_is_waited_for_when_amf_conf_has_forgotten_it():
+def test_node_lost_in_maintenance_is_waited_for_after_amf_conf_drops_it():
     cluster = three(DB.replace("}", " nodes = gamma alpha\n}"))
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.pass_time(1)
@@ -304,9 +291,9 @@ def test_a_node_that_was_lost_in_maintenance_is_waited_for_when_amf_conf_has_for
     assert cluster.runs("db", "alpha")
 
 
-def test_a_service_that_was_removed_is_added_again_when_it_has_ended():
+def test_service_removed_and_added_again_starts_after_the_old_one_has_stopped():
     cluster, web = on_beta(), DB.replace("service db", "service web")
-    cluster.node("beta").programs_held.trouble("stuck", "db", 3)
+    cluster.node("beta").programs_held.inject("stuck", "db", 3)
     cluster.reload(DB + web)
     cluster.reload(web)
     cluster.reload(DB + web)
@@ -314,51 +301,51 @@ def test_a_service_that_was_removed_is_added_again_when_it_has_ended():
     assert cluster.running("db") == ["alpha"]
 
 
-def test_a_lock_stays_for_as_long_as_services_take_to_end():
-    """Its program does not listen, and may be one of them."""
+def test_locks_of_a_leaving_node_are_held_until_its_services_have_stopped():
+    """The lock's holder ignores callbacks, and could be one of those services."""
     cluster = on_beta()
-    assert asks_for_lock(cluster, "beta", 0) is lck.LckStatus.GRANTED
+    assert request_lock(cluster, "beta", 0) is lck.LckStatus.GRANTED
     locks = cluster.node("alpha").executive.services[Lck.id].table.locks
-    cluster.node("beta").programs_held.trouble("stuck", "db", 4)
+    cluster.node("beta").programs_held.inject("stuck", "db", 4)
     cluster.node("beta").leave()
     assert cluster.wait(lambda: not locks, 20.0)
     assert "beta" not in cluster.running("db")
 
 
 @pytest.mark.parametrize("drawn", [402500, 402509])
-def test_files_are_compared_without_parting_the_nodes(drawn):
-    """Both ask for a new ring, one a moment after the other."""
+def test_comparing_configurations_does_not_split_the_ring(drawn):
+    """Both nodes force a new ring, one just after the other."""
     plan = f"seed {drawn}\nnodes 2 9\nnetwork tail=0.01\nquorum provider=1 two_node=1\nheal 9\n"
     plan += "0 start 2\n0 start 9\n1 edit 9 changed\n1 reload 9\n4 edit 9 first\n4 use 2 11 amf\n7 reload 9\n"
     records = run(parse(plan)).history.records
     assert {one.members for one in records if isinstance(one, Regular) and one.at > 1} == {(2, 9)}
 
 
-def test_who_had_another_file_does_not_win_with_what_it_knew_before():
+def test_outdated_table_of_a_mismatched_node_does_not_win_a_merge():
     cluster = on_beta()
     assert cluster.order(Operation.SI_SWAP, "db", "alpha") == "OK"
     assert cluster.runs("db", "alpha")
     cluster.pass_time(1)
-    parted(cluster)
-    cluster.node("beta").pause()  # so it has the newer ring, and its file counts
+    partition(cluster)
+    cluster.node("beta").pause()  # this gives beta the newer ring, so its file wins
     cluster.pass_time(2)
     cluster.node("beta").resume()
     cluster.reload(DB.replace("bin", "sbin"), "beta", at="beta")
-    met(cluster)
+    heal(cluster)
     (active,) = cluster.running("db")
-    parted(cluster)
+    partition(cluster)
     for name in ("alpha", "beta"):
         cluster.reload(DB.replace("bin", "sbin"), name, at=name)
-    cluster.node(active).programs_held.trouble("stuck", "db", 30)
+    cluster.node(active).programs_held.inject("stuck", "db", 30)
     cluster.heal()
     assert not cluster.wait(lambda: len(cluster.running("db")) > 1, 20.0)
 
 
-def test_one_of_two_copies_ends_when_parts_meet_though_another_service_comes_after_it():
+def test_duplicate_service_stops_after_a_merge_although_another_depends_on_it():
     shop = "service shop {\n run = /usr/bin/shop\n after = db\n copies = all\n}\n"
     cluster = Failover(DB + shop, 2, quorum=None).start()
     assert cluster.runs("shop", "alpha", "beta")
-    parted(cluster)
+    partition(cluster)
     assert cluster.runs("db", "alpha", "beta")
-    met(cluster)
+    heal(cluster)
     assert cluster.wait(lambda: len(cluster.running("db")) == 1, 20.0)

@@ -1,4 +1,4 @@
-"""Units of systemd, which somebody else may start and end, too."""
+"""Services that are systemd units, which operators can also start and stop by hand."""
 
 import pytest
 
@@ -23,25 +23,25 @@ def cluster():
     return cluster
 
 
-def told(cluster):
+def events(cluster):
     records = cluster.history.records[cluster.since :]
     return [one.event for one in records if isinstance(one, Heard) and one.event in ("runs", "ended")]
 
 
-def test_one_that_dies_is_started_again_at_once(cluster):
+def test_dead_systemd_unit_is_restarted_at_once(cluster):
     cluster.node("alpha").programs_held.kill("web")
-    assert cluster.wait(lambda: told(cluster) == ["ended", "runs"], 0.1)
+    assert cluster.wait(lambda: events(cluster) == ["ended", "runs"], 0.1)
 
 
-def test_one_that_died_without_an_executive_is_started_again(cluster):
+def test_systemd_unit_that_died_during_a_daemon_restart_is_restarted(cluster):
     cluster.node("alpha").programs_held.restart("kill")
     cluster.pass_time(0.1)
     cluster.node("alpha").programs_held.kill("web")
-    assert cluster.wait(lambda: told(cluster) == ["ended", "runs"], 5)
+    assert cluster.wait(lambda: events(cluster) == ["ended", "runs"], 5)
 
 
 @pytest.mark.parametrize("by_hand", [True, False])
-def test_whoever_has_worked_on_it_in_maintenance_may_have_started_it(cluster, by_hand):
+def test_systemd_unit_stopped_in_maintenance_is_restarted_unless_started_by_hand(cluster, by_hand):
     programs = cluster.node("alpha").programs_held
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.pass_time(1)
@@ -49,9 +49,9 @@ def test_whoever_has_worked_on_it_in_maintenance_may_have_started_it(cluster, by
     cluster.pass_time(20)
     if by_hand:
         programs.start_by_hand(COMPONENT)
-    assert told(cluster) == ["ended", "runs"][: 1 + by_hand]
+    assert events(cluster) == ["ended", "runs"][: 1 + by_hand]
     assert cluster.order(Operation.MAINTENANCE_OFF, "cluster") == "OK"
     cluster.pass_time(20)
-    assert told(cluster) == ["ended", "runs"]
+    assert events(cluster) == ["ended", "runs"]
     programs.kill("web")
-    assert cluster.wait(lambda: len(told(cluster)) == 4, 1), "it is looked after as before"
+    assert cluster.wait(lambda: len(events(cluster)) == 4, 1), "it is monitored again"

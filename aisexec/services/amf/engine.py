@@ -1,102 +1,77 @@
-"""Application failover: programs that run on one node at any time, or on some (SA Forum AMF B.01.01).
-
-All nodes have the same table and decide the same from it; each carries out what concerns its own units.  What
-is promised, and how long it takes: docs/operating/amf.md.  Who does what:
-
-    model                     what amf.conf describes
-    table, assign             what is known, and who gets which work
-    reports                   what nodes say of their units
-    local, unit               the units of this node, each with its next step
-    surroundings, checks      what a unit needs of its node, and whether its components are well
-    starting, recovery        how components are started, and what is done when they fail
-    proxied                   components that a program starts and ends for us
-    participants, duties      programs that have registered, and what they are told
-    requests, healthchecks    what these programs ask, and whether they are well
-    commands, admin, why      operators: what there is and why, and orders
-    takeover, fencing         when others may do what a lost node did
-    maintenance               when a node that needed no lease counts as having one again
-    returning, leftovers      what goes on while an executive is started anew
-    copies                    what somebody else has started here
-    strangers, new_units      nodes with another amf.conf, and when what a reload has brought begins
-    meeting                   whose table and whose amf.conf count when nodes meet
-    facts, renewal, orders    the table for who joins, for another amf.conf, for another day
-
-and beside them in aisexec.services:
-
-    lease, lost_nodes   how long units of lost nodes may still be active
-    exchange            what nodes tell each other when they meet
-    programs            who starts and ends programs
-"""
+"""The AMF service: connects the layers of this package to the executive. See docs/internals/amf.md."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import ClassVar, cast
 
-from aisexec.services.amf.admin import carry_out
-from aisexec.services.amf.commands import Commands
-from aisexec.services.amf.facts import adopt
-from aisexec.services.amf.greetings import RING_BITS, Greeting, Greetings
-from aisexec.services.amf.keeping import Keeping
+from aisexec.services.amf import codec
+from aisexec.services.amf.admin.commands import Commands
+from aisexec.services.amf.admin.notifications import Notifications
+from aisexec.services.amf.admin.operations import apply_command
+from aisexec.services.amf.admin.outages import Outages
+from aisexec.services.amf.api.attribute_requests import AttributeRequests
+from aisexec.services.amf.api.requests import Requests
+from aisexec.services.amf.api.tracking import Tracking
+from aisexec.services.amf.cluster.coordinator import Coordinator
+from aisexec.services.amf.cluster.hello import Handshake
+from aisexec.services.amf.cluster.status import NodeStatus
+from aisexec.services.amf.cluster.supervisor import RESTARTED, Supervisor
+from aisexec.services.amf.cluster.sync import TableSync
+from aisexec.services.amf.cluster.takeover import Takeover
+from aisexec.services.amf.codec import Function
 from aisexec.services.amf.limits import AMF_UNSENT_BYTES_MAX, AMF_UNSENT_MAX
-from aisexec.services.amf.local import LocalUnits
-from aisexec.services.amf.maintenance import Maintenance
-from aisexec.services.amf.meeting import Meeting
 from aisexec.services.amf.messages import (
-    AMF_OP,
-    CLEARED,
-    KNOWS_RETURN,
-    LEASED,
-    RIVALS,
+    LOW_32_BITS,
     SERVICE,
-    AmfOp,
-    Entry,
-    Function,
-    pack_op,
-    pack_units,
-    rest_of,
-    text_of,
-    unpack_units,
+    AdminCommand,
+    AdminState,
+    AgentNotified,
+    AmfMessage,
+    Continue,
+    DaemonRestarting,
+    EnterPhase,
+    Go,
+    Hello,
+    LeaseConfirmed,
+    MismatchIdle,
+    NodeIdle,
+    NodeLeaving,
+    NodeRunning,
+    NotifyAgents,
+    OrphansStopped,
+    ReleaseNode,
+    ReloadApplied,
+    RenewLease,
+    RestoreAttribute,
+    SetAttribute,
+    SnapshotEntry,
+    UnitReport,
 )
-from aisexec.services.amf.names import Named, units_of, words_for
-from aisexec.services.amf.new_units import NewUnits
-from aisexec.services.amf.orders import adopt_orders
-from aisexec.services.amf.outages import Outages
-from aisexec.services.amf.renewal import renewed
-from aisexec.services.amf.reports import Reports
-from aisexec.services.amf.requests import Requests
-from aisexec.services.amf.returning import Returning
-from aisexec.services.amf.strangers import Strangers
-from aisexec.services.amf.table import Phase, Table
-from aisexec.services.amf.takeover import Takeover
-from aisexec.services.amf.telling import Telling
-from aisexec.services.amf.tracking import Tracking
+from aisexec.services.amf.model import Cluster
+from aisexec.services.amf.names import describe_entity, in_words, units_of
+from aisexec.services.amf.runner.local_units import LocalUnits
+from aisexec.services.amf.table import updates
+from aisexec.services.amf.table.admin_state import restore_admin_state
+from aisexec.services.amf.table.assignments import require_confirmations_again
+from aisexec.services.amf.table.records import Phase
+from aisexec.services.amf.table.reload import migrate
+from aisexec.services.amf.table.scheduler import schedule
+from aisexec.services.amf.table.state import Table
 from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
 from aisexec.services.calls import for_program, request_table
 from aisexec.services.evt.engine import Evt
 from aisexec.services.exchange import STATE_HEAD, Version
-from aisexec.services.lease import RENEWAL, Lease, lease
-from aisexec.services.lease_length import STOPPING
-from aisexec.services.lost_nodes import Claim
 from aisexec.services.options import ExecutiveOptions
 from aisexec.services.outbox import Outbox
 from aisexec.services.programs import Clean, ProgramEvent, Resumed
-from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_ERR, LOG_NOTICE, LOG_WARNING, Configuration, RingId
-from aisexec_ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Entity, Operation
-
-UNLEASED_TIME = 10 * 365 * 86400.0
-"""Seconds that programs may run on without the other nodes where nobody may replace them."""
-
-STARTED_ANEW = "its node was started anew"
-"""Why nothing runs there, unless it says something else."""
-
-LEAVES = 1
-"""Detail of CLEAN: the sender is about to go."""
+from aisexec_ipc.layouts.amf import CALLS, SERVICE_NAME, AmfRequest, Operation
 
 
 class Amf(Service):
-    """The engine of one node."""
+    """Routes the executive's events and delivered messages to the parts of AMF on this node."""
 
     id: ClassVar[int] = SERVICE
     name: ClassVar[str] = "aisexec availability management framework B.01.01"
@@ -106,94 +81,42 @@ class Amf(Service):
 
     @classmethod
     def create(cls, context: Context, others: Mapping[int, Service]) -> Service:
-        """What changes is told on an event channel."""
         return cls(context, cast("Evt", others[Evt.id]))
 
     def __init__(self, context: Context, publisher: Evt) -> None:
         super().__init__(context)
-        self._telling = Telling(context, publisher)
-        self._outages = Outages(context)
+        send = self._send
         self._outbox = Outbox(context, AMF_UNSENT_MAX, AMF_UNSENT_BYTES_MAX)
-        self._lease = Lease(
-            context,
-            lambda: self.local.busy or (self.local.acts and self.local.has_work),
-            lambda number: self._order(Function.RENEW, number=number),
-            self._lease_over,
-            self._let_run,
-        )
-        self._let_run_until = 0.0
-        self._lease_ended_at = float("-inf")
-        self._rest: Alarm | None = None
-        """Until then this node does not say that it is ready for work."""
-        self.held = False
-        """Somebody works on this node, and whoever could take over knows it: no lease is needed."""
+        self.status = status = NodeStatus(context.nodeid, Table(context.options.amf))
+        self.local = local = LocalUnits(context, status.table, send, lambda: self._supervisor.report_if_due())
+        self.sync = sync = TableSync(context, status)
+        self._takeover = takeover = Takeover(local.host, status, send, self.quorum_changed)
+        self._lost = takeover.lost
+        self._handshake = handshake = Handshake(context, status, takeover.lost, self.quorum_changed)
+        self._supervisor = Supervisor(status, send, local, sync, takeover, handshake)
+        self._service_lease = self._supervisor.service_lease
+        self._maintenance = self._supervisor.maintenance
+        self._coordinator = Coordinator(context, status, send, sync, takeover, handshake, self._service_lease)
+        self._attributes = AttributeRequests(context, status, send)
+        self._tracking = Tracking(context, status)
+        self._requests = Requests(context, local, self._tracking, send)
+        self._commands = Commands(context, status, send, takeover)
+        self._notifications = Notifications(context, publisher)
+        self._outages = Outages(context)
         self._clients: dict[int, Client] = {}
-        self._begin: Alarm | None = None
-        self._settled = False
-        """Nodes are in step, and the ring has not broken since."""
-        self.takes_part = True
-        """Most nodes have the same amf.conf."""
-        self._programs_ready = False
-        """The guard can be asked for something."""
-        self._must_say_clean = False
-        """What others believe to run here does not."""
-        self._why_clean = STARTED_ANEW
-        self._leaves = False
-        self._stops_early = False
-        """It was told to stop before the guard had said what runs here."""
-        self._has_left = False
-        """Others know that nothing runs here any more."""
-        self._said_clean = -1
-        """In the ring with this number, and it has not come back."""
-        self._ring_seq = 0
-        self.table = Table(context.options.amf)
-        self.local = LocalUnits(context, self.table, self._order, self._say_clean)
-        self._takeover = Takeover(context, self, self.quorum_changed)
-        self._lost = self._takeover.lost
-        self._returning = Returning(context, self, self._takeover.fencing)
-        self._greetings = Greetings(context, self._lost, self.quorum_changed)
-        self._commands = Commands(context, lambda: self.table, self._order, self._takeover)
-        self._keeping = Keeping(context, lambda: self.table, self._order, self._all_hear)
-        self._tracking = Tracking(context, lambda: self.table)
-        self._requests = Requests(context, self.local, self._tracking, self._order)
-        self.meeting = Meeting(context, lambda: self.table)
-        self._new_units = NewUnits(context, self, self._order)
-        self._strangers = Strangers(lambda: self.table, self._takeover, self._order)
-        self._maintenance = Maintenance(context, lambda: self.table, self._order)
 
-    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """All nodes take the new file at the same place in the order of messages.
-
-        What was ordered by the old one and comes later is passed over by all: it is said again.
-        """
-        self._takeover.reconfigured(old, new)
-        if new.amf != self.table.cluster:
-            self.table = renewed(self.table, new.amf, waits=self._maintenance.all_confirm)
-            self.meeting.reloaded()
-            self._new_units.reloaded()
-            self._keeping.passed_over()
-            self.local.use(self.table)
-            self._said_clean = -1
-            self._outages.forget()
-            self.local.tell_again()
-            if not self.takes_part or self.table.strangers:
-                self.meeting.files_differ()
-            self._wait_to_begin()
-            self.look()
-            if self._settled and not (self.table.decides and self._maintenance.all_confirm):
-                self._greet()  # who speaks may wait for it
-            if self._settled:
-                self._order(Function.CONTINUE)  # by which others see, too, if they have another file
-        self.quorum_changed()
+    @property
+    def table(self) -> Table:
+        """The replicated table."""
+        return self.status.table
 
     def counters(self) -> Mapping[str, int]:
-        """Statistics by name."""
         table = self.table
         return {
             "services": len(table.cluster.instances),
             "services_without_active": sum(not table.actives(one.number) for one in table.cluster.instances),
-            "assignments": sum(map(len, table.given)),
-            "components": sum(len(runner.up) for runner in self.local.runners.values()),
+            "assignments": sum(map(len, table.assignments)),
+            "components": sum(len(runner.unit.running) for runner in self.local.runners.values()),
             "units_failed": sum(bool(unit.fault) for unit in table.units),
             "restarts": self.local.restarts,
             "failovers": table.failovers,
@@ -202,546 +125,306 @@ class Amf(Service):
             "healthchecks_late": self._requests.healthchecks_late,
             "takeover_ms_last": round(1000 * self._outages.last),
             "takeover_ms_max": round(1000 * self._outages.longest),
-            "lease_ms_left": round(1000 * self._lease.left),
+            "lease_ms_left": round(1000 * self._service_lease.lease.left),
         }
+
+    # Clients and the guard.
 
     def requests(self) -> Mapping[int, Request]:
-        """Library calls by id."""
-        handlers = {
-            number: for_program(self.context, self._clients.__getitem__, handler)
-            for number, handler in (*self._commands.handlers().items(), *self._requests.handlers().items())
-        }
-        handlers[AmfRequest.ATTRIBUTE] = for_program(
-            self.context, self._clients.__getitem__, self._keeping.request
-        )
-        return request_table(handlers, CALLS)
+        handlers = {**self._commands.handlers(), **self._requests.handlers()}
+        handlers[AmfRequest.ATTRIBUTE] = self._attributes.on_request
+        find_client = self._clients.__getitem__
+        bound = {number: for_program(self.context, find_client, one) for number, one in handlers.items()}
+        return request_table(bound, CALLS)
 
     def connected(self, client: Client) -> None:
-        """A program has connected."""
         self._clients[client.id] = client
 
     def disconnected(self, client: Client) -> None:
-        """A program has gone."""
         del self._clients[client.id]
-        self._requests.disconnected(client)
-        self._keeping.disconnected(client)
-
-    # ------------------------------------------------------------- what this node orders
-
-    def _order(self, function: Function, **what: int | str | bytes) -> None:
-        digest = self.table.cluster.digest
-        message = pack_op(function, self.context.wall_time, digest, **what)  # type: ignore[arg-type]
-        self._outbox.submit([message], safe=True)
-
-    def _all_hear(self) -> bool:
-        """What agents say reaches all who may take over: nobody is lost who could yet do so by himself."""
-        alone = self.table.kept is not None and self._takeover.fencing.required
-        return self._settled and self.takes_part and self.table.decides and not alone
-
-    @property
-    def settled(self) -> bool:
-        """See Takeover."""
-        return self._settled
-
-    @property
-    def can_fence(self) -> bool:
-        """See Takeover."""
-        return self._programs_ready and not self._leaves
-
-    @property
-    def speaks(self) -> bool:
-        """This node says what time has come."""
-        return self.context.nodeid == min(self.table.present, default=0)
+        self._requests.on_disconnected(client)
+        self._attributes.on_disconnected(client)
 
     def program_event(self, event: ProgramEvent) -> None:
-        """From the guard."""
         if isinstance(event, Resumed):
-            self._programs_ready = True
-            self._returning.begin()
-            self.local.resume(event.held)
-            self._stop_if_told()
-            self.look()
-            self._see_to_lease()
+            self._supervisor.on_guard_resumed(event)
         elif isinstance(event, Clean):
-            if self._programs_ready:
-                self.context.log(LOG_WARNING, f"All programs of this node were ended: {event.reason}")
-                self._why_clean = f"its programs were ended: {event.reason}"
-            self._must_say_clean = True
-            self._judge()  # else units start again at once what their orders say
-            self.local.clean()
-            if not self._programs_ready:
-                self.local.look_for_copies()
-            self._programs_ready = True
-            self._stop_if_told()
-            self._keeping.forget_agents()
-            self._takeover.fencing.guard_lost()
-            self._takeover.see_to_fences()
+            self._supervisor.on_guard_clean(event)
+            self._attributes.forget_transient()
+            self._takeover.fencing.cancel_all()
+            self._takeover.update_fencing()
         else:
-            self.local.event(event)
-        if self.local.must_end or self._must_say_clean:
-            self.look()
-
-    def _judge(self) -> bool:
-        """May units of this node do something, or do they have to end?  True when that has changed."""
-        local, node = self.local, self.table.nodes.get(self.context.nodeid)
-        before = local.must_end, local.acts
-        ready = node is not None and node.ready and not self._must_say_clean
-        # What it began while its HOLDS is on the way would be forgotten with that.
-        counts = self._settled and self.table.decides and self._said_clean != self._ring_seq
-        if ready and counts:
-            self._returning.end()
-        goes_on = ready or (node is not None and not self._must_say_clean and self._returning.pending)
-        local.must_end = not goes_on or self._leaves or not self.takes_part
-        may_act = self._programs_ready and self.meeting.is_one_table and not local.must_end
-        local.acts = ready and counts and may_act
-        begins = local.acts and self._new_units.begin(self._lost.since.keys())
-        return begins or before != (local.must_end, local.acts)
-
-    def look(self) -> None:
-        """At all units of this node, and whether they have ended that have to."""
-        self._judge()
-        self.local.look_at_all()
-        self._say_clean()
-        self._greet_again()
-
-    def _greet(self) -> None:
-        """See aisexec.services.amf.greetings."""
-        said = self._greetings.say(sure=not self._is_unsure, busy=self.local.busy)
-        self._order(Function.CONTINUE, detail=KNOWS_RETURN, number=RIVALS, **said)
-
-    @property
-    def _is_unsure(self) -> bool:
-        return not self._programs_ready or self._returning.has_untold
-
-    def _greet_again(self) -> None:
-        if self._greetings.said_unsure and self._settled and not self._is_unsure:
-            self._greet()
-
-    def _say_clean(self) -> None:
-        """When nothing runs here any more that others wait for."""
-        if self._settled and self._programs_ready:
-            self._new_units.say()
-        if not self.takes_part and self._programs_ready and self._settled and not self.local.busy:
-            self._strangers.say_idle()
-        node = self.table.nodes.get(self.context.nodeid)
-        owes = self._must_say_clean or self._leaves or (node is not None and not node.ready)
-        owes = owes or self._returning.has_untold
-        can_say = self._programs_ready and self._settled and self.takes_part and not self._has_left
-        rests = self._rest is not None and self._rest.pending
-        if not (owes and can_say) or rests or self._said_clean == self._ring_seq:
-            return
-        if not self.local.busy:
-            self._say(Function.CLEAN, detail=LEAVES if self._leaves else 0, text=self._why_clean)
-            return
-        if self.local.copies.stuck and not self._leaves:
-            self._must_say_clean = False
-            self._returning.begin()
-            self._judge()
-        claims = self.local.copies.are_known and not self.local.must_end
-        if claims and (units := self._returning.claim()) is not None:
-            self._say(Function.HOLDS, detail=RIVALS * self._returning.all_know_rivals, rest=pack_units(units))
-
-    def _say(self, function: Function, **what: int | str | bytes) -> None:
-        """What runs here, once in each ring; before it what operators have ordered."""
-        self._said_clean = self._ring_seq
-        self._maintenance.tell_newer_orders()
-        self._order(function, number=self._ring_seq, **what)
-
-    def _see_to_lease(self) -> None:
-        """It is renewed from when there is something."""
-        if self.local.acts and not self._lease.runs and self.local.has_work:
-            self._lease.watch()
-        if self._settled:
-            told = self._programs_ready and not (self._returning.pending or self.local.must_end)
-            self._maintenance.confirm(leased=told and not self.held)
-
-    def _let_run(self, until: float) -> None:
-        """What nobody may start elsewhere does not end for want of a lease."""
-        self._let_run_until = until
-        more = 0.0 if self._takeover.may_be_replaced else UNLEASED_TIME
-        self.context.machine.programs.lease(until + more, outlives=self._takeover.outlives)
-
-    def _maintenance_changed(self) -> None:
-        """What runs needs a lease, or none any more."""
-        node, before = self.table.nodes.get(self.context.nodeid), self.held
-        if self._returning.pending and not (node is not None and node.ready):
-            return  # the guard has the lease of before, until all know what runs here
-        all_know = self._settled and (self.context.quorate or not self._lost.provided)
-        self.held = self.table.is_held(self.context.nodeid) and (before or all_know)
-        if before and not self.held and all_know:
-            self._lease.needed_again()  # GO, which would renew it, may be yet to come
-        if self._returning.pending:
-            if self.held is not before:
-                self._let_run(self.context.rotation_began_at + lease(self.context))
-            return
-        if self.local.busy and not self._lease.runs and self._takeover.may_be_replaced:
-            self._lease.watch()  # it was lost meanwhile
-        elif self._let_run_until:
-            self._let_run(self._let_run_until)
-
-    def _lease_over(self) -> None:
-        """The guard ends what it has started by itself; programs of others are told."""
-        if not self._takeover.may_be_replaced:
-            text = "The others are not heard, and cannot take over: all programs run on"
-            self.context.log(LOG_NOTICE, text)
-            return
-        self.context.log(
-            LOG_WARNING,
-            f"No quorum for {lease(self.context):.1f} s: this node ends its programs, others may start them",
-        )
-        self._must_say_clean, self._why_clean = True, "its node had no quorum"
-        if self.context.now < self._lease_ended_at + RENEWAL:
-            # A ring of one hears itself without the token, which alone brings a new lease.
-            self._rest = self.context.call_later(RENEWAL, self.look)
-        self._lease_ended_at = self.context.now
-        self.look()
-
-    # ------------------------------------------------------------- executive messages
-
-    def messages(self) -> Mapping[int, Message]:
-        """By function number."""
-        reports = Reports(self.context.nodeid, self)
-        handlers: dict[Function, Callable[[int, AmfOp, bytes], None]] = {
-            Function.GO: self._go,
-            Function.RENEW: self._renewed,
-            Function.ABANDON: self._abandoned,
-            Function.CLEAN: self._clean,
-            Function.BEGIN: self._begun,
-            Function.DONE: reports.done,
-            Function.PRESENCE: reports.presence,
-            Function.FAILED: reports.failed,
-            Function.ADMIN: self._admin,
-            Function.ERROR: reports.error,
-            Function.ORDERS: self._adopt_orders,
-            Function.GONE: lambda nodeid, op, message: self.table.gone(op.instance, nodeid),
-            Function.ATTRIBUTE: lambda nodeid, op, message: self._keeping.heard(nodeid, op, rest_of(message)),
-            Function.NOTIFY: lambda nodeid, op, message: self.local.notifying.heard(op),
-            Function.NOTIFIED: lambda nodeid, op, message: self.local.notifying.answered(nodeid, op),
-            Function.CONTINUE: self._continue,
-            Function.HOLDS: self._holds,
-            Function.RETURNS: lambda nodeid, op, message: self._lost.returns(nodeid),
-        }
-        table = {int(number): Message(self._op(handler), AMF_OP.size) for number, handler in handlers.items()}
-        table[Function.STATE] = Message(self.meeting.hear, STATE_HEAD.size)
-        return table
-
-    def _op(self, handler: Callable[[int, AmfOp, bytes], None]) -> Callable[[int, bytes], None]:
-        def handle(nodeid: int, message: bytes) -> None:
-            op = AMF_OP.unpack(message)
-            same = self.meeting.is_by_our_file(nodeid, op)
-            if not self.takes_part:
-                if same and nodeid in self.table.present:  # the others have come to our file
-                    self.meeting.files_differ()
-                return
-            if not same:
-                if nodeid in self.table.present:
-                    self.meeting.files_differ()
-                    self._judge()
-                elif self._strangers.heard(nodeid, op):
-                    self._greetings.heard(nodeid, Greeting.OF_RING, op.number & RING_BITS)
-                return
-            try:
-                handler(nodeid, op, message)
-            except LookupError:
-                raise AnomalyError(f"unit {op.unit}, instance {op.instance}") from None
-            self._follow()
-
-        return handle
-
-    def _follow(self) -> None:
-        """What a message leads to."""
-        table = self.table
-        waited = bool(table.waiting)
-        table.decide()
-        if waited and table.waiting and table.decides and table.phase is Phase.WORKING and self.speaks:
-            self._order(Function.CONTINUE)
-        touched, table.touched = table.touched, set()
-        changed = self._judge()
-        self._see_to_lease()
-        if changed:
-            self.look()
-        else:
-            self.local.look(touched)
-        if touched or table.events:
-            self._tracking.tell()
-        self._maintenance.store_changes()
-        self._outages.look(table)
-        self._telling.tell(table, publish=self.speaks)
-
-    def _admin(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        try:
-            operation, named = Operation(op.detail), Named(Entity(op.instance), op.unit)
-        except ValueError as error:
-            raise AnomalyError(f"an operator's order: {error}") from None
-        if not carry_out(self.table, operation, named, op.number, op.time):
-            return
-        self._orders_changed()
-        what = operation.name.lower().replace("_", " ")
-        name = words_for(self.table.cluster, named)
-        self.context.log(LOG_NOTICE, f"An operator on node {nodeid}: {what} {name}")
-        if operation is Operation.RESTART:
-            self.local.restart(units_of(self.table.cluster, named))
-
-    def _adopt_orders(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        before = self.table.ordered_at
-        adopt_orders(self.table, rest_of(message))
-        if self.table.ordered_at > before:
-            if before:
-                text = f"Locks and maintenance are now as node {nodeid} knows them: it has the latest order"
-                self.context.log(LOG_WARNING, text)
-            self._orders_changed()
-
-    def _orders_changed(self) -> None:
-        self._maintenance.store()
-        self._maintenance_changed()
-        self._lost.suspect(self.table.unheard)
-        self._takeover.see_to_fences()
-        self._wait_to_begin()
-
-    def _clean(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        if op.number != self._ring_seq:
-            return
-        if nodeid == self.context.nodeid:
-            self._must_say_clean, self._said_clean = False, -1
-        if op.detail == LEAVES:
-            self._has_left |= nodeid == self.context.nodeid
-            self._lost.left(nodeid)
-            self.table.drop(nodeid, op.time, "node left")
-            return
-        phase = self.table.phase
-        self.table.clean(nodeid, op.time, text_of(message) or STARTED_ANEW)
-        self._has_told(phase)
-        if nodeid == self.context.nodeid:
-            self.local.tell_again()  # of components that others have started
-            self._greet_again()
-
-    def _holds(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        if op.number != self._ring_seq:
-            return
-        phase = self.table.phase
-        if nodeid == self.context.nodeid:
-            self._said_clean = -1
-            self._returning.told()
-        self.table.holds(nodeid, unpack_units(rest_of(message)), op.time, rivals=op.detail == RIVALS)
-        if nodeid == self.context.nodeid:
-            self.local.claimed()
-            self._keeping.tell_again()  # of agents, which is forgotten with the rest
-            self._say_clean()  # if all of that has ended since it was said
-            self._greet_again()
-            self._maintenance_changed()
-        self._has_told(phase)
-
-    def _has_told(self, phase: Phase) -> None:
-        """A node, what runs there; phase: until then."""
-        if self.table.phase is not phase:
-            self._wait_to_begin()
-        if self.table.kept is not None and not self.table.silent:
-            self.quorum_changed()
-
-    def _continue(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        if op.detail == KNOWS_RETURN:
-            self._returning.knows(nodeid, rivals=op.number == RIVALS)
-            if self._returning.pending:
-                self._say_clean()
-            self._greetings.heard(nodeid, op.unit, op.instance)
-            self._maintenance.greeted(nodeid, op.unit, op.instance)
-        elif op.detail == CLEARED:
-            self._new_units.heard(nodeid)
-        elif op.detail == LEASED:
-            self._maintenance.confirmed(nodeid, op, settled=self._settled)
-
-    def _begun(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        if op.detail in tuple(Phase):
-            self.table.begin(Phase(op.detail))
-        self._wait_to_begin()
-
-    # ------------------------------------------------------------- quorum, and nodes that are lost
-
-    def node_off(self, nodeid: int) -> None:
-        """See Service."""
-        self._takeover.gone(nodeid)
-
-    def quorum_changed(self) -> None:
-        """It counts for all nodes from the same place in the total order on."""
-        if self._settled and self.speaks:
-            claim = self._takeover.claim()
-            if not (claim and self._greetings.waits):
-                self._order(Function.GO, number=self._ring_seq, detail=claim)
-        self._takeover.see_to_fences()
-
-    def _go(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        if op.number != self._ring_seq or nodeid != min(self.table.present, default=0):
-            return
-        allowed, kept = bool(op.detail), self.table.kept is not None
-        if allowed and self._lost.provided:
-            self.meeting.quorate_ring = self.context.newest_quorum.of(self._ring_seq)
-        if allowed and op.detail == Claim.OWN:
-            self.table.keep()
-        elif self.table.kept is not None:
-            self.table.keep_all()
-        if allowed and (not self.table.decides or (kept and self.table.kept is None)):
-            self._takeover.begin_leases()
-        self.table.decides = allowed
-        self._lease.valid = allowed and self._settled
-        self._wait_to_begin()
-        if allowed:
-            self._returning.work_is_given_out_by(nodeid)
-            if self.table.is_held(self.context.nodeid) and not self.held:
-                self._maintenance_changed()
-            self._takeover.abandon_gone()
-
-    def _renewed(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        if nodeid == self.context.nodeid:
-            self._lease.renewed(op.number)
-
-    def abandon(self, nodeid: int) -> None:
-        """What a lost node had is free, if anything is given out."""
-        if self._settled and self.table.decides:
-            self._order(Function.ABANDON, number=self._ring_seq, detail=nodeid)
-
-    def _abandoned(self, nodeid: int, op: AmfOp, message: bytes) -> None:
-        if op.number == self._ring_seq and op.detail not in self.table.present:
-            self._outages.begin = self._lost.given_up(op.detail)
-            if self.table.runs_without_lease(op.detail):  # so somebody has said that it is off
-                self._lost.gone.add(op.detail)
-            self.table.drop(op.detail, op.time, "node lost")
-            self._takeover.see_to_fences()
-            self._wait_to_begin()
-
-    def _wait_to_begin(self) -> None:
-        """The start goes on when all are there, or when the time has passed."""
-        if self._begin is not None:
-            self._begin.cancel()
-            self._begin = None
-        if self.table.decides and self.table.phase is not Phase.WORKING and self.table.cluster.units:
-            phase, patience = Phase(self.table.phase + 1), self.table.cluster.startup
-            if phase is Phase.STARTING and self._lost.provided:
-                # Who is missing may have been active with nodes that have forgotten it since.
-                patience = max(patience, lease(self.context) + STOPPING)
-            self._begin = self.context.call_later(patience, lambda: self._time_to(phase))
-
-    def _time_to(self, phase: Phase) -> None:
-        waits = self.table.unheard - self._lost.gone  # their services go on, however long that takes
-        if self._settled and self.speaks and phase > self.table.phase and not waits:
-            self._order(Function.BEGIN, detail=phase)
-
-    # ------------------------------------------------------------- synchronisation
-
-    def configuration(self, change: Configuration) -> None:
-        """From the transitional one on members may get different messages: nobody acts on them."""
-        self._settled = self._lease.valid = False
-        self._lost.configuration(change)
-        if change.joined:  # hosts on their side may look for our addresses elsewhere
-            self.context.machine.programs.announce()
-        self.look()
-
-    def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """Nothing changes until the nodes have agreed."""
-        self._outbox.closed = True
-        self._returning.new_ring()
-        self._strangers.new_ring(ring_id.seq)
-        self._maintenance.new_ring(ring_id.seq)
-        self._ring_seq = ring_id.seq
-        self.meeting.begin(ring_id.seq, trans, members)
-
-    def sync_process(self) -> bool:
-        """Say what we know."""
-        return self.meeting.speak()
-
-    def sync_activate(self) -> None:
-        """Everybody has heard the same."""
-        table, here = self.table, self.context.nodeid
-        winner, merged, table.present, self.takes_part = self.meeting.agreement()
-        if self.takes_part and merged and winner is not None and here not in winner.members:
-            self._adopt(winner)
-            self._claim_what_runs()
-        if merged and self.takes_part:
-            self._maintenance.tell_newer_orders()
-        if merged:
-            table.wait_again()
-            self.local.tell_again()
-            # Who knows of no ring with quorum waits as at the cluster's start.
-            if winner is not None and winner.quorate_ring and not self.meeting.is_latest(winner):
-                self._lost.doubt(len(winner.members), learnt=here not in winner.members)
-        self.meeting.end(self._ring_seq, takes_part=self.takes_part)
-        may_be_stale = self.meeting.quorate_ring and table.cluster.units and (merged or not table.decides)
-        self._greetings.begin(self._ring_seq, table.present | table.strangers if may_be_stale else set())
-        table.decides = False
-        self.local.notifying.present_are(table.present)
-        table.look_at_all()
-        if len(table.present) > 1:
-            table.keep_all()
-        self._strangers.known(takes_part=self.takes_part)
-        if not self.takes_part:
-            self._must_say_clean, self._why_clean = True, "its node had another amf.conf"
-            self._keeping.passed_over()
-        known = {nodeid for nodeid, node in table.nodes.items() if node.ready}
-        known |= {nodeid for nodes in table.leftovers.values() for nodeid in nodes}
-        for nodeid in self._lost.compare(known, table.present, merged=merged):
-            table.drop(nodeid, self.context.wall_time, "node lost")
-
-    def _claim_what_runs(self) -> None:
-        """What the others know of this node is older than what it does, or nothing."""
-        node = self.table.nodes.get(self.context.nodeid)
-        if node is not None and not node.ready and not self._must_say_clean and self.local.busy:
-            self._returning.begin()
-
-    def _adopt(self, version: Version[Entry]) -> None:
-        try:
-            adopt(self.table, version.entries)
-        except (ValueError, LookupError) as error:
-            self.takes_part = False
-            self.context.log(LOG_ERR, f"What other nodes know of services cannot be used: {error!r}")
-
-    def synchronised(self) -> None:
-        """Go on; decisions are made from the first message on that says so."""
-        self._settled = True
-        self._outbox.closed = False
-        if self.table.cluster.units:
-            self._greet()
-        self.quorum_changed()
-        self._keeping.tell_again()
-        self._new_units.synchronised()
-        self._outbox.flush()
-        self.look()
-        self._maintenance_changed()
-
-    # ------------------------------------------------------------- the end
+            self.local.on_guard_event(event)
+        self._supervisor.after_guard_event()
 
     def leaving(self) -> bool:
-        """Others take over as soon as everything has ended here, unless it goes on."""
-        may_run = self.local.busy or (bool(self.table.cluster.units) and not self._programs_ready)
-        if may_run and self._returning.leaves_running(outlives=self._takeover.outlives):
-            self.context.log(LOG_NOTICE, "Services go on here, until the executive is back")
-            self.context.machine.programs.leave_running()
-            self._order(Function.RETURNS)
-            return True
-        node = self.table.nodes.get(self.context.nodeid)
-        counted_on = (node is not None and node.ready) or self.local.busy
-        self._leaves, self._stops_early = counted_on or self._programs_ready, not self._programs_ready
-        self.look()
-        return counted_on
-
-    def _stop_if_told(self) -> None:
-        """Other services may keep the executive for a while: nothing is to be started meanwhile."""
-        if self._stops_early:
-            self._stops_early = self._leaves = False
-            self.leaving()
+        return self._supervisor.leave()
 
     @property
     def is_stopping_processes(self) -> bool:
-        """Something still runs, or others do not know yet that nothing does."""
-        can_tell = self._settled and self.takes_part
-        return self._leaves and not self._has_left and (self.local.busy or can_tell)
+        return self._supervisor.is_stopping
 
-    # ------------------------------------------------------------- the send queue
+    # Sending.
+
+    def _send(self, message: AmfMessage) -> None:
+        data = codec.encode(message, self.context.wall_time, self.table.cluster.digest)
+        self._outbox.submit([data], safe=True)
 
     @property
     def wants_token(self) -> bool:
-        """Something waits for room in the send queue."""
         return self._outbox.waits_for_room
 
     def token_passed(self) -> None:
-        """There may be room again."""
         if self._outbox.waits_for_room:
             self._outbox.flush()
+
+    # Delivered messages.
+
+    def messages(self) -> Mapping[int, Message]:
+        table = {int(one): Message(partial(self._on_message, one), codec.AMF_OP.size) for one in Function}
+        table[Function.STATE] = Message(self.sync.on_state, STATE_HEAD.size)
+        return table
+
+    def _on_message(self, function: Function, sender: int, data: bytes) -> None:
+        time, digest = codec.decode_stamp(data)
+        same_file, is_present = self.sync.on_delivered(sender, digest), sender in self.table.present
+        if not self.status.participates:
+            if same_file and is_present:  # the other nodes have switched to this node's file
+                self.sync.request_comparison()
+        elif same_file:
+            message = codec.decode(function, data)
+            try:
+                self._apply(sender, message, time)
+            except LookupError:
+                raise AnomalyError(f"{type(message).__name__} names an entity that does not exist") from None
+            self._after_message()
+        elif is_present:
+            self.sync.request_comparison()
+            self._supervisor.update_mode()
+        else:
+            idle = codec.decode(function, data)
+            if isinstance(idle, MismatchIdle) and self._supervisor.mismatch.on_idle(sender, idle):
+                self._handshake.on_hello(sender, Hello(idle.ring & LOW_32_BITS))
+
+    def _apply(self, sender: int, message: AmfMessage, time: int) -> None:
+        """Pass a message to its handler. `Continue` has none."""
+        match message:
+            case RenewLease() if sender == self.context.nodeid:
+                self._service_lease.lease.renewed(message.serial)
+            case Go():
+                self._coordinator.on_go(sender, message)
+            case EnterPhase():
+                self._coordinator.on_enter_phase(message)
+            case ReleaseNode():
+                self._outages.lost_at = self._coordinator.on_release_node(message, time)
+            case NodeIdle() | NodeLeaving() | NodeRunning() if message.ring == self.status.ring_seq:
+                self._on_node_report(sender, message, time)
+            case _ if isinstance(message, UnitReport):
+                updates.apply_report(self.table, message, sender, time)
+                self.local.on_report_delivered(sender, message)
+            case _:
+                self._apply_other(sender, message, time)
+
+    def _apply_other(self, sender: int, message: AmfMessage, time: int) -> None:
+        match message:
+            case Hello():
+                self._supervisor.on_hello(sender, message)
+            case DaemonRestarting():
+                self._lost.returns(sender)
+            case LeaseConfirmed():
+                self._maintenance.on_lease_confirmed(sender, message)
+            case ReloadApplied():
+                self._supervisor.barrier.on_applied(sender)
+            case OrphansStopped():
+                updates.clear_orphans(self.table, message.instance, sender)
+            case AdminCommand():
+                self._on_admin_command(sender, message, time)
+            case AdminState():
+                self._on_admin_state(sender, message)
+            case SetAttribute() | RestoreAttribute():
+                self._attributes.on_delivered(sender, message, time)
+            case NotifyAgents():
+                self.local.on_notify_agents(message)
+            case AgentNotified():
+                self.local.on_agent_notified(sender, message)
+
+    def _after_message(self) -> None:
+        """Schedule the changed groups, let the local units follow, and publish what has changed."""
+        table, is_coordinator = self.table, self.status.is_coordinator
+        had_backlog = bool(table.dirty_groups)
+        schedule(table)
+        may_schedule = table.may_assign and table.phase is Phase.WORKING
+        if had_backlog and table.dirty_groups and may_schedule and is_coordinator:
+            self._send(Continue())
+        dirty_units, table.dirty_units = table.dirty_units, set()
+        mode_changed = self._supervisor.update_mode()
+        self._supervisor.update_lease()
+        if mode_changed:
+            self._supervisor.reconcile()
+        else:
+            self.local.reconcile(dirty_units)
+        if dirty_units or table.events:
+            self._tracking.notify_changes()
+        self._maintenance.persist_if_changed()
+        self._outages.update(table)
+        self._notifications.flush(table, publish=is_coordinator)
+
+    def _on_node_report(self, sender: int, message: NodeIdle | NodeLeaving | NodeRunning, time: int) -> None:
+        supervisor, phase, is_own = self._supervisor, self.table.phase, sender == self.context.nodeid
+        if is_own:
+            supervisor.on_report_delivered(message)
+        match message:
+            case NodeLeaving():
+                self._lost.left(sender)
+                updates.release_node(self.table, sender, time, "node left")
+            case NodeIdle():
+                updates.set_node_idle(self.table, sender, time, message.reason or RESTARTED)
+                self._coordinator.after_node_report(phase)
+                if is_own:
+                    self.local.resend_reports()  # the registrations of external components were erased
+                    supervisor.repeat_hello_if_sure()
+            case NodeRunning():
+                updates.adopt_running(self.table, sender, message.units, time)
+                if is_own:
+                    self.local.on_claim_delivered()
+                    self._attributes.resend()  # this node's transient attributes were erased
+                    supervisor.report_if_due()  # the claimed units may have stopped in the meantime
+                    supervisor.repeat_hello_if_sure()
+                    self._service_lease.update_maintenance()
+                self._coordinator.after_node_report(phase)
+
+    def _on_admin_command(self, sender: int, command: AdminCommand, time: int) -> None:
+        if not apply_command(self.table, command, time):
+            return
+        self._on_admin_state_changed()
+        what = f"{in_words(command.operation)} {describe_entity(self.table.cluster, command.target)}"
+        self.context.log(LOG_NOTICE, f"Administrative command from node {sender}: {what}")
+        if command.operation is Operation.RESTART:
+            self.local.restart(units_of(self.table.cluster, command.target))
+
+    def _on_admin_state(self, sender: int, message: AdminState) -> None:
+        before = self.table.admin_time
+        restore_admin_state(self.table, message.content)
+        if self.table.admin_time > before:
+            if before:
+                text = f"Adopted the locks and maintenance settings of node {sender}, which has the newest"
+                self.context.log(LOG_WARNING, text)
+            self._on_admin_state_changed()
+
+    def _on_admin_state_changed(self) -> None:
+        self._maintenance.persist()
+        self._service_lease.update_maintenance()
+        self._lost.suspect(self.table.absent_without_lease)
+        self._takeover.update_fencing()
+        self._coordinator.restart_startup_timer()
+
+    # Quorum, lost nodes and reloads.
+
+    def quorum_changed(self) -> None:
+        self._coordinator.announce_claim()
+
+    def node_off(self, nodeid: int) -> None:
+        self._takeover.on_node_off(nodeid)
+
+    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+        self._takeover.on_reconfigured(old, new)
+        if new.amf != self.table.cluster:
+            self._reload(new.amf)
+        self.quorum_changed()
+
+    def _reload(self, cluster: Cluster) -> None:
+        """Switch to another amf.conf, at the same position in the message order on all nodes.
+
+        Every node drops the messages in flight, which carry the old digest, so their senders repeat them.
+        """
+        status, supervisor, has_all_hellos = self.status, self._supervisor, self._handshake.has_all_hellos
+        status.table = table = migrate(self.table, cluster, has_all_hellos=has_all_hellos)
+        self.sync.on_reload()
+        supervisor.barrier.on_reload()
+        self._attributes.fail_pending_writes()
+        self.local.load(table)
+        supervisor.on_reload()
+        self._outages.clear()
+        self.local.resend_reports()
+        if not status.participates or table.mismatched:
+            self.sync.request_comparison()
+        self._coordinator.restart_startup_timer()
+        supervisor.reconcile()
+        if status.synchronised:
+            if not (table.may_assign and has_all_hellos):
+                supervisor.send_hello()  # the coordinator may be waiting for it
+            self._send(Continue())  # its digest also shows the other nodes which file this one has
+
+    # Membership changes and synchronisation.
+
+    def configuration(self, change: Configuration) -> None:
+        # From the transitional configuration on, members may deliver different messages, so units hold still.
+        self.status.synchronised = self._service_lease.lease.valid = False
+        self._lost.configuration(change)
+        if change.joined:  # hosts in the other partition may have stale ARP entries for our addresses
+            self.context.machine.programs.announce()
+        self._supervisor.reconcile()
+
+    def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
+        self._outbox.closed = True
+        self.status.ring_seq = ring_id.seq
+        self._supervisor.readoption.on_new_ring()
+        self._supervisor.mismatch.on_new_ring()
+        self._handshake.on_new_ring()
+        self.sync.start(ring_id.seq, trans, members)
+
+    def sync_process(self) -> bool:
+        return self.sync.send_state()
+
+    def sync_activate(self) -> None:
+        status, table = self.status, self.table
+        winner, merged, table.present, status.participates = self.sync.agree()
+        if merged and winner is not None:
+            self._merge(winner)
+        self.sync.finish()
+        may_be_stale = self.sync.quorate_ring and table.cluster.units and (merged or not table.may_assign)
+        self._handshake.start(table.present | table.mismatched if may_be_stale else set())
+        table.may_assign = False
+        self.local.host.notifier.on_membership(table.present)
+        table.mark_all_groups()
+        if len(table.present) > 1:
+            updates.lift_retention(table)
+        self._supervisor.mismatch.on_agreement()
+        if not status.participates:
+            self._supervisor.void_assignments("its node had another amf.conf")
+            self._attributes.fail_pending_writes()
+        may_run_services = {nodeid for nodeid, node in table.nodes.items() if node.ready}
+        may_run_services.update(*table.orphans.values())
+        for nodeid in self._lost.compare(may_run_services, table.present, merged=merged):
+            updates.release_node(table, nodeid, self.context.wall_time, "node lost")
+
+    def _merge(self, winner: Version[SnapshotEntry]) -> None:
+        """Adopt the winning table if this node had another, and repeat what that table may lack."""
+        status, adopts = self.status, self.context.nodeid not in winner.members
+        if status.participates and adopts:
+            try:
+                codec.restore(self.table, winner.entries)
+            except (ValueError, LookupError) as error:
+                status.participates = False
+                text = f"Cannot use the service state received from the other nodes: {error!r}"
+                self.context.log(LOG_ERR, f"{text}; this node runs no services in this ring")
+            self._supervisor.on_table_adopted()
+        if status.participates:
+            self._maintenance.send_newer_admin_state()
+        require_confirmations_again(self.table)
+        self.local.resend_reports()
+        # If no member knows of a quorate ring, the startup timeout covers the absent nodes instead.
+        if winner.quorate_ring and not self.sync.is_latest(winner):
+            self._lost.doubt(len(winner.members), learnt=adopts)
+
+    def synchronised(self) -> None:
+        self.status.synchronised = True
+        self._outbox.closed = False
+        if self.table.cluster.units:
+            self._supervisor.send_hello()
+        self.quorum_changed()
+        self._attributes.resend()
+        self._supervisor.barrier.on_synchronised()
+        self._outbox.flush()
+        self._supervisor.reconcile()
+        self._service_lease.update_maintenance()

@@ -1,7 +1,7 @@
-"""Agents of the package fence-agents: they read their options from standard input, one a line.
+"""The interface of the agents in the fence-agents package. See FenceAgentAPI.md in that package.
 
-On their command line they take options, too, but then nothing from standard input: what people copy from
-there is translated.  See FenceAgentAPI.md of that package.
+Agents read their options from standard input, one on each line. They ignore standard input if they get
+command-line options, so options in command-line syntax are translated.
 """
 
 from __future__ import annotations
@@ -11,29 +11,31 @@ from typing import Final, NamedTuple
 
 IS_ON: Final = 0
 IS_OFF: Final = 2
-"""Exit status of the action `status`."""
+"""IS_ON and IS_OFF are the exit statuses of the `status` action."""
 
 SHORT: Final = {
     "a": "ip", "u": "ipport", "l": "username", "p": "password", "S": "password_script", "n": "plug",
     "o": "action", "k": "identity_file", "c": "command_prompt", "m": "method", "s": "switch", "A": "auth",
     "L": "privlvl", "d": "snmp_version", "C": "separator", "D": "debug_file",
 }  # fmt: skip
-"""Letters that a value follows, of most agents."""
+"""The short options that take a value in most agents, with their long names."""
 
 SHORT_ALONE: Final = {"P": "lanplus", "x": "ssh", "z": "ssl", "t": "notls", "v": "verbose", "q": "quiet"}
 
 class Agent(NamedTuple):
-    """One that is configured."""
+    """A configured fence agent."""
 
     program: str
     options: dict[str, str]
-    """Without its action."""
+    """The options for all nodes, excluding `action`."""
     action: str
-    """`reboot`: it is switched on again, when that is all the same to the cluster."""
+    """The configured action. With `reboot`, the node is powered on again after it has been fenced."""
 
     def input(self, node: str, own: str, action: str) -> str:
-        """own: the options of this node."""
-        import shlex  # most clusters have no fence
+        """Return the standard input for an action on a node. `own` holds that node's options from the
+        nodelist.
+        """
+        import shlex  # imported late, because most clusters have no fencing
 
         options = {**self.options, **dict(read_options(shlex.split(own)))}
         options |= {"action": action, "nodename": node}
@@ -41,8 +43,9 @@ class Agent(NamedTuple):
 
 
 def read_agent(command: str) -> Agent | None:
-    """None when it is another program.  ValueError for quotes that are not closed."""
-    import shlex  # most clusters have no fence
+    """Parse a fence command, or return None if it is not a fence_* agent. Raise ValueError for open quotes.
+    """
+    import shlex  # imported late, because most clusters have no fencing
 
     if not command.partition(" ")[0].rpartition("/")[2].startswith("fence_"):
         return None
@@ -53,7 +56,8 @@ def read_agent(command: str) -> Agent | None:
 
 
 def read_options(words: Sequence[str]) -> Iterator[tuple[str, str]]:
-    """As `ip=192.0.2.1 lanplus=1`, `--ip=192.0.2.1 --lanplus` or `-a 192.0.2.1 -P`."""
+    """Yield the options in any of the forms `ip=192.0.2.1 lanplus=1`, `--ip=192.0.2.1` and `-a 192.0.2.1 -P`.
+    """
     rest = list(words)
     while rest:
         word = rest.pop(0)

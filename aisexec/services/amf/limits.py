@@ -1,30 +1,32 @@
-"""Limits of application failover."""
+"""The limits of the AMF service."""
 
 from __future__ import annotations
 
 from typing import Final
 
-DECISIONS_A_MESSAGE: Final = 8
-"""Groups whose work is distributed when a message is delivered, so that the token is not held up by it; the
-others follow with the next ones."""
+GROUPS_PER_MESSAGE: Final = 8
+"""The most groups scheduled after one delivered message, so that scheduling does not hold up the token."""
 
 HISTORY_MAX: Final = 200
-"""Changes that are remembered."""
+"""The number of events that the table's history keeps."""
 
 TEXT_MAX: Final = 200
-"""Bytes of a reason that nodes tell each other."""
+"""The most bytes of a reason or note in a message. Longer texts are truncated."""
 
 AMF_UNSENT_MAX: Final = 65_536
-"""Operations of this node that wait for room in the send queue, until commands are told to wait, ..."""
+"""The number of messages waiting for room in the send queue at which AMF's outbox counts as full."""
 
 AMF_UNSENT_BYTES_MAX: Final = 16 * 1024 * 1024
-"""... and their bytes."""
+"""The total size of waiting messages at which AMF's outbox counts as full."""
 
 ATTRIBUTE_BYTES_MAX: Final = 4096
-"""Of the name and the value of what an agent keeps for others."""
+"""The largest request that sets a node attribute, including its name and value."""
 
 ATTRIBUTES_MAX: Final = 10_000
-"""Of all agents on all nodes together."""
+"""The most node attributes in the whole cluster."""
 
 STEPS_AT_ONCE_MAX: Final = 100
-"""That a unit does without waiting for anything; then the executive does other things for a moment."""
+"""The most steps that a unit takes without waiting before it yields to the event loop."""
+
+STOP_RETRY_INTERVAL: Final = 5.0
+"""Seconds between attempts to stop a component that has failed to stop."""

@@ -1,204 +1,299 @@
-"""What nodes say to each other about application failover (service 23; corosync drops it unread)."""
+"""The messages that AMF nodes multicast, one type for each. codec.py holds their encodings.
+
+Units, instances and components are named by their position in amf.conf, so a message is meaningful only to
+nodes with the same configuration digest. A `ring` field holds the sequence number of the ring in which the
+message was created; receivers ignore the message in any other ring.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable
 from enum import IntEnum
-from typing import Annotated, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from aisexec.services.amf.limits import ATTRIBUTE_BYTES_MAX, TEXT_MAX
-from aisexec.services.base import AnomalyError
-from aisexec.services.messages import EXEC_HEADER, ExecHeader, exec_id
-from aisexec_ipc.layout import I64, U8, U16, U32, U64, Layout, Nested
+from aisexec.services.amf.names import EntityRef
+from aisexec_ipc.layouts.amf import Operation, Presence
 
 SERVICE: Final = 23
+"""The service id of AMF. corosync nodes drop messages with this id."""
+
+LOW_32_BITS: Final = 0xFFFFFFFF
+"""The mask for ring numbers and timestamps that are sent in a 32-bit field."""
+
+AGENT_OPERATIONS: Final = ("start", "stop", "promote", "demote")
+"""The actions of a replica that are announced to the OCF agents of all replicas."""
 
 
-class Function(IntEnum):
-    """Of executive messages."""
-
-    GO = 0
-    """From here on work is given out, or none."""
-    RENEW = 1
-    """The sender is still there."""
-    ABANDON = 2
-    """What a lost node had is over."""
-    CLEAN = 3
-    """Nothing runs at the sender; it may get work, unless it leaves."""
-    BEGIN = 4
-    """The cluster's start has come so far."""
-    DONE = 5
-    """A unit has carried out an order.
-
-    With number 0, which no order has, so that older nodes pass it over: it waits for one of its components;
-    detail: see aisexec.services.amf.steps.
-    """
-    PRESENCE = 6
-    """instance: 0 for a whole unit, else one of its components: its place and 1."""
-    FAILED = 7
-    """A unit has ended and is not started again by its node."""
-    CONTINUE = 8
-    """There are decisions left to make.  detail: KNOWS_RETURN of who knows HOLDS and RETURNS; number:
-    RIVALS of who knows that; unit: a Greeting, instance: its ring.
-
-    Or detail: LEASED, see aisexec.services.amf.maintenance; number: the ring; unit: a nodeid; instance: the
-    end of the time of the latest order.
-    """
-    ADMIN = 9
-    """An operator's order: detail is the operation, instance the kind of entity, unit its number; number: a
-    nodeid."""
-    GONE = 10
-    """The sender has ended what a former amf.conf had it do for an instance."""
-    ERROR = 11
-    """Of a component, instance is its place: detail is the recovery, or 0 when it is over."""
-    ORDERS = 12
-    """What operators ordered before the cluster was started, see aisexec.services.amf.orders."""
-    STATE = 13
-    ATTRIBUTE = 14
-    """Of a resource agent, see aisexec.services.amf.attributes; unit: a nodeid, detail: flags; its name, NUL
-    and its value follow.  number: of the request, for who has sent it; or when it was said first."""
-    NOTIFY = 15
-    """An agent wants the others to be told: detail is the operation, instance 1 behind it, unit who acts."""
-    NOTIFIED = 16
-    """number: that of NOTIFY; unit: who was told."""
-    HOLDS = 17
-    """Units run at the sender, and the others have forgotten it or never heard: see pack_units.  Nothing else
-    does, and it may get work.  detail: RIVALS, if all know it."""
-    RETURNS = 18
-    """The executive of the sender is about to be started anew, and what runs there goes on."""
+# Sent by the coordinator.
 
 
-KNOWS_RETURN: Final = 1
-LEASED: Final = 2
-IDLE: Final = 3
-"""Detail of CONTINUE: see aisexec.services.amf.strangers."""
-CLEARED: Final = 4
-"""Another one: see aisexec.services.amf.new_units."""
-RIVALS: Final = 1
-"""Of units that claim the same, all are noted until they have stopped."""
+class Go(NamedTuple):
+    """The coordinator announces which services this partition may run."""
+
+    ring: int
+    claim: int
+    """A value of `lost_nodes.Claim`: nothing, everything, or only what is already active here."""
 
 
-class AmfOp(NamedTuple):
-    """All but STATE; a text may follow.
+class EnterPhase(NamedTuple):
+    """The coordinator advances the cluster's startup to `phase`, because a startup timeout has expired."""
 
-    time: nanoseconds since 1970 by the sender's clock.  digest: of the sender's amf.conf: numbers mean
-    something only where it is the same.  number: of an order, a ring, a renewal.
-    """
-
-    header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
-    time: I64
-    digest: U64
-    number: U64
-    detail: U32
-    unit: U32
-    instance: U32
+    phase: int
 
 
-AMF_OP = Layout(AmfOp, align=0)
+class ReleaseNode(NamedTuple):
+    """A lost node is known to run nothing, so its assignments may go to other nodes."""
+
+    ring: int
+    nodeid: int
 
 
-def pack_op(
-    function: Function,
-    time: int,
-    digest: int,
-    *,
-    number: int = 0,
-    detail: int = 0,
-    unit: int = 0,
-    instance: int = 0,
-    text: str = "",
-    rest: bytes = b"",
-) -> bytes:
-    """Everything but STATE."""
-    said = rest or text.encode("utf-8", "backslashreplace")[:TEXT_MAX]
-    header = ExecHeader(exec_id(SERVICE, function), AMF_OP.size + len(said))
-    return AMF_OP.pack(AmfOp(header, time, digest, number, detail, unit, instance)) + said
+class Continue(NamedTuple):
+    """An empty message, whose delivery lets every node schedule the next batch of groups."""
 
 
-class Claimed(NamedTuple):
-    """A unit that runs already."""
+# A node's reports about itself.
+
+
+class Hello(NamedTuple):
+    """A node's first message in a ring, which says whether the table covers everything that runs on it."""
+
+    ring: int
+    """The low 32 bits of the ring's sequence number."""
+    unsure: bool = False
+    """True if more may run on the sender than the table shows. Another hello follows once it knows."""
+    needs_lease: bool = False
+    """True if services run on the sender, and would be stopped if the lease were not renewed soon."""
+    doubts: bool = False
+    """True if the sender suspects that absent nodes run more than the table shows."""
+
+
+class NodeIdle(NamedTuple):
+    """Nothing runs on the sender, and it is ready for assignments."""
+
+    ring: int
+    reason: str
+
+
+class NodeLeaving(NamedTuple):
+    """The sender has stopped all its services and is shutting down."""
+
+    ring: int
+    reason: str
+
+
+class RunningUnit(NamedTuple):
+    """A unit that already runs on a node although the table may not show it."""
 
     unit: int
-    stands_by: bool
-    """Else it is active."""
-    works: bool
-    """All of it runs, as it is to."""
+    standby: bool
+    """True if the unit runs as standby, False if it is active."""
+    complete: bool
+    """True if all its components run as configured and none is starting or stopping."""
 
 
-def pack_units(units: Iterable[Claimed]) -> bytes:
-    """What follows HOLDS."""
-    numbers = (one.unit << 2 | one.works << 1 | one.stands_by for one in units)
-    return b"".join(number.to_bytes(4, "little") for number in numbers)
+class NodeRunning(NamedTuple):
+    """Exactly these units run on the sender, which asks to keep them and is ready for assignments."""
+
+    ring: int
+    units: tuple[RunningUnit, ...]
 
 
-def unpack_units(packed: bytes) -> list[Claimed]:
-    """Inverse of pack_units."""
-    numbers = (int.from_bytes(packed[at : at + 4], "little") for at in range(0, len(packed), 4))
-    return [Claimed(number >> 2, bool(number & 1), bool(number & 2)) for number in numbers]
+class DaemonRestarting(NamedTuple):
+    """The sender's daemon is about to restart, and its services keep running meanwhile."""
 
 
-def rest_of(message: bytes) -> bytes:
-    """What follows an operation."""
-    return message[AMF_OP.size :]
+class RenewLease(NamedTuple):
+    """The sender renews its lease, which takes effect when this message is delivered back to it."""
+
+    serial: int
 
 
-def text_of(message: bytes) -> str:
-    """For people."""
-    return message[AMF_OP.size :][:TEXT_MAX].decode("utf-8", "replace")
+class LeaseConfirmed(NamedTuple):
+    """The services of node `nodeid` are bound by a lease again after maintenance."""
+
+    ring: int
+    nodeid: int
+    admin_time: int
+    """The low 32 bits of `Table.admin_time`. A later administrative command voids the confirmation."""
 
 
-class Fact(IntEnum):
-    """What an entry of STATE says."""
+class MismatchIdle(NamedTuple):
+    """The sender has a different amf.conf from the other members and has stopped all its services."""
+
+    ring: int
+
+
+class ReloadApplied(NamedTuple):
+    """The sender has loaded this amf.conf and has stopped every unit that earlier reloads removed."""
+
+
+class OrphansStopped(NamedTuple):
+    """Nothing that an earlier amf.conf ran for `instance` is left on the sender."""
+
+    instance: int
+
+
+# Reports about units.
+
+
+class AssignmentDone(NamedTuple):
+    """A unit has carried out the assignment with this serial number."""
+
+    unit: int
+    instance: int
+    serial: int
+
+
+class StepPending(NamedTuple):
+    """A unit has been starting or stopping the component at index `component` for more than a moment."""
+
+    unit: int
+    instance: int
+    component: int
+    stopping: bool
+
+
+class UnitPresence(NamedTuple):
+    """The presence state of a unit has changed. A non-empty `note` is added to the history."""
+
+    unit: int
+    presence: Presence
+    note: str = ""
+
+
+class ComponentPresence(NamedTuple):
+    """An externally started component has registered on the sender, or has unregistered."""
+
+    unit: int
+    component: int
+    registered: bool
+
+
+class UnitFailed(NamedTuple):
+    """A unit has failed and has been stopped, which ends its assignments up to number `serial`."""
+
+    unit: int
+    serial: int
+    reason: str
+    auto_repair: bool
+    """True if the unit may be assigned work again without an operator's repair."""
+    node_failed: bool = False
+    """True if the sender's other units must not be assigned work either."""
+
+
+class ErrorReported(NamedTuple):
+    """A client has reported an error of a component (saAmfComponentErrorReport)."""
+
+    unit: int
+    component: int
+    recovery: int
+    reason: str
+
+
+class ErrorCleared(NamedTuple):
+    """A unit's fault is cleared, by a client or because its retry delay has expired."""
+
+    unit: int
+    component: int = 0
+
+
+# Operators and OCF agents.
+
+
+class AdminCommand(NamedTuple):
+    """An operator's command, which every node validates again and applies."""
+
+    operation: Operation
+    target: EntityRef
+    destination: int
+    """The node that SI_SWAP moves the service to, or 0 to let AMF choose."""
+
+
+class AdminState(NamedTuple):
+    """The sender's persisted administrative state, which is newer than the table's."""
+
+    content: bytes
+
+
+class SetAttribute(NamedTuple):
+    """An OCF agent sets a node attribute, or deletes it if `value` is None."""
+
+    nodeid: int
+    name: str
+    persistent: bool
+    value: str | None
+    request: int
+    """The sender's number for the client request that is answered on delivery."""
+
+
+class RestoreAttribute(NamedTuple):
+    """A node resends an attribute written at `time`, which applies only if the table has no newer value."""
+
+    nodeid: int
+    name: str
+    persistent: bool
+    value: str | None
+    time: int
+
+
+class NotifyAgents(NamedTuple):
+    """The replica in `unit` is about to perform `operation`, or has performed it if `after` is set."""
+
+    unit: int
+    operation: str
+    after: bool
+    request: int
+    """The number to acknowledge with `AgentNotified`, or 0 if the sender does not wait."""
+
+
+class AgentNotified(NamedTuple):
+    """The sender has run its agent's notify action for a `NotifyAgents` message from `unit`."""
+
+    unit: int
+    request: int
+
+
+UnitReport = (
+    AssignmentDone | StepPending | UnitPresence | ComponentPresence | UnitFailed | ErrorReported
+    | ErrorCleared
+)  # fmt: skip
+
+AmfMessage = (
+    Go | EnterPhase | ReleaseNode | Continue | Hello | NodeIdle | NodeLeaving | NodeRunning | DaemonRestarting
+    | RenewLease | LeaseConfirmed | MismatchIdle | ReloadApplied | OrphansStopped | UnitReport | AdminCommand
+    | AdminState | SetAttribute | RestoreAttribute | NotifyAgents | AgentNotified
+)  # fmt: skip
+
+Send = Callable[[AmfMessage], None]
+"""A function that multicasts a message with safe delivery."""
+
+
+# The table snapshot that nodes exchange during synchronisation.
+
+
+class EntryKind(IntEnum):
+    """The part of the table that a snapshot entry describes."""
 
     CLUSTER = 0
-    """detail: phase."""
     NODE = 1
-    """unit: nodeid; flags: 2 if it may have no lease; detail: if it is ready, that and 1; text: its fault."""
     UNIT = 2
-    """detail: presence; text: its fault."""
-    GIVEN = 3
-    """detail: role; flags: done 1, hot 2."""
+    ASSIGNMENT = 3
     PLANNED = 4
-    """detail: role."""
     ADMIN = 5
-    """instance: kind of entity; unit: its number; detail: state."""
+    HANDOVER = 6
     MAINTENANCE = 7
-    """unit: the nodeid."""
-    AT = 9
-    """unit; instance: the place of a component; number: the nodeid."""
-    LEFTOVER = 8
-    """instance; unit: the nodeid."""
+    ORPHAN = 8
+    REGISTRATION = 9
     EVENT = 10
-    """Of the history: instance is the entity's number, detail its kind, flags a role."""
-    WAS = 6
-    """instance; text: who was active."""
     ATTRIBUTE = 12
-    """unit: a nodeid; detail: flags; text: name, NUL and value."""
+    GIVEN = ASSIGNMENT  # HANDOFF
 
 
-FACTS = {int(fact): fact for fact in Fact}
+class SnapshotEntry(NamedTuple):
+    """One record of a table snapshot. Only codec.py interprets the fields, which depend on `kind`."""
 
-
-class AmfEntry(NamedTuple):
-    """A text follows."""
-
-    number: U64
-    since: I64
-    unit: U32
-    instance: U32
-    text_size: U16
-    fact: U8
-    detail: U8
-    flags: U8
-
-
-AMF_ENTRY = Layout(AmfEntry, align=0)
-
-
-class Entry(NamedTuple):
-    """One thing that a node knows."""
-
-    fact: Fact
+    kind: EntryKind
     unit: int = 0
     instance: int = 0
     detail: int = 0
@@ -208,30 +303,4 @@ class Entry(NamedTuple):
     text: str = ""
 
 
-def pack_entry(entry: Entry) -> bytes:
-    """For STATE."""
-    most = ATTRIBUTE_BYTES_MAX if entry.fact is Fact.ATTRIBUTE else TEXT_MAX
-    text = entry.text.encode("utf-8", "backslashreplace")[:most]
-    places = entry.unit, entry.instance, len(text)
-    head = AmfEntry(entry.number, entry.since, *places, entry.fact, entry.detail, entry.flags)
-    return AMF_ENTRY.pack(head) + text
-
-
-def unpack_entries(packed: bytes) -> Iterator[Entry]:
-    """Of a STATE; AnomalyError when it contradicts itself."""
-    at = 0
-    while at < len(packed):
-        head = AMF_ENTRY.unpack(packed, at)
-        at += AMF_ENTRY.size
-        if head.fact not in FACTS or at + head.text_size > len(packed):
-            raise AnomalyError(f"state: entry {head.fact} with {head.text_size} bytes of text")
-        text = packed[at : at + head.text_size].decode("utf-8", "replace")
-        at += head.text_size
-        yield Entry(
-            FACTS[head.fact], head.unit, head.instance, head.detail, head.flags, head.number, head.since, text
-        )
-
-
-def is_continue(op: AmfOp, detail: int) -> bool:
-    """For what is looked at whatever file it is by."""
-    return op.header.id == exec_id(SERVICE, Function.CONTINUE) and op.detail == detail
+Entry, Fact = SnapshotEntry, EntryKind  # HANDOFF

@@ -1,8 +1,10 @@
-"""What amf.conf describes, as one value: the same on all nodes whose files mean the same.
+"""The contents of amf.conf as one immutable value, equal on all nodes whose files mean the same.
 
-Entities stand in tuples and know their places: by these nodes speak of them.  Words are the specification's:
-a service unit is a set of components on one node, a service instance is work that units are given.
-Times are seconds.
+Entities are identified by their index in `Cluster`. The terms are the SA Forum's: a service unit is a set of
+components on one node, and a service instance is work that is assigned to units. Times are in seconds.
+
+The configuration digest is computed from `repr`, so renaming a class, field or enum member here would keep
+this release from running services together with the previous one.
 """
 
 from __future__ import annotations
@@ -12,22 +14,22 @@ from enum import Enum, IntEnum
 from typing import Any, Final, NamedTuple
 
 ALL: Final = 0
-"""As a number of copies or assignments that are wanted."""
+"""As a number of copies or assignments, ALL means no limit."""
 
 OCF_ROOT: Final = "/usr/lib/ocf"
-"""Where resource agents and their libraries are."""
+"""The directory of OCF resource agents and their shell libraries."""
 
 
 def added(default: Any) -> Any:
-    """A member that older versions do not have: at its default it does not change the digest.
+    """Declare a field that is left out of the digest while it has its default value.
 
-    Nodes of both run the same services together while a cluster is upgraded.
+    A release can then add the field and still agree with its predecessor during a rolling upgrade.
     """
     return field(default=default, metadata={"added": True})
 
 
 class Described:
-    """Its text is that of a dataclass, but for added members at their defaults: the digest is made of it."""
+    """A base class whose `repr`, the input to the digest, omits `added` fields that have their defaults."""
 
     __slots__ = ()
 
@@ -41,7 +43,7 @@ class Described:
 
 
 class Redundancy(Enum):
-    """Who of a group gets work."""
+    """The redundancy model of a service group."""
 
     TWO_N = "2n"
     N_PLUS_M = "nplusm"
@@ -51,25 +53,25 @@ class Redundancy(Enum):
 
 
 class Kind(Enum):
-    """How a component is started."""
+    """The way in which a component is started and stopped."""
 
     PROGRAM = "program"
-    """Its first command is the component: it runs until it is ended."""
+    """The instantiate command is the component's process, and runs until it is stopped."""
     COMMANDS = "commands"
-    """Commands start and end it."""
+    """One command starts the component and another stops it."""
     AGENT = "agent"
-    """An OCF resource agent does: see aisexec.services.amf.agents."""
+    """An OCF resource agent controls the component."""
     ADDRESS = "address"
     MOUNT = "mount"
-    """A file system, which is mounted."""
+    """The component is a mounted file system."""
     CLEANUP = "cleanup"
-    """Nothing but a command that is run when it ends."""
+    """The component is only a command that runs when its unit stops."""
     EXTERNAL = "external"
-    """By whoever likes; it counts from its registration on."""
+    """Something other than AMF starts the component, which counts as running while it is registered."""
 
 
 class Recovery(IntEnum):
-    """SaAmfRecommendedRecoveryT: what is done when a component fails."""
+    """The action to take when a component fails (SaAmfRecommendedRecoveryT)."""
 
     NO_RECOMMENDATION = 1
     COMPONENT_RESTART = 2
@@ -82,7 +84,7 @@ class Recovery(IntEnum):
 
 
 class Times(NamedTuple):
-    """Of a component's commands and callbacks, at most."""
+    """The timeouts of a component's commands and callbacks."""
 
     instantiate: float = 30.0
     terminate: float = 30.0
@@ -96,11 +98,11 @@ class Times(NamedTuple):
 DEFAULT_TIMES: Final = Times()
 
 START_UNIT: Final = ("systemctl", "start")
-"""With the name of a unit behind it: how one is started."""
+"""The command that starts a systemd unit, without the unit's name."""
 
 
 class Check(NamedTuple):
-    """A command that tells whether a component works, or a healthcheck that a program takes part in."""
+    """A periodic check: either a command, or an SA Forum healthcheck identified by `key`."""
 
     key: str
     argv: tuple[str, ...] = ()
@@ -109,7 +111,7 @@ class Check(NamedTuple):
 
 
 class Allowance(NamedTuple):
-    """So many within a period, which begins with the first."""
+    """A limit of `most` events within `period` seconds of the first one."""
 
     most: int
     period: float
@@ -122,13 +124,13 @@ REPAIRS: Final = Allowance(1, 1200.0)
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Component(Described):
-    """One program, address or set of commands."""
+    """The smallest entity that AMF starts and stops, such as a process, an address or a file system."""
 
     name: str
-    """Its DN."""
+    """The distinguished name (DN) of the component."""
     kind: Kind
     aware: bool = False
-    """It registers, and is told its role."""
+    """True if the component is SA-aware: it registers with AMF and receives its role by callback."""
     instantiate: tuple[str, ...] = ()
     terminate: tuple[str, ...] = ()
     cleanup: tuple[str, ...] = ()
@@ -139,99 +141,100 @@ class Component(Described):
     healthchecks: tuple[Check, ...] = ()
     times: Times = DEFAULT_TIMES
     attempts: int = 2
-    """To instantiate it, at once ..."""
+    """The number of attempts to start the component without the configured `pause`."""
     late_attempts: int = 0
-    """... and then with a pause before each."""
+    """The number of further attempts, each after `pause` seconds."""
     pause: float = 1.0
     level: int = 0
-    """Lower ones are started first."""
+    """The instantiation level. Components with lower levels start first."""
     recovery: Recovery = Recovery.COMPONENT_RESTART
     restarts: bool = True
-    """Else a failure is one of the whole unit."""
+    """False if a failure restarts the whole unit instead of only this component."""
     max_active: int = 64
     max_standby: int = 64
     both: bool = False
-    """It can be active for some and standby for others."""
+    """True if the component can be active for some CSIs and standby for others at the same time."""
     types: tuple[str, ...] = ()
-    """Of service instances' parts that it can do; none: those of its own name."""
+    """The CSI types that the component can serve. If empty, it serves the type with its own name."""
     user: str = added("")
-    """NAME or NAME:GROUP whose its commands are; empty: root."""
+    """The NAME or NAME:GROUP that the component's commands run as. Empty means root."""
     directory: str = added("/")
-    """In which they run."""
+    """The working directory of the component's commands."""
     limits: tuple[tuple[str, int, int], ...] = added(())
-    """See Command in aisexec.services.programs."""
+    """The resource limits of the component's commands, as in `programs.Command`."""
     mount: tuple[str, str, str, str] = added(("", "", "", ""))
-    """Device, directory, type and options: see Mount in aisexec.services.programs."""
+    """The device, directory, type and options of a file system, as in `programs.Mount`."""
     carries: bool = added(False)
-    """File systems lie on it: also when the guard ends all at once, it ends behind them."""
+    """True if file systems depend on the component, so that the guard stops it after unmounting them."""
     instance: str = added("")
-    """Label of the service instance that it is for; empty: for each that its unit has."""
+    """The label of the only service instance that the component runs for. Empty means every instance."""
     prepare: tuple[str, ...] = added(())
-    """Has to succeed before each start."""
+    """A command that must succeed before each start."""
     standby: bool = added(False)
-    """It runs where its unit is standby, too."""
+    """True if the component also runs while its unit is standby."""
     promotes: bool = added(False)
-    """Its agent is promoted where its unit is active."""
+    """True if the component is a replica, which its agent promotes while its unit is active."""
     on_demand: bool = added(False)
-    """Its proxy starts it when it is told that it is active, and is not asked to before."""
+    """True if the component's proxy starts it only with an active assignment (non-pre-instantiable)."""
 
     @property
     def systemd_unit(self) -> str:
-        """That it is; empty: none."""
+        """The name of the systemd unit that this component starts, or an empty string."""
         is_one = self.instantiate[:2] == START_UNIT and len(self.instantiate) == 3
         return self.instantiate[2] if is_one else ""
 
     @property
     def key(self) -> str:
-        """By which an executive knows what the one before it has started in the same way."""
-        from hashlib import blake2b  # most nodes have no amf.conf
+        """A hash by which a restarted daemon recognises a component that was started with the same settings.
+        """
+        from hashlib import blake2b  # imported late, because most nodes have no amf.conf
 
         return blake2b(repr(self).encode("utf-8", "surrogateescape"), digest_size=8).hexdigest()
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Unit(Described):
-    """Components that work together on one node."""
+    """A service unit: components that run together on one node."""
 
     number: int
     name: str
     label: str
-    """For people: what tells it from others of its group."""
+    """The short name that distinguishes the unit within its group."""
     group: int
     node: str
     nodeid: int
-    """0: wherever its components register."""
+    """The node that hosts the unit, or 0 if it runs wherever its components register."""
     components: tuple[Component, ...]
-    """In the order in which they are started."""
+    """The components in the order in which they start."""
     in_order: bool = added(False)
-    """Each needs those before it: when one has failed, those behind it are ended and started with it."""
+    """True if each component depends on the earlier ones, and is restarted when one of them fails."""
 
     @property
-    def waits(self) -> bool:
-        """Nothing of it runs before it gets work."""
-        return not any(component.aware for component in self.components)
+    def is_sa_aware(self) -> bool:
+        """True if a component is SA-aware. Such a unit is started before it has an assignment."""
+        return any(component.aware for component in self.components)
 
     @property
     def replica(self) -> Component | None:
-        """What is promoted where it is active."""
+        """The component that is promoted while the unit is active, if there is one."""
         return next((one for one in self.components if one.promotes), None)
 
 
 class Part(NamedTuple):
-    """A component service instance: what one component of a unit does."""
+    """A component service instance (CSI): the share of a service instance that one component serves."""
 
     name: str
     type: str = ""
     attributes: tuple[tuple[str, str], ...] = ()
     needs: tuple[str, ...] = ()
-    """Other parts that are active before it."""
+    """The CSIs that must be assigned before this one."""
     members: tuple[str, ...] = ()
-    """Components that do it, where they are named."""
+    """The components that serve this CSI, if amf.conf lists them."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Instance(Described):
-    """Work that is given to a unit as a whole."""
+    """A service instance: work that is assigned to a unit as a whole."""
 
     number: int
     name: str
@@ -239,60 +242,60 @@ class Instance(Described):
     group: int
     parts: tuple[Part, ...] = ()
     active: int = 1
-    """Units that are to be active for it."""
+    """The number of units that should be active for the instance."""
     standby: int = 1
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Group(Described):
-    """Units that stand in for each other."""
+    """A service group: units that can take over from each other."""
 
     number: int
     name: str
     label: str
     redundancy: Redundancy
     units: tuple[int, ...]
-    """First choice first."""
+    """The group's units in order of preference."""
     instances: tuple[int, ...]
-    """The most important first."""
+    """The group's instances in order of importance."""
     active: int = 1
-    """Units that are to be active ..."""
+    """The preferred number of active units."""
     standby: int = 1
-    """... and standby."""
+    """The preferred number of standby units."""
     max_active: int = ALL
-    """Instances for which a unit is active at most ..."""
+    """The most instances that one unit may be active for."""
     max_standby: int = ALL
-    """... and standby."""
+    """The most instances that one unit may be standby for."""
     component_restarts: Allowance = COMPONENT_RESTARTS
     unit_restarts: Allowance = UNIT_RESTARTS
     repairs: Allowance = REPAIRS
-    """A unit that has failed may get work again by itself."""
+    """How often a failed unit stays eligible for assignments without a repair."""
     adjusts: bool = False
-    """Work goes back to the first choice by itself."""
+    """True if instances fail back to their preferred units automatically."""
     beside: tuple[int, ...] = added(())
-    """Groups on whose nodes it is active, and nowhere else."""
+    """The groups that must be active on a node for this group to run there (`with` in amf.conf)."""
     needs: tuple[int, ...] = added(())
-    """Groups that are active before it, and until it has stopped."""
+    """The groups that start before this one and stop after it (`after` in amf.conf)."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Node(Described):
-    """A node that has units."""
+    """A node that hosts units."""
 
     name: str
     nodeid: int
     failovers: Allowance | None = None
-    """Units that may fail before the node gets no work any more; None: any number."""
+    """How many unit failures are tolerated before the node gets no more work. None means no limit."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Cluster(Described):
-    """Everything."""
+    """The whole of amf.conf."""
 
     digest: int = 0
-    """Of what it means: nodes with the same work together."""
+    """A hash of the configuration. Only nodes with the same digest run services together."""
     startup: float = 5.0
-    """How long nodes are waited for before anything starts, and units before work is given out."""
+    """How long each startup phase waits for missing nodes or units."""
     nodes: tuple[Node, ...] = ()
     groups: tuple[Group, ...] = ()
     units: tuple[Unit, ...] = ()
@@ -300,4 +303,4 @@ class Cluster(Described):
 
 
 NOTHING: Final = Cluster()
-"""There is no amf.conf."""
+"""The configuration of a node without amf.conf."""

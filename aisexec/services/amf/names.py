@@ -1,7 +1,9 @@
-"""Names that programs write, and what operators may call an entity: its DN, or any unique short name."""
+"""The names of entities. An operator may use the distinguished name (DN) or any unique short name."""
 
 from __future__ import annotations
 
+import re
+from enum import Enum
 from typing import NamedTuple
 
 from aisexec.services.amf.model import Cluster
@@ -10,23 +12,42 @@ from aisexec_ipc.layouts.calls import BadMessageError
 from aisexec_ipc.layouts.sa import SaName, name_of
 
 
-class Named(NamedTuple):
-    """An entity; the number is its place in the model, a node's its nodeid."""
+class EntityRef(NamedTuple):
+    """A reference to an entity. `number` is its index in the configuration, or the id of a node."""
 
     entity: Entity
     number: int
 
 
-def said(name: SaName) -> str:
-    """What a program has written; raises BadMessageError when it cannot be a name."""
+def decode_name(name: SaName) -> str:
+    """Decode a name from a client's request. Raise BadMessageError if it is malformed."""
     try:
         return name_of(name).decode("utf-8", "surrogateescape")
     except ValueError as error:
         raise BadMessageError(str(error)) from None
 
 
-def find(cluster: Cluster, name: str) -> Named | None:
-    """Nodes and services go before units and groups of the same short name; `web/alpha` is a unit."""
+def short_name(name: str) -> str:
+    """Return the value of the first part of a DN: `web` for `safComp=web,safSu=alpha,...`."""
+    return name.partition(",")[0].rpartition("=")[2]
+
+
+def resource_name(component: str) -> str:
+    """Return the name under which OCF agents know a component. They use it in file and attribute names."""
+    name, *_, application = (part.partition("=")[2] for part in component.split(","))
+    return re.sub(r"[^\w.@-]", "-", f"{application}.{name}")
+
+
+def in_words(value: Enum) -> str:
+    """Return the name of a state or operation as lower-case words."""
+    return value.name.lower().replace("_", " ")
+
+
+def find_entity(cluster: Cluster, name: str) -> EntityRef | None:
+    """Return the entity with this name, or None if it is unknown or ambiguous.
+
+    Nodes and instances take precedence over groups and units with the same short name. `web/alpha` is a unit.
+    """
     everything = list(_all(cluster))
     for full, _, named in everything:
         if name == full:
@@ -37,12 +58,12 @@ def find(cluster: Cluster, name: str) -> Named | None:
             return found[0] if len(found) == 1 else None
     group, _, unit = name.partition("/")
     units = [one for one in cluster.units if (cluster.groups[one.group].label, one.label) == (group, unit)]
-    return Named(Entity.UNIT, units[0].number) if len(units) == 1 else None
+    return EntityRef(Entity.UNIT, units[0].number) if len(units) == 1 else None
 
 
-def _all(cluster: Cluster) -> list[tuple[str, str, Named]]:
+def _all(cluster: Cluster) -> list[tuple[str, str, EntityRef]]:
     named = [
-        (one.name, one.label, Named(kind, one.number))
+        (one.name, one.label, EntityRef(kind, one.number))
         for kind, some in (
             (Entity.GROUP, cluster.groups),
             (Entity.UNIT, cluster.units),
@@ -50,17 +71,17 @@ def _all(cluster: Cluster) -> list[tuple[str, str, Named]]:
         )
         for one in some
     ]
-    nodes = [(str(node.nodeid), node.name, Named(Entity.NODE, node.nodeid)) for node in cluster.nodes]
-    return [("cluster", "cluster", Named(Entity.CLUSTER, 0)), *nodes, *named]
+    nodes = [(str(node.nodeid), node.name, EntityRef(Entity.NODE, node.nodeid)) for node in cluster.nodes]
+    return [("cluster", "cluster", EntityRef(Entity.CLUSTER, 0)), *nodes, *named]
 
 
-def name_of_entity(cluster: Cluster, named: Named) -> str:
-    """By which `find` finds it; a node's is its number."""
+def name_of_entity(cluster: Cluster, named: EntityRef) -> str:
+    """Return the name under which `find_entity` finds an entity: its DN, or the id of a node."""
     return next((full for full, _, one in _all(cluster) if one == named), "")
 
 
-def units_of(cluster: Cluster, named: Named) -> list[int]:
-    """Those that belong to it."""
+def units_of(cluster: Cluster, named: EntityRef) -> list[int]:
+    """Return the units that belong to an entity or can serve it."""
     match named.entity:
         case Entity.NODE:
             return [unit.number for unit in cluster.units if unit.nodeid == named.number]
@@ -73,8 +94,8 @@ def units_of(cluster: Cluster, named: Named) -> list[int]:
     return list(range(len(cluster.units)))
 
 
-def words_for(cluster: Cluster, named: Named) -> str:
-    """An entity, for people."""
+def describe_entity(cluster: Cluster, named: EntityRef) -> str:
+    """Return an entity's name for a log line."""
     match named.entity:
         case Entity.INSTANCE:
             return cluster.instances[named.number].label

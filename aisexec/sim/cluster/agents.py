@@ -1,4 +1,4 @@
-"""Resource agents of a simulated node: what they answer, and which of their resources are promoted."""
+"""The OCF resource agents of a simulated node."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final, Protocol
 from aisexec.services.programs import Command
 
 RESOURCES: Final = "/resource.d/"
-"""Part of the path of each agent."""
+"""A substring of the path of every agent."""
 
 INTERVAL: Final = "OCF_RESKEY_CRM_meta_interval"
 
@@ -20,61 +20,62 @@ METADATA: Final = """
 """
 
 
-class Held(Protocol):
-    """What is needed of the programs that run on the node."""
+class Guard(Protocol):
+    """The part of the simulated guard that agents use."""
 
     def runs(self, component: str) -> bool: ...
-    def has(self, what: str, component: str) -> bool: ...
-    def begin(self, component: str) -> None:
-        """Its resource runs, and a program of it talks to the executive."""
 
-    def talk(self, component: str) -> None:
-        """A program of it does so again."""
+    def has_fault(self, what: str, component: str) -> bool: ...
 
-    def note(self, what: str, component: str) -> None:
-        """Write down what it does."""
+    def start_resource(self, component: str) -> None: ...
+
+    def launch_agent_client(self, component: str) -> None: ...
+
+    def record_role(self, what: str, component: str) -> None: ...
 
 
-def is_agents(command: Command) -> bool:
-    """Is it an action of one?"""
+def is_agent_action(command: Command) -> bool:
+    """Return True if a command runs an action of an OCF agent."""
     return len(command.argv) > 1 and RESOURCES in command.argv[-2]
 
 
 class SimulatedAgents:
-    """One for each component that has one."""
+    """Answers the actions of all agents on a node, and tracks which resources are promoted."""
 
-    def __init__(self, held: Held) -> None:
-        self._held = held
+    def __init__(self, guard: Guard) -> None:
+        self._guard = guard
         self._promoted: set[str] = set()
         self.started: set[str] = set()
-        """Components that agents have started, or tried to."""
+        """The components that an agent has started or tried to start."""
 
-    def ended(self, component: str) -> None:
-        """Its resource has."""
+    def on_stopped(self, component: str) -> None:
+        """Record that a resource has stopped, which also ends its promotion."""
         if component in self._promoted:
             self._promoted.discard(component)
-            self._held.note("demoted", component)
+            self._guard.record_role("demoted", component)
 
     def act(self, component: str, command: Command) -> tuple[int, str]:
-        """Exit status and output."""
-        action, runs = command.argv[-1], self._held.runs(component)
+        """Perform an agent's action, and return its exit status and output."""
+        action, runs = command.argv[-1], self._guard.runs(component)
         if action == "meta-data":
             return RUNS, METADATA
-        if self._held.has("ill", component) or self._held.has(f"bad {action}", component):
+        if self._guard.has_fault("ill", component) or self._guard.has_fault(f"bad {action}", component):
             return FAILED, ""
         if action == "monitor":
             if runs and command.env.get(INTERVAL) == "0":
-                self._held.talk(component)  # as agents restore their score when they are probed
+                self._guard.launch_agent_client(
+                    component
+                )  # real agents restore their score when they are probed
             return (PROMOTED if component in self._promoted else RUNS if runs else DOES_NOT_RUN), ""
         if action == "start":
             self.started.add(component)
             if not runs:
-                self._held.begin(component)
+                self._guard.start_resource(component)
         elif action == "promote":
             if not runs:
                 return DOES_NOT_RUN, ""
             self._promoted.add(component)
-            self._held.note("promoted", component)
+            self._guard.record_role("promoted", component)
         elif action == "demote":
-            self.ended(component)
+            self.on_stopped(component)
         return RUNS, ""

@@ -1,7 +1,7 @@
-"""The guard of a simulated node, and the programs and addresses that it holds.
+"""The guard of a simulated node, with the processes, addresses and mounts that it holds.
 
-It lives beside the executive: when that dies or stops, the guard goes on, and ends everything in time.  The
-next executive finds it, and what it has kept.
+The guard is independent of the executive. If the executive crashes or pauses, the guard still stops
+everything when the lease expires. A restarted executive re-adopts what the guard has kept.
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Set
 from typing import Final, Protocol
 
+from aisexec.services.amf.drivers.systemd import UNIT_NOT_RUNNING
 from aisexec.services.amf.model import START_UNIT
-from aisexec.services.amf.recovery import UNIT_DOES_NOT_RUN
 from aisexec.services.programs import (
     UNKNOWN_STATUS,
     Addressed,
@@ -27,64 +27,64 @@ from aisexec.services.programs import (
     Stopped,
     Watched,
 )
-from aisexec.sim.cluster.agents import SimulatedAgents, is_agents
+from aisexec.sim.cluster.agents import SimulatedAgents, is_agent_action
+from aisexec.sim.cluster.fence_devices import FenceDevices
 from aisexec.sim.cluster.history import Heard, Life, Record
 from aisexec.sim.cluster.machine import SimulatedMachine
-from aisexec.sim.cluster.outlets import Outlets
 
 REACTION: Final = 0.005
-"""Seconds from a request to what comes of it."""
+"""Seconds between a request to the guard and its result."""
 
 MOMENT: Final = 1e-6
-"""Seconds, less than between two events."""
+"""A duration shorter than the gap between any two simulated events."""
 
 ENDING: Final = 0.1
-"""Seconds that it takes to end everything."""
+"""Seconds that the guard takes to stop everything."""
 
 RESTARTING: Final = 0.3
-"""Seconds from the end of an executive to the start of the next one."""
+"""Seconds between the exit of an executive and the start of the next."""
 
 KILLED: Final = -9
 
 IN_MAINTENANCE: Final = "in maintenance"
-"""How a component has ended that nobody was to end."""
+"""Marks the record of a component that was stopped although its node was in maintenance."""
 
-HEARD_TIME: Final = 1.0
-"""Seconds from when an executive knows of maintenance until it has finished what it was about to do."""
+MAINTENANCE_GRACE_TIME: Final = 1.0
+"""Seconds that an executive gets to finish a stop after it has learnt of maintenance."""
 
-TAKES_PART: Final = "/bin/member"
-"""What is started by this command becomes a program that registers as a component."""
+SA_AWARE_COMMAND: Final = "/bin/member"
+"""The command of an SA-aware component. Starting it launches a simulated client that registers."""
 
 
 class World(Protocol):
-    """What is needed of the network."""
+    """The part of the simulated network that the guard uses."""
 
     now: float
 
-    outlets: Outlets
+    outlets: FenceDevices
 
     def record(self, record: Record) -> None: ...
     def later(self, delay: float, action: Callable[[], None]) -> None: ...
 
 
 class Executive(Protocol):
-    """What is needed of the one that runs, or ran last."""
+    """The part of the node's current or latest executive that the guard uses."""
 
     def tell_maintenance(self) -> None: ...
 
 
 class Clients(Protocol):
-    """The programs that are connected."""
+    """The simulated clients of the node."""
 
     def launch(self, component: str) -> None:
-        """One begins that takes part as this component."""
+        """Start a client that acts for this component."""
 
     def hang_up(self, component: str) -> None:
-        """It has ended."""
+        """Disconnect the client of a component that has stopped."""
 
 
 class Node(Protocol):
-    """What is needed of the node."""
+    """The part of the simulated node that the guard uses."""
 
     life: Life
     powered: bool
@@ -105,118 +105,121 @@ class Node(Protocol):
 
 
 class SimulatedPrograms:
-    """See Programs.  Records "runs" and "ended" say of each component when it does something."""
+    """Implements `Programs` for a simulated node, and records "runs" and "ended" for each component."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
         self._held: dict[str, int] = {}
-        """Numbers of the requests that have started components; 0: an address."""
-        self._troubles: dict[tuple[str, str], float] = {}
-        """What is wrong with a service, and until when."""
-        self._until = self._told = float("-inf")
-        """End of the lease, and what the executive has said of it, be the guard ready or not."""
+        """The running components, with the number of the request that started each process, or else 0."""
+        self._faults: dict[tuple[str, str], float] = {}
+        """The end time of each injected fault, by kind of fault and service."""
+        self._until = self._requested_until = float("-inf")
+        """The lease end that the guard enforces, and the latest that the executive has sent."""
         self._owner: Life | None = None
         self._agents = SimulatedAgents(self)
         self._kept: dict[str, Held] = {}
-        """What may go on without an executive, as the next one hears of it, ..."""
+        """The components that may keep running without an executive, as the next one will be told of them."""
         self._outlives = False
-        """... if anything may."""
+        """True if the components in `_kept` may survive the executive's exit."""
         self._leaves_running = False
         self.by_systemd: dict[str, bool] = {}
-        """Units that were started at boot, and whether they can be ended."""
+        """The systemd units that were started at boot, and whether each can be stopped."""
         self._unit_watches: dict[str, int] = {}
-        """Numbers of the requests, by component."""
+        """The request number of each watch on a systemd unit, by component."""
         self._units: set[str] = set()
-        """Components that are units of systemd."""
+        """The components that are systemd units."""
         self._dead: dict[str, tuple[int, int]] = {}
-        """Programs that have ended by themselves: number of the request, and status."""
+        """The request number and exit status of each process that has exited by itself."""
         self._maintained_since: float | None = None
-        """Nothing may be ended; None: it may."""
+        """The time when maintenance began on this node, or None outside maintenance."""
         self._ending_since: dict[str, float] = {}
-        """By service: when the executive has begun with it, if nothing of it was started since."""
+        """The time when the executive began to stop each service, unless it has been started since."""
         self._by_force = False
-        """What ends now nobody has decided."""
+        """True while components are stopped by a crash or power loss rather than by a decision."""
 
     @property
     def any(self) -> bool:
-        """Something runs."""
+        """True if any component runs."""
         return bool(self._held)
 
     @property
     def is_off(self) -> bool:
-        """The whole machine."""
+        """True if the machine is powered off."""
         return not self._node.powered
 
     def runs(self, component: str) -> bool:
-        """Or its address is here."""
+        """Return True if a component runs, or its address or file system is in place."""
         return component in self._held
 
     def by_agent(self, component: str) -> bool:
-        """Has a resource agent started it?"""
+        """Return True if an OCF agent has started the component."""
         return component in self._agents.started
 
-    # What the plan does.
+    # Fault injection.
 
-    def trouble(self, what: str, service: str, seconds: float) -> None:
-        """For so long its programs "fail" as soon as they are started, are "ill", or are "stuck" when they
-        are to end."""
-        self._troubles[what, service] = self._node.world.now + seconds
+    def inject(self, what: str, service: str, seconds: float) -> None:
+        """Inject a fault into a service for `seconds`.
+
+        With "fail" its processes exit at once, with "ill" its checks fail, and with "stuck" it cannot be
+        stopped.
+        """
+        self._faults[what, service] = self._node.world.now + seconds
 
     def kill(self, service: str, step: str = "") -> None:
-        """Its programs die, or the one of this step."""
+        """Kill the processes of a service, or only that of one step."""
         for component, number in list(self._held.items()):
             if _service(component) != service or f"safComp={step}" not in component:
                 continue
             if number:
                 self._died(component, number, KILLED)
             elif self.by_agent(component):
-                self._record_end(component, "by itself")  # which its next monitor finds out
+                self._record_end(component, "by itself")  # the agent's next monitor notices
             elif component in self._units:
                 self._record_end(component, "by itself")
-                self._tell_of_unit(component)
+                self._report_unit_exit(component)
 
-    def _tell_of_unit(self, component: str) -> None:
+    def _report_unit_exit(self, component: str) -> None:
         if component in self._unit_watches and component not in self._held:
-            self._tell(Ended(self._unit_watches.pop(component), UNKNOWN_STATUS, "has ended"))
+            self._emit(Ended(self._unit_watches.pop(component), UNKNOWN_STATUS, "has ended"))
 
     def start_by_hand(self, component: str) -> None:
-        """An operator does."""
+        """Start a component as an operator would, without the executive."""
         self._record_start(component, 0)
 
-    def has(self, what: str, component: str) -> bool:
-        """Is this wrong with its service now?"""
-        return self._troubles.get((what, _service(component)), 0.0) > self._node.world.now
+    def has_fault(self, what: str, component: str) -> bool:
+        """Return True if this fault is currently injected into the component's service."""
+        return self._faults.get((what, _service(component)), 0.0) > self._node.world.now
 
     def end(self, component: str, status: int) -> None:
-        """The program of a component ends by itself, if it was started here."""
+        """Let a component's process exit with `status`, if it runs on this node."""
         if number := self._held.get(component):
             self._died(component, number, status)
 
-    def spoil_outlets(self, how: str, seconds: float) -> None:
-        """For so long fence commands fail, or lie: see Outlets."""
+    def break_fence_devices(self, how: str, seconds: float) -> None:
+        """Set `fails` or `lies` on the fence devices for `seconds`."""
         outlets = self._node.world.outlets
         setattr(outlets, how, True)
         self._node.world.later(seconds, lambda: setattr(outlets, how, False))
 
-    def see_maintenance(self, nodes: Set[int], *, heard: bool) -> None:
-        """What the executive knows of it.  It begins when it is heard by whoever could take over."""
+    def set_maintenance(self, nodes: Set[int], *, known_to_all: bool) -> None:
+        """Track the executive's view of maintenance, which begins once the other nodes know of it too."""
         held = not nodes.isdisjoint((0, self._node.life[0]))
-        if held is (self._maintained_since is None) and (heard or not held):
+        if held is (self._maintained_since is None) and (known_to_all or not held):
             self._maintained_since = self._node.world.now if held else None
 
     def _may_end(self, component: str) -> bool:
-        """Nobody works on the node, or its end had begun before."""
+        """Return True if the node is not in maintenance, or if the stop began before maintenance did."""
         self._node.executive.tell_maintenance()
         if self._maintained_since is None or self._by_force:
             return True
         begun = self._ending_since.get(_service(component), self._node.world.now)
-        return begun < self._maintained_since + HEARD_TIME
+        return begun < self._maintained_since + MAINTENANCE_GRACE_TIME
 
     def _begin_to_end(self, component: str) -> None:
         self._ending_since.setdefault(_service(component), self._node.world.now)
 
     def later(self, seconds: float, action: Callable[[], None]) -> None:
-        """A program of this life of the node goes on then."""
+        """Run an action after `seconds`, unless the executive has restarted by then."""
         life = self._node.life
 
         def act() -> None:
@@ -227,7 +230,7 @@ class SimulatedPrograms:
         self._node.world.later(seconds, act)
 
     def kill_guard(self) -> None:
-        """The next one ends everything before it does something."""
+        """Kill the guard. Its successor stops everything before it accepts requests."""
         self._kept.clear()
         self._by_force = True
         if self._owner is not None:
@@ -236,10 +239,10 @@ class SimulatedPrograms:
             self._end_all()
             self._by_force = False
 
-    # The executive comes and goes.
+    # Starts and exits of the executive.
 
     def restart(self, how: str) -> None:
-        """Of the executive, at once: "kill", or as somebody does it who upgrades it."""
+        """Restart the executive at once: after a crash if `how` is "kill", otherwise as in an upgrade."""
 
         def restart() -> None:
             if how == "kill":
@@ -253,8 +256,8 @@ class SimulatedPrograms:
         self._node.world.later(0.0, restart)
 
     def executive_started(self) -> None:
-        """It can ask for something when nothing of its former life is left but what is kept."""
-        self._told = float("-inf")
+        """Connect a new executive, which can make requests once everything that was not kept has stopped."""
+        self._requested_until = float("-inf")
         self._node.machine.returns = False
         self._begin("it begins")
 
@@ -270,21 +273,21 @@ class SimulatedPrograms:
                 return
             self._end_all()
             self._by_force = False
-            self._hold_until(self._told)
-            self._tell(Clean(why))
+            self._hold_until(self._requested_until)
+            self._emit(Clean(why))
 
         self._node.world.later(ENDING, begin)
 
     def _resume(self) -> None:
-        """What has ended by itself is told behind it, once more if need be."""
+        """Report the kept components to a new executive, followed by the exits of those that have died."""
         others = (Held(component, "", 0) for component in self._held.keys() - self._kept.keys())
         dead = [Ended(*self._dead[component], "") for component in self._kept if component in self._dead]
-        self._tell(Resumed((*self._kept.values(), *sorted(others))))
+        self._emit(Resumed((*self._kept.values(), *sorted(others))))
         for event in dead:
-            self._tell(event)
+            self._emit(event)
 
     def executive_ended(self, how: str) -> None:
-        """As the record has it; "lost": the whole machine is gone."""
+        """Handle the executive's exit. `how` is as in its history record; "lost" means a power loss."""
         self._owner = None
         self._unit_watches.clear()
         if how == "leave" and not self._leaves_running:
@@ -304,11 +307,11 @@ class SimulatedPrograms:
             self._end_all(self._kept)
 
     def _end_all(self, kept: Container[str] = ()) -> None:
-        for component in reversed(list(self._held)):  # what uses a file system ends before it is unmounted
+        for component in reversed(list(self._held)):  # the users of a file system stop before it is unmounted
             if component not in kept:
                 self._record_end(component)
 
-    def _tell(self, event: ProgramEvent) -> None:
+    def _emit(self, event: ProgramEvent) -> None:
         if self._owner is not None:
             self._node.program_event(event, self._owner)
 
@@ -321,7 +324,7 @@ class SimulatedPrograms:
 
         self._node.world.later(REACTION, act)
 
-    # See Programs.
+    # The `Programs` interface.
 
     def run(self, number: int, component: str, command: Command, timeout: float) -> None:
         if component.startswith("fence="):
@@ -332,24 +335,24 @@ class SimulatedPrograms:
             if command.argv[:1] == ("systemctl",) and (
                 asked := self._ask_systemd(component, command.argv)
             ) is not None:
-                self._tell(Ran(number, *asked))
+                self._emit(Ran(number, *asked))
                 return
-            if is_agents(command):
+            if is_agent_action(command):
                 status, output = self._agents.act(component, command)
-                self._tell(Ran(number, status, False, output))
+                self._emit(Ran(number, status, False, output))
                 return
             if command.keeps or command.last:
                 self._record_start(component, 0)
             if command.argv[:2] == START_UNIT:
                 self._units.add(component)
-            self._tell(Ran(number, 1 if self.has("ill", component) else 0, False, ""))
+            self._emit(Ran(number, 1 if self.has_fault("ill", component) else 0, False, ""))
 
         self._soon(run)
 
     def _ask_systemd(self, component: str, argv: tuple[str, ...]) -> tuple[int, bool, str] | None:
-        """Whether something runs, or of what it has started by itself; None: that is not concerned."""
+        """Answer a systemctl query, or a stop of a unit started at boot. Return None for other commands."""
         if argv[1] == "is-active":
-            return 0 if component in self._held else UNIT_DOES_NOT_RUN[0], False, ""
+            return 0 if component in self._held else UNIT_NOT_RUNNING[0], False, ""
         if argv[1] == "show":
             states = ("active" if name in self.by_systemd else "inactive" for name in argv[4:])
             return 0, False, "\n\n".join(states)
@@ -366,17 +369,17 @@ class SimulatedPrograms:
 
         def switch() -> None:
             if life is not None and self._owner == life:
-                self._tell(Ran(number, KILLED if late else outlets.switch(command), late, ""))
+                self._emit(Ran(number, KILLED if late else outlets.switch(command), late, ""))
 
         self._node.world.later(min(outlets.delay, timeout), switch)
 
     def start(self, number: int, component: str, command: Command) -> None:
         def start() -> None:
             self._record_start(component, number)
-            self._tell(Started(number, ""))
-            if command.argv[0] == TAKES_PART and component in self._held:
+            self._emit(Started(number, ""))
+            if command.argv[0] == SA_AWARE_COMMAND and component in self._held:
                 self._node.clients.launch(component)
-            if self.has("fail", component):
+            if self.has_fault("fail", component):
                 self._died(component, number, 1)
 
         self._soon(start)
@@ -385,11 +388,11 @@ class SimulatedPrograms:
         self._begin_to_end(component)
 
         def stop() -> None:
-            if self.has("stuck", component):
-                self._tell(Stopped(number, "it does not end"))
+            if self.has_fault("stuck", component):
+                self._emit(Stopped(number, "it does not end"))
                 return
             self._record_end(component)
-            self._tell(Stopped(number, ""))
+            self._emit(Stopped(number, ""))
 
         self._soon(stop)
 
@@ -402,15 +405,15 @@ class SimulatedPrograms:
     def watch_unit(self, number: int, component: str, unit: str) -> None:
         def watched() -> None:
             self._unit_watches[component] = number
-            self._tell(Watched(number, ""))
-            self._tell_of_unit(component)
+            self._emit(Watched(number, ""))
+            self._report_unit_exit(component)
 
         self._soon(watched)
 
     def add_address(self, number: int, component: str, address: str, device: str) -> None:
         def add() -> None:
             self._record_start(component, 0)
-            self._tell(Addressed(number, ""))
+            self._emit(Addressed(number, ""))
 
         self._soon(add)
 
@@ -419,14 +422,14 @@ class SimulatedPrograms:
 
         def remove() -> None:
             self._record_end(component)
-            self._tell(Addressed(number, ""))
+            self._emit(Addressed(number, ""))
 
         self._soon(remove)
 
     def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
         def mounted() -> None:
             self._record_start(component, 0)
-            self._tell(Mounted(number, ""))
+            self._emit(Mounted(number, ""))
 
         self._soon(mounted)
 
@@ -434,11 +437,11 @@ class SimulatedPrograms:
         self._begin_to_end(component)
 
         def unmounted() -> None:
-            if self.has("busy", component):
-                self._tell(Mounted(number, f"{directory} is used by bash"))
+            if self.has_fault("busy", component):
+                self._emit(Mounted(number, f"{directory} is used by bash"))
                 return
             self._record_end(component)
-            self._tell(Mounted(number, ""))
+            self._emit(Mounted(number, ""))
 
         self._soon(unmounted)
 
@@ -449,16 +452,16 @@ class SimulatedPrograms:
             number = self._held.get(component, self._dead.get(component, (0, 0))[0])
             self._kept[component] = Held(component, key, number)
             if not key:
-                self._begin_to_end(component)  # other replicas may have to be told first
+                self._begin_to_end(component)  # the stop may begin with notifying the other replicas
                 del self._kept[component]
 
     def leave_running(self) -> None:
         self._leaves_running = True
 
     def lease(self, until: float, *, outlives: bool = False) -> None:
-        self._told, self._outlives = self._node.common(until), outlives
+        self._requested_until, self._outlives = self._node.common(until), outlives
         if self._owner is not None:
-            self._hold_until(self._told)
+            self._hold_until(self._requested_until)
 
     def _hold_until(self, until: float) -> None:
         self._until = until
@@ -468,33 +471,34 @@ class SimulatedPrograms:
         if until == self._until and (self._held or self._kept):
             self._kept.clear()
             self._end_all()
-            self._tell(Clean("the lease is over"))
+            self._emit(Clean("the lease is over"))
 
-    # What happens to components.
+    # Recording what happens to components.
 
-    def begin(self, component: str) -> None:
-        """An agent has started it."""
+    def start_resource(self, component: str) -> None:
+        """Start an agent's resource, and the client through which the agent sets its score."""
         self._record_start(component, 0)
         if component in self._held:
             self._node.clients.launch(component)
 
-    def talk(self, component: str) -> None:
-        """With an executive that may have forgotten what was said."""
+    def launch_agent_client(self, component: str) -> None:
+        """Let an agent set its score again, for an executive that may have lost it."""
         self._node.clients.launch(component)
 
-    def note(self, what: str, component: str) -> None:
-        """Its agent does something else."""
+    def record_role(self, what: str, component: str) -> None:
+        """Record that an agent has promoted or demoted its resource."""
         self._record(what, component)
 
     def _record_start(self, component: str, number: int) -> None:
         if self._until <= self._node.world.now:
             self._kept.clear()
-            self._tell(Clean("the lease is over"))
+            self._emit(Clean("the lease is over"))
             return
         self._held[component] = number
         self._dead.pop(component, None)
         service, asked = _service(component), self._node.world.now - REACTION
-        if self._ending_since.get(service, asked) < asked - MOMENT:  # else it ends as it begins
+        # otherwise a stop is already following this start
+        if self._ending_since.get(service, asked) < asked - MOMENT:
             del self._ending_since[service]
         self._record("runs", component)
 
@@ -502,14 +506,14 @@ class SimulatedPrograms:
         if self._held.pop(component, None) is not None:
             if not how and not self._may_end(component):
                 how = (IN_MAINTENANCE,)
-            self._agents.ended(component)
+            self._agents.on_stopped(component)
             self._record("ended", component, *how)
             self._node.clients.hang_up(component)
 
     def _died(self, component: str, number: int, status: int) -> None:
         self._record_end(component, "by itself")
         self._dead[component] = number, status
-        self._tell(Ended(number, status, ""))
+        self._emit(Ended(number, status, ""))
 
     def _record(self, what: str, component: str, *how: str) -> None:
         node = self._node
@@ -517,5 +521,5 @@ class SimulatedPrograms:
 
 
 def _service(component: str) -> str:
-    """The application is the last part of its name."""
+    """Return the service of a component, which is the last part of its DN."""
     return component.rpartition("=")[2]

@@ -1,4 +1,4 @@
-"""The executive of a simulated node: that of production, and what it does is written down."""
+"""The executive of a simulated node: the production executive, instrumented to record its history."""
 
 from __future__ import annotations
 
@@ -34,18 +34,18 @@ from aisexec.totem.settings import Settings
 from aisexec.totem.types import Configuration, RingId
 
 GROUP_SIMULATION = b"sim"
-"""Messages of the workload that go to Totem without passing through a service."""
+"""The Totem group of workload messages that bypass the services."""
 
 
-class Takers(Protocol):
-    """The programs."""
+class Clients(Protocol):
+    """The simulated clients of a node."""
 
     def taken(self, request: bytes) -> None:
-        """The executive has taken this request."""
+        """Note that the executive has accepted this request."""
 
 
 class WatchedNode(Protocol):
-    """What is needed of the node."""
+    """The part of the simulated node that the instrumented executive uses."""
 
     nodeid: int
     life: Life
@@ -59,12 +59,12 @@ class WatchedNode(Protocol):
     @property
     def programs_linger(self) -> bool: ...
     @property
-    def clients(self) -> Takers: ...
+    def clients(self) -> Clients: ...
     def reconfigured(self) -> None: ...
 
 
 class NoBuffers:
-    """Simulated programs do not use zero-copy buffers."""
+    """Rejects zero-copy buffers, which simulated clients do not use."""
 
     def open_buffer(self, client: int, path: str, size: int) -> None:
         raise FileNotFoundError(path)
@@ -77,25 +77,25 @@ class NoBuffers:
 
 
 class Notebook:
-    """Client 0 of each node: records that have a place among what programs are told."""
+    """Pseudo-client 0 of each node, whose records are ordered with the events that real clients receive."""
 
     id = 0
     service = ""
 
     def __init__(self, world: World, behind: Callable[[], tuple[int, ...]]) -> None:
-        """behind: see Clients."""
+        """`behind` returns the clients that have not yet read all their events."""
         self._world = world
         self._behind = behind
 
     def event(self, record: Reached | Held) -> None:
-        """Write it down."""
+        """Add a record to the history, stamped with the current time."""
         if isinstance(record, Reached):
             record = record._replace(behind=self._behind())
         self._world.record(record._replace(at=self._world.now))
 
 
 class WatchedExecutive(Executive):
-    """Writes down what passes between Totem and what is above it."""
+    """An executive that records everything that passes between Totem and the layers above it."""
 
     def __init__(
         self, node: WatchedNode, settings: Settings, ring_seq: int, options: ExecutiveOptions
@@ -103,7 +103,7 @@ class WatchedExecutive(Executive):
         super().__init__(settings, node.nodeid, ring_seq, options, NoBuffers(), node.machine, node.links)
         self.node = node
         self._installed = RingId(node.nodeid, ring_seq)
-        """The last regular configuration's ring; Totem itself may be on its way to another."""
+        """The ring of the latest regular configuration. Totem may already be forming another."""
         self.multicasts.watch = self.dispatch.watch = self._delivered
         self.dispatch.asked = node.clients.taken
         self.admission.watch = self._admitted
@@ -112,8 +112,8 @@ class WatchedExecutive(Executive):
         self.totem.take_back = self._watched_take_back  # type: ignore[method-assign]
         failover = self.services.get(Amf.id)
         self._failover = failover if isinstance(failover, Amf) else None
-        self._knew_orders = False
-        """Then it knows that there are none any more, too: those of a part without quorum may not count."""
+        self._saw_admin_command = False
+        """True once an administrative command was seen. A merge may later reset the table's `admin_time`."""
 
     def _watched_submit(
         self, group: bytes, parts: Sequence[bytes], *, safe: bool = False, tentative: bool = False
@@ -141,7 +141,6 @@ class WatchedExecutive(Executive):
             node.clients.taken(request)
 
     def client_request(self, client_id: int, message: bytes, now: float) -> None:
-        """See Executive."""
         self.node.clients.taken(message)
         super().client_request(client_id, message, now)
 
@@ -151,20 +150,22 @@ class WatchedExecutive(Executive):
         self.tell_maintenance()
 
     def tell_maintenance(self) -> None:
-        """To the simulated guard: then it writes down what is ended all the same."""
-        if self._failover is not None and not self._failover.takes_part:
-            self.node.programs_held.see_maintenance(set(), heard=False)
-        elif self._failover is not None and (self._knew_orders or self._failover.table.ordered_at):
-            self._knew_orders = True
-            heard = self._failover.table.decides and not self.sync.running
-            self.node.programs_held.see_maintenance(self._failover.table.maintenance, heard=heard)
+        """Tell the simulated guard which nodes are in maintenance, so that it can flag a forbidden stop."""
+        if self._failover is not None and not self._failover.status.participates:
+            self.node.programs_held.set_maintenance(set(), known_to_all=False)
+        elif self._failover is not None and (self._saw_admin_command or self._failover.table.admin_time):
+            self._saw_admin_command = True
+            known_to_all = self._failover.table.may_assign and not self.sync.running
+            self.node.programs_held.set_maintenance(
+                self._failover.table.maintenance, known_to_all=known_to_all
+            )
 
     @property
     def will_compare_files(self) -> bool:
-        """It is about to ask for a new ring, as nodes have had different ones, or may get some."""
+        """True if a reload is in progress, or differing amf.conf files are about to force a new ring."""
         reload = self.services.get(Reload.id)
         reloads = isinstance(reload, Reload) and reload.is_under_way
-        return self._failover is not None and (reloads or self._failover.meeting.will_compare)
+        return self._failover is not None and (reloads or self._failover.sync.is_comparison_pending)
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
         node, world = self.node, self.node.world
@@ -174,7 +175,8 @@ class WatchedExecutive(Executive):
 
     def configuration(self, change: Configuration) -> None:
         world, life = self.node.world, self.node.life
-        self._behind_barrier.submit()  # as is done first below: it was said before the ring broke
+        # record these as sent in the old ring, as the base class is about to send them
+        self._behind_barrier.submit()
         if change.transitional:
             world.record(Transitional(world.now, life, change.ring_id, change.members))
         else:
@@ -205,7 +207,7 @@ class WatchedExecutive(Executive):
         self.hold("in step")
 
     def hold(self, moment: str) -> None:
-        """Write down what the services hold that programs use in this run."""
+        """Record a snapshot of each service that this run's clients use."""
         for service in self.node.world.services:
             held = holdings(self, service)
             if held is not None:
@@ -213,15 +215,14 @@ class WatchedExecutive(Executive):
                 self.emit(Event(Notebook.id, (record,)))  # type: ignore[arg-type]
 
     def prepare_leave(self, now: float) -> bool:
-        """See Executive; a plan may have programs of amf.conf that end slowly."""
+        """Prepare to leave, and also wait if the plan makes this node's services slow to stop."""
         return super().prepare_leave(now) or self.node.programs_linger
 
     @property
     def is_stopping_processes(self) -> bool:
-        """See Executive."""
         return self.node.programs_linger or super().is_stopping_processes
 
     def _reached(self, *, synchronised: bool) -> None:
-        # In its place among the events.
+        # Emitted as an event, so that it is ordered with the clients' events.
         reached = Reached(0.0, self.node.life, self._installed, synchronised)
         self.emit_event(Event(Notebook.id, (reached,)))  # type: ignore[arg-type]

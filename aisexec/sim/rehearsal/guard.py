@@ -1,4 +1,4 @@
-"""The guard of a rehearsed node: programs take their time to start, to end and to answer, or do not."""
+"""The guard of a rehearsed node, whose services take realistic times to start, stop and answer checks."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, Protocol
 
-from aisexec.services.amf.agents import DOES_NOT_RUN
+from aisexec.services.amf.drivers.ocf import NOT_RUNNING
+from aisexec.services.amf.drivers.systemd import UNIT_NOT_RUNNING
 from aisexec.services.amf.fence_agents import IS_OFF, IS_ON, read_agent
 from aisexec.services.amf.model import Component, Kind
-from aisexec.services.amf.recovery import UNIT_DOES_NOT_RUN
 from aisexec.services.programs import Command, Mount, Mounted, Ran, Started, Stopped
 from aisexec.sim.cluster.node import Node
 from aisexec.sim.cluster.programs import KILLED, REACTION, SimulatedPrograms
@@ -18,50 +18,50 @@ from aisexec.sim.cluster.programs import KILLED, REACTION, SimulatedPrograms
 CHECK_TIME: Final = 0.05
 """Seconds that a check takes."""
 FENCE_TIME: Final = 2.0
-"""Seconds that switching a node off takes."""
+"""Seconds that fencing a node takes."""
 REFUSAL_TIME: Final = 0.5
-"""Seconds after which a program ends that cannot run."""
+"""Seconds after which a process exits on a node where it cannot run."""
 ENDING_TIME: Final = 10.0
-"""Seconds that the guard gives an agent's stop when all has to end."""
+"""Seconds that the guard allows for an agent's stop action when it stops everything."""
 ADDRESS_TIME: Final = 0.125
-"""Seconds for which it is asked whether another host has an address."""
+"""Seconds that the guard probes whether another host has an address."""
 MOUNT_TIME: Final = 0.2
 ASKS_SYSTEMD: Final = ("systemctl", "is-active")
-"""It knows whether something runs, not whether it answers."""
+"""The check that asks systemd, which detects a dead process but not a hung one."""
 AWAKE_TIME: Final = 0.05
-"""Seconds until a machine that has stood still sees what time it is."""
+"""Seconds until a resumed machine notices how much time has passed."""
 
 
 @dataclass
 class Conduct:
-    """How the programs of a service behave now, on all nodes."""
+    """The current behaviour of a service's processes on all nodes."""
 
     start: float = 1.0
-    """Seconds until one works that was started."""
+    """Seconds from the start of a process until it serves requests."""
     stop: float = 1.0
-    """Seconds until one has ended that was told to."""
+    """Seconds that a process takes to stop."""
     answer: float = CHECK_TIME
     """Seconds that a check takes."""
     refuses: set[int] = field(default_factory=set)
-    """Nodes on which they end at once: something is missing there."""
+    """The nodes on which the processes exit at once, as if a prerequisite were missing."""
 
 
 class World(Protocol):
-    """What is needed of the stage."""
+    """The part of the rehearsed cluster that its guards use."""
 
     def service_of(self, component: str) -> str: ...
     def conduct(self, component: str) -> Conduct: ...
     def changed(self) -> None:
-        """Users may reach something more, or less."""
+        """Re-evaluate which services users can reach."""
 
     def switch_off(self, nodeid: int, target: str) -> bool:
-        """A node's fence command does it, if it reaches the outlet."""
+        """Fence `target` on behalf of a node. Return False if that node cannot reach the fence device."""
 
     def is_on(self, target: str) -> bool: ...
 
 
 class RehearsedPrograms(SimulatedPrograms):
-    """Those of one node."""
+    """The guard of one rehearsed node."""
 
     def __init__(self, node: Node, stage: World, components: Mapping[str, Component]) -> None:
         super().__init__(node)
@@ -69,29 +69,29 @@ class RehearsedPrograms(SimulatedPrograms):
         self._stage = stage
         self._components = components
         self._ready: dict[str, float] = {}
-        """When programs work that were started."""
+        """The time from which each started component serves requests."""
         self._hung: set[str] = set()
         self._dies = False
-        """The whole machine is gone, and what it runs does not end but is not there."""
+        """True during a power loss, when components vanish without stopping."""
 
     def works(self, component: str) -> bool:
-        """Would it answer a user?"""
+        """Return True if the component would answer a user's request."""
         ready = self._ready.get(component, 0.0) <= self._machine.world.now + 1e-9
         return self.runs(component) and ready and component not in self._hung
 
     def hang(self, service: str) -> None:
-        """What runs of it does nothing any more, until it is started again."""
+        """Make a service's running processes hang until they are restarted."""
         self._hung.update(self._programs_of(service))
         self._stage.changed()
 
     def die(self, service: str) -> None:
-        """Its programs; of those that were started by commands only a check can tell, or systemd."""
+        """Kill a service's processes. Only a check or systemd notices those that a command started."""
         for component in self._programs_of(service):
             if number := self._held[component]:
                 self._died(component, number, KILLED)
             else:
                 self._record_end(component, "by itself")
-                self._tell_of_unit(component)
+                self._report_unit_exit(component)
 
     def _programs_of(self, service: str) -> list[str]:
         held = [one for one in self._held if self._is_program(one)]
@@ -101,16 +101,16 @@ class RehearsedPrograms(SimulatedPrograms):
         kind = self._components[component].kind if component in self._components else Kind.EXTERNAL
         return kind in (Kind.PROGRAM, Kind.COMMANDS, Kind.AGENT)
 
-    # Beginning.
+    # Starting.
 
     def start(self, number: int, component: str, command: Command) -> None:
-        """It is there at once, and works later."""
+        """Start a process, which exists at once and serves requests after its start time."""
 
         def start() -> None:
             conduct = self._stage.conduct(component)
             self._begins(component, conduct.start)
             self._record_start(component, number)
-            self._tell(Started(number, ""))
+            self._emit(Started(number, ""))
             if self._components[component].aware:
                 self.later(conduct.start, lambda: self._node.clients.launch(component))
             if self._machine.nodeid in conduct.refuses:
@@ -128,11 +128,11 @@ class RehearsedPrograms(SimulatedPrograms):
         self._after(seconds, self._stage.changed)
 
     def run(self, number: int, component: str, command: Command, timeout: float) -> None:
-        """One of the commands that amf.conf or an agent has."""
+        """Simulate a command from amf.conf, an agent's action or a fence command."""
         if component.startswith("fence="):
             self._switch(number, command, timeout)
             return
-        if component not in self._components:  # who looks for what others have started finds nothing
+        if component not in self._components:  # the search for strays finds nothing
             super().run(number, component, command, timeout)
             return
         about, argv = self._components[component], command.argv
@@ -154,7 +154,7 @@ class RehearsedPrograms(SimulatedPrograms):
         def ran() -> None:
             if command.last:
                 self._record_start(component, 0)
-            self._tell(Ran(number, 0, False, ""))
+            self._emit(Ran(number, 0, False, ""))
 
         self._soon(ran)
 
@@ -165,14 +165,14 @@ class RehearsedPrograms(SimulatedPrograms):
         def begun() -> None:
             if late and not refused:
                 self._record_end(component)
-            self._tell(Ran(number, KILLED if late else int(refused), late and not refused, ""))
+            self._emit(Ran(number, KILLED if late else int(refused), late and not refused, ""))
 
         self._soon(lambda: self._record_start(component, 0))
         self._begins(component, seconds if not refused else float("inf"))
         self._after(seconds, begun)
 
     def _end_by_command(self, number: int, component: str, seconds: float, timeout: float) -> None:
-        """What was started as a program is waited for by who ends it."""
+        """Simulate a stop command. A supervised process keeps running until `stop` is called."""
         late = seconds >= timeout
         self._ready[component] = float("inf")
         self._stage.changed()
@@ -180,7 +180,7 @@ class RehearsedPrograms(SimulatedPrograms):
         def ended() -> None:
             if not late and self._components[component].kind not in (Kind.CLEANUP, Kind.PROGRAM):
                 self._record_end(component)
-            self._tell(Ran(number, KILLED if late else 0, late, ""))
+            self._emit(Ran(number, KILLED if late else 0, late, ""))
 
         self._after(min(seconds, timeout), ended)
 
@@ -196,13 +196,13 @@ class RehearsedPrograms(SimulatedPrograms):
             well = runs and (self.works(component) or not sees)
             status = 0 if well else 1
             if not runs and (kind is Kind.AGENT or not sees):
-                status = DOES_NOT_RUN if kind is Kind.AGENT else UNIT_DOES_NOT_RUN[0]
-            self._tell(Ran(number, KILLED if late else status, late, ""))
+                status = NOT_RUNNING if kind is Kind.AGENT else UNIT_NOT_RUNNING[0]
+            self._emit(Ran(number, KILLED if late else status, late, ""))
 
         self._after(timeout if late else conduct.answer, answered)
 
     def _after(self, seconds: float, action: Callable[[], object]) -> None:
-        """Unless the guard has gone until then."""
+        """Run an action after `seconds`, unless the executive has exited by then."""
         owner = self._owner
 
         def act() -> None:
@@ -212,10 +212,10 @@ class RehearsedPrograms(SimulatedPrograms):
 
         self._node.world.later(max(seconds, REACTION), act)
 
-    # Ending.
+    # Stopping.
 
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
-        """A program gets its time, and is killed then; an agent's stop has to succeed."""
+        """Stop a component. A process is killed after the timeout, whereas an agent's stop fails."""
         kind = self._components[component].kind if component in self._components else Kind.PROGRAM
         seconds = self._stage.conduct(component).stop if self.runs(component) and not asked else 0.0
         late = seconds >= timeout
@@ -224,39 +224,38 @@ class RehearsedPrograms(SimulatedPrograms):
 
         def stopped() -> None:
             if late and kind is Kind.AGENT:
-                self._tell(Stopped(number, "its stop takes too long"))
+                self._emit(Stopped(number, "its stop takes too long"))
                 return
             self._record_end(component)
-            self._tell(Stopped(number, ""))
+            self._emit(Stopped(number, ""))
 
         self._ready[component] = float("inf")
         self._stage.changed()
         self._after(min(seconds, timeout), stopped)
 
     def add_address(self, number: int, component: str, address: str, device: str) -> None:
-        """Others are asked for it first."""
+        """Add an address after the time it takes to probe for a duplicate."""
         self._after(
             ADDRESS_TIME,
             lambda: super(RehearsedPrograms, self).add_address(number, component, address, device),
         )
 
     def mount(self, number: int, component: str, mount: Mount, timeout: float) -> None:
-        """That takes a moment."""
+        """Mount a file system after MOUNT_TIME."""
 
         def mounted() -> None:
             self._record_start(component, 0)
-            self._tell(Mounted(number, ""))
+            self._emit(Mounted(number, ""))
 
         self._after(MOUNT_TIME, mounted)
 
     def executive_ended(self, how: str) -> None:
-        """See SimulatedPrograms."""
         self._dies = how == "lost"
         super().executive_ended(how)
         self._dies = False
 
     def _end_all(self, kept: Container[str] = ()) -> None:
-        """All is killed, but an agent's stop takes as long as it takes."""
+        """Kill all components at once, except that an agent's stop action takes its usual time."""
         for component in reversed([one for one in self._held if one not in kept]):
             about = self._components.get(component)
             seconds = min(self._stage.conduct(component).stop, ENDING_TIME)
@@ -272,7 +271,7 @@ class RehearsedPrograms(SimulatedPrograms):
             self._record_end(component)
 
     def _lease_over(self, until: float) -> None:
-        """A machine that stands still does not notice."""
+        """Enforce the end of the lease, but not while the machine is paused."""
         if self._machine.paused:
             self._node.world.later(AWAKE_TIME, lambda: self._lease_over(until))
         else:
@@ -282,7 +281,7 @@ class RehearsedPrograms(SimulatedPrograms):
         super()._record(what, component, *how)
         self._stage.changed()
 
-    # The fence.
+    # Fencing.
 
     def _switch(self, number: int, command: Command, timeout: float) -> None:
         agent = read_agent(command.argv[0]) is not None
@@ -296,6 +295,6 @@ class RehearsedPrograms(SimulatedPrograms):
                 status = 0 if self._stage.switch_off(self._machine.nodeid, target) else 1
             elif action == "status":
                 status = IS_ON if self._stage.is_on(target) else IS_OFF
-            self._tell(Ran(number, status, False, ""))
+            self._emit(Ran(number, status, False, ""))
 
         self._after(FENCE_TIME if action == "off" else CHECK_TIME, switched)

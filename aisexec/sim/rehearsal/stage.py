@@ -1,4 +1,4 @@
-"""The user's cluster in the simulator: its links and switches, its machines, and who reaches what."""
+"""The user's cluster in the simulator: its machines, links and switches, and which services are reachable."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from enum import Enum
 from typing import Final, cast
 
 from aisexec.node.leaving import PROGRAMS_END_TIMEOUT
+from aisexec.services.amf.admin.why import why
 from aisexec.services.amf.engine import Amf
 from aisexec.services.amf.model import Cluster, Group, Kind, Unit
-from aisexec.services.amf.names import Named
-from aisexec.services.amf.why import why
+from aisexec.services.amf.names import EntityRef
 from aisexec.services.quorum import Quorum
 from aisexec.sim.cluster.history import Delivered, Heard, Record
 from aisexec.sim.cluster.network import Network
@@ -24,27 +24,27 @@ from aisexec.totem.core import State
 from aisexec_ipc.layouts.amf import Entity
 
 LATENCY: Final = 0.001
-"""Seconds that a frame takes: more than mostly, since a ring that waits sends its token all the time."""
-LOOK: Final = 1.0
-"""Seconds between two looks of a watchdog."""
+"""The network latency in seconds. It is high because an idle ring would otherwise pass many more tokens."""
+WATCHDOG_INTERVAL: Final = 1.0
+"""Seconds between two checks of the simulated watchdogs."""
 BOOT_TIME: Final = 30.0
-"""Seconds from a reset to the start of the executive."""
+"""Seconds from a watchdog reset to the start of the executive."""
 
 
 class Cause(Enum):
-    """Why a service is away for good."""
+    """The reason why a service stays unavailable."""
 
     NODES = "no node is left"
-    NETWORK = "the nodes cannot reach each other, and nobody can reach them"
-    QUORUM = "those that are left have no quorum"
-    PARTNER = "the other node cannot know whether it is off"
-    FENCE = "it cannot be switched off"
-    PLACES = "it may not run on the nodes that are left"
+    NETWORK = "the nodes cannot reach each other, and no client can reach them"
+    QUORUM = "the remaining nodes have no quorum"
+    PARTNER = "the other node cannot know whether it is powered off"
+    FENCE = "it cannot be fenced"
+    PLACES = "it is not allowed to run on the remaining nodes"
     PROGRAM = "its program does not run"
 
 
 class Stage(Network):
-    """A cluster, and what can be done to it."""
+    """A rehearsed cluster, with methods that inject failures into it."""
 
     def __init__(
         self,
@@ -55,7 +55,8 @@ class Stage(Network):
         conduct: Mapping[str, Conduct] = {},
         traced: bool = False,
     ) -> None:
-        """watchdog: seconds without the cluster after which nodes reset themselves.  conduct: by service."""
+        """Nodes reset after `watchdog` seconds without a ring. `conduct` sets the behaviour by service name.
+        """
         self.subject = subject
         options = next(iter(subject.options.values()))
         profile = NetworkProfile(latency=LATENCY)
@@ -77,38 +78,38 @@ class Stage(Network):
             self.arbiter = Voter(options.quorum.device, self._reaches_outside)
         self.timelines = {group.label: Timeline(group.active) for group in subject.played}
         self._dead_links: dict[tuple[int, int], float] = {}
-        """Node and link, and since when nothing passes there."""
-        self._apart: dict[int, Mapping[int, int]] = {}
-        """Links between whose switches nothing passes: by nodeid the switch."""
-        self._apart_since: dict[int, float] = {}
+        """The time when each dead link failed, by node and link number."""
+        self._split_links: dict[int, Mapping[int, int]] = {}
+        """For each link whose switches are disconnected, the switch that each node is attached to."""
+        self._split_since: dict[int, float] = {}
         self.unreachable_outlets: set[int] = set()
         self.fence_fails = False
         self.not_switched_off: set[int] = set()
-        """Nodes for which a fence command has failed last."""
+        """The nodes whose latest fence attempt failed."""
         self.resets: set[int] = set()
-        """Nodes that their watchdogs have reset."""
-        self._heard: dict[int, float] = {}
-        """When nodes have got a message last."""
+        """The nodes that their watchdogs have reset."""
+        self._last_delivery: dict[int, float] = {}
+        """The time of each node's latest delivered message."""
         self._roles: dict[str, str] = {}
 
-    # Looking.
+    # Observation.
 
     @property
     def cluster(self) -> Cluster:
-        """What amf.conf describes."""
+        """The contents of amf.conf."""
         return self.subject.services
 
     def _note(self, record: Record) -> None:
         self.history.records.append(record)
         if isinstance(record, Delivered):
-            self._heard[record.life[0]] = self.now
+            self._last_delivery[record.life[0]] = self.now
         elif isinstance(record, Heard) and record.event == "role":
             role, component = record.content
             self._roles[component] = role
             self.changed()
 
     def changed(self) -> None:
-        """Who reaches which service now?"""
+        """Record on which nodes each service now runs, and on which it is reachable."""
         for group in self.subject.played:
             units = [self.cluster.units[number] for number in group.units]
             held = frozenset(unit.nodeid for unit in units if self._holds(unit))
@@ -117,7 +118,7 @@ class Stage(Network):
             self.timelines[group.label].note(self.now, reached, held)
 
     def _holds(self, unit: Unit) -> bool:
-        """A program that has registered counts when it is active."""
+        """Return True if a component of the unit runs. An SA-aware one counts only while it is active."""
         guard = self._guard(unit.nodeid)
         return any(
             guard.runs(one.name) and (not one.aware or self._roles.get(one.name) == "active")
@@ -135,15 +136,15 @@ class Stage(Network):
 
     @property
     def all_reached(self) -> bool:
-        """Every service is there."""
+        """True if users can reach every service."""
         return all(one.is_reached for one in self.timelines.values())
 
     def group(self, label: str) -> Group:
-        """By the service's name."""
+        """Return the group of the named service."""
         return next(group for group in self.cluster.groups if group.label == label)
 
     def cause(self, label: str) -> Cause:
-        """Why nobody runs this service."""
+        """Return the reason why no node runs a service."""
         up = [node for node in self.nodes.values() if node.up]
         nodes = {self.cluster.units[number].nodeid for number in self.group(label).units}
         if not up:
@@ -158,21 +159,21 @@ class Stage(Network):
             return Cause.FENCE
         if self.subject.two_node and len(amf.table.present) < len(self.nodes):
             return Cause.PARTNER
-        if not amf.table.decides:
+        if not amf.table.may_assign:
             return Cause.QUORUM
         if not any(self.nodes[nodeid].up and not self.is_cut_off(nodeid) for nodeid in nodes):
             return Cause.PLACES
         return Cause.PROGRAM
 
     def reasons(self, label: str) -> list[str]:
-        """Why nobody runs this service, in the words of `aisexec-amf why` on a node that is there."""
+        """Return the output of `aisexec-amf why` for a service, from the best-connected running node."""
         best = [node for node in self.nodes.values() if node.up and not node.paused]
         best.sort(key=lambda node: (self.is_cut_off(node.nodeid), not self._is_quorate(node)))
         for node in best:
             table = cast("Amf", node.executive.services[Amf.id]).table
-            named = Named(Entity.INSTANCE, self.group(label).instances[0])
+            named = EntityRef(Entity.INSTANCE, self.group(label).instances[0])
             return list(why(table, named, self.wall_time(node.nodeid)))
-        return ["No node is there."]
+        return ["No node is running."]
 
     def _is_quorate(self, node: Node) -> bool:
         quorum = node.executive.services.get(Quorum.id)
@@ -181,42 +182,43 @@ class Stage(Network):
     # Links.
 
     def is_cut_off(self, nodeid: int) -> bool:
-        """Nobody reaches it."""
+        """Return True if all links of a node are down."""
         return all((nodeid, link.number) in self._dead_links for link in self.subject.links)
 
     def _reaches_outside(self, nodeid: int) -> bool:
         return not self.is_cut_off(nodeid)
 
     def cut(self, nodes: Iterable[int], links: Collection[int] | None = None) -> None:
-        """Nothing passes these cables any more; None: all that the nodes have."""
+        """Take down the given links of these nodes, or all their links if `links` is None."""
         numbers = [link.number for link in self.subject.links if links is None or link.number in links]
         self._dead_links.update({(nodeid, number): self.now for nodeid in nodes for number in numbers})
         self.changed()
 
     def plug_in(self, nodes: Iterable[int]) -> None:
-        """All cables of these nodes are whole."""
+        """Restore all links of these nodes."""
         for nodeid in nodes:
             for link in self.subject.links:
                 self._dead_links.pop((nodeid, link.number), None)
         self.changed()
 
     def part(self, nodes: Collection[int], link: int) -> None:
-        """The cable between the switch of these nodes and that of the others fails."""
-        self._apart[link] = {nodeid: int(nodeid in nodes) for nodeid in self.nodes}
-        self._apart_since[link] = self.now
+        """Partition one link between the switch of these nodes and the switch of the others."""
+        self._split_links[link] = {nodeid: int(nodeid in nodes) for nodeid in self.nodes}
+        self._split_since[link] = self.now
 
     def mend(self) -> None:
-        """All cables and switches."""
+        """Restore all links and switches."""
         self._dead_links.clear()
-        self._apart.clear()
+        self._split_links.clear()
         self.changed()
 
     def _transmit(self, source: int, target: int, frame: bytes) -> None:
-        if not (self._dead_links or self._apart) or self._passes(source, target):
+        if not (self._dead_links or self._split_links) or self._passes(source, target):
             super()._transmit(source, target, frame)
 
     def _passes(self, source: int, target: int) -> bool:
-        """By the best link that is used: a dead one is, until its silence was noticed."""
+        """Return True if a frame gets through. A dead link stays in use until its failure has been detected.
+        """
         for link in sorted(self.subject.links, key=lambda one: (-one.priority, one.number)):
             since = self._dead_since(source, target, link.number)
             if since is None:
@@ -227,47 +229,47 @@ class Stage(Network):
 
     def _dead_since(self, source: int, target: int, link: int) -> float | None:
         ends = [self._dead_links[node, link] for node in (source, target) if (node, link) in self._dead_links]
-        sides = self._apart.get(link)
+        sides = self._split_links.get(link)
         if sides is not None and sides[source] != sides[target]:
-            ends.append(self._apart_since[link])
+            ends.append(self._split_since[link])
         return min(ends, default=None)
 
     # Machines.
 
     def conduct(self, component: str) -> Conduct:
-        """Of the service that a component belongs to."""
+        """Return the behaviour of the service that a component belongs to."""
         return self._conduct[self.service_of(component)]
 
     def service_of(self, component: str) -> str:
-        """Its name."""
+        """Return the name of the service that a component belongs to."""
         return self._services[component]
 
     def conduct_of(self, service: str) -> Conduct:
-        """How its programs behave."""
+        """Return the behaviour of the named service."""
         return self._conduct[service]
 
     def hang(self, service: str) -> None:
-        """Its programs do nothing any more, wherever they run."""
+        """Make a service's processes hang on all nodes."""
         for nodeid in self.nodes:
             self._guard(nodeid).hang(service)
 
     def die(self, service: str) -> None:
-        """Its programs do, wherever they run."""
+        """Kill a service's processes on all nodes."""
         for nodeid in self.nodes:
             self._guard(nodeid).die(service)
 
     def pause(self, nodeid: int) -> None:
-        """The whole machine stands still."""
+        """Pause a whole machine."""
         self.nodes[nodeid].pause()
         self.changed()
 
     def resume(self, nodeid: int) -> None:
-        """It goes on."""
+        """Resume a paused machine."""
         self.nodes[nodeid].resume()
         self.changed()
 
     def switch_off(self, nodeid: int, target: str) -> bool:
-        """See World of the guard."""
+        """Fence `target` on behalf of a node. Return False if that fails."""
         node = self._named(target)
         if self.fence_fails or self.is_cut_off(nodeid) or node.nodeid in self.unreachable_outlets:
             self.not_switched_off.add(node.nodeid)
@@ -277,7 +279,7 @@ class Stage(Network):
         return True
 
     def is_on(self, target: str) -> bool:
-        """See World of the guard."""
+        """Return True if the named node is powered on."""
         return self._named(target).powered
 
     def _named(self, name: str) -> Node:
@@ -287,16 +289,16 @@ class Stage(Network):
 
     @staticmethod
     def _is_served(node: Node) -> bool:
-        """It is in a ring, and programs can do something there."""
+        """Return True if the node is in an operational ring and serves its clients."""
         return node.serving and node.executive.totem.core.state is State.OPERATIONAL
 
     def watch(self) -> None:
-        """From now on nodes reset themselves that are without the cluster for too long."""
+        """Start the watchdogs, which reset any node that is without a ring for too long."""
         for nodeid, node in self.nodes.items():
-            silent = self.now - self._heard.get(nodeid, self.now)
+            silent = self.now - self._last_delivery.get(nodeid, self.now)
             if node.up and not (node.paused or self._is_served(node)) and silent >= self._watchdog:
-                self._heard.pop(nodeid)
+                self._last_delivery.pop(nodeid)
                 self.resets.add(nodeid)
                 node.power_off()
                 self.later(BOOT_TIME, node.power_on)
-        self.later(LOOK, self.watch)
+        self.later(WATCHDOG_INTERVAL, self.watch)

@@ -1,4 +1,4 @@
-"""Application failover: requests of components and commands, what other nodes say, and the guard's events."""
+"""Fuzzes AMF with client requests, messages from other nodes and events from the guard."""
 
 from __future__ import annotations
 
@@ -11,17 +11,33 @@ from aisexec.config.amf.grammar import parse
 from aisexec.config.amf.load import build_cluster
 from aisexec.config.model import Node
 from aisexec.config.problems import Problems
-from aisexec.services.amf import messages
-from aisexec.services.amf.facts import facts
-from aisexec.services.amf.messages import AMF_ENTRY, AMF_OP, SERVICE, Function, pack_entry
+from aisexec.services.amf.codec import AMF_ENTRY, AMF_OP, Function, encode, pack_entry, snapshot
+from aisexec.services.amf.messages import (
+    SERVICE,
+    AdminCommand,
+    AdminState,
+    AmfMessage,
+    AssignmentDone,
+    ComponentPresence,
+    Continue,
+    EnterPhase,
+    ErrorReported,
+    Go,
+    NodeIdle,
+    OrphansStopped,
+    ReleaseNode,
+    RenewLease,
+    UnitFailed,
+)
 from aisexec.services.amf.model import Cluster
-from aisexec.services.amf.table import Table
+from aisexec.services.amf.names import EntityRef
+from aisexec.services.amf.table.state import Table
 from aisexec.services.exchange import STATE_HEAD, Origin, State, pack_state
 from aisexec.services.messages import EXEC_HEADER, exec_id
 from aisexec.services.programs import Clean, Ended, Ran, Started, Stopped
 from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts import amf
-from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, Operation
+from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, Entity, Operation
 from aisexec_ipc.layouts.sa import pack_name
 from tests.fuzz.executive import MEMBERS, Stage
 from tests.fuzz.records import Step, join, mutation_of
@@ -49,7 +65,7 @@ group {
 
 @cache
 def cluster() -> Cluster:
-    """Of the stage's members."""
+    """Return the configuration for the fuzzed cluster's members."""
     problems = Problems()
     nodes = [Node(nodeid, f"10.0.0.{nodeid}", f"node{nodeid}") for nodeid in MEMBERS]
     made = build_cluster(parse(FILE, "f", problems), nodes, problems)
@@ -58,7 +74,7 @@ def cluster() -> Cluster:
 
 
 def fuzz(data: bytes) -> None:
-    """What Stage promises."""
+    """Play a session against a node with AMF, and check the node's invariants."""
     stage = Stage(amf=cluster())
     stage.settle()
     stage.executive.program_event(Clean(""), stage.now)
@@ -75,7 +91,7 @@ def _guard(stage: Stage, step: Step) -> None:
 
 
 def _layouts(function: int) -> tuple[Layout[Any], ...]:
-    """What the messages of nodes begin with."""
+    """Return the layouts that a message with this function number begins with."""
     if function == Function.STATE:
         return (STATE_HEAD, AMF_ENTRY)
     return (AMF_OP,) if function in tuple(Function) else (EXEC_HEADER,)
@@ -86,7 +102,7 @@ def _pack(layout: Layout[Any], call: AmfRequest, *values: Any) -> bytes:
 
 
 def _requests() -> list[bytes]:
-    """A component's life, and what commands ask."""
+    """Return valid requests: the life cycle of a component, and the operator's queries."""
     name, none, key = pack_name(b"a"), pack_name(b""), amf.AmfKey(b"heartbeat", 9)
     every = sum(Callbacks)
     return [
@@ -108,27 +124,27 @@ def _requests() -> list[bytes]:
 
 
 def _messages() -> list[bytes]:
-    """What another node says."""
+    """Return valid messages from another node."""
     digest = cluster().digest
-    said = [
-        (Function.GO, {"number": 4, "detail": 1}),
-        (Function.CLEAN, {"number": 4}),
-        (Function.BEGIN, {"detail": 2}),
-        (Function.PRESENCE, {"unit": 3, "instance": 1, "detail": 3}),
-        (Function.DONE, {"unit": 0, "instance": 0, "number": 1}),
-        (Function.FAILED, {"unit": 0, "number": 9, "text": "why"}),
-        (Function.ERROR, {"unit": 3, "detail": 2}),
-        (Function.ADMIN, {"unit": 0, "instance": 6, "detail": 2}),
-        (Function.ABANDON, {"number": 4, "detail": 2}),
-        (Function.GONE, {"instance": 0}),
-        (Function.CONTINUE, {}),
-        (Function.ORDERS, {"rest": b'{"time": 9, "states": [["web", "LOCKED"]], "maintenance": ["1"]}'}),
-        (Function.RENEW, {"number": 4}),
+    sent: list[AmfMessage] = [
+        Go(4, 1),
+        NodeIdle(4, ""),
+        EnterPhase(2),
+        ComponentPresence(3, 0, registered=True),
+        AssignmentDone(0, 0, 1),
+        UnitFailed(0, 9, "why", auto_repair=False),
+        ErrorReported(3, 0, 2, ""),
+        AdminCommand(Operation(2), EntityRef(Entity(6), 0), 0),
+        ReleaseNode(4, 2),
+        OrphansStopped(0),
+        Continue(),
+        AdminState(b'{"time": 9, "states": [["web", "LOCKED"]], "maintenance": ["1"]}'),
+        RenewLease(4),
     ]
-    state = b"".join(map(pack_entry, facts(Table(cluster()))))
+    state = b"".join(map(pack_entry, snapshot(Table(cluster()))))
     ident = exec_id(SERVICE, Function.STATE)
     return [
-        *(messages.pack_op(function, 5, digest, **what) for function, what in said),  # type: ignore[arg-type]
+        *(encode(message, 5, digest) for message in sent),
         pack_state(ident, State(8, 4, digest, Origin(4, 2)), state),
     ]
 
@@ -138,7 +154,7 @@ SESSION: Final = Session("amf", lambda: NoticeLibrary(AmfNotice), amf.CALLS, _la
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Both, one after the other and mixed, with rings that change and programs that end."""
+    """Return sessions of requests and messages, mixed with membership changes and guard events."""
     requests = [Step(PROPER, 0, request) for request in _requests()]
     said = [Step(MESSAGE, 1, message) for message in _messages()]
     time, ring = Step(TIME, 0, b""), Step(RING, 6, b"")
@@ -153,12 +169,12 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """Fields of a request or message, or their order."""
+    """Mutate a field of a request or message, or reorder the steps."""
     return mutation_of(SESSION.fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Requests and messages from the layouts, and spoilt sessions."""
+    """Return a strategy for requests and messages built from the layouts, and for corrupted sessions."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, damaged, followed, mixed, step, step_lists, structure

@@ -9,7 +9,7 @@ import pytest
 
 from aisexec.config import effective
 from aisexec.config.machine import describe_resource
-from aisexec.services.amf.agents import answer, timed
+from aisexec.services.amf.drivers.ocf import describe_result, with_agent_timeouts
 from aisexec.services.programs import Ran
 from tests.unit.config.support import configure, machine
 from tests.unit.config.test_amf import NODES, QUORUM, cluster, wrong
@@ -28,19 +28,19 @@ METADATA = """<?xml version="1.0"?>
 """
 
 
-def test_an_agent_gets_its_parameters_and_has_its_own_times(tmp_path: Path) -> None:
+def test_agent_gets_its_parameters_and_default_timeouts_from_its_metadata(tmp_path: Path) -> None:
     (component,) = cluster(tmp_path, f"service db {{\n{DISK}\nstop = 5s\n}}").units[0].components
     assert component.instantiate == ("/usr/lib/ocf/resource.d/heartbeat/Filesystem", "start")
     assert dict(component.env) == {"OCF_RESKEY_device": "/dev/drbd0", "OCF_RESKEY_directory": "/srv/my data"}
-    here = timed(component, METADATA)
+    here = with_agent_timeouts(component, METADATA)
     assert here.check is not None
     assert (here.times.instantiate, here.times.terminate) == (120.0, 5.0)
     assert (here.check.period, here.check.duration) == (20.0, 40.0)
-    assert timed(component, "").times.instantiate == 60.0
+    assert with_agent_timeouts(component, "").times.instantiate == 60.0
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "message"),
     [
         ("systemd:nginx", "write unit = nginx.service"),
         ("Dummy", "write ocf:heartbeat:NAME"),
@@ -49,28 +49,30 @@ def test_an_agent_gets_its_parameters_and_has_its_own_times(tmp_path: Path) -> N
         ("ocf:heartbeat:Dummy\ncheck = x", "the agent checks by itself"),
     ],
 )
-def test_what_is_wrong_with_an_agent(tmp_path: Path, line: str, said: str) -> None:
+def test_invalid_agent_setting_is_rejected(tmp_path: Path, line: str, message: str) -> None:
     (found,) = wrong(tmp_path, f"service a {{\nagent = {line}\n}}")
-    assert said in found
+    assert message in found
 
 
-def test_parameters_are_compared_with_what_the_agent_says(tmp_path: Path) -> None:
+def test_parameters_are_checked_against_the_agents_metadata(tmp_path: Path) -> None:
     (tmp_path / "amf.conf").write_text(f"service db {{\n{DISK} option=ro\n}}\n")
     loaded = configure(tmp_path, rest=NODES + QUORUM)
     effective(loaded, replace(machine("alpha"), describe_resource=lambda program: METADATA))
-    said = "\n".join(str(one) for one in loaded.warnings)
-    assert "amf.conf:2: warning: agent: Filesystem has no parameter 'option'; did you mean 'options'?" in said
-    assert "Filesystem needs parameter 'fstype'" in said
-    assert "'device'" not in said
+    message = "\n".join(str(one) for one in loaded.warnings)
+    assert (
+        "amf.conf:2: warning: agent: Filesystem has no parameter 'option'; did you mean 'options'?" in message
+    )
+    assert "Filesystem needs parameter 'fstype'" in message
+    assert "'device'" not in message
 
 
-def test_an_agent_that_describes_itself_is_told_where_it_lives(tmp_path: Path) -> None:
+def test_meta_data_action_gets_ocf_root(tmp_path: Path) -> None:
     agent = tmp_path / "agent"
     agent.write_text('#!/bin/sh\necho "<parameters> $OCF_ROOT $1"\n')
     agent.chmod(0o755)
     assert describe_resource(str(agent)) == "<parameters> /usr/lib/ocf meta-data\n"
 
 
-def test_the_reason_that_an_agent_gives_is_told() -> None:
+def test_result_includes_the_agents_exit_reason() -> None:
     output = "some noise\nocf-exit-reason:no such device\nmore noise"
-    assert answer(Ran(1, 5, False, output)) == "something is not installed: no such device"
+    assert describe_result(Ran(1, 5, False, output)) == "something is not installed: no such device"

@@ -1,4 +1,4 @@
-"""Application failover in simulated clusters."""
+"""The AMF workload of the simulator, with its checkers and planted faults."""
 
 from aisexec.sim.services.amf import (
     agreement,
@@ -12,16 +12,16 @@ from aisexec.sim.services.amf import (
     roles,
 )
 from aisexec.sim.services.amf.cluster import configure
-from aisexec.sim.services.amf.holdings import hold
 from aisexec.sim.services.amf.mutations import MUTATIONS
 from aisexec.sim.services.amf.program import AmfProgram
-from aisexec.sim.services.amf.scenes import draw_scenes
+from aisexec.sim.services.amf.scenarios import draw_scenarios
+from aisexec.sim.services.amf.snapshot import hold
 from aisexec.sim.services.amf.work import draw_work
 from aisexec.sim.services.simulated import SimulatedService
 
 AMF = SimulatedService(
     AmfProgram,
-    "do harm to services that run on one node",
+    "inject faults into AMF services",
     draw_work,
     hold,
     checkers=(
@@ -38,5 +38,5 @@ AMF = SimulatedService(
     mutations=MUTATIONS,
     configure=configure,
     keys=fenced.keys,
-    draw_scenes=draw_scenes,
+    draw_scenes=draw_scenarios,
 )

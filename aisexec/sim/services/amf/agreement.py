@@ -1,4 +1,4 @@
-"""All nodes of a ring know and decide the same: else two of them would give the same work to others."""
+"""Checks that all nodes of a ring hold the same table. Otherwise they could assign one service twice."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ PROPERTY = "failover agreement"
 
 
 def check(history: History) -> None:
-    """When they have come in step, which is at the same place in the order of messages; and in the end."""
+    """Compare the tables at the end of each synchronisation and at the end of the run."""
     if history.corrupted:
         return
     moments = ("in step", "rest") if history.settled_at is not None else ("in step",)
@@ -20,11 +20,14 @@ def check(history: History) -> None:
         if not record.content.digest:
             continue
         other = first.setdefault((record.ring, record.moment, record.content.digest), record)
-        if record.content.present == other.content.present and record.content.facts != other.content.facts:
-            differ = set(record.content.facts) ^ set(other.content.facts)
+        if (
+            record.content.present == other.content.present
+            and record.content.entries != other.content.entries
+        ):
+            differ = set(record.content.entries) ^ set(other.content.entries)
             raise Violation(
                 PROPERTY,
                 f"{name(record.life)} and {name(other.life)} differ in {record.ring} ({record.moment}) in"
-                f" {sorted(differ)[:4] or 'the order of what they know'}",
+                f" {sorted(differ)[:4] or 'the order of their entries'}",
                 (other, record),
             )

@@ -1,4 +1,4 @@
-"""The services of a simulated cluster, as amf.conf would describe them."""
+"""The amf.conf of a simulated cluster."""
 
 from __future__ import annotations
 
@@ -21,34 +21,36 @@ from aisexec.services.amf.model import (
     Unit,
 )
 from aisexec.services.options import ExecutiveOptions
-from aisexec.sim.cluster.programs import TAKES_PART
+from aisexec.sim.cluster.programs import SA_AWARE_COMMAND
 
 HEALTHCHECK = Check("alive", period=0.5, duration=0.2)
 
 MEMBERS = "members"
-"""A group of components that simulated programs register as, one for each node."""
+"""The group of external components that simulated clients register as, one for each node."""
 
 SERVICES = ("one", "two", "all")
-"""`one` with a disk and an address, `two` with programs that need each other, a check and the nodes the other
-way round, `all` on every node."""
+"""The plain services. `one` has a file system and an address. `two` has two ordered processes, a check and
+the reverse node preference. `all` runs on every node.
+"""
 
 ON_ONE = ("one", "two")
 
 STEPS = {"one": ("cleanup", "mount", "address", "program"), "two": ("program", "user")}
-"""Each needs those before it."""
+"""The components of the ordered services. Each depends on those before it."""
 
 USER, USED = "five", "one"
-"""The first is where the second is, and uses its disk."""
+"""Service USER runs `with` and `after` service USED, whose file system it uses."""
 
 REPLICATED = ("db",)
-"""On all nodes, and promoted on one."""
+"""The services with a replica on every node, of which one is promoted."""
 
-TAKING_PART = ("three", "four")
-"""Of programs that are told their roles, on three nodes at most: those of `three` are asked whether they are
-well and do not have much time, those of `four` have so much that a run is over before."""
+SA_AWARE = ("three", "four")
+"""The SA-aware services, on at most three nodes. `three` has healthchecks and short timeouts, whereas the
+timeouts of `four` are longer than a run.
+"""
 
 EDITED = ("six", "seven")
-"""The names of one more service, that only some files have."""
+"""The names of an extra service that only some editions of amf.conf contain."""
 
 EDITIONS = {
     "first": None,
@@ -56,7 +58,7 @@ EDITIONS = {
     "changed": (EDITED[0], "/bin/other"),
     "renamed": (EDITED[1], "/bin/program"),
 }
-"""Of amf.conf, with the name and the program of that service."""
+"""The editions of amf.conf, with the name and command of the extra service in each."""
 
 AGENT = "/usr/lib/ocf/resource.d/sim/replica"
 REPLICA = Component(
@@ -76,7 +78,7 @@ LONG = Times(instantiate=2.0, terminate=0.5, set_role=1000.0, remove_role=1000.0
 
 
 def configure(options: ExecutiveOptions, nodes: Sequence[int]) -> ExecutiveOptions:
-    """See SimulatedService."""
+    """Return the options with the first edition of amf.conf for these nodes."""
     listed = tuple(Node(f"node{nodeid}", nodeid) for nodeid in nodes)
     address = Component("address", Kind.ADDRESS, address="192.0.2.1/24")
     program = Component("program", Kind.PROGRAM, instantiate=("/bin/program",))
@@ -87,11 +89,13 @@ def configure(options: ExecutiveOptions, nodes: Sequence[int]) -> ExecutiveOptio
     cluster = with_service(cluster, "one", listed, (cleanup, disk, address, program))
     cluster = with_service(cluster, "two", listed[::-1], (checked, replace(program, name="user")))
     cluster = with_service(cluster, "all", listed, (program,), copies=ALL)
-    hasty = Component(
-        "member", Kind.PROGRAM, True, (TAKES_PART,), healthchecks=(HEALTHCHECK,), times=SHORT
+    checked_member = Component(
+        "member", Kind.PROGRAM, True, (SA_AWARE_COMMAND,), healthchecks=(HEALTHCHECK,), times=SHORT
     )
-    cluster = with_service(cluster, "three", listed[:3], (hasty,))
-    cluster = with_service(cluster, "four", listed[-3:], (replace(hasty, healthchecks=(), times=LONG),))
+    cluster = with_service(cluster, "three", listed[:3], (checked_member,))
+    cluster = with_service(
+        cluster, "four", listed[-3:], (replace(checked_member, healthchecks=(), times=LONG),)
+    )
     cluster = with_service(cluster, USER, listed, (program,), uses=(0,))
     other = replace(address, address="192.0.2.2/24")
     cluster = with_service(cluster, REPLICATED[0], listed, (REPLICA, other))
@@ -102,7 +106,7 @@ def configure(options: ExecutiveOptions, nodes: Sequence[int]) -> ExecutiveOptio
 
 
 def edited(options: ExecutiveOptions, nodes: Sequence[int], edition: str) -> ExecutiveOptions:
-    """With another amf.conf."""
+    """Return the options with the given edition of amf.conf."""
     cluster = replace(configure(options, nodes).amf, digest=1 + list(EDITIONS).index(edition))
     if (more := EDITIONS[edition]) is not None:
         program = Component("program", Kind.PROGRAM, instantiate=(more[1],))
@@ -120,7 +124,10 @@ def with_service(
     anywhere: bool = False,
     uses: tuple[int, ...] = (),
 ) -> Cluster:
-    """One more.  anywhere: its units are not bound to nodes.  uses: groups that it needs on its node."""
+    """Return the cluster with one more service.
+
+    With `anywhere` its units have no fixed node. `uses` lists the groups that it runs `with` and `after`.
+    """
     number, first = len(cluster.groups), len(cluster.units)
     units = tuple(
         Unit(

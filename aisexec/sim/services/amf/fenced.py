@@ -1,7 +1,7 @@
-"""With a fence nobody does a lost node's work before that is off, however long ago its lease was over.
+"""Checks that, with fencing, a lost node's services fail over only once it is off, even if its lease is over.
 
-Whoever has been in a ring with it knows that it is lost.  Nodes that were all started anew since do not: the
-start of a cluster waits for a lease.  That is so, too, if they lose it before they have quorum.
+This holds if some member has shared a ring with the lost node. If all members have restarted since, or lost
+the node before they had quorum, the cluster's startup waits only for a lease.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from aisexec.sim.services.amf.cluster import ON_ONE
 PROPERTY = "failover fences"
 
 NODES = 16
-"""That have an outlet."""
+"""The number of nodes that get a fence device."""
 
 
 def keys(seed: int) -> Mapping[str, Value]:
-    """A third of the clusters has an agent for it."""
+    """Return the cmap keys that configure a fence agent, for every third seed."""
     if seed % 3:
         return {}
     outlets = {f"nodelist.node.{place}.fence": text(f"plug={place}") for place in range(NODES)}
@@ -31,17 +31,17 @@ def _same(one: Heard, other: Heard) -> bool:
 
 
 def check(history: History) -> None:
-    """Whoever ran something before is in the same ring, has left in order, is off, or was met by nobody."""
+    """Check at each start that the previous host is a member, left cleanly, is off, or is unknown to all."""
     if history.corrupted or not history.one_holder or "amf.fence" not in history.keys:
         return
     members: dict[int, tuple[int, ...]] = {}
     met: dict[int, set[int]] = {}
-    """Nodes with which each was in a ring since it has started."""
+    """The nodes with which each node has shared a ring since it started."""
     last: dict[str, Heard] = {}
     left: set[int] = set()
-    """Nodes that have, in good order, and are not back."""
+    """The nodes that have left cleanly and have not rejoined."""
     over: set[Heard] = set()
-    """What was started, and has ended."""
+    """The start records of the components that have stopped since."""
     for record in history.records:
         if isinstance(record, Started):
             met[record.life[0]] = set()
@@ -50,7 +50,7 @@ def check(history: History) -> None:
             members[record.life[0]] = record.members
             left.discard(record.life[0])
         elif isinstance(record, Held) and (record.service, record.moment) == ("amf", "leaving"):
-            if record.content.gathers and not record.content.decides:
+            if record.content.is_gathering and not record.content.may_assign:
                 met[record.life[0]] = set(members[record.life[0]])
         elif isinstance(record, Ended) and record.how == "leave":
             left.add(record.life[0])
@@ -71,5 +71,5 @@ def check(history: History) -> None:
                 continue
             if not any(before.life[0] in met[nodeid] for nodeid in members[here]):
                 continue
-            text = f"{service} is started on node {here}, and node {before.life[0]}, which ran it, is not off"
+            text = f"{service} started on node {here} before its previous node {before.life[0]} was fenced"
             raise Violation(PROPERTY, text, (before, record))

@@ -1,4 +1,4 @@
-"""The steps of a service are started from the top and ended from the bottom, whoever fails or dies."""
+"""Checks that the steps of a service start in order and stop in reverse order, whatever fails."""
 
 from __future__ import annotations
 
@@ -11,15 +11,16 @@ DISK = "mount"
 
 
 def check(history: History) -> None:
-    """On each node: nothing runs without what it needs, but for programs that die by themselves.
+    """Check on each node that no step runs without the steps that it depends on.
 
-    When one does, the guard may have been told already to start the next.
+    A step that dies by itself is exempt for a moment, as the guard may already have been asked to start the
+    next.
     """
     running: dict[tuple[int, str], dict[str, Heard]] = {}
     died: dict[tuple[int, str, str], float] = {}
-    """When a step has ended by itself, by node and service."""
+    """The time when the executive could notice that a step had died, by node, service and step."""
     users: dict[int, Heard] = {}
-    """Programs that use the disk of another service, by node."""
+    """The start record of the service that uses another service's file system, by node."""
     for record in history.records:
         if not isinstance(record, Heard) or record.event not in ("runs", "ended") or record.pid:
             continue
@@ -56,6 +57,6 @@ def check(history: History) -> None:
 
 
 def _noticed(history: History, node: int, at: float) -> float:
-    """An executive that stands still does not."""
+    """Return the earliest time from `at` on at which the node's executive is not paused."""
     stands = (until for since, until, who in history.stood_still if who == node and since <= at <= until)
     return max(stands, default=at)

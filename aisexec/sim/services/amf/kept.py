@@ -1,4 +1,4 @@
-"""With `two_node` the death of one node ends nothing on the other one."""
+"""Checks that, with `two_node`, the loss of one node stops no service on the other."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ PROPERTY = "failover keeps"
 
 
 def check(history: History) -> None:
-    """What ran on the survivor when it was left alone is active there in the end, unless it has failed."""
+    """Check that what ran on the survivor when its peer was lost is active at the end, unless it has failed.
+    """
     votes = history.votes
     if history.corrupted or history.settled_at is None or votes is None or not votes.two_node:
         return
@@ -21,9 +22,9 @@ def check(history: History) -> None:
     kept = _running_when_left_alone(history, survivor)
     for record in held(history, "amf", "rest"):
         content = record.content
-        for service in sorted(kept) if not content.ordered else ():
+        for service in sorted(kept) if not content.has_admin_state else ():
             if not content.active[service] and not content.failed[service]:
-                text = f"{name(record.life)}: {service!r} has ended, and ran when the other node was lost"
+                text = f"{name(record.life)}: {service!r} ran when the other node was lost, but has stopped"
                 raise Violation(PROPERTY, text, (record,))
 
 
@@ -33,7 +34,7 @@ def _running_when_left_alone(history: History, survivor: int) -> set[str]:
     for record in history.records:
         if isinstance(record, Ended):
             if record.life[0] == survivor:
-                return set()  # what it knows of that time is gone
+                return set()  # the survivor has restarted and lost its table
             kept = set(running)
         elif isinstance(record, Started) and record.life[0] != survivor:
             kept = set()

@@ -1,23 +1,29 @@
-"""Deliberate faults: see aisexec.sim.plans.mutations."""
+"""Planted faults in AMF that the checkers must detect. See aisexec.sim.plans.mutations."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
 from aisexec.services import lost_nodes
-from aisexec.services.amf import duties, renewal
-from aisexec.services.amf.duties import Duties
-from aisexec.services.amf.fencing import Fencing
-from aisexec.services.amf.local import LocalUnits
-from aisexec.services.amf.meeting import Meeting
-from aisexec.services.amf.messages import AmfOp
-from aisexec.services.amf.model import Component, Group, Kind
-from aisexec.services.amf.reports import Reports
-from aisexec.services.amf.roles import Task
-from aisexec.services.amf.starting import Starter, Steps
-from aisexec.services.amf.table import Table
-from aisexec.services.amf.takeover import Takeover
-from aisexec.services.amf.unit import UnitRunner
+from aisexec.services.amf.cluster.fencing import FenceConfig
+from aisexec.services.amf.cluster.sync import TableSync
+from aisexec.services.amf.cluster.takeover import Takeover
+from aisexec.services.amf.drivers import csi_assignments
+from aisexec.services.amf.drivers.csi import Csi
+from aisexec.services.amf.drivers.csi_assignments import CsiAssignments
+from aisexec.services.amf.drivers.dispatcher import Steps
+from aisexec.services.amf.drivers.environment import Mode
+from aisexec.services.amf.drivers.mount import MountDriver
+from aisexec.services.amf.engine import Amf
+from aisexec.services.amf.messages import AmfMessage, UnitFailed
+from aisexec.services.amf.model import Component, Group
+from aisexec.services.amf.runner.local_units import LocalUnits
+from aisexec.services.amf.runner.unit import UnitRunner
+from aisexec.services.amf.runner.unit_reports import UnitReporter
+from aisexec.services.amf.runner.unit_state import LocalUnit
+from aisexec.services.amf.runner.unit_steps import UnitSteps
+from aisexec.services.amf.table import reload
+from aisexec.services.amf.table.state import Table
 from aisexec.services.lost_nodes import Claim, LostNodes
 from aisexec.sim.plans.mutation import Mutations, Patches
 from aisexec_ipc.layouts.amf import HaState
@@ -26,67 +32,68 @@ MUTATIONS = Mutations("amf")
 mutation = MUTATIONS.add
 
 
-@mutation("amf-no-lease", "what ran on lost nodes is started elsewhere at once", "one active")
+@mutation("amf-no-lease", "a lost node's services fail over without waiting for its lease", "one active")
 def _amf_no_lease() -> Patches:
     return [(lost_nodes, "lease", lambda context: 0.0), (lost_nodes, "STOPPING", 0.0)]
 
 
-@mutation("amf-quorum-ignored", "every part starts services", "one active")
+@mutation("amf-quorum-ignored", "every partition starts services", "one active")
 def _amf_quorum_ignored() -> Patches:
     return [(Takeover, "claim", lambda self: Claim.EVERYTHING)]
 
 
-@mutation("amf-forgets-groups", "a group whose unit has failed is not looked at", "failover repairs")
+@mutation("amf-forgets-groups", "a group is not rescheduled after a unit fails", "failover repairs")
 def _amf_forgets_groups() -> Patches:
-    return [(Table, "_look", lambda self, group: None)]
+    return [(Table, "mark_group", lambda self, group: None)]
 
 
-@mutation("amf-failure-unheard", "odd nodes do not hear that a unit has failed", "failover agreement")
+@mutation("amf-failure-unheard", "odd nodes ignore the failure of a remote unit", "failover agreement")
 def _amf_failure_unheard() -> Patches:
-    failed = Reports.failed
+    deliver = Amf._apply
 
-    def unheard(self: Reports, nodeid: int, op: AmfOp, message: bytes) -> None:
-        if not self._here % 2 or nodeid == self._here:
-            failed(self, nodeid, op, message)
+    def ignoring(self: Amf, sender: int, message: AmfMessage, time: int) -> None:
+        here = self.context.nodeid
+        if not isinstance(message, UnitFailed) or not here % 2 or sender == here:
+            deliver(self, sender, message, time)
 
-    return [(Reports, "failed", unheard)]
+    return [(Amf, "_apply", ignoring)]
 
 
-@mutation("amf-stopped-when-told", "who is told to stop has stopped", "failover roles")
+@mutation("amf-stopped-when-told", "a component counts as stopped once it is told to stop", "failover roles")
 def _amf_stopped_when_told() -> Patches:
-    def working(self: Duties) -> Iterator[Task]:
-        return (task for task, role in self._has.values() if role in duties.WORKING)
+    def working(self: CsiAssignments) -> Iterator[Csi]:
+        return (csi for csi, role in self._roles.values() if role in csi_assignments.WORKING_ROLES)
 
-    return [(Duties, "_working", working)]
+    return [(CsiAssignments, "_working", working)]
 
 
-@mutation("amf-standby-forgotten", "a unit says only once that it runs", "failover repairs")
+@mutation("amf-standby-forgotten", "a unit reports only once that it is running", "failover repairs")
 def _amf_standby_forgotten() -> Patches:
-    return [(UnitRunner, "heard_presence", lambda self, presence: None)]
+    return [(UnitReporter, "on_presence_delivered", lambda self, presence: None)]
 
 
-@mutation("amf-waits-for-the-dead", "who was asked and has died may answer", "failover repairs")
+@mutation("amf-waits-for-the-dead", "a unit keeps waiting for a dead component's answer", "failover repairs")
 def _amf_waits_for_the_dead() -> Patches:
-    return [(UnitRunner, "_will_not_answer", lambda self, component: None)]
+    return [(UnitRunner, "_stop_awaiting_answer", lambda self, component: None)]
 
 
-@mutation("amf-told-again", "who died at it has to hand over anew", "failover roles")
+@mutation("amf-told-again", "a component that died in a handover is told to quiesce again", "failover roles")
 def _amf_told_again() -> Patches:
-    tell = UnitRunner._tell_done
+    confirm = UnitReporter.confirm_assignments
 
-    def late(self: UnitRunner, *, begun: bool) -> None:
-        if begun:
-            tell(self, begun=True)
+    def late(self: UnitReporter, *, only_stops: bool) -> None:
+        if not only_stops:
+            confirm(self, only_stops=False)
 
-    return [(duties, "BEGIN", tuple(HaState)), (UnitRunner, "_tell_done", late)]
+    return [(csi_assignments, "FIRST_ROLES", tuple(HaState)), (UnitReporter, "confirm_assignments", late)]
 
 
-@mutation("amf-fence-not-awaited", "leases are enough where there is a fence, too", "failover fences")
+@mutation("amf-fence-not-awaited", "an expired lease replaces required fencing", "failover fences")
 def _amf_fence_not_awaited() -> Patches:
-    return [(Fencing, "required", False)]
+    return [(FenceConfig, "is_required", False)]
 
 
-@mutation("amf-lets-go", "with two_node a node ends what it has when its partner is lost", "failover keeps")
+@mutation("amf-lets-go", "with two_node, a node stops its services when its peer is lost", "failover keeps")
 def _amf_lets_go() -> Patches:
     return [
         (LostNodes, "may_keep", lambda self: False),
@@ -94,51 +101,49 @@ def _amf_lets_go() -> Patches:
     ]
 
 
-@mutation("amf-new-name-at-once", "a service that was renamed begins while it still ends", "one active")
+@mutation("amf-new-name-at-once", "a renamed service starts before the old one has stopped", "one active")
 def _amf_new_name_at_once() -> Patches:
-    return [(renewal, "_wait_for_old", lambda old, new, instances: None), (LocalUnits, "ends_removed", False)]
+    return [
+        (reload, "_hold_back_new_instances", lambda old, new, instances: None),
+        (LocalUnits, "is_stopping_removed", False),
+    ]
 
 
-@mutation("amf-same-file-same-table", "nodes that have the same file now know the same", "failover agreement")
+@mutation("amf-same-file-same-table", "equal files are taken to mean equal tables", "failover agreement")
 def _amf_same_file_same_table() -> Patches:
-    return [(Meeting, "reloaded", lambda self: None)]
+    return [(TableSync, "on_reload", lambda self: None)]
 
 
-@mutation("amf-no-rest", "what has failed is started again while somebody works on the node", "maintenance")
+@mutation("amf-no-rest", "a failed component is restarted during maintenance", "maintenance")
 def _amf_no_rest() -> Patches:
-    def may(self: UnitRunner) -> bool | None:
-        if self._node.must_end or self.given_up:
-            return False
-        return self._node.acts or None
+    def mode(self: LocalUnit) -> Mode:
+        return Mode.STOP if self.failure else self.env.host.mode
 
-    return [(UnitRunner, "_may", may)]
+    return [(LocalUnit, "mode", property(mode))]
 
 
-@mutation("amf-failed-step-alone", "a step that has failed is started again alone", "steps")
+@mutation("amf-failed-step-alone", "a failed step is restarted without the steps after it", "steps")
 def _amf_failed_step_alone() -> Patches:
-    def alone(self: UnitRunner, first: Component) -> Steps:
-        yield from self._end(first)
-
-    return [(UnitRunner, "_end_from", alone)]
+    return [(UnitSteps, "stop_from", UnitSteps.stop)]
 
 
-@mutation("amf-mount-forgotten", "what cannot be unmounted is left to itself", "one active")
+@mutation("amf-mount-forgotten", "a failed unmount counts as a success", "one active")
 def _amf_mount_forgotten() -> Patches:
-    end = Starter.end
+    stop = MountDriver.stop
 
-    def forget(self: Starter, component: Component) -> Steps:
-        problem = yield from end(self, component)
-        return "" if component.kind is Kind.MOUNT else problem
+    def ignore_failure(self: MountDriver, component: Component) -> Steps:
+        yield from stop(self, component)
+        return ""
 
-    return [(Starter, "end", forget)]
+    return [(MountDriver, "stop", ignore_failure)]
 
 
-@mutation("amf-after-ignored", "a service does not wait for those that it needs", "steps")
+@mutation("amf-after-ignored", "a service does not wait for its dependencies", "steps")
 def _amf_after_ignored() -> Patches:
-    return [(Table, "waits_for", lambda self, group: []), (LocalUnits, "lacks", lambda self, unit: False)]
+    return [(Table, "missing_dependencies", lambda self, group: []), (LocalUnit, "lacks_dependency", False)]
 
 
-@mutation("amf-any-replica", "the first replica takes over, be it good or bad", "failover replicas")
+@mutation("amf-any-replica", "the first replica is promoted whatever its score", "failover replicas")
 def _amf_any_replica() -> Patches:
     scores = Table.scores
 

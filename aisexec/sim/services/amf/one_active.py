@@ -1,4 +1,4 @@
-"""What is to run on one node never runs on two, whatever happens to nodes, executives and networks."""
+"""Checks that a single-instance service never runs on two nodes, whatever happens to nodes and networks."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ PROPERTY = "one active"
 
 
 def check(history: History) -> None:
-    """Each component by itself: the program as well as the address."""
+    """Check each component separately, addresses and file systems as well as processes."""
     if history.corrupted or not history.one_holder:
         return
     running: dict[str, Heard] = {}
@@ -36,7 +36,8 @@ def check(history: History) -> None:
 
 
 def _is_renamed_by_a_restart(history: History, old: Heard, new: Heard) -> bool:
-    """Other nodes do not know then what it was called."""
+    """Return True if a service was renamed by restarting its node, which hides the old name from the others.
+    """
     names = {one.content[0].rpartition("=")[2] for one in (old, new)}
     starts = (one.at for one in history.records if isinstance(one, Started) and one.life[0] == old.life[0])
     return len(names) > 1 and old.life[0] != new.life[0] and any(old.at < at < new.at for at in starts)

@@ -1,4 +1,4 @@
-"""Of the replicas of a service one is promoted at any time, and when it has gone the best of the others."""
+"""Checks that at most one replica of a service is promoted, and that the best one succeeds it."""
 
 from __future__ import annotations
 
@@ -12,31 +12,31 @@ PROPERTY = "failover replicas"
 CHANGES: Final = ("promoted", "demoted", "ended")
 
 KNOWN_TIME: Final = 1.0
-"""Seconds after which all nodes of a ring know a score and have acted on it, ..."""
+"""Seconds within which all nodes of a ring know a score and have acted on it."""
 
 HOPS: Final = 20
-"""... and how often the token is passed on for that, where the network delays it."""
+"""The token passes that this takes, each of which the network's jitter may delay."""
 
 
 class _Replica:
-    """On one node."""
+    """The score and ring of one node's replica."""
 
     def __init__(self) -> None:
         self.score: tuple[int, float] | None = None
-        """And since when; None: it does not run, or has said nothing."""
+        """The score and the time when it was set, or None if the replica is stopped or has set none."""
         self.ring: tuple[tuple[int, ...], float] = (), 0.0
-        """Members of the node's ring, and since when."""
+        """The members of the node's ring, and the time when it formed."""
 
 
 def check(history: History) -> None:
-    """From what agents do, and what they say."""
+    """Check the promotions against the scores that the agents have set."""
     if history.corrupted or not history.one_holder:
         return
     replicas: dict[int, _Replica] = {}
     promoted: dict[str, Heard] = {}
     ordered = False
     last: Life | None = None
-    """That was promoted last, or was about to be."""
+    """The incarnation of the node that was promoted last, or was about to be."""
     for record in history.records:
         if isinstance(record, Regular):
             replicas.setdefault(record.life[0], _Replica()).ring = record.members, record.at
@@ -45,7 +45,7 @@ def check(history: History) -> None:
                 last = record.life
             replicas[record.life[0]] = _Replica()
         elif isinstance(record, Called) and record.request == "amf.order":
-            ordered = True  # somebody may have locked the best one
+            ordered = True  # an operator may have locked the best replica
         elif isinstance(record, Called) and record.request == "amf.score":
             replicas.setdefault(record.life[0], _Replica()).score = record.about[0], record.at
         elif isinstance(record, Heard) and record.event in CHANGES and not record.pid:
@@ -59,7 +59,7 @@ def check(history: History) -> None:
             else:
                 _check_one(service, record, promoted.get(service))
                 promoted[service] = record
-                # One whose executive was started anew goes on with its order: nobody has newer data.
+                # A node whose executive has restarted keeps its assignment, as no replica has newer data.
                 stays = last is not None and last[0] == record.life[0] and last != record.life
                 if not (ordered or stays):
                     _check_best(record, replicas, KNOWN_TIME + HOPS * history.jitter)
@@ -73,7 +73,7 @@ def _is_best(nodeid: int, replicas: dict[int, _Replica]) -> bool:
 
 def _check_one(service: str, record: Heard, other: Heard | None) -> None:
     if other is not None:
-        text = f"{service} is promoted on node {record.life[0]}, and was so on node {other.life[0]}"
+        text = f"{service} is promoted on node {record.life[0]} and still on node {other.life[0]}"
         raise Violation(PROPERTY, text, (other, record))
 
 

@@ -1,8 +1,8 @@
-"""Programs that take part are told their roles in an order that makes sense, and one at a time is active.
+"""Checks that SA-aware components get their roles in a valid order, and that only one is active at a time.
 
-One is active from when it is told until it has answered that it is so no longer, or is dead.  Those that
-others have started AMF cannot end when they do not answer: of them only that is judged whether they get the
-time to stop, in a ring that is older than what they did.
+A component is active from its ACTIVE callback until it acknowledges another role or dies. AMF cannot stop an
+externally started component that hangs, so for those the check is only that they get time to stop, and only
+within one ring.
 """
 
 from __future__ import annotations
@@ -20,32 +20,32 @@ NEXT: Final = {
     "active": ("quiesced", "quiescing"),
     "standby": ("active", "remove"),
     "quiescing": ("quiesced", "remove"),
-    "quiesced": ("active", "standby", "remove", "quiesced"),  # again when nobody waits for the first answer
+    "quiesced": ("active", "standby", "remove", "quiesced"),  # repeated after an interruption
     "remove": ("active", "standby"),
 }
-"""What a program may be told next."""
+"""The callbacks that may follow each role."""
 
 
 class _Roles:
     def __init__(self) -> None:
-        self.told: dict[tuple[Life, int], tuple[str, Heard]] = {}
+        self.roles: dict[tuple[Life, int], tuple[str, Heard]] = {}
         self.working: dict[str, Heard] = {}
-        """Who is active, by service."""
+        """The ACTIVE callback of the currently active component, by service."""
         self.rings: dict[Life, tuple[RingId, float]] = {}
 
     def role(self, record: Heard) -> None:
-        """It is told one."""
+        """Check and record a role callback."""
         role, component = record.content
         program = record.life, record.pid
         if not role:
-            self.told.pop(program, None)
+            self.roles.pop(program, None)
             self.stopped(record.life, component)
             return
-        before, evidence = self.told.get(program, ("", record))
+        before, evidence = self.roles.get(program, ("", record))
         if role not in NEXT[before]:
             text = f"program {record.pid} of node {record.life[0]} is told {role} after {before or 'nothing'}"
             raise Violation(PROPERTY, text, (evidence, record))
-        self.told[program] = role, record
+        self.roles[program] = role, record
         if role != "active":
             return
         service = _service(component)
@@ -61,33 +61,34 @@ class _Roles:
     def _excludes(self, service: str, other: Heard, new: Heard) -> bool:
         if service != MEMBERS:
             return True
-        role, told = self.told[other.life, other.pid]
-        if role != "active" and (role != "quiesced" or new.at - told.at > HEALTHCHECK.duration):
-            return False  # it may have been given up
+        role, callback = self.roles[other.life, other.pid]
+        if role != "active" and (role != "quiesced" or new.at - callback.at > HEALTHCHECK.duration):
+            return False  # AMF may have given up on it
         ring, since = self.rings.get(other.life, (None, 0.0))
         return self.rings.get(new.life, (None, 0.0))[0] == ring and since < other.at
 
     def finished(self, record: Called) -> None:
-        """Who has finished its work is quiesced without being told."""
-        role, told = self.told.get((record.life, record.pid), ("", None))
-        if role == "quiescing" and told is not None:
-            self.told[record.life, record.pid] = "quiesced", told
+        """Record that a component has completed quiescing, which makes it quiesced without a callback."""
+        role, callback = self.roles.get((record.life, record.pid), ("", None))
+        if role == "quiescing" and callback is not None:
+            self.roles[record.life, record.pid] = "quiesced", callback
 
     def stopped(self, life: Life, component: str) -> None:
-        """It is not active any more, or nobody can help it."""
+        """Record that a component is no longer active, or is beyond AMF's control."""
         other = self.working.get(_service(component))
         if other is not None and other.life[0] == life[0] and other.content[1] == component:
             del self.working[_service(component)]
 
     def gone(self, record: ProgramEnded) -> None:
-        """With its connection; what a guard has started may go on until that has ended it."""
+        """Record the exit of an external component. One that a guard started counts until the guard stops it.
+        """
         other = self.working.get(MEMBERS)
         if other is not None and (other.life, other.pid) == (record.life, record.pid):
             del self.working[MEMBERS]
 
 
 def check(history: History) -> None:
-    """From what programs are told."""
+    """Check the role callbacks that the clients have received."""
     if history.corrupted or not history.one_holder:
         return
     roles = _Roles()

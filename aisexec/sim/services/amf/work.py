@@ -1,30 +1,30 @@
-"""What is drawn for somebody to do."""
+"""The random AMF workload of one simulated client."""
 
 from __future__ import annotations
 
 from aisexec.sim.plans.step import Step, Times, Worker
-from aisexec.sim.services.amf.cluster import MEMBERS, REPLICATED, SERVICES, TAKING_PART
+from aisexec.sim.services.amf.cluster import MEMBERS, REPLICATED, SA_AWARE, SERVICES
 
 CALLBACKS = ("start", "active", "standby", "quiesced", "quiescing", "remove", "healthcheck", "terminate")
-"""What programs are told."""
+"""The callbacks into which a fault can be injected."""
 
 MAINTENANCE_TIME = 3.0
-"""Seconds."""
+"""Seconds for which the workload keeps maintenance on."""
 
 SETTLING = 6
-"""Token timeouts, and ..."""
+"""The token timeouts that recovery may take, in addition to SETTLING_TIME."""
 
 SETTLING_TIME = 8.0
-"""... seconds until everything has to run again: leases, the start of a cluster, a check that is repeated."""
+"""The seconds that recovery may take for leases, the cluster's startup and repeated checks."""
 
 
 def settling(times: Times) -> float:
-    """Seconds until everything has to run again."""
+    """Return the seconds after the last fault by which all services must be running again."""
     return SETTLING * times.timeout + SETTLING_TIME
 
 
 def draw_work(worker: Worker) -> list[Step]:
-    """See SimulatedService."""
+    """Return random steps for one client: registrations, faults, restarts and commands."""
     draw = worker.random
     steps = [worker.step("amf.watch", f"{settling(worker.times):.4f}", at=worker.begin)]
     if draw.random() < 0.7:
@@ -35,7 +35,7 @@ def draw_work(worker: Worker) -> list[Step]:
             steps.append(worker.step(f"amf.{what}", *more))
     for _ in range(draw.randint(0, 4)):
         what = draw.choice(("kill", "kill", "kill", "fail", "ill", "stuck", "busy", "guard", "kill_first"))
-        service = draw.choice((*SERVICES, *TAKING_PART))
+        service = draw.choice((*SERVICES, *SA_AWARE))
         if what == "guard":
             steps.append(worker.step("amf.guard"))
         elif what == "kill_first":
@@ -52,7 +52,7 @@ def draw_work(worker: Worker) -> list[Step]:
         how = draw.choice(("fails", "lies"))
         steps.append(worker.step("amf.outlets", how, worker.span(1, 3)))
     for _ in range(draw.randint(0, 3)):
-        steps += _spoilt_order(worker)
+        steps += _command_with_faults(worker)
     if draw.random() < 0.5:
         steps.append(worker.step("amf.restart", draw.choice(("kill", "upgrade"))))
     if draw.random() < 0.3:
@@ -61,7 +61,7 @@ def draw_work(worker: Worker) -> list[Step]:
 
 
 def _maintenance(worker: Worker) -> list[Step]:
-    """Somebody works on a node, or on all."""
+    """Return steps that turn maintenance on and off, for one node or for the cluster."""
     where = worker.random.choice(("cluster", f"node{worker.node}"))
     begin = worker.at()
     return [
@@ -70,10 +70,10 @@ def _maintenance(worker: Worker) -> list[Step]:
     ]
 
 
-def _spoilt_order(worker: Worker) -> list[Step]:
-    """An operator wants something, and programs fail when they are told."""
+def _command_with_faults(worker: Worker) -> list[Step]:
+    """Return an administrative command, together with faults in the callbacks that it causes."""
     draw, at = worker.random, worker.at()
-    service, steps = draw.choice((*TAKING_PART, *TAKING_PART, MEMBERS)), []
+    service, steps = draw.choice((*SA_AWARE, *SA_AWARE, MEMBERS)), []
     for _ in range(draw.randint(0, 2)):
         how = draw.choice(("slow", "crash") if service == "four" else ("slow", "crash", "hang"))
         callback = draw.choice(CALLBACKS)

@@ -1,0 +1,1 @@
+"""The operator's interface: administrative commands, status, explanations, log lines and statistics."""

@@ -1,0 +1,1 @@
+"""Coordination between nodes: state exchange, hello, takeover, fencing, leases, maintenance and reload."""

@@ -1,0 +1,210 @@
+"""Fencing: powering off a lost node, so that its services can safely start elsewhere.
+
+With `amf { fence: COMMAND }` in corosync.conf, a lost node's services fail over only after the command has
+succeeded, unless `fence_required: no` also accepts an expired lease. The command is retried until it
+succeeds, the node rejoins, or an operator declares the node gone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from aisexec.services.amf.cluster.status import NodeStatus
+from aisexec.services.amf.drivers.dispatcher import Steps
+from aisexec.services.amf.drivers.environment import Host
+from aisexec.services.amf.drivers.exit_status import describe_failure
+from aisexec.services.amf.fence_agents import IS_OFF, IS_ON, Agent, read_agent
+from aisexec.services.amf.runner.recovery import Backoff
+from aisexec.services.base import Context
+from aisexec.services.programs import Command
+from aisexec.totem.types import LOG_ERR, LOG_NOTICE
+
+FENCE_TIMEOUT: Final = 60.0
+"""Seconds that one run of the fence command may take."""
+
+FENCE_DELAY_MS: Final = 5000
+"""The default of `amf.fence_delay`."""
+
+STATUS_TIMEOUT: Final = 5.0
+"""Seconds for the device to report "off" after a fence agent's off action has succeeded."""
+
+STATUS_POLL_INTERVAL: Final = 0.5
+
+SYNC_POLL_INTERVAL: Final = 0.1
+"""Seconds between tests of whether a new ring has formed, which shows whether the node is still lost."""
+
+FENCE_RETRY_MIN, FENCE_RETRY_MAX = 2.0, 60.0
+"""The bounds, in seconds, of the exponential back-off after a failed fence command."""
+
+
+class FenceConfig:
+    """The fencing settings, read from cmap on every use so that a reload takes effect at once."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    @property
+    def command(self) -> str:
+        """The fence command, or an empty string if fencing is not configured."""
+        return self._context.map.text("amf.fence")
+
+    @property
+    def is_required(self) -> bool:
+        """True if a lost node's services may fail over only after it has been fenced."""
+        return bool(self.command) and self._context.map.text("amf.fence_required") != "no"
+
+    @property
+    def delay(self) -> float:
+        """The seconds that the node with fewer services waits in a two-node fence race."""
+        return self._context.map.number("amf.fence_delay", FENCE_DELAY_MS) / 1000
+
+    def device_options(self, nodeid: int) -> str:
+        """Return the `fence` setting in a node's section of the nodelist."""
+        values = self._context.map
+        name = self._context.options.names.get(nodeid, "")
+        for index in range(len(self._context.options.addresses)):
+            node = f"nodelist.node.{index}."
+            if values.number(node + "nodeid") == nodeid or (name and values.text(node + "name") == name):
+                return values.text(node + "fence")
+        return ""
+
+
+class Fence:
+    """The attempts to fence one lost node. Calls `on_fenced` when one has succeeded."""
+
+    def __init__(
+        self, host: Host, status: NodeStatus, nodeid: int, name: str, on_fenced: Callable[[int], None]
+    ) -> None:
+        self._host = host
+        self._context = host.context
+        self._config = FenceConfig(host.context)
+        self._status = status
+        self._nodeid = nodeid
+        self._name = name
+        self._on_fenced = on_fenced
+        self.progress = ""
+        """A description of what fencing is waiting for. It is empty once the node is off."""
+        self.has_succeeded = False
+        self._awaited = 0
+
+    def start(self, delay: float) -> None:
+        """Fence the node after `delay` seconds."""
+        self._steps = self._run(delay)
+        next(self._steps)
+
+    def cancel(self) -> None:
+        """Stop trying to fence the node."""
+        self._host.dispatcher.cancel(self._awaited)
+        self._steps.close()
+
+    def _on_event(self, event: Any) -> None:
+        if event.number != self._awaited:
+            return
+        had_succeeded = self.has_succeeded
+        try:
+            self._steps.send(event)
+        except StopIteration:
+            self._awaited = 0
+        if self.has_succeeded and not had_succeeded:
+            self._on_fenced(self._nodeid)
+
+    def _run(self, delay: float) -> Steps:
+        log, name = self._context.log, self._name
+        if delay:
+            race = f"if {name} is alive, it fences this node first"
+            self.progress = f"fence_delay before fencing {name}: {race}"
+            log(LOG_NOTICE, f"Fencing {name} in {delay:g} s (fence_delay): {race}")
+            yield from self._sleep(delay)
+        backoff = Backoff(FENCE_RETRY_MIN, FENCE_RETRY_MIN, FENCE_RETRY_MAX, 10 * FENCE_RETRY_MAX)
+        log(LOG_NOTICE, f"Fencing {name} (node lost); its services fail over when fencing succeeds")
+        self.progress = f"fencing of {name}"
+        while problem := (yield from self._power_off()):
+            pause = backoff.next(self._context.now)
+            self.progress = f"fencing of {name}, which has failed so far: {problem}"
+            until = "fencing succeeds" if self._config.is_required else "its lease expires"
+            text = f"Fencing {name} failed: {problem}. Retrying in {pause:g} s; its services fail over when"
+            log(LOG_ERR, f"{text} {until}. If {name} is powered off, run: aisexec-amf gone {name}")
+            yield from self._sleep(pause)
+        self.progress, self.has_succeeded = "", True
+        log(LOG_NOTICE, f"Fenced {name}")
+        agent = read_agent(self._config.command)
+        if (
+            agent is not None
+            and agent.action == "reboot"
+            and (problem := (yield from self._act(agent, "on")))
+        ):
+            log(LOG_NOTICE, f"Could not power {name} on again after fencing: {problem}")
+
+    def _power_off(self) -> Steps:
+        """Make one attempt. Return why the node cannot be assumed to be off, or an empty string."""
+        while not self._status.synchronised:
+            yield from self._sleep(SYNC_POLL_INTERVAL)
+        try:
+            agent = read_agent(self._config.command)
+        except ValueError as error:
+            return f"amf.fence: {error}"
+        if agent is None:
+            argv = (*self._config.command.split(), self._name)
+            return (yield from self._execute(Command(argv, {}, keeps=False, leased=False)))
+        if problem := (yield from self._act(agent, "off")):
+            return problem
+        deadline = self._context.now + STATUS_TIMEOUT  # some agents report success before the power is off
+        while problem := (yield from self._act(agent, "status", IS_OFF)):
+            if self._context.now >= deadline:
+                return problem
+            yield from self._sleep(STATUS_POLL_INTERVAL)
+        return ""
+
+    def _act(self, agent: Agent, action: str, expected: int = 0) -> Steps:
+        options = self._config.device_options(self._nodeid)
+        if not options:
+            return f"node {self._name} has no 'fence' setting in the nodelist to identify its fence device"
+        stdin = agent.input(self._name, options, action)
+        command = Command((agent.program,), {}, keeps=False, leased=False, input=stdin)
+        return (yield from self._execute(command, expected))
+
+    def _execute(self, command: Command, expected: int = 0) -> Steps:
+        self._awaited = self._host.dispatcher.register(self._on_event)
+        self._host.programs.run(self._awaited, f"fence={self._name}", command, FENCE_TIMEOUT)
+        result = yield
+        if result.status == expected and not result.timed_out:
+            return ""
+        if expected == IS_OFF and result.status == IS_ON:
+            return f"{command.argv[0]} reports that the node is still powered on"
+        return f"{command.argv[0]} {describe_failure(result)}"
+
+    def _sleep(self, seconds: float) -> Steps:
+        self._awaited = self._host.dispatcher.call_later(self._on_event, seconds)
+        yield
+
+
+class Fencing:
+    """The fence operations that this node is running. Calls `on_fenced` for each node that is off."""
+
+    def __init__(self, host: Host, status: NodeStatus, on_fenced: Callable[[int], None]) -> None:
+        self.config = FenceConfig(host.context)
+        self._host = host
+        self._status = status
+        self._on_fenced = on_fenced
+        self._fences: dict[int, Fence] = {}
+
+    def progress(self) -> list[str]:
+        """Return a description of each unfinished fence operation."""
+        return [fence.progress for fence in self._fences.values() if fence.progress]
+
+    def set_targets(self, names: Mapping[int, str], delay: Callable[[int], float]) -> None:
+        """Fence the nodes in `names`, and cancel the unfinished operations for all other nodes."""
+        for nodeid, fence in list(self._fences.items()):
+            if nodeid not in names and not fence.has_succeeded:
+                self._fences.pop(nodeid).cancel()
+        for nodeid, name in names.items() if self.config.command else ():
+            if nodeid not in self._fences or self._fences[nodeid].has_succeeded:
+                fence = self._fences[nodeid] = Fence(self._host, self._status, nodeid, name, self._on_fenced)
+                fence.start(delay(nodeid))
+
+    def cancel_all(self) -> None:
+        """Cancel all operations, because the guard that was running their commands has restarted."""
+        for fence in self._fences.values():
+            fence.cancel()
+        self._fences.clear()

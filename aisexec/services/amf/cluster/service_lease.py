@@ -1,0 +1,90 @@
+"""The lease under which this node's services run. The guard stops them when it expires."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from aisexec.services.amf.cluster.readoption import Readoption
+from aisexec.services.amf.cluster.status import NodeStatus
+from aisexec.services.amf.cluster.takeover import Takeover
+from aisexec.services.amf.drivers.environment import Mode
+from aisexec.services.amf.messages import RenewLease, Send
+from aisexec.services.amf.runner.local_units import LocalUnits
+from aisexec.services.lease import Lease, lease
+from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
+
+UNLIMITED_LEASE: Final = 10 * 365 * 86400.0
+"""The seconds added to the guard's lease while no other node may take over this node's services."""
+
+
+class ServiceLease:
+    """Renews the lease while this node has work, and passes its end to the guard.
+
+    Calls `on_expired` if the lease has run out and other nodes may take over.
+    """
+
+    def __init__(
+        self,
+        status: NodeStatus,
+        send: Send,
+        local: LocalUnits,
+        takeover: Takeover,
+        readoption: Readoption,
+        on_expired: Callable[[], None],
+    ) -> None:
+        self._context = local.host.context
+        self._status = status
+        self._local = local
+        self._takeover = takeover
+        self._readoption = readoption
+        self._on_expired = on_expired
+        self.lease = Lease(
+            self._context,
+            lambda: local.is_busy or self._has_work,
+            lambda serial: send(RenewLease(serial)),
+            self._on_lease_over,
+            self._extend_guard_lease,
+        )
+        self._guard_lease_end = 0.0
+
+    @property
+    def _has_work(self) -> bool:
+        return self._local.host.mode is Mode.RUN and self._local.has_work
+
+    def start_if_needed(self) -> None:
+        """Start renewing the lease if this node has been assigned work."""
+        if not self.lease.runs and self._has_work:
+            self.lease.watch()
+
+    def update_maintenance(self) -> None:
+        """Suspend the lease when maintenance begins on this node, and reinstate it when maintenance ends."""
+        status, before = self._status, self._status.in_maintenance
+        if self._readoption.is_pending and not status.is_ready:
+            return  # the guard keeps the earlier daemon's lease until the table shows what runs here
+        all_know = status.synchronised and (self._context.quorate or not self._takeover.lost.provided)
+        status.in_maintenance = status.table.is_in_maintenance(status.nodeid) and (before or all_know)
+        if before and not status.in_maintenance and all_know:
+            self.lease.needed_again()  # the `Go` that would renew it may not have arrived yet
+        if self._readoption.is_pending:
+            if status.in_maintenance is not before:
+                self._extend_guard_lease(self._context.rotation_began_at + lease(self._context))
+        elif self._local.is_busy and not self.lease.runs and self._takeover.may_be_replaced:
+            self.lease.watch()  # it expired while it was not needed
+        elif self._guard_lease_end:
+            self._extend_guard_lease(self._guard_lease_end)
+
+    def _extend_guard_lease(self, until: float) -> None:
+        self._guard_lease_end = until
+        extra = 0.0 if self._takeover.may_be_replaced else UNLIMITED_LEASE
+        self._context.machine.programs.lease(until + extra, outlives=self._takeover.services_survive_daemon)
+
+    def _on_lease_over(self) -> None:
+        if not self._takeover.may_be_replaced:
+            text = "Lost contact with the other nodes; services keep running, because no node can take over"
+            self._context.log(LOG_NOTICE, text)
+            return
+        seconds = lease(self._context)
+        text = f"No quorum for {seconds:.1f} s: lease expired, stopping all services on this node"
+        self._context.log(LOG_WARNING, text)
+        self._on_expired()

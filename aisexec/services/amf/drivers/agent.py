@@ -1,0 +1,184 @@
+"""The driver for components that an OCF resource agent controls, including promotable replicas."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final
+
+from aisexec.services.amf.drivers import ocf
+from aisexec.services.amf.drivers.dispatcher import Steps
+from aisexec.services.amf.drivers.environment import Mode, UnitEnvironment
+from aisexec.services.amf.drivers.ocf import Action
+from aisexec.services.amf.drivers.process import ProcessDriver
+from aisexec.services.amf.drivers.replicas import META, clone_variables, nodes_with_role, notify_variables
+from aisexec.services.amf.messages import NotifyAgents
+from aisexec.services.amf.model import Check, Component
+from aisexec.services.amf.table.records import ACTIVE
+from aisexec.services.programs import Command, Ran
+
+NOTIFY_DELIVERY_TIME: Final = 1.0
+"""Seconds added to an agent's notify timeout, for the messages to and from the other nodes."""
+
+
+class AgentDriver(ProcessDriver):
+    """Runs the actions of a unit's OCF agents."""
+
+    def __init__(self, env: UnitEnvironment) -> None:
+        super().__init__(env)
+        self._metadata: dict[str, str] = {}
+        """The output of each agent's meta-data action, by component name."""
+        self._effective: dict[str, tuple[Component, str, bool, Component]] = {}
+        """A cache for `effective`: its three inputs and its result, by component name."""
+        self.promoted = ""
+        """The name of the component that is or may be promoted, or an empty string."""
+
+    def effective(self, component: Component) -> Component:
+        metadata, promoted = self._metadata.get(component.name, ""), component.name == self.promoted
+        cached = self._effective.get(component.name)
+        if cached is None or cached[0] is not component or cached[1:3] != (metadata, promoted):
+            result = ocf.with_agent_timeouts(component, metadata, promoted=promoted)
+            self._effective[component.name] = cached = component, metadata, promoted, result
+        return cached[3]
+
+    def start(self, component: Component) -> Steps:
+        """Read the agent's metadata, probe the resource, stop any remains of it, start it and monitor it."""
+        yield from self._read_metadata(component)
+        times = self.effective(component).times
+        probe = yield from self._probe(component)
+        if probe.status in ocf.HARD_ERRORS:
+            return ocf.describe_result(probe)
+        may_stay = () if component.promotes else ocf.RUNNING
+        if probe.status not in (*may_stay, ocf.NOT_RUNNING):
+            stopped = yield from self._act(component, Action("stop", times.terminate), keeps=True)
+            if stopped.status:
+                return f"it is there and cannot be stopped: {ocf.describe_result(stopped)}"
+        if problem := (yield from self._prepare(component)):
+            return problem
+        yield from self._notify_before(component, "start")
+        started = yield from self._act(component, Action("start", times.instantiate), keeps=True)
+        if started.status:
+            return ocf.describe_result(started)
+        self._notify_after(component, "start")
+        problem = yield from self.check_now(component)
+        return problem and f"it was started, but {problem}"
+
+    def stop(self, component: Component) -> Steps:
+        """Have the guard run the agent's stop action, which it recorded when the resource was started."""
+        self._unwatch(component)
+        times = self.effective(component).times
+        yield from self._notify_before(component, "stop")
+        if not (problem := (yield from self._stop_by_guard(component, times))):
+            self._notify_after(component, "stop")
+        return problem
+
+    def readopt(self, component: Component) -> Steps:
+        """Read the metadata and the current role of a resource that an earlier daemon started."""
+        yield from self._read_metadata(component)
+        if component.promotes:
+            probe = yield from self._probe(component)
+            if probe.status in ocf.PROMOTED:
+                self.promoted = component.name
+            elif probe.status in (*ocf.RUNNING, ocf.NOT_RUNNING):  # other results say nothing about the role
+                self.promoted = ""
+
+    def change_role(self, component: Component, operation: str) -> Steps:
+        """Promote or demote a replica. It counts as promoted until a monitor confirms its demotion."""
+        timeout = ocf.action_seconds(self._actions(component).get(operation, {}), "timeout")
+        self.promoted = component.name
+        yield from self._notify_before(component, operation)
+        result = yield from self._act(component, Action(operation, timeout or ocf.START_TIMEOUT), keeps=True)
+        if result.status:
+            return ocf.describe_result(result)
+        self._notify_after(component, operation)
+        if operation == "promote":
+            return ""
+        self.promoted = ""
+        if problem := (yield from self.check_now(component)):
+            self.promoted = component.name
+        return problem
+
+    def check_command(self, component: Component, check: Check) -> Command:
+        return self.action_command(component, Action("monitor", check.duration, check.period))
+
+    def check_problem(self, component: Component, result: Ran) -> str:
+        expected = ocf.PROMOTED if component.name == self.promoted else ocf.RUNNING
+        return "" if result.status in expected else f"is not well: {ocf.describe_result(result)}"
+
+    def check_now(self, component: Component) -> Steps:
+        check = self._monitor(component)
+        result = yield from self._env.run(component, self.check_command(component, check), check.duration)
+        return self.check_problem(component, result)
+
+    def action_command(self, component: Component, action: Action, *, keeps: bool = False) -> Command:
+        """Return the command that runs an action of a component's agent."""
+        unit = self._env.unit
+        variables = notify_variables(self._env.host.table, unit, action.name, unit)
+        return ocf.build_command(self._with_variables(component), unit.node, action, variables, keeps=keeps)
+
+    def notify_command(self, component: Component, message: NotifyAgents) -> tuple[Command, float] | None:
+        """Return the command and timeout of an agent's notify action, or None if it has none."""
+        timeout, unit, table = self._notify_timeout(component), self._env.unit, self._env.host.table
+        if not timeout:
+            return None
+        variables = notify_variables(table, unit, message.operation, table.cluster.units[message.unit])
+        variables[f"{META}notify_type"] = "post" if message.after else "pre"
+        variables[f"{META}notify_operation"] = message.operation
+        component, action = self._with_variables(component), Action("notify", timeout)
+        return ocf.build_command(component, unit.node, action, variables, keeps=False), timeout
+
+    def _prepare_command(self, component: Component) -> Command:
+        unit, host = self._env.unit, self._env.host
+        variables = {
+            **ocf.base_variables(component, unit.node),
+            **host.context.machine.for_agents,
+            **super()._prepare_command(component).env,
+            "SA_AMF_ACTIVE_NODE": " ".join(nodes_with_role(host.table, unit, ACTIVE, confirmed=False)),
+        }
+        return Command(component.prepare, variables, keeps=False)
+
+    def _act(self, component: Component, action: Action, *, keeps: bool = False) -> Steps:
+        """Run an action and return the `Ran` event."""
+        return self._env.run(component, self.action_command(component, action, keeps=keeps), action.timeout)
+
+    def _probe(self, component: Component) -> Steps:
+        return self._act(component, Action("monitor", self._monitor(component).duration))
+
+    def _read_metadata(self, component: Component) -> Steps:
+        result = yield from self._act(component, Action("meta-data", ocf.METADATA_TIMEOUT))
+        self._metadata[component.name] = result.output
+
+    def _actions(self, component: Component) -> Mapping[str, Mapping[str, str]]:
+        return ocf.parse_actions(self._metadata.get(component.name, ""))
+
+    def _monitor(self, component: Component) -> Check:
+        check = self.effective(component).check
+        assert check is not None, "every agent has a monitor"
+        return check
+
+    def _with_variables(self, component: Component) -> Component:
+        host, component = self._env.host, self.effective(component)
+        shared, clone = host.context.machine.for_agents, clone_variables(host.table, self._env.unit)
+        return replace(component, env=(*shared.items(), *clone.items(), *component.env))
+
+    def _notify_timeout(self, component: Component) -> float:
+        """Return the timeout of the agent's notify action, or 0 if it has no such action."""
+        action = self._actions(component).get("notify")
+        return 0.0 if action is None else ocf.action_seconds(action, "timeout") or ocf.NOTIFY_TIMEOUT
+
+    def _should_notify(self, component: Component) -> bool:
+        mode = self._env.host.mode
+        return bool(self._notify_timeout(component)) and component.promotes and mode is Mode.RUN
+
+    def _notify_before(self, component: Component, operation: str) -> Steps:
+        """Announce an operation to the agents of all replicas, and wait for them or for the timeout."""
+        if self._should_notify(component):
+            unit, host, number = self._env.unit, self._env.host, self._env.waiter.expect()
+            host.dispatcher.set_timeout(number, self._notify_timeout(component) + NOTIFY_DELIVERY_TIME)
+            host.notifier.expect(number, host.table, unit)
+            host.send(NotifyAgents(unit.number, operation, after=False, request=number))
+            yield
+
+    def _notify_after(self, component: Component, operation: str) -> None:
+        if self._should_notify(component):
+            self._env.host.send(NotifyAgents(self._env.unit.number, operation, after=True, request=0))

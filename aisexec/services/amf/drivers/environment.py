@@ -1,0 +1,81 @@
+"""The state and facilities that drivers work with: those of the node, and those of one unit."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import NamedTuple
+
+from aisexec.services.amf.drivers.agent_notifier import AgentNotifier
+from aisexec.services.amf.drivers.dispatcher import Dispatcher, Steps, Waiter
+from aisexec.services.amf.drivers.registry import Registry
+from aisexec.services.amf.messages import Send
+from aisexec.services.amf.model import Component, Recovery, Unit
+from aisexec.services.amf.table.state import Table
+from aisexec.services.base import Context
+from aisexec.services.programs import Command, Programs
+from aisexec_ipc.layouts.amf import AmfNotice
+
+
+class Mode(Enum):
+    """What the units of a node may do. The supervisor sets it; a unit may be further restricted."""
+
+    STOP = auto()
+    """Everything must stop, because the other nodes do not count on anything running here."""
+    HOLD = auto()
+    """Nothing is started or stopped, because the other nodes may not have the same table."""
+    RUN = auto()
+    """Units follow their assignments."""
+
+
+@dataclass(slots=True)
+class Host:
+    """The facilities of this node that all its units share."""
+
+    context: Context
+    table: Table
+    send: Send
+    programs: Programs
+    dispatcher: Dispatcher
+    registry: Registry
+    notifier: AgentNotifier
+    mode: Mode = Mode.STOP
+
+
+class Fault(NamedTuple):
+    """A failure of a component that has not been recovered from yet."""
+
+    component: Component
+    reason: str
+    recovery: Recovery = Recovery.NO_RECOMMENDATION
+    in_maintenance: bool = False
+    """True if it was found during maintenance, so that an operator may have fixed it since."""
+
+
+@dataclass(slots=True)
+class UnitEnvironment:
+    """The state that the drivers of one unit share. A reload replaces `unit`, or `host` if it removes it."""
+
+    unit: Unit
+    host: Host
+    waiter: Waiter
+    faults: dict[str, Fault] = field(default_factory=dict)
+    """The first fault of each component, by name, until the component has been stopped."""
+    exit_requests: dict[str, int] = field(default_factory=dict)
+    """The request number under which the guard reports that a component has exited, by component name."""
+
+    def fault_of(self, component: Component) -> str:
+        """Return the reason for a component's pending fault, or an empty string."""
+        return self.faults[component.name].reason if component.name in self.faults else ""
+
+    def run(self, component: Component, command: Command, timeout: float) -> Steps:
+        """Have the guard run a command for a component, and return the `Ran` event."""
+        self.host.programs.run(self.waiter.expect(), component.name, command, timeout)
+        return (yield)
+
+    def call_back(self, component: Component, callback: AmfNotice, timeout: float) -> Steps:
+        """Invoke a callback of a registered component, and return its answer or the event of its absence."""
+        number = self.waiter.expect(component.name)
+        sent = self.host.registry.invoke(callback, component.name, number)
+        self.host.dispatcher.set_timeout(number, timeout if sent else 0.0)
+        return (yield)

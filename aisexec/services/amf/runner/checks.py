@@ -1,0 +1,79 @@
+"""Periodic checks of a unit's running components."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Mapping
+from typing import Any
+
+from aisexec.services.amf.drivers.dispatcher import TimerFired
+from aisexec.services.amf.drivers.environment import Fault, UnitEnvironment
+from aisexec.services.amf.drivers.process import ProcessDriver
+from aisexec.services.amf.drivers.systemd import is_systemd_check, watch_systemd_unit
+from aisexec.services.amf.model import Component, Kind
+from aisexec.services.programs import Watched
+
+
+class Checks:
+    """Runs the check command of each component at its interval, unless systemd reports on it directly."""
+
+    def __init__(self, env: UnitEnvironment, drivers: Mapping[Kind, ProcessDriver]) -> None:
+        self._env = env
+        self._drivers = drivers
+        self._pending: dict[int, Component] = {}
+        """The checked components, by the number of their interval timer or of their running check."""
+        self._watched: set[str] = set()
+        """The components whose exit systemd reports to the guard."""
+
+    def __contains__(self, number: int) -> bool:
+        return number in self._pending
+
+    def clear(self) -> None:
+        """Cancel all checks."""
+        self._pending.clear()
+        self._watched.clear()
+
+    def start(self, component: Component) -> None:
+        """Begin monitoring a component that is now running."""
+        self.schedule(component)
+        if component.systemd_unit:
+            watch_systemd_unit(self._env, component)
+
+    def pause(self, component: Component) -> None:
+        """Cancel a component's next check, and ignore the result of one that is running."""
+        self._pending = {number: other for number, other in self._pending.items() if other is not component}
+
+    def schedule(self, component: Component) -> None:
+        """Run a component's next check after one interval."""
+        check = self._drivers[component.kind].effective(component).check
+        if check is not None and not (component.name in self._watched and is_systemd_check(check.argv)):
+            self._pending[self._env.host.dispatcher.call_later(self._env.waiter, check.period)] = component
+
+    def stop(self, component: Component) -> None:
+        """Stop monitoring a component."""
+        self._watched.discard(component.name)
+        self.pause(component)
+
+    def on_watched(self, event: Watched, components: Iterable[Component]) -> None:
+        """Switch between polling and systemd's notifications when the guard's watch starts or fails."""
+        for component in components:
+            if self._env.exit_requests.get(component.name) == event.number:
+                self.pause(component)
+                (self._watched.discard if event.problem else self._watched.add)(component.name)
+                self.schedule(component)
+
+    def on_event(self, event: Any, running: Container[str]) -> Fault | None:
+        """Start a check that is due, or evaluate a finished one. Return the fault that it found, if any."""
+        component, host = self._pending.pop(event.number), self._env.host
+        driver = self._drivers[component.kind]
+        check = driver.effective(component).check
+        if component.name not in running or check is None:
+            return None
+        if isinstance(event, TimerFired):
+            number = host.dispatcher.register(self._env.waiter)
+            self._pending[number] = component
+            host.programs.run(number, component.name, driver.check_command(component, check), check.duration)
+        elif problem := driver.check_problem(component, event):
+            return Fault(component, problem)
+        else:
+            self.schedule(component)
+        return None

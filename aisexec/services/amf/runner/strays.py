@@ -1,0 +1,141 @@
+"""Strays: services that already run outside cluster control, started at boot by systemd or by hand.
+
+A node looks for strays once, when its guard starts with nothing running. It stops them before it reports that
+it is idle. A stray that cannot be stopped is reported as active on this node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from enum import Enum, auto
+from functools import partial
+from typing import Any, Final
+
+from aisexec.services.amf.drivers import ocf
+from aisexec.services.amf.drivers.agent import AgentDriver
+from aisexec.services.amf.drivers.dispatcher import Handler
+from aisexec.services.amf.drivers.environment import Host
+from aisexec.services.amf.drivers.ocf import Action
+from aisexec.services.amf.drivers.systemd import SHOW_ACTIVE_STATE, STOPPED_STATES
+from aisexec.services.amf.limits import STOP_RETRY_INTERVAL
+from aisexec.services.amf.model import Component, Kind
+from aisexec.services.amf.names import short_name
+from aisexec.services.programs import Command, Ran
+from aisexec.totem.types import LOG_ERR, LOG_WARNING
+
+PROBE_TIMEOUT: Final = 30.0
+
+UNITS_PER_QUERY: Final = 50
+"""The number of systemd units queried by one command. The guard keeps only the end of a command's output."""
+
+
+class StrayState(Enum):
+    """The progress of dealing with one possible stray."""
+
+    PROBING = auto()
+    """Its agent is being asked whether it runs."""
+    STOPPING = auto()
+    STUCK = auto()
+    """A stop has failed, and is retried periodically."""
+
+
+@dataclass(slots=True)
+class _Stray:
+    component: Component
+    agent: AgentDriver
+    state: StrayState
+
+
+class Strays:
+    """Finds and stops the strays on this node. Calls `on_changed` when one is gone or turns out stuck."""
+
+    def __init__(self, host: Host, on_changed: Callable[[], None]) -> None:
+        self._host = host
+        self._on_changed = on_changed
+        self._strays: dict[str, _Stray] = {}
+        self._open_queries = 0
+
+    @property
+    def may_exist(self) -> bool:
+        """True while a stray runs or the search is unfinished."""
+        return bool(self._strays or self._open_queries)
+
+    @property
+    def stuck(self) -> frozenset[str]:
+        """The names of the components that could not be stopped."""
+        return frozenset(name for name, one in self._strays.items() if one.state is StrayState.STUCK)
+
+    @property
+    def is_search_finished(self) -> bool:
+        """True once every stray has been stopped or is known to be stuck."""
+        return not self._open_queries and len(self.stuck) == len(self._strays)
+
+    def search(self, components: Iterable[tuple[Component, AgentDriver]]) -> None:
+        """Probe the OCF resources and systemd units among these components."""
+        units = []
+        for component, agent in components:
+            if component.kind is Kind.AGENT:
+                stray = self._strays[component.name] = _Stray(component, agent, StrayState.PROBING)
+                probe = agent.action_command(component, Action("monitor", ocf.STOP_TIMEOUT))
+                self._run(partial(self._on_event, stray), component.name, probe, PROBE_TIMEOUT)
+            elif component.systemd_unit:
+                units.append(_Stray(component, agent, StrayState.PROBING))
+        for first in range(0, len(units), UNITS_PER_QUERY):
+            batch = units[first : first + UNITS_PER_QUERY]
+            query = Command((*SHOW_ACTIVE_STATE, *(one.component.systemd_unit for one in batch)), {})
+            self._open_queries += 1
+            self._run(partial(self._on_unit_states, batch), "systemd", query, PROBE_TIMEOUT)
+
+    def adopt(self, component: str) -> None:
+        """Give up stopping a stray, because its component is being started on this node."""
+        self._strays.pop(component, None)
+
+    def _on_unit_states(self, batch: list[_Stray], result: Ran) -> None:
+        states = result.output.split() if result.status == 0 else []  # the command fails without systemd
+        for stray, state in zip(batch, states, strict=False):
+            if state not in STOPPED_STATES:
+                self._strays[stray.component.name] = stray
+                self._on_found(stray)
+        self._open_queries -= 1
+        self._on_changed()
+
+    def _on_found(self, stray: _Stray) -> None:
+        text = f"{short_name(stray.component.name)} is already running outside cluster control; stopping it"
+        self._host.context.log(LOG_WARNING, text)
+        stray.state = StrayState.STOPPING
+        self._stop(stray)
+
+    def _stop(self, stray: _Stray) -> None:
+        component = stray.component
+        command = Command(component.terminate, {})
+        if component.kind is Kind.AGENT:
+            command = stray.agent.action_command(component, Action("stop", ocf.STOP_TIMEOUT))
+        timeout = component.times.terminate or ocf.STOP_TIMEOUT
+        self._run(partial(self._on_event, stray), component.name, command, timeout)
+
+    def _on_event(self, stray: _Stray, event: Any) -> None:
+        if self._strays.get(stray.component.name) is not stray:
+            return
+        if not isinstance(event, Ran):  # the retry timer
+            self._stop(stray)
+        elif stray.state is StrayState.PROBING and event.status not in (ocf.NOT_RUNNING, *ocf.HARD_ERRORS):
+            self._on_found(stray)
+        elif stray.state is not StrayState.PROBING and (event.status or event.timed_out):
+            self._on_stop_failed(stray, event.output)
+        else:
+            del self._strays[stray.component.name]
+            self._on_changed()
+
+    def _on_stop_failed(self, stray: _Stray, output: str) -> None:
+        if stray.state is not StrayState.STUCK:
+            stray.state, name = StrayState.STUCK, short_name(stray.component.name)
+            text = f"Cannot stop {name}, which is running outside cluster control: {output}"
+            self._host.context.log(LOG_ERR, text)
+            self._on_changed()
+        self._host.dispatcher.call_later(partial(self._on_event, stray), STOP_RETRY_INTERVAL)
+
+    def _run(self, handler: Handler, name: str, command: Command, timeout: float) -> None:
+        """Run a command that needs no lease and leaves nothing for the guard to stop."""
+        command = command._replace(leased=False, ending=(), keeps=False, last=False)
+        self._host.programs.run(self._host.dispatcher.register(handler), f"copies={name}", command, timeout)

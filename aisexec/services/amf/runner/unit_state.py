@@ -1,0 +1,290 @@
+"""The local state of a unit: which of its components run, and which ones should."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import Final
+
+from aisexec.services.amf.drivers import csi_assignments
+from aisexec.services.amf.drivers.address import AddressDriver
+from aisexec.services.amf.drivers.agent import AgentDriver
+from aisexec.services.amf.drivers.csi_assignments import CsiAssignments
+from aisexec.services.amf.drivers.environment import Fault, Mode, UnitEnvironment
+from aisexec.services.amf.drivers.mount import MountDriver
+from aisexec.services.amf.drivers.process import ProcessDriver
+from aisexec.services.amf.drivers.proxied import ProxiedDriver
+from aisexec.services.amf.messages import RunningUnit
+from aisexec.services.amf.model import Component, Group, Kind, Recovery, Unit
+from aisexec.services.amf.runner.checks import Checks
+from aisexec.services.amf.runner.recovery import RETRY_DELAY_MIN, Escalation
+from aisexec.services.amf.runner.strays import Strays
+from aisexec.services.amf.table.records import ACTIVE, QUIESCED, STANDBY, Assignment
+from aisexec_ipc.layouts.amf import HaState
+
+_STANDBY_KEEPS_RUNNING: Final = (ACTIVE, STANDBY, QUIESCED, HaState.QUIESCING)
+"""The roles in which a running component with `standby` set is left running."""
+
+_OPERATOR_CAN_START: Final = (Kind.COMMANDS, Kind.AGENT, Kind.MOUNT)
+"""The kinds of component that an operator can restart by hand during maintenance."""
+
+
+class Activity(Enum):
+    """What a unit is doing to one of its components. STARTING and STOPPING are entered only from IDLE."""
+
+    IDLE = auto()
+    STARTING = auto()
+    STOPPING = auto()
+
+
+@dataclass(slots=True)
+class Neighbours:
+    """The state that the units of this node share so that they can respect each other's dependencies."""
+
+    strays: Strays
+    units: dict[int, LocalUnit] = field(default_factory=dict)
+    new: set[str] = field(default_factory=set)
+    """The names of the units that a reload has added and that must not start yet."""
+
+
+class LocalUnit:
+    """The state and the drivers of one unit on this node."""
+
+    def __init__(self, env: UnitEnvironment, neighbours: Neighbours) -> None:
+        self.env = env
+        self.neighbours = neighbours
+        self.components = env.unit.components
+        """The components as they were started. They differ from the configuration after a reload."""
+        self.running: set[str] = set()
+        """The names of the components that run or may run."""
+        self.removed_with: list[LocalUnit] | None = None
+        """If a reload has removed this unit, all the units that it removed; otherwise None."""
+        self.csis = CsiAssignments(env, self.add_fault)
+        self.agent = AgentDriver(env)
+        self.proxied = ProxiedDriver(env, self.csis)
+        self.drivers: Mapping[Kind, ProcessDriver] = dict.fromkeys(Kind, ProcessDriver(env)) | {
+            Kind.AGENT: self.agent,
+            Kind.ADDRESS: AddressDriver(env),
+            Kind.MOUNT: MountDriver(env),
+            Kind.EXTERNAL: self.proxied,
+        }
+        self.checks = Checks(env, self.drivers)
+        self.escalation = Escalation(self.group)
+        self.retry_delay = RETRY_DELAY_MIN
+        """Seconds until the unit is tried again after it has failed too often."""
+        self.reset()
+
+    def reset(self) -> None:
+        """Return to the state in which nothing runs."""
+        self.running.clear()
+        self.checks.clear()
+        self.env.faults.clear()
+        self.agent.promoted = ""
+        self.activity = Activity.IDLE
+        self.subject: Component | None = None
+        """The component that is being started or stopped. It is None exactly while the unit is IDLE."""
+        self.outdated: set[str] = set()
+        """The components that an earlier daemon started with a different configuration."""
+        self.to_readopt: list[Component] = []
+        """The components that an earlier daemon started and that are not monitored yet."""
+        self.failure = ""
+        """The reason why the unit gave up, until its `UnitFailed` message has been delivered."""
+        self.auto_repair = False
+        """True if the latest failure leaves the unit eligible for assignments."""
+        self.start_delay = 0.0
+        """Seconds to wait before the next start, because of a failure."""
+        self.is_only_stray = False
+        """True if the unit's claim to be running rests only on a stray that could not be stopped."""
+        self.is_available = False
+        """True if units that depend on this one may run. Restarting single components leaves it set."""
+
+    def enter(self, activity: Activity, component: Component | None = None) -> None:
+        """Begin starting or stopping a component, or return to IDLE."""
+        assert Activity.IDLE in (self.activity, activity), "a unit handles one component at a time"
+        assert (component is None) == (activity is Activity.IDLE)
+        self.activity, self.subject = activity, component
+
+    def add_fault(
+        self, component: Component, reason: str, recovery: int = Recovery.NO_RECOMMENDATION
+    ) -> None:
+        """Record the failure of a running component, for the next step to recover from."""
+        if component.promotes and component.name != self.agent.promoted:
+            recovery = Recovery.COMPONENT_RESTART  # an unpromoted replica has no work to fail over
+        if component.name in self.running:
+            recheck = self.is_in_maintenance and component.kind in _OPERATOR_CAN_START
+            self.env.faults.setdefault(component.name, Fault(component, reason, Recovery(recovery), recheck))
+
+    # The configuration and the table.
+
+    @property
+    def config(self) -> Unit:
+        """The unit as the latest amf.conf that contains it describes it."""
+        return self.env.unit
+
+    @property
+    def group(self) -> Group:
+        """The service group that the unit belongs to."""
+        return self.env.host.table.cluster.groups[self.config.group]
+
+    @property
+    def assignments(self) -> dict[int, Assignment]:
+        """The unit's assignments, by instance."""
+        return self.env.host.table.unit_assignments[self.config.number]
+
+    @property
+    def is_assigned_active(self) -> bool:
+        """True if the unit is assigned ACTIVE for some instance, whether or not it has confirmed."""
+        return any(one.role is ACTIVE for one in self.assignments.values())
+
+    @property
+    def is_in_maintenance(self) -> bool:
+        """True if the unit's node is in maintenance."""
+        return self.env.host.table.is_in_maintenance(self.config.nodeid)
+
+    @property
+    def mode(self) -> Mode:
+        """The node's mode, restricted by the unit's own failure, by maintenance and by a pending reload."""
+        if self.env.host.mode is Mode.STOP or self.failure:
+            return Mode.STOP
+        if self.is_in_maintenance or self.config.name in self.neighbours.new:
+            return Mode.HOLD
+        return self.env.host.mode
+
+    # What runs.
+
+    @property
+    def starting(self) -> Component | None:
+        """The component that is being started, if any."""
+        return self.subject if self.activity is Activity.STARTING else None
+
+    def is_stopping(self, component: Component) -> bool:
+        """Return True if this component is being stopped."""
+        subject = self.subject if self.activity is Activity.STOPPING else None
+        return subject is not None and subject.name == component.name
+
+    def controls(self, component: Component) -> bool:
+        """Return True if AMF starts and stops the component, directly or through a proxy."""
+        return component.kind is not Kind.EXTERNAL or self.proxied.controls(component)
+
+    @property
+    def has_controlled_running(self) -> bool:
+        """True if a component runs that AMF would have to stop."""
+        return any(one.name in self.running for one in self.components if self.controls(one))
+
+    @property
+    def is_busy(self) -> bool:
+        """True if a component runs that AMF would have to stop, or an SA-aware component may be active."""
+        return self.has_controlled_running or self.csis.may_be_active
+
+    @property
+    def is_complete(self) -> bool:
+        """True if all components run as amf.conf describes them."""
+        return not self.outdated and all(one.name in self.running for one in self.components)
+
+    @property
+    def has_stuck_stray(self) -> bool:
+        """True if one of the unit's components runs outside cluster control and cannot be stopped."""
+        return not self.neighbours.strays.stuck.isdisjoint(one.name for one in self.config.components)
+
+    @property
+    def replica(self) -> Component | None:
+        """The promotable component among `components`, if there is one."""
+        return next((one for one in self.components if one.promotes), None)
+
+    @property
+    def claim(self) -> RunningUnit | None:
+        """The unit's entry for a `NodeRunning` message, or None if it does nothing that could conflict."""
+        by_csis = self.config.is_sa_aware and not self.outdated
+        if not self.is_busy or (by_csis and not self.csis.has_any):
+            return None
+        active = self.csis.may_be_active if by_csis else self.replica is None or bool(self.agent.promoted)
+        complete = self.is_complete and self.activity is Activity.IDLE
+        return RunningUnit(self.config.number, standby=not active, complete=complete)
+
+    def may_serve(self, instance: int) -> bool:
+        """Return True if some component may still be doing the active work of an instance."""
+        unwanted = (one for one in self.components if one.name in self.running and not one.aware)
+        if any(not self.should_run(one) for one in unwanted):
+            return True
+        return bool(self.env.faults or self.agent.promoted) or self.csis.may_serve(instance)
+
+    # What should run.
+
+    def should_run(self, component: Component) -> bool:
+        """Return True if AMF should have this component running now."""
+        table = self.env.host.table
+        if self.mode is not Mode.RUN or not self.controls(component):
+            return False
+        if component.aware:
+            return table.should_instantiate(self.config)
+        if self.lacks_dependency:
+            return False
+        roles: tuple[HaState, ...] = (ACTIVE,)
+        if component.standby:
+            roles = _STANDBY_KEEPS_RUNNING if component.name in self.running else csi_assignments.FIRST_ROLES
+        return any(
+            one.role in roles and component.instance in ("", table.cluster.instances[number].label)
+            for number, one in self.assignments.items()
+        )
+
+    def may_continue_start(self, component: Component) -> bool:
+        """Return False if a start in progress should be cancelled.
+
+        An agent's start is never cancelled, because its stop action might find nothing to stop yet.
+        """
+        if component.kind is Kind.AGENT:
+            return True
+        earlier = self.components[: self.components.index(component)] if self.config.in_order else ()
+        return self.should_run(component) and not any(one.name in self.env.faults for one in earlier)
+
+    @property
+    def waits_for_conflict(self) -> bool:
+        """True if the unit must neither start nor confirm anything, as its instance may be running twice."""
+        table, number = self.env.host.table, self.config.number
+        for instance, one in self.assignments.items():
+            if one.done and one.may_be_active and table.conflicts(instance, number):
+                return True  # it was assigned from an outdated table
+            if one.done or not one.may_be_active or self.config.is_sa_aware:
+                continue
+            if one.role is not ACTIVE:
+                return self.has_stuck_stray
+            if table.is_contested(instance, number):
+                return True
+            if self.is_only_stray and table.retained is not None:
+                return True  # a stuck stray here does not prove that the absent peer is idle
+        return False
+
+    # Dependencies on other units of this node.
+
+    @property
+    def dependents(self) -> list[LocalUnit]:
+        """The local units that run `after` this one."""
+        units = self.neighbours.units.values() if self.removed_with is None else self.removed_with
+        return [other for other in units if self.config.group in other.group.needs]
+
+    @property
+    def has_busy_dependents(self) -> bool:
+        """True if a local unit that runs `after` this one has not stopped."""
+        return any(other.is_busy for other in self.dependents)
+
+    @property
+    def has_active_followers(self) -> bool:
+        """True if a local unit that runs both `with` and `after` this one is running and assigned ACTIVE."""
+        followers = (other for other in self.dependents if self.config.group in other.group.beside)
+        return any(other.is_assigned_active and other.is_busy for other in followers)
+
+    @property
+    def lacks_dependency(self) -> bool:
+        """True if a local unit that this one runs `after` is assigned ACTIVE but is not available."""
+        needs = self.group.needs
+        needed = (other for other in self.neighbours.units.values() if other.config.group in needs)
+        return bool(needs) and any(other.is_assigned_active and not other.is_available for other in needed)
+
+    def is_any_proxied_running(self, names: Container[str]) -> bool:
+        """Return True if one of the named components runs in any local unit and its proxy can stop it."""
+        return any(
+            one.name in names and one.name in other.running and other.proxied.controls(one)
+            for other in self.neighbours.units.values()
+            for one in other.config.components
+        )

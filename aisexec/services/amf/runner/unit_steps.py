@@ -1,0 +1,257 @@
+"""The steps that a unit can take, as coroutines: start, stop, promote, demote and recover."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from aisexec.services.amf.drivers.dispatcher import Steps
+from aisexec.services.amf.drivers.environment import Fault, Mode
+from aisexec.services.amf.limits import STOP_RETRY_INTERVAL
+from aisexec.services.amf.model import Component, Kind, Recovery
+from aisexec.services.amf.names import short_name
+from aisexec.services.amf.runner.unit_reports import UnitReporter
+from aisexec.services.amf.runner.unit_state import Activity, LocalUnit
+from aisexec_ipc.layouts.amf import AmfNotice, Presence
+
+DEPENDENCY_POLL_INTERVAL: Final = 0.05
+"""Seconds between tests of whether the dependents of a unit or component have stopped."""
+
+PROMOTED_SUFFIX: Final = "+"
+"""Appended to the key under which the guard records a component, while that component is promoted."""
+
+_NODE_RECOVERIES: Final = (
+    Recovery.NODE_SWITCHOVER, Recovery.NODE_FAILOVER, Recovery.NODE_FAILFAST, Recovery.CLUSTER_RESET,
+)  # fmt: skip
+
+
+class StartCancelled(Exception):
+    """Thrown into `UnitSteps.start` when the component should no longer run."""
+
+
+class StopPostponed(Exception):
+    """Raised between stopping two components when the node has entered maintenance."""
+
+
+class UnitSteps:
+    """The steps of one unit. Calls `on_availability` when its dependents may start or have to stop."""
+
+    def __init__(self, unit: LocalUnit, reporter: UnitReporter, on_availability: Callable[[], None]) -> None:
+        self._unit = unit
+        self._env = unit.env
+        self._reporter = reporter
+        self._on_availability = on_availability
+
+    @property
+    def _now(self) -> float:
+        return self._env.host.context.now
+
+    def idle(self) -> Steps:
+        """Report that the unit has reached its assigned state, and wait for a change."""
+        self._reporter.send_steady_state()
+        if self._unit.running and not self._unit.is_available:
+            self._unit.is_available = True
+            self._on_availability()
+        yield
+
+    # Starting.
+
+    def start(self, component: Component) -> Steps:
+        """Start a component, and fail the unit if all the configured attempts fail."""
+        unit = self._unit
+        unit.enter(Activity.STARTING, component)
+        self._reporter.start_slow_step_timer()
+        try:
+            problem = ""
+            for attempt in range(component.attempts + component.late_attempts):
+                if attempt >= component.attempts:
+                    unit.start_delay = max(unit.start_delay, component.pause)
+                if unit.start_delay:
+                    delay, unit.start_delay = unit.start_delay, 0.0
+                    yield from self._env.waiter.sleep(delay)
+                unit.running.add(component.name)
+                unit.neighbours.strays.adopt(component.name)
+                unit.is_only_stray = False
+                problem = yield from unit.drivers[component.kind].start(component)
+                if not problem:
+                    self._keep_across_restart(component)
+                    unit.checks.start(component)
+                    return
+                unit.enter(Activity.IDLE)
+                yield from self.stop(component)
+                unit.start_delay = unit.escalation.next_start_delay(self._now)
+                unit.enter(Activity.STARTING, component)
+                if not unit.should_run(component):
+                    return
+            unit.enter(Activity.IDLE)
+            yield from self._fail(f"{short_name(component.name)} does not start: {problem}")
+        except StartCancelled:
+            pass
+        finally:
+            unit.enter(Activity.IDLE)
+
+    def readopt(self, component: Component) -> Steps:
+        """Resume monitoring a component that an earlier daemon started."""
+        if component.name in self._unit.running:
+            if component.kind is Kind.AGENT:
+                yield from self._unit.agent.readopt(component)
+            self._unit.checks.start(component)
+
+    def _keep_across_restart(self, component: Component) -> None:
+        """Let a component survive a daemon restart, unless it is SA-aware and would lose its connection."""
+        if not component.aware:
+            suffix = PROMOTED_SUFFIX if component.name == self._unit.agent.promoted else ""
+            self._env.host.programs.keep(component.name, component.key + suffix)
+
+    # Replicas.
+
+    def promote(self, component: Component) -> Steps:
+        """Promote a replica, and record a fault if that fails."""
+        unit = self._unit
+        unit.checks.pause(component)
+        if problem := (yield from unit.agent.change_role(component, "promote")):
+            unit.add_fault(component, f"was to be promoted: {problem}")
+        else:
+            self._keep_across_restart(component)
+            unit.checks.schedule(component)
+
+    def demote(self, component: Component) -> Steps:
+        """Demote a replica, and stop it if that fails."""
+        unit = self._unit
+        unit.checks.pause(component)
+        if (yield from unit.agent.change_role(component, "demote")):
+            unit.agent.promoted = ""
+            yield from self.stop(component)
+        else:
+            self._keep_across_restart(component)
+            unit.checks.schedule(component)
+
+    def demotion_before(self, component: Component) -> Steps | None:
+        """Return the demotion that must precede stopping a promoted replica or an address of its unit."""
+        replica = self._unit.replica
+        if replica is None or not self._unit.agent.promoted:
+            return None
+        return self.demote(replica) if component is replica or component.kind is Kind.ADDRESS else None
+
+    # Failures.
+
+    def restart(self) -> Steps:
+        """Stop all components for an operator's restart command. Later steps start them again."""
+        self._reporter.send_presence(Presence.RESTARTING, "started again by an operator")
+        yield from self.stop_all()
+
+    def recover(self, fault: Fault) -> Steps:
+        """Recover from a fault by restarting the component, restarting the unit, or failing over."""
+        unit, component = self._unit, fault.component
+        if not unit.controls(component):
+            unit.csis.quiesce_unresponsive(component.name)
+            self._env.host.registry.registered.pop(component.name, None)
+            self.drop_external(component)
+            return
+        if fault.in_maintenance and not (yield from unit.drivers[component.kind].check_now(component)):
+            del self._env.faults[component.name]
+            unit.checks.start(component)
+            return
+        reason = f"{short_name(component.name)} {fault.reason}"
+        recovery = unit.escalation.choose(fault, self._now)
+        if recovery not in (Recovery.COMPONENT_RESTART, Recovery.APPLICATION_RESTART):
+            yield from self._fail(reason, node_failed=recovery in _NODE_RECOVERIES)
+            return
+        unit.start_delay = unit.escalation.next_start_delay(self._now)
+        if recovery is Recovery.COMPONENT_RESTART:
+            self._reporter.send_presence(Presence.RESTARTING, f"{reason}; it is started again")
+            yield from self.stop_from(component)
+        else:
+            self._reporter.send_presence(Presence.RESTARTING, f"{reason}; all is started again")
+            yield from self.stop_all()
+
+    def drop_external(self, component: Component) -> None:
+        """Forget an externally started component that is no longer registered, and report that."""
+        self._unit.csis.forget(component.name)
+        self._unit.running.discard(component.name)
+        self._env.faults.pop(component.name, None)
+        self._reporter.send_registration(component, registered=False)
+
+    def _fail(self, reason: str, *, node_failed: bool = False) -> Steps:
+        """Stop the whole unit, then report its failure so that another unit takes over."""
+        unit = self._unit
+        yield from self.stop_all()
+        unit.auto_repair = unit.escalation.allows_auto_repair(self._now)
+        if not unit.auto_repair:
+            unit.retry_delay = unit.escalation.next_retry_delay(self._now)
+            reason = f"{reason}; tried again after {unit.retry_delay:g} s"
+        if not unit.assignments:
+            self._reporter.send_presence(Presence.INSTANTIATION_FAILED, reason)
+        unit.failure = reason
+        self._reporter.send_failure(node_failed=node_failed)
+
+    # Stopping.
+
+    def stop_all(self) -> Steps:
+        """Stop the local units that depend on this one, then all its components."""
+        yield from self._await_dependents()
+        yield from self._stop_in_reverse(self._unit.components)
+
+    def stop_from(self, first: Component) -> Steps:
+        """Stop a component and, in an ordered unit, all the components after it."""
+        if first.kind is Kind.MOUNT:
+            yield from self._await_dependents()
+        components = self._unit.components
+        rest = components[components.index(first) :]
+        yield from self._stop_in_reverse(rest if self._unit.config.in_order else (first,))
+
+    def stop(self, component: Component) -> Steps:
+        """Stop a component, retrying indefinitely: no other unit may take over until it has stopped."""
+        unit, env = self._unit, self._env
+        if env.host.mode is Mode.STOP and not env.fault_of(component):
+            yield from self._stop_proxied_by(component)
+        unit.enter(Activity.STOPPING, component)
+        self._reporter.start_slow_step_timer()
+        env.host.programs.keep(component.name, "")
+        driver = unit.drivers[component.kind]
+        stop = driver.stop_outdated if component.name in unit.outdated else driver.stop
+        is_registered = component.name in env.host.registry.registered
+        if is_registered and component.kind is not Kind.EXTERNAL and not env.fault_of(component):
+            yield from env.call_back(component, AmfNotice.TERMINATE, component.times.end)
+        reported = False
+        while problem := (yield from stop(component)):
+            if not reported:
+                text = f"{short_name(component.name)} cannot be ended: {problem}"
+                self._reporter.send_presence(Presence.TERMINATION_FAILED, text)
+                reported = True
+            yield from env.waiter.sleep(STOP_RETRY_INTERVAL)
+        unit.running.discard(component.name)
+        unit.csis.forget(component.name)
+        unit.enter(Activity.IDLE)
+        unit.outdated.discard(component.name)
+        unit.checks.stop(component)
+        env.faults.pop(component.name, None)
+
+    def _await_dependents(self) -> Steps:
+        self._unit.is_available = False
+        self._on_availability()
+        while self._unit.has_busy_dependents:
+            yield from self._env.waiter.sleep(DEPENDENCY_POLL_INTERVAL)
+
+    def _stop_in_reverse(self, components: Sequence[Component]) -> Steps:
+        unit = self._unit
+        for component in reversed(components):
+            if component.name in unit.running and unit.controls(component):
+                self._postpone_in_maintenance()
+                if unit.replica in components and (demotion := self.demotion_before(component)) is not None:
+                    yield from demotion
+                    self._postpone_in_maintenance()
+                if component.name in unit.running:
+                    yield from self.stop(component)
+
+    def _postpone_in_maintenance(self) -> None:
+        if self._unit.is_in_maintenance and self._unit.mode is Mode.HOLD:
+            raise StopPostponed
+
+    def _stop_proxied_by(self, proxy: Component) -> Steps:
+        """Stop a proxy's components while it can still do so, and give those in other units time to stop."""
+        names = self._env.host.registry.proxied_by(proxy.name)
+        yield from self._stop_in_reverse([one for one in self._unit.components if one.name in names])
+        deadline = self._now + proxy.times.end
+        while names and self._unit.is_any_proxied_running(names) and self._now < deadline:
+            yield from self._env.waiter.sleep(DEPENDENCY_POLL_INTERVAL)

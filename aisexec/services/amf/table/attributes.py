@@ -1,0 +1,109 @@
+"""Node attributes, as in Pacemaker: named values that OCF agents store for a node or for the cluster.
+
+A transient attribute is dropped when its node is released. A persistent one is saved in every node's state
+directory. A replica's promotion score is a transient attribute.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from aisexec.services.amf.limits import ATTRIBUTES_MAX
+
+ATTRIBUTES_FILE: Final = "amf_attributes"
+
+SCORE_PREFIX: Final = "master-"
+"""The prefix that turns a resource's name into the name of its promotion score attribute."""
+INFINITY: Final = 1_000_000
+"""The highest score, which agents write as `INFINITY`."""
+
+
+
+
+class AttributeKey(NamedTuple):
+    """The identity of an attribute."""
+
+    nodeid: int
+    """The node that the attribute belongs to, or 0 for the cluster."""
+    name: str
+    persistent: bool = False
+
+
+class Attribute(NamedTuple):
+    """The latest value of an attribute."""
+
+    value: str | None
+    """None marks a tombstone, which keeps a node that missed the deletion from restoring the value."""
+    time: int
+    """The time of the write in nanoseconds since 1970. It increases with every write of the key."""
+
+
+class Attributes(dict[AttributeKey, Attribute]):
+    """A set of node attributes."""
+
+    def has_room(self, key: AttributeKey) -> bool:
+        """Return True if the key exists or ATTRIBUTES_MAX allows one more."""
+        return key in self or len(self) < ATTRIBUTES_MAX
+
+    def put(self, key: AttributeKey, value: str | None, time: int, *, if_newer: bool = False) -> bool:
+        """Set or delete an attribute. With `if_newer`, keep a value that is at least as new and return False.
+        """
+        known = self.get(key)
+        if known is not None and if_newer and known.time >= time:
+            return False
+        if value is None and not key.persistent:
+            self.pop(key, None)
+        elif self.has_room(key):
+            self[key] = Attribute(value, time if known is None else max(time, known.time + 1))
+        return True
+
+    def value(self, key: AttributeKey) -> str | None:
+        """Return the value of an attribute, or None if it is not set."""
+        return self[key].value if key in self else None
+
+    def drop(self, nodeid: int) -> None:
+        """Delete the transient attributes of a node."""
+        for key in [key for key in self if key.nodeid == nodeid and not key.persistent]:
+            del self[key]
+
+    def score(self, nodeid: int, resource: str) -> int | None:
+        """Return the promotion score of a resource on a node, or None if its agent has not set one."""
+        value = self.value(AttributeKey(nodeid, SCORE_PREFIX + resource))
+        return None if value is None else parse_score(value)
+
+    def persistent(self) -> Iterator[tuple[AttributeKey, Attribute]]:
+        """Return the persistent attributes, including their tombstones."""
+        return ((key, one) for key, one in self.items() if key.persistent)
+
+
+def parse_score(score: str) -> int:
+    """Parse a score as Pacemaker does: it is clamped to INFINITY, and anything but a number is 0."""
+    text = score.strip().upper()
+    if text.lstrip("+-") == "INFINITY":
+        return -INFINITY if text.startswith("-") else INFINITY
+    digits = text[1:] if text[:1] in ("+", "-") else text
+    if not (digits.isascii() and digits.isdigit()):
+        return 0
+    return max(-INFINITY, min(INFINITY, int(text)))
+
+
+def pack_persistent(attributes: Attributes) -> bytes:
+    """Return the contents of the attribute file, which holds the persistent attributes."""
+    rows = [[key.nodeid, key.name, one.value, one.time] for key, one in attributes.persistent()]
+    return json.dumps(rows).encode()
+
+
+def unpack_attributes(content: bytes) -> Attributes:
+    """Parse the attribute file. A malformed file yields no attributes."""
+    found = Attributes()
+    try:
+        for nodeid, name, value, time in json.loads(content or b"[]"):
+            if isinstance(nodeid, int) and isinstance(name, str) and isinstance(time, int):
+                found[AttributeKey(nodeid, name, persistent=True)] = Attribute(
+                    None if value is None else str(value), time
+                )
+    except (ValueError, TypeError):
+        return Attributes()
+    return found

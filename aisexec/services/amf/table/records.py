@@ -1,0 +1,94 @@
+"""The records that make up the replicated table. Times are nanoseconds since 1970, by the sender's clock."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import IntEnum
+from typing import NamedTuple
+
+from aisexec_ipc.layouts.amf import Entity, HaState, Presence
+
+ACTIVE, STANDBY, QUIESCED, NONE = HaState.ACTIVE, HaState.STANDBY, HaState.QUIESCED, HaState.NONE
+
+Plan = dict[int, dict[int, HaState]]
+"""The intended role of each unit, by instance number and then by unit number."""
+
+
+class Phase(IntEnum):
+    """The stage of the cluster's startup. It only advances, unless the table is reset."""
+
+    GATHERING = 0
+    """The cluster waits for its nodes to report what they run."""
+    STARTING = 1
+    """SA-aware units, which run even without an assignment, are being started."""
+    WORKING = 2
+    """Service instances are assigned to units."""
+
+
+@dataclass(slots=True)
+class Assignment:
+    """The role that a unit has been told to take for one service instance."""
+
+    role: HaState
+    serial: int
+    """The number that a confirmation must quote. Every change of role gets a new one."""
+    done: bool = False
+    """True once every node that hosts the unit has confirmed the role."""
+    may_be_active: bool = False
+    """True from an ACTIVE assignment until the unit confirms another role, fails or is released."""
+    since: int = 0
+    unconfirmed: set[int] = field(default_factory=set)
+    """The nodes that have not yet confirmed the role."""
+
+
+class PendingStep(NamedTuple):
+    """The component, by index, that a unit is taking long to start or stop."""
+
+    component: int
+    stopping: bool
+    since: int
+
+
+@dataclass(slots=True)
+class UnitState:
+    """The state of a unit, as last reported by its node."""
+
+    presence: Presence = Presence.UNINSTANTIATED
+    fault: str = ""
+    """The failure that bars the unit from assignments until it is repaired, or an empty string."""
+    note: str = ""
+    """The latest event of the unit, for status output."""
+    since: int = 0
+    step: PendingStep | None = None
+    registered_on: dict[int, int] = field(default_factory=dict)
+    """The node on which each externally started component has registered, by component index."""
+
+
+@dataclass(slots=True)
+class NodeState:
+    """The state of a node that hosts units."""
+
+    ready: bool = False
+    """True once the node has reported what it runs, so that the table covers everything on it."""
+    fault: str = ""
+    unleased: bool = False
+    """True from the end of maintenance until the node confirms that a lease binds its services again."""
+
+
+class PreviousActive(NamedTuple):
+    """The unit that was last active for an instance, and whether it was quiesced or failed."""
+
+    unit: int
+    quiesced: bool
+
+
+@dataclass(slots=True)
+class HistoryEvent:
+    """A change of an instance or unit, for the log and the history."""
+
+    time: int
+    entity: Entity
+    number: int
+    unit: int
+    text: str
+    role: HaState = NONE

@@ -1,0 +1,265 @@
+"""The replicated table and the queries on it. updates.py and scheduler.py change it.
+
+The central invariant: in a group that allows one active unit, a unit is assigned ACTIVE for an instance only
+while no other unit has `may_be_active` set for that instance.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from aisexec.services.amf.limits import HISTORY_MAX
+from aisexec.services.amf.model import Cluster, Group, Redundancy, Unit
+from aisexec.services.amf.names import in_words, resource_name
+from aisexec.services.amf.table.attributes import Attributes
+from aisexec.services.amf.table.dependencies import missing_colocations, related_groups, stays_active
+from aisexec.services.amf.table.records import (
+    ACTIVE,
+    STANDBY,
+    Assignment,
+    HistoryEvent,
+    NodeState,
+    Phase,
+    Plan,
+    PreviousActive,
+    UnitState,
+)
+from aisexec_ipc.layouts.amf import Admin, Entity, Presence
+
+_RUNNING: Final = (Presence.INSTANTIATED, Presence.RESTARTING)
+
+
+@dataclass(slots=True)
+class Table:
+    """The cluster-wide state of all services, identical on every participating node."""
+
+    cluster: Cluster
+    present: frozenset[int] = frozenset()
+    """The ring members that have the agreed amf.conf."""
+    mismatched: frozenset[int] = frozenset()
+    """The ring members that have a different amf.conf."""
+    may_assign: bool = False
+    """True if the coordinator's latest `Go` in this ring allows this partition to assign work."""
+    retained: frozenset[int] | None = None
+    """The only instances that may run here while the other of two nodes is unaccounted for. None: all."""
+    phase: Phase = Phase.GATHERING
+    last_serial: int = 0
+    """The serial number of the latest assignment."""
+    nodes: dict[int, NodeState] = field(default_factory=dict)
+    units: list[UnitState] = field(default_factory=list)
+    admin: dict[tuple[Entity, int], Admin] = field(default_factory=dict)
+    """The administrative state of every entity that is not unlocked."""
+    admin_time: int = 0
+    """The time of the latest change to `admin` or `maintenance`, by the clock of the node that was asked."""
+    maintenance: set[int] = field(default_factory=set)
+    """The nodes on which nothing may be started, stopped or moved. Node 0 stands for the whole cluster."""
+    plan: Plan = field(default_factory=dict)
+    assignments: list[dict[int, Assignment]] = field(default_factory=list)
+    """The current assignments, by instance and then by unit."""
+    unit_assignments: list[dict[int, Assignment]] = field(default_factory=list)
+    """The same objects as in `assignments`, by unit and then by instance."""
+    orphans: dict[int, set[int]] = field(default_factory=dict)
+    """For each instance, the nodes on which a unit removed by a reload may still be active."""
+    previous_active: dict[int, PreviousActive] = field(default_factory=dict)
+    """The last active unit of each instance that is being handed over."""
+    handovers: dict[int, str] = field(default_factory=dict)
+    """For each instance that has lost its active unit, a text that names the unit and the reason."""
+    attributes: Attributes = field(default_factory=Attributes)
+    dirty_groups: dict[int, None] = field(default_factory=dict)
+    """The groups that need scheduling, as an ordered set."""
+    dirty_units: set[int] = field(default_factory=set)
+    """The units that the runner has to reconcile. The engine empties the set after each message."""
+    events: list[HistoryEvent] = field(default_factory=list)
+    """The events that have not been logged yet."""
+    history: list[HistoryEvent] = field(default_factory=list)
+    _related: Mapping[int, tuple[int, ...]] = field(default_factory=dict)
+    switchovers: int = 0
+    failovers: int = 0
+
+    def __post_init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget the state of all nodes, units and instances."""
+        self.phase = Phase.GATHERING
+        self.nodes = {node.nodeid: NodeState() for node in self.cluster.nodes}
+        self.units = [UnitState() for _ in self.cluster.units]
+        self.admin = {}
+        self.maintenance = set()
+        self.plan = {instance.number: {} for instance in self.cluster.instances}
+        self.assignments = [{} for _ in self.cluster.instances]
+        self.unit_assignments = [{} for _ in self.cluster.units]
+        self.orphans = {}
+        self.previous_active = {}
+        self.handovers = {}
+        self.attributes = Attributes()
+        self.dirty_units = set(range(len(self.units)))
+        self._related = related_groups(self.cluster)
+        self.mark_all_groups()
+
+    # Marking work for the scheduler, the runner and the log.
+
+    def mark_group(self, group: int) -> None:
+        """Queue a group for scheduling, with the groups that are tied to it by `with` or `after`."""
+        self.dirty_groups[group] = None
+        self.mark_related(group)
+
+    def mark_related(self, group: int) -> None:
+        """Queue the groups that are tied to `group` by `with` or `after` for scheduling."""
+        self.dirty_groups.update(dict.fromkeys(self._related.get(group, ())))
+
+    def mark_all_groups(self) -> None:
+        """Queue every group for scheduling."""
+        self.dirty_groups = dict.fromkeys(range(len(self.cluster.groups)))
+
+    def mark_all_units(self) -> None:
+        """Make the runner reconcile every unit."""
+        self.dirty_units |= set(range(len(self.units)))
+
+    def record(self, event: HistoryEvent) -> None:
+        """Add an event to the history and queue it for the log."""
+        self.events.append(event)
+        self.history.append(event)
+        if len(self.history) > HISTORY_MAX:
+            del self.history[0]
+
+    # Units and instances.
+
+    def admin_state(self, entity: Entity, number: int) -> Admin:
+        """Return the administrative state of an entity."""
+        return self.admin.get((entity, number), Admin.UNLOCKED)
+
+    def hosts(self, unit: Unit) -> set[int]:
+        """Return the nodes that carry out a unit's assignments."""
+        return {unit.nodeid} if unit.nodeid else set(self.units[unit.number].registered_on.values())
+
+    def obstacles(self, unit: Unit, plan: Plan | None = None) -> Iterator[str]:
+        """Yield the reasons why a unit cannot be assigned work, under `plan` or else the current plan."""
+        node, state = self.nodes.get(unit.nodeid), self.units[unit.number]
+        if not unit.nodeid:
+            pass
+        elif unit.nodeid in self.mismatched:
+            yield f"node {unit.node} has another amf.conf"
+        elif unit.nodeid not in self.present:
+            yield f"node {unit.node} is not there"
+        elif node is None or not node.ready:
+            yield f"node {unit.node} has not said yet that it is ready"
+        elif node.fault:
+            yield f"node {unit.node} gets no work: {node.fault}"
+        if self.admin:
+            names = "the cluster", f"node {unit.node}", "its group", "it"
+            for name, key in zip(names, scopes(unit), strict=True):
+                if key in self.admin:
+                    yield f"{name} is {in_words(self.admin[key])}"
+        if state.fault:
+            yield f"it has failed: {state.fault}"
+        elif unit.is_sa_aware and state.presence not in _RUNNING:
+            yield f"it is {in_words(state.presence)}"
+        group = self.cluster.groups[unit.group]
+        for other in missing_colocations(self.cluster, group, unit.nodeid, plan or self.plan):
+            yield f"{other} is not there"
+
+    def is_in_service(self, unit: Unit, plan: Plan | None = None) -> bool:
+        """Return True if the unit can be assigned work."""
+        return next(self.obstacles(unit, plan), None) is None
+
+    def should_instantiate(self, unit: Unit) -> bool:
+        """Return True if the unit is SA-aware and should be running, with or without an assignment."""
+        return (
+            unit.is_sa_aware
+            and bool(unit.nodeid)
+            and self.phase is not Phase.GATHERING
+            and not self.units[unit.number].fault
+            and all(self.admin.get(key) is not Admin.LOCKED_INSTANTIATION for key in scopes(unit))
+        )
+
+    def actives(self, instance: int) -> list[int]:
+        """Return the units that have confirmed that they are active for an instance."""
+        return [unit for unit, one in self.assignments[instance].items() if one.role is ACTIVE and one.done]
+
+    def conflicts(self, instance: int, unit: int) -> list[int]:
+        """Return the other units that may be active for an instance which allows only one active unit."""
+        if not has_single_active(self.cluster.groups[self.cluster.units[unit].group]):
+            return []
+        assignments = self.assignments[instance].items()
+        return [other for other, one in assignments if one.may_be_active and other != unit]
+
+    def is_contested(self, instance: int, unit: int) -> bool:
+        """Return True if another unit may be active for the instance, or may still claim it at startup."""
+        return self.phase is not Phase.WORKING or bool(self.conflicts(instance, unit))
+
+    def missing_dependencies(self, group: Group) -> list[str]:
+        """Return the services that a group starts `after` and that are not running or are about to stop."""
+        needed = (self.cluster.groups[number] for number in group.needs)
+        return [other.label for other in needed if not stays_active(other, self.plan, self.assignments)]
+
+    def score(self, unit: Unit) -> int | None:
+        """Return the promotion score of a unit's replica, or None if it must not be promoted."""
+        if unit.replica is None:
+            return None
+        score = self.attributes.score(unit.nodeid, resource_name(unit.replica.name))
+        return score if score is not None and score >= 0 else None
+
+    def scores(self, group: Group) -> Mapping[int, int] | None:
+        """Return the scores of the units that could be promoted now, or None for a group without replicas."""
+        if self.cluster.units[group.units[0]].replica is None:
+            return None
+        assigned = [one for instance in group.instances for one in self.assignments[instance].items()]
+        is_first_start = not any(instance in self.handovers for instance in group.instances)
+        if is_first_start and not all(one.done for _, one in assigned):
+            return {}  # a replica with a higher score may still be starting
+        standbys = [unit for unit, one in assigned if one.role is STANDBY and one.done]
+        found = {unit: self.score(self.cluster.units[unit]) for unit in standbys}
+        return {unit: score for unit, score in found.items() if score is not None}
+
+    # Nodes.
+
+    @property
+    def coordinator(self) -> int:
+        """The participating member with the lowest id. It sends the messages that timers and quorum cause."""
+        return min(self.present, default=0)
+
+    def is_in_maintenance(self, nodeid: int) -> bool:
+        """Return True if the node, or the whole cluster, is in maintenance."""
+        return not self.maintenance.isdisjoint((0, nodeid))
+
+    def runs_without_lease(self, nodeid: int) -> bool:
+        """Return True if the node's services may keep running indefinitely when the node is lost."""
+        return self.is_in_maintenance(nodeid) or (nodeid in self.nodes and self.nodes[nodeid].unleased)
+
+    @property
+    def unleased(self) -> set[int]:
+        """The nodes that have not confirmed their lease since maintenance ended."""
+        return {nodeid for nodeid, node in self.nodes.items() if node.unleased}
+
+    @property
+    def unreported(self) -> set[int]:
+        """The members that have not yet reported what they run."""
+        return {nodeid for nodeid, node in self.nodes.items() if nodeid in self.present and not node.ready}
+
+    @property
+    def absent_without_lease(self) -> set[int]:
+        """The absent nodes that block the cluster's startup because they may run services without a lease."""
+        absent = self.nodes.keys() - self.present if self.phase is Phase.GATHERING else ()
+        return {nodeid for nodeid in absent if self.runs_without_lease(nodeid)}
+
+
+def scopes(unit: Unit) -> tuple[tuple[Entity, int], ...]:
+    """Return the entities whose administrative state applies to a unit: cluster, node, group and itself."""
+    return (
+        (Entity.CLUSTER, 0), (Entity.NODE, unit.nodeid), (Entity.GROUP, unit.group),
+        (Entity.UNIT, unit.number),
+    )  # fmt: skip
+
+
+def has_single_active(group: Group) -> bool:
+    """Return True if at most one unit of the group may be active for each instance."""
+    several = group.redundancy is Redundancy.TWO_N and group.active > 1
+    return group.redundancy is not Redundancy.N_WAY_ACTIVE and not several
+
+
+def is_adoptable(group: Group) -> bool:
+    """Return True if the group has one instance, so that it is clear what a running unit is serving."""
+    return len(group.instances) == 1

@@ -1,0 +1,289 @@
+"""The changes that delivered messages make to the table. Each marks the groups that need scheduling."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from aisexec.services.amf.messages import (
+    AssignmentDone,
+    ComponentPresence,
+    ErrorCleared,
+    ErrorReported,
+    RunningUnit,
+    StepPending,
+    UnitFailed,
+    UnitPresence,
+    UnitReport,
+)
+from aisexec.services.amf.model import Kind
+from aisexec.services.amf.names import EntityRef
+from aisexec.services.amf.table.assignments import complete_if_confirmed, confirm, issue, release
+from aisexec.services.amf.table.attributes import AttributeKey
+from aisexec.services.amf.table.records import (
+    ACTIVE,
+    QUIESCED,
+    STANDBY,
+    HistoryEvent,
+    NodeState,
+    PendingStep,
+    Phase,
+    UnitState,
+)
+from aisexec.services.amf.table.state import Table, is_adoptable
+from aisexec_ipc.layouts.amf import Admin, Entity, Presence
+
+# Nodes.
+
+
+def enter_phase(table: Table, phase: Phase) -> None:
+    """Advance the startup to at least `phase`, and on to WORKING once all SA-aware units are running."""
+    if phase > table.phase:
+        table.phase = phase
+        table.mark_all_units()
+        table.mark_all_groups()
+    if table.phase is Phase.STARTING and all(
+        table.units[unit.number].presence is Presence.INSTANTIATED or not table.should_instantiate(unit)
+        for unit in table.cluster.units
+    ):
+        enter_phase(table, Phase.WORKING)
+
+
+def release_node(table: Table, nodeid: int, time: int, reason: str) -> None:
+    """Remove the assignments, registrations and transient attributes of a node on which nothing runs."""
+    for instance in list(table.orphans):
+        clear_orphans(table, instance, nodeid)
+    for number, state in enumerate(table.units):
+        for component in [index for index, host in state.registered_on.items() if host == nodeid]:
+            _set_registration(table, ComponentPresence(number, component, registered=False), nodeid, time)
+    if nodeid not in table.nodes:
+        return
+    table.nodes[nodeid] = NodeState()
+    table.attributes.drop(nodeid)
+    for unit in table.cluster.units:
+        if unit.nodeid == nodeid:
+            release(table, unit, time, reason)
+            table.units[unit.number] = UnitState()
+            table.mark_group(unit.group)
+
+
+def set_node_idle(table: Table, nodeid: int, time: int, reason: str) -> None:
+    """Record that nothing runs on a node, and make it ready for assignments."""
+    release_node(table, nodeid, time, reason)
+    if nodeid in table.nodes:
+        table.nodes[nodeid].ready = True
+    if table.phase is Phase.GATHERING and all(node.ready for node in table.nodes.values()):
+        enter_phase(table, Phase.STARTING)
+
+
+def adopt_running(table: Table, nodeid: int, units: Iterable[RunningUnit], time: int) -> None:
+    """Record that exactly these units run on a node. Those that conflict with an active unit must stop."""
+    at_startup = table.phase is not Phase.WORKING
+    was_unleased = nodeid in table.unleased
+    set_node_idle(table, nodeid, time, "its executive was started anew")
+    if was_unleased:
+        table.nodes[nodeid].unleased = True
+    for running in units:
+        unit = table.cluster.units[running.unit]
+        group = table.cluster.groups[unit.group]
+        if unit.nodeid == nodeid and is_adoptable(group):
+            _adopt_unit(table, group.instances[0], running, nodeid, time, at_startup=at_startup)
+
+
+def _adopt_unit(
+    table: Table, instance: int, running: RunningUnit, nodeid: int, time: int, *, at_startup: bool
+) -> None:
+    unit, standby, complete = running
+    conflicts = table.conflicts(instance, unit)
+    # At startup no node has acted on its claim yet, so a complete unit may displace incomplete ones.
+    displaces = at_startup and not any(table.assignments[instance][other].done for other in conflicts)
+    if displaces and complete and not standby:
+        while conflicts:
+            _stop_conflicting(table, instance, conflicts.pop())
+    if not standby and (instance in table.orphans or conflicts):
+        _stop_conflicting(table, instance, unit)
+        return
+    # A standby gives no right to run the instance: the absent peer is presumably active for it.
+    if table.retained is not None and not standby:
+        table.retained |= {instance}
+    table.plan[instance][unit] = role = STANDBY if standby else ACTIVE
+    issue(table, instance, unit, role)
+    if complete:
+        confirm(table, unit, instance, table.last_serial, nodeid, time)
+
+
+def _stop_conflicting(table: Table, instance: int, unit: int) -> None:
+    """Tell a unit to stop, and keep other units from starting until it has."""
+    table.plan[instance].pop(unit, None)
+    issue(table, instance, unit, QUIESCED)
+    table.assignments[instance][unit].may_be_active = True
+
+
+def clear_orphans(table: Table, instance: int, nodeid: int) -> None:
+    """Record that no unit of an earlier amf.conf is active for the instance on this node."""
+    if instance not in table.orphans:
+        return
+    table.orphans[instance].discard(nodeid)
+    if not table.orphans[instance]:
+        del table.orphans[instance]
+    table.mark_group(table.cluster.instances[instance].group)
+
+
+def set_node_fault(table: Table, nodeid: int, reason: str) -> None:
+    """Bar a node from assignments until it is repaired. An empty reason repairs it."""
+    if nodeid in table.nodes:
+        table.nodes[nodeid].fault = reason
+        table.mark_all_groups()
+
+
+def retain_active(table: Table) -> None:
+    """Restrict this partition to the instances that may be active in it now."""
+    if table.retained is None:
+        table.retained = frozenset(
+            instance
+            for instance, units in enumerate(table.assignments)
+            for unit, assignment in units.items()
+            if assignment.may_be_active and table.hosts(table.cluster.units[unit]) <= table.present
+        )
+
+
+def lift_retention(table: Table) -> None:
+    """Let this partition run every instance, because no other partition can run any."""
+    if table.retained is not None:
+        table.mark_all_units()
+    table.retained = None
+    table.mark_all_groups()
+
+
+# Units.
+
+
+def apply_report(table: Table, report: UnitReport, sender: int, time: int) -> None:
+    """Apply a node's report about a unit. Raise LookupError if the unit or component does not exist."""
+    match report:
+        case AssignmentDone(unit, instance, serial):
+            confirm(table, unit, instance, serial, sender, time)
+        case StepPending(unit, _, component, stopping):
+            table.units[unit].step = PendingStep(component, stopping, time)
+        case UnitPresence():
+            _set_presence(table, report, time)
+        case ComponentPresence():
+            _set_registration(table, report, sender, time)
+        case UnitFailed():
+            _fail_unit(table, report, time)
+            if report.node_failed:
+                set_node_fault(table, sender, report.reason)
+        case ErrorReported() | ErrorCleared():
+            _apply_error(table, report, time)
+
+
+def _set_presence(table: Table, report: UnitPresence, time: int) -> None:
+    unit, presence, note = report
+    state = table.units[unit]
+    if note:
+        table.record(HistoryEvent(time, Entity.UNIT, unit, unit, note))
+    if presence is not state.presence or note:
+        state.presence, state.since, state.note = presence, time, note or state.note
+        table.mark_group(table.cluster.units[unit].group)
+        enter_phase(table, table.phase)
+
+
+def _set_registration(table: Table, report: ComponentPresence, nodeid: int, time: int) -> None:
+    unit, state = table.cluster.units[report.unit], table.units[report.unit]
+    if report.registered:
+        state.registered_on[report.component] = nodeid
+    elif state.registered_on.get(report.component) == nodeid:
+        del state.registered_on[report.component]
+    complete = len(state.registered_on) == len(unit.components)
+    state.presence = Presence.INSTANTIATED if complete else Presence.UNINSTANTIATED
+    state.since = time
+    for instance, assignment in list(table.unit_assignments[unit.number].items()):
+        assignment.unconfirmed &= table.hosts(unit)
+        complete_if_confirmed(table, unit.number, instance, assignment, time)
+    table.dirty_units.add(unit.number)
+    table.mark_group(unit.group)
+    enter_phase(table, table.phase)
+
+
+def _fail_unit(table: Table, report: UnitFailed, time: int) -> None:
+    unit, state, reason = table.cluster.units[report.unit], table.units[report.unit], report.reason
+    if not any(one.serial <= report.serial for one in table.unit_assignments[unit.number].values()):
+        return  # a duplicate, or the unit had no assignment
+    release(table, unit, time, reason, report.serial)
+    state.presence, state.since, state.note = Presence.UNINSTANTIATED, time, reason
+    state.fault, state.step = "" if report.auto_repair else reason, None
+    table.record(HistoryEvent(time, Entity.UNIT, unit.number, unit.number, f"failed: {reason}"))
+    table.failovers += 1
+    table.mark_group(unit.group)
+
+
+def _apply_error(table: Table, report: ErrorReported | ErrorCleared, time: int) -> None:
+    """Set or clear a unit's fault. Errors of components that AMF starts are left to the runner."""
+    unit, state = table.cluster.units[report.unit], table.units[report.unit]
+    component = unit.components[report.component]
+    if isinstance(report, ErrorCleared):
+        repair_unit(table, unit.number)
+    elif component.kind is Kind.EXTERNAL:
+        state.fault = state.note = f"{component.name}: {report.reason}"
+        state.since = time
+        table.record(HistoryEvent(time, Entity.UNIT, unit.number, unit.number, state.fault))
+        table.mark_group(unit.group)
+        table.dirty_units.add(unit.number)
+
+
+def repair_unit(table: Table, unit: int) -> None:
+    """Clear a unit's fault, so that it can be assigned work again."""
+    table.units[unit].fault = ""
+    table.dirty_units.add(unit)
+    table.mark_group(table.cluster.units[unit].group)
+
+
+def put_attribute(table: Table, key: AttributeKey, value: str | None, time: int, *, if_newer: bool) -> None:
+    """Set or delete a node attribute, and reschedule the replicas whose promotion score it may be."""
+    if table.attributes.put(key, value, time, if_newer=if_newer) and not key.persistent:
+        for unit in table.cluster.units:
+            if unit.nodeid == key.nodeid and unit.replica is not None:
+                table.mark_group(unit.group)
+
+
+# Administrative commands.
+
+
+def set_admin_state(table: Table, target: EntityRef, state: Admin) -> None:
+    """Lock, unlock or shut down an entity."""
+    if state is Admin.UNLOCKED:
+        table.admin.pop((target.entity, target.number), None)
+    else:
+        table.admin[target.entity, target.number] = state
+    table.mark_all_units()
+    table.mark_all_groups()
+
+
+def set_maintenance(table: Table, nodes: set[int], *, restored: bool = False) -> None:
+    """Put exactly these nodes in maintenance. Nodes that leave it count as unleased until they confirm.
+
+    `restored` means that the setting comes from a state file, which itself lists the unleased nodes.
+    """
+    unknown = not restored and table.phase is Phase.GATHERING
+    if table.maintenance - nodes:
+        for nodeid, node in table.nodes.items():
+            may_run_services = node.ready or nodeid in table.present or unknown
+            node.unleased |= table.is_in_maintenance(nodeid) and may_run_services
+    table.maintenance = nodes
+    table.mark_all_units()
+    table.mark_all_groups()
+
+
+def swap_units(table: Table, one: int, other: int) -> None:
+    """Exchange the planned roles of two units of a group."""
+    swapped = {one: other, other: one}
+    group = table.cluster.groups[table.cluster.units[one].group]
+    for instance in group.instances:
+        table.plan[instance] = {swapped.get(unit, unit): role for unit, role in table.plan[instance].items()}
+    table.mark_group(group.number)
+
+
+def clear_plan(table: Table, group: int) -> None:
+    """Discard a group's plan, so that its instances return to their preferred units."""
+    for instance in table.cluster.groups[group].instances:
+        table.plan[instance] = {}
+    table.mark_group(group)
