@@ -1,16 +1,17 @@
 /*
- * Availability Management Framework, SA Forum A.01.01: for programs written for OpenAIS up to 0.70.
+ * Availability Management Framework, SA Forum A.01.01, for programs written for OpenAIS up to 0.70.
  *
- * New programs use saAmf.h.  The same names have other arguments there, so these ones stand for other symbols.
+ * New programs use saAmf.h. Its functions have the same names but other arguments, so this header maps the
+ * names to separate symbols.
  */
 #ifndef LIBAIS_AIS_AMF_H
 #define LIBAIS_AIS_AMF_H
 
 #ifdef LIBAIS_SAAMF_H
-#error "ais_amf.h is release A of the interface, saAmf.h release B: a file can use one of them"
+#error "ais_amf.h (AMF release A) and saAmf.h (release B) cannot be included in the same file"
 #endif
 
-#include <string.h> /* programs of that time use it without saying so */
+#include <string.h> /* OpenAIS programs rely on this include */
 
 #include "saAis.h"
 
@@ -18,7 +19,7 @@
 extern "C" {
 #endif
 
-/* Those programs have this and the types below from their saAis.h. */
+/* OpenAIS 0.70 declared the error codes and the types below in its saAis.h. */
 typedef enum {
     SA_OK = 1,
     SA_ERR_LIBRARY = 2,
@@ -116,7 +117,7 @@ typedef struct {
     SaAmfProtectionGroupChangesT change;
 } SaAmfProtectionGroupNotificationT;
 
-/* ------------------------------------------------------------------ errors of components */
+/* ------------------------------------------------------------------ component errors */
 
 typedef enum {
     SA_AMF_COMMUNICATION_ALARM_TYPE = 1,
@@ -126,7 +127,7 @@ typedef enum {
     SA_AMF_ENVIRONMENTAL_ALARM_TYPE = 5
 } SaAmfErrorReportTypeT;
 
-/* Two of them have the same number, as OpenAIS has it. */
+/* SA_AMF_LAN_ERROR and SA_AMF_OUT_OF_MEMORY share a value, as in OpenAIS. */
 typedef enum {
     SA_AMF_APPLICATION_SUBSYSTEM_FAILURE = 1,
     SA_AMF_BANDWIDTH_REDUCED = 2,
@@ -229,7 +230,7 @@ typedef void (*SaAmfPendingOperationConfirmCallbackT)(SaInvocationT invocation, 
 typedef void (*SaAmfPendingOperationExpiredCallbackT)(const SaNameT *compName,
                                                       SaAmfPendingOperationFlagsT pendingOperationFlags);
 
-/* The last four are never called. */
+/* The library never calls the last four callbacks. */
 typedef struct {
     SaAmfHealthcheckCallbackT saAmfHealthcheckCallback;
     SaAmfReadinessStateSetCallbackT saAmfReadinessStateSetCallback;
@@ -265,7 +266,7 @@ SaErrorT saAmfHAStateGet(const SaNameT *compName, const SaNameT *csiName, SaAmfH
     __asm__("aisAmfAHAStateGet");
 SaErrorT saAmfResponse(SaInvocationT invocation, SaErrorT error) __asm__("aisAmfAResponse");
 
-/* SA_TRACK_CURRENT is answered by the callback, whatever the buffer. */
+/* SA_TRACK_CURRENT is always answered through the callback; notificationBuffer is ignored. */
 SaErrorT saAmfProtectionGroupTrackStart(const SaAmfHandleT *amfHandle, const SaNameT *csiName, SaUint8T trackFlags,
                                         const SaAmfProtectionGroupNotificationT *notificationBuffer,
                                         SaUint32T numberOfItems) __asm__("aisAmfAProtectionGroupTrackStart");
@@ -277,7 +278,7 @@ SaErrorT saAmfErrorReport(const SaNameT *reportingComponent, const SaNameT *erro
                           const SaAmfAdditionalDataT *additionalData) __asm__("aisAmfAErrorReport");
 SaErrorT saAmfErrorCancelAll(const SaNameT *compName) __asm__("aisAmfAErrorCancelAll");
 
-/* Both say SA_ERR_NOT_SUPPORTED. */
+/* These two functions always return SA_ERR_NOT_SUPPORTED. */
 SaErrorT saAmfComponentCapabilityModelGet(const SaNameT *compName,
                                           SaAmfComponentCapabilityModelT *componentCapabilityModel)
     __asm__("aisAmfAComponentCapabilityModelGet");

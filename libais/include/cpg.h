@@ -1,9 +1,8 @@
 /*
- * Closed process groups: ordered multicast between the processes of a cluster, and who they are.
- * The interface of corosync 3.1's libcpg, whose manual pages describe it (cpg_overview(3)).
+ * Closed process groups (CPG): ordered multicast and group membership for the processes of a cluster. This is
+ * the interface of corosync 3.1's libcpg; see cpg_overview(3).
  *
- * A handle may be used by several threads; callbacks come in the order of the events as long as only one
- * thread dispatches.
+ * Several threads may share a handle. Callbacks run in event order as long as only one thread dispatches.
  */
 #ifndef COROSYNC_CPG_H_DEFINED
 #define COROSYNC_CPG_H_DEFINED
@@ -21,7 +20,7 @@ extern "C" {
 typedef uint64_t cpg_handle_t;
 typedef uint64_t cpg_iteration_handle_t;
 
-/* Everything is ordered at least AGREED. */
+/* Every message gets at least agreed (total) order, even if it requests less. */
 typedef enum {
     CPG_TYPE_UNORDERED,
     CPG_TYPE_FIFO,
@@ -51,13 +50,13 @@ typedef enum { CPG_MODEL_V1 = 1 } cpg_model_t;
 struct cpg_address {
     uint32_t nodeid;
     uint32_t pid;
-    uint32_t reason; /* cpg_reason_t; 0 in lists of members */
+    uint32_t reason; /* a cpg_reason_t; 0 in member lists */
 };
 
 #define CPG_MAX_NAME_LENGTH 128
 #define CPG_MEMBERS_MAX 128
 
-/* No NUL is needed. */
+/* A group name of `length` bytes. It need not be NUL-terminated. */
 struct cpg_name {
     uint32_t length;
     char value[CPG_MAX_NAME_LENGTH];
@@ -74,7 +73,7 @@ struct cpg_ring_id {
     uint64_t seq;
 };
 
-/* The message may be changed, and is gone when the callback returns. */
+/* The callback may modify `msg`, which is valid only until the callback returns. */
 typedef void (*cpg_deliver_fn_t)(cpg_handle_t handle, const struct cpg_name *group_name, uint32_t nodeid,
                                  uint32_t pid, void *msg, size_t msg_len);
 
@@ -95,7 +94,7 @@ typedef struct {
     cpg_model_t model;
 } cpg_model_data_t;
 
-/* In flags: the ring as it is comes as an event after joining. */
+/* With this flag, the current ring membership is delivered as an event after cpg_join(). */
 #define CPG_MODEL_V1_DELIVER_INITIAL_TOTEM_CONF 0x01
 
 typedef struct {
@@ -122,7 +121,7 @@ cs_error_t cpg_leave(cpg_handle_t handle, const struct cpg_name *group);
 cs_error_t cpg_mcast_joined(cpg_handle_t handle, cpg_guarantee_t guarantee, const struct iovec *iovec,
                             unsigned int iov_len);
 
-/* member_list has room for CPG_MEMBERS_MAX. */
+/* member_list must have room for CPG_MEMBERS_MAX entries. */
 cs_error_t cpg_membership_get(cpg_handle_t handle, struct cpg_name *groupName,
                               struct cpg_address *member_list, int *member_list_entries);
 cs_error_t cpg_local_get(cpg_handle_t handle, unsigned int *local_nodeid);

@@ -1,7 +1,4 @@
-/*
- * Types, constants and results that all services of the Application Interface Specification share
- * (SA Forum, release B.01.01).
- */
+/* Types, constants and error codes shared by all AIS services (SA Forum release B.01.01). */
 #ifndef LIBAIS_SAAIS_H
 #define LIBAIS_SAAIS_H
 
@@ -26,7 +23,7 @@ typedef const char *SaConstStringT;
 
 typedef enum { SA_FALSE = 0, SA_TRUE = 1 } SaBoolT;
 
-/* Nanoseconds: a duration, or a moment since 1970. */
+/* A duration, or a time since the Unix epoch, in nanoseconds. */
 typedef SaInt64T SaTimeT;
 
 #define SA_TIME_BEGIN 0x0ULL
@@ -42,16 +39,21 @@ typedef SaInt64T SaTimeT;
 
 #define SA_MAX_NAME_LENGTH 256
 
-/* `length` bytes of `value` count; no NUL is needed. */
+/* A name of `length` bytes. It need not be NUL-terminated. */
 typedef struct {
     SaUint16T length;
     SaUint8T value[SA_MAX_NAME_LENGTH];
 } SaNameT;
 
-/* Names as strings, as programs for OpenSAF use them.  None is longer here: calls refuse one that was lent so. */
+/*
+ * Conversions between SaNameT and C strings, as in OpenSAF. Extended (longer) names are not supported: every
+ * call rejects a name that saAisNameLend() made from a longer string.
+ */
 #define SA_MAX_UNEXTENDED_NAME_LENGTH SA_MAX_NAME_LENGTH
 void saAisNameLend(SaConstStringT value, SaNameT *name);
-/* Of a name without a NUL behind it this is a copy, which lasts until the thread's next call. */
+/*
+ * Return the name as a string. An unterminated name is copied; the copy lasts until the thread's next call.
+ */
 SaConstStringT saAisNameBorrow(const SaNameT *name);
 
 typedef struct {

@@ -1,16 +1,17 @@
 /*
- * Availability Management Framework of the Application Interface Specification, SA Forum B.02.01 to B.04.01.
+ * Availability Management Framework (AMF), SA Forum AIS B.02.01 to B.04.01.
  *
- * A program that is one of several says which component it is, and is told what to do: be active, stand by, stop.
+ * A program registers as a component, and AMF tells it through callbacks to be active, to stand by or to
+ * stop.
  *
- * Times are nanoseconds.  All functions may be called by several threads at once.  docs/operating/amf.md says who is
- * told what when nodes fail, docs/programming/amf.md how a program takes part.
+ * Times are in nanoseconds. All functions are thread-safe. See docs/programming/amf.md for writing a
+ * component, and docs/operating/amf.md for what happens when nodes fail.
  */
 #ifndef LIBAIS_SAAMF_H
 #define LIBAIS_SAAMF_H
 
 #ifdef LIBAIS_AIS_AMF_H
-#error "saAmf.h is release B of the interface, ais_amf.h release A: a file can use one of them"
+#error "saAmf.h (AMF release B) and ais_amf.h (release A) cannot be included in the same file"
 #endif
 
 #include "saAis.h"
@@ -19,9 +20,9 @@
 extern "C" {
 #endif
 
-typedef SaUint64T SaAmfHandleT; /* one use of the service */
+typedef SaUint64T SaAmfHandleT; /* a connection to the service */
 
-/* ------------------------------------------------------------------ watching a component */
+/* ------------------------------------------------------------------ monitoring and health checks */
 
 #define SA_AMF_PM_ZERO_EXIT 0x1
 #define SA_AMF_PM_NON_ZERO_EXIT 0x2
@@ -37,8 +38,8 @@ typedef enum {
 } SaAmfPmStopQualifierT;
 
 typedef enum {
-    SA_AMF_HEALTHCHECK_AMF_INVOKED = 1,      /* by a callback */
-    SA_AMF_HEALTHCHECK_COMPONENT_INVOKED = 2 /* by saAmfHealthcheckConfirm() */
+    SA_AMF_HEALTHCHECK_AMF_INVOKED = 1,      /* AMF calls the health check callback */
+    SA_AMF_HEALTHCHECK_COMPONENT_INVOKED = 2 /* the program calls saAmfHealthcheckConfirm() */
 } SaAmfHealthcheckInvocationT;
 
 #define SA_AMF_HEALTHCHECK_KEY_MAX 32
@@ -111,24 +112,24 @@ typedef enum {
     SA_AMF_PROXY_STATUS = 7
 } SaAmfStateT;
 
-/* ------------------------------------------------------------------ what a component is told to do */
+/* ------------------------------------------------------------------ CSI assignments */
 
 #define SA_AMF_CSI_ADD_ONE 0x1
 #define SA_AMF_CSI_TARGET_ONE 0x2
-#define SA_AMF_CSI_TARGET_ALL 0x4 /* csiName means nothing then */
+#define SA_AMF_CSI_TARGET_ALL 0x4 /* applies to all CSIs; ignore csiName */
 
 typedef SaUint32T SaAmfCSIFlagsT;
 
 typedef enum {
-    SA_AMF_CSI_NEW_ASSIGN = 1,    /* nobody was active */
-    SA_AMF_CSI_QUIESCED = 2,      /* who was has handed over */
-    SA_AMF_CSI_NOT_QUIESCED = 3,  /* ... has failed */
-    SA_AMF_CSI_STILL_ACTIVE = 4   /* ... remains so */
+    SA_AMF_CSI_NEW_ASSIGN = 1,    /* no component was active before */
+    SA_AMF_CSI_QUIESCED = 2,      /* the previous active component handed over */
+    SA_AMF_CSI_NOT_QUIESCED = 3,  /* the previous active component failed */
+    SA_AMF_CSI_STILL_ACTIVE = 4   /* the previous active component stays active */
 } SaAmfCSITransitionDescriptorT;
 
 typedef struct {
     SaAmfCSITransitionDescriptorT transitionDescriptor;
-    SaNameT activeCompName; /* who was */
+    SaNameT activeCompName; /* the previous active component */
 } SaAmfCSIActiveDescriptorT;
 
 typedef struct {
@@ -141,7 +142,7 @@ typedef union {
     SaAmfCSIStandbyDescriptorT standbyDescriptor;
 } SaAmfCSIStateDescriptorT;
 
-/* Strings that end with a NUL. */
+/* A CSI attribute. Name and value are NUL-terminated strings. */
 typedef struct {
     SaUint8T *attrName;
     SaUint8T *attrValue;
@@ -152,7 +153,7 @@ typedef struct {
     SaUint32T number;
 } SaAmfCSIAttributeListT;
 
-/* Its memory is the library's, until the callback returns. */
+/* The library owns the descriptor's memory, which is valid only until the callback returns. */
 typedef struct {
     SaAmfCSIFlagsT csiFlags;
     SaNameT csiName;
@@ -160,7 +161,7 @@ typedef struct {
     SaAmfCSIAttributeListT csiAttr;
 } SaAmfCSIDescriptorT;
 
-/* ------------------------------------------------------------------ who else does it */
+/* ------------------------------------------------------------------ protection groups */
 
 typedef struct {
     SaNameT compName;
@@ -185,7 +186,7 @@ typedef struct {
     SaAmfProtectionGroupNotificationT *notification;
 } SaAmfProtectionGroupNotificationBufferT;
 
-/* ------------------------------------------------------------------ words of the configuration */
+/* ------------------------------------------------------------------ configuration constants */
 
 #define SA_AMF_COMP_SA_AWARE 0x1
 #define SA_AMF_COMP_PROXY 0x2
@@ -202,7 +203,7 @@ typedef enum {
     SA_AMF_NO_REDUNDANCY_MODEL = 5
 } SaAmfRedundancyModelT;
 
-#define SA_AMF_N_WAY_ACTIVE_REDUNDACY_MODEL SA_AMF_N_WAY_ACTIVE_REDUNDANCY_MODEL /* as OpenAIS spells it */
+#define SA_AMF_N_WAY_ACTIVE_REDUNDACY_MODEL SA_AMF_N_WAY_ACTIVE_REDUNDANCY_MODEL /* OpenAIS spelling */
 
 typedef enum {
     SA_AMF_COMP_X_ACTIVE_AND_Y_STANDBY = 1,
@@ -220,16 +221,18 @@ typedef SaAmfRedundancyModelT saAmfRedundancyModelT;
 typedef SaAmfCompCapabilityModelT saAmfCompCapabilityModelT;
 #endif
 
-/* ------------------------------------------------------------------ callbacks
+/*
+ * ------------------------------------------------------------------ callbacks
  *
- * Those with an invocation are answered by saAmfResponse(), from within or later. */
+ * Answer a callback that has an invocation with saAmfResponse(), inside the callback or later.
+ */
 
 typedef void (*SaAmfHealthcheckCallbackT)(SaInvocationT invocation, const SaNameT *compName,
                                           SaAmfHealthcheckKeyT *healthcheckKey);
-/* The program is to answer, and to end. */
+/* The program must call saAmfResponse() and then exit. */
 typedef void (*SaAmfComponentTerminateCallbackT)(SaInvocationT invocation, const SaNameT *compName);
 
-/* SA_AMF_HA_QUIESCING: finish what is under way, and say so with saAmfCSIQuiescingComplete(). */
+/* For SA_AMF_HA_QUIESCING, finish the work in progress and then call saAmfCSIQuiescingComplete(). */
 #ifdef LIBAIS_AMF_OPENAIS
 typedef void (*SaAmfCSISetCallbackT)(SaInvocationT invocation, const SaNameT *compName, SaAmfHAStateT haState,
                                      SaAmfCSIDescriptorT *csiDescriptor);
@@ -277,10 +280,10 @@ SaAisErrorT saAmfFinalize(SaAmfHandleT amfHandle);
 SaAisErrorT saAmfComponentRegister(SaAmfHandleT amfHandle, const SaNameT *compName, const SaNameT *proxyCompName);
 SaAisErrorT saAmfComponentUnregister(SaAmfHandleT amfHandle, const SaNameT *compName,
                                      const SaNameT *proxyCompName);
-/* Which one this program is: whoever started it has said so in its environment. */
+/* Get this program's component name from the environment variable SA_AMF_COMPONENT_NAME. */
 SaAisErrorT saAmfComponentNameGet(SaAmfHandleT amfHandle, SaNameT *compName);
 
-/* depth: of descendants that are watched too, -1 for all. */
+/* Monitor a process, and its descendants down to descendentsTreeDepth levels (-1 for all). */
 SaAisErrorT saAmfPmStart(SaAmfHandleT amfHandle, const SaNameT *compName, SaUint64T processId,
                          SaInt32T descendentsTreeDepth, SaAmfPmErrorsT pmErrors,
                          SaAmfRecommendedRecoveryT recommendedRecovery);
@@ -301,8 +304,11 @@ SaAisErrorT saAmfHAStateGet(SaAmfHandleT amfHandle, const SaNameT *compName, con
 SaAisErrorT saAmfCSIQuiescingComplete(SaAmfHandleT amfHandle, SaInvocationT invocation, SaAisErrorT error);
 SaAisErrorT saAmfResponse(SaAmfHandleT amfHandle, SaInvocationT invocation, SaAisErrorT error);
 
-/* notificationBuffer: for SA_TRACK_CURRENT; without one the callback gets it.  A notification that is NULL is
- * allocated, and given back by saAmfProtectionGroupNotificationFree(). */
+/*
+ * With SA_TRACK_CURRENT the members are stored in notificationBuffer, or passed to the callback if it is
+ * NULL. If its `notification` is NULL, the library allocates the array; release that with
+ * saAmfProtectionGroupNotificationFree().
+ */
 SaAisErrorT saAmfProtectionGroupTrack(SaAmfHandleT amfHandle, const SaNameT *csiName, SaUint8T trackFlags,
                                       SaAmfProtectionGroupNotificationBufferT *notificationBuffer);
 SaAisErrorT saAmfProtectionGroupTrackStop(SaAmfHandleT amfHandle, const SaNameT *csiName);
@@ -315,9 +321,12 @@ SaAisErrorT saAmfComponentErrorReport(SaAmfHandleT amfHandle, const SaNameT *com
 SaAisErrorT saAmfComponentErrorClear(SaAmfHandleT amfHandle, const SaNameT *compName,
                                      SaNtfIdentifierT ntfIdentifier);
 
-/* ------------------------------------------------------------------ B.03 and B.04
+/*
+ * ------------------------------------------------------------------ B.03 and B.04
  *
- * The same under other names.  There are no containers and no notifications; each member of a group is ready. */
+ * These functions behave like those of B.02. Containers and notifications are not supported, and every member
+ * of a protection group is reported as ready for assignment.
+ */
 
 #ifndef LIBAIS_AMF_OPENAIS
 
@@ -349,7 +358,7 @@ typedef void (*SaAmfProtectionGroupTrackCallbackT_4)(const SaNameT *csiName,
                                                      SaAmfProtectionGroupNotificationBufferT_4 *notificationBuffer,
                                                      SaUint32T numberOfMembers, SaAisErrorT error);
 
-/* These three are never called. */
+/* The library never calls callbacks of these three types. */
 typedef SaAmfProxiedComponentInstantiateCallbackT SaAmfContainedComponentInstantiateCallbackT;
 typedef SaAmfProxiedComponentCleanupCallbackT SaAmfContainedComponentCleanupCallbackT;
 typedef void (*OsafCsiAttributeChangeCallbackT)(SaInvocationT invocation, const SaNameT *csiName,
@@ -374,7 +383,7 @@ typedef struct {
     LIBAIS_AMF_CALLBACKS(SaAmfProtectionGroupTrackCallbackT_4);
 } SaAmfCallbacksT_4;
 
-/* OpenSAF's own. */
+/* The callback table of OpenSAF's extension. */
 typedef struct {
     LIBAIS_AMF_CALLBACKS(SaAmfProtectionGroupTrackCallbackT_4);
     OsafCsiAttributeChangeCallbackT osafCsiAttributeChangeCallback;
@@ -395,7 +404,7 @@ SaAisErrorT saAmfProtectionGroupTrack_4(SaAmfHandleT amfHandle, const SaNameT *c
 SaAisErrorT saAmfProtectionGroupNotificationFree_4(SaAmfHandleT amfHandle,
                                                    SaAmfProtectionGroupNotificationT_4 *notification);
 
-/* correlationIds may be NULL; its notificationId becomes SA_NTF_IDENTIFIER_UNUSED. */
+/* correlationIds may be NULL. Otherwise success sets its notificationId to SA_NTF_IDENTIFIER_UNUSED. */
 SaAisErrorT saAmfResponse_4(SaAmfHandleT amfHandle, SaInvocationT invocation, SaNtfCorrelationIdsT *correlationIds,
                             SaAisErrorT error);
 SaAisErrorT saAmfComponentErrorReport_4(SaAmfHandleT amfHandle, const SaNameT *compName, SaTimeT errorDetectionTime,

@@ -1,11 +1,11 @@
 /*
- * Checkpoint Service of the Application Interface Specification, SA Forum B.02.02.
+ * Checkpoint Service, SA Forum AIS B.02.02.
  *
- * A checkpoint is a named set of sections, each some bytes, that every node of the cluster holds.  What a
- * call has acknowledged survives the death of the program and of its node.
+ * A checkpoint is a named set of sections (byte strings), replicated on every node. An acknowledged write
+ * survives the failure of the program and of its node.
  *
- * Times are nanoseconds: moments since 1970, durations as they are.  Sizes are bytes.  All functions may
- * be called by several threads at once.  docs/programming/ckpt.md says what each of them does and returns.
+ * Times are in nanoseconds, absolute times since the Unix epoch. Sizes are in bytes. All functions are
+ * thread-safe. See docs/programming/checkpoints.md.
  */
 #ifndef LIBAIS_SACKPT_H
 #define LIBAIS_SACKPT_H
@@ -18,14 +18,17 @@ extern "C" {
 
 /* ------------------------------------------------------------------ handles */
 
-typedef SaUint64T SaCkptHandleT;                 /* one use of the service */
-typedef SaUint64T SaCkptCheckpointHandleT;       /* one open checkpoint */
-typedef SaUint64T SaCkptSectionIterationHandleT; /* one walk over the sections */
+typedef SaUint64T SaCkptHandleT;                 /* a connection to the service */
+typedef SaUint64T SaCkptCheckpointHandleT;       /* an open checkpoint */
+typedef SaUint64T SaCkptSectionIterationHandleT; /* an iteration over sections */
 
 /* ------------------------------------------------------------------ checkpoints */
 
-/* When a write returns: all replicas have it, or the active one, or the active one has perhaps a part.
- * One of the three; COLLOCATED comes on top and lets programs choose the active replica. */
+/*
+ * Choose one WR flag. A write returns when all replicas have the data (ALL_REPLICAS), or when the active
+ * replica has it (ACTIVE_REPLICA); WEAK also permits partial writes. Add COLLOCATED to let programs choose
+ * the active replica.
+ */
 #define SA_CKPT_WR_ALL_REPLICAS 0x1
 #define SA_CKPT_WR_ACTIVE_REPLICA 0x2
 #define SA_CKPT_WR_ACTIVE_REPLICA_WEAK 0x4
@@ -35,9 +38,9 @@ typedef SaUint32T SaCkptCheckpointCreationFlagsT;
 
 typedef struct {
     SaCkptCheckpointCreationFlagsT creationFlags;
-    SaSizeT checkpointSize;    /* all sections' data together */
-    SaTimeT retentionDuration; /* kept for so long after the last close */
-    SaUint32T maxSections;     /* 1: only the default section, which is there from the beginning */
+    SaSizeT checkpointSize;    /* limit for the data of all sections together */
+    SaTimeT retentionDuration; /* how long the checkpoint is kept after the last close */
+    SaUint32T maxSections;     /* 1: only the default section, which always exists */
     SaSizeT maxSectionSize;
     SaSizeT maxSectionIdSize;
 } SaCkptCheckpointCreationAttributesT;
@@ -66,7 +69,7 @@ typedef struct {
 
 typedef struct {
     SaCkptSectionIdT *sectionId;
-    SaTimeT expirationTime; /* SA_TIME_END: never */
+    SaTimeT expirationTime; /* SA_TIME_END: never expires */
 } SaCkptSectionCreationAttributesT;
 
 typedef enum {
@@ -82,7 +85,7 @@ typedef struct {
     SaTimeT lastUpdate;
 } SaCkptSectionDescriptorT;
 
-/* Which sections a walk shows: those that never expire, that expire until or from a moment ... */
+/* Selects the sections that an iteration returns. LEQ and GEQ compare with its expirationTime argument. */
 typedef enum {
     SA_CKPT_SECTIONS_FOREVER = 1,
     SA_CKPT_SECTIONS_LEQ_EXPIRATION_TIME = 2,
@@ -93,16 +96,19 @@ typedef enum {
 
 typedef SaUint64T SaOffsetT;
 
-/* One part of a read or write.  dataBuffer NULL in a read: the library allocates it, free() it. */
+/*
+ * One element of a read or write. If dataBuffer is NULL in a read, the library allocates it; the caller frees
+ * it.
+ */
 typedef struct {
     SaCkptSectionIdT sectionId;
     void *dataBuffer;
     SaSizeT dataSize;
-    SaOffsetT dataOffset; /* in the section */
-    SaSizeT readSize;     /* set by a read */
+    SaOffsetT dataOffset; /* offset within the section */
+    SaSizeT readSize;     /* output: the number of bytes read */
 } SaCkptIOVectorElementT;
 
-/* ------------------------------------------------------------------ callbacks, out of saCkptDispatch */
+/* ------------------------------------------------------------------ callbacks, run by saCkptDispatch() */
 
 typedef void (*SaCkptCheckpointOpenCallbackT)(SaInvocationT invocation,
                                               const SaCkptCheckpointHandleT checkpointHandle,
@@ -114,7 +120,7 @@ typedef struct {
     SaCkptCheckpointSynchronizeCallbackT saCkptCheckpointSynchronizeCallback;
 } SaCkptCallbacksT;
 
-/* ------------------------------------------------------------------ the service */
+/* ------------------------------------------------------------------ library life cycle */
 
 SaAisErrorT saCkptInitialize(SaCkptHandleT *ckptHandle, const SaCkptCallbacksT *callbacks,
                              SaVersionT *version);
@@ -122,7 +128,7 @@ SaAisErrorT saCkptSelectionObjectGet(SaCkptHandleT ckptHandle, SaSelectionObject
 SaAisErrorT saCkptDispatch(SaCkptHandleT ckptHandle, SaDispatchFlagsT dispatchFlags);
 SaAisErrorT saCkptFinalize(SaCkptHandleT ckptHandle);
 
-/* ------------------------------------------------------------------ working with checkpoints */
+/* ------------------------------------------------------------------ checkpoint functions */
 
 SaAisErrorT saCkptCheckpointOpen(SaCkptHandleT ckptHandle, const SaNameT *checkpointName,
                                  const SaCkptCheckpointCreationAttributesT *checkpointCreationAttributes,
@@ -140,7 +146,7 @@ SaAisErrorT saCkptActiveReplicaSet(SaCkptCheckpointHandleT checkpointHandle);
 SaAisErrorT saCkptCheckpointStatusGet(SaCkptCheckpointHandleT checkpointHandle,
                                       SaCkptCheckpointDescriptorT *checkpointStatus);
 
-/* ------------------------------------------------------------------ working with sections */
+/* ------------------------------------------------------------------ section functions */
 
 SaAisErrorT saCkptSectionCreate(SaCkptCheckpointHandleT checkpointHandle,
                                 SaCkptSectionCreationAttributesT *sectionCreationAttributes,
@@ -171,13 +177,15 @@ SaAisErrorT saCkptCheckpointSynchronize(SaCkptCheckpointHandleT checkpointHandle
 SaAisErrorT saCkptCheckpointSynchronizeAsync(SaCkptCheckpointHandleT checkpointHandle,
                                              SaInvocationT invocation);
 
-/* ------------------------------------------------------------------ memory that the library gives */
+/* ------------------------------------------------------------------ freeing library memory */
 
-/* A section id that was generated; and, for programs that have asked for B.02, those that a walk shows.  For others a
- * walk's ids are there until it is finalized. */
+/*
+ * Free a generated section id. Programs that requested version B.02 must also free the ids that an iteration
+ * returns. With B.01, those ids belong to the library and stay valid until the iteration is finalized.
+ */
 SaAisErrorT saCkptSectionIdFree(SaCkptCheckpointHandleT checkpointHandle, SaUint8T *id);
 
-/* The dataBuffer of a read that had none. */
+/* Free a dataBuffer that saCkptCheckpointRead() allocated. */
 SaAisErrorT saCkptIOVectorElementDataFree(SaCkptCheckpointHandleT checkpointHandle, void *data);
 
 #ifdef __cplusplus

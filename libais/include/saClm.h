@@ -1,6 +1,6 @@
 /*
- * Cluster membership service (SA Forum, release B.01.01): which nodes are in the cluster, since when, under
- * which names and addresses.
+ * Cluster Membership Service, SA Forum AIS B.01.01: the member nodes, their names and addresses, and when
+ * they joined.
  */
 #ifndef LIBAIS_SACLM_H
 #define LIBAIS_SACLM_H
@@ -14,28 +14,28 @@ extern "C" {
 typedef SaUint64T SaClmHandleT;
 typedef SaUint32T SaClmNodeIdT;
 
-/* The node that is asked. */
+/* Pass this node id to query the local node. */
 #define SA_CLM_LOCAL_NODE_ID 0xffffffff
 
 #define SA_CLM_MAX_ADDRESS_LENGTH 64
 
 typedef enum { SA_CLM_AF_INET = 1, SA_CLM_AF_INET6 = 2 } SaClmNodeAddressFamilyT;
 
-/* As text, `length` bytes of it, without a NUL. */
+/* An address as text of `length` bytes, not NUL-terminated. */
 typedef struct {
     SaClmNodeAddressFamilyT family;
     SaUint16T length;
     SaUint8T value[SA_CLM_MAX_ADDRESS_LENGTH];
 } SaClmNodeAddressT;
 
-/* The last two fields are 0 of a node that is no member, and the first of them of one that runs corosync. */
+/* bootTimestamp and initialViewNumber are 0 for a non-member. bootTimestamp is also 0 for a corosync node. */
 typedef struct {
     SaClmNodeIdT nodeId;
     SaClmNodeAddressT nodeAddress;
     SaNameT nodeName;
     SaBoolT member;
-    SaTimeT bootTimestamp;       /* of the computer */
-    SaUint64T initialViewNumber; /* of the view in which it became a member */
+    SaTimeT bootTimestamp;       /* when the machine booted */
+    SaUint64T initialViewNumber; /* the view in which the node joined */
 } SaClmClusterNodeT;
 
 typedef enum {
@@ -51,7 +51,7 @@ typedef struct {
 } SaClmClusterNotificationT;
 
 typedef struct {
-    SaUint64T viewNumber; /* the same on all members, and only growing */
+    SaUint64T viewNumber; /* the same on all members; never decreases */
     SaUint32T numberOfItems;
     SaClmClusterNotificationT *notification;
 } SaClmClusterNotificationBufferT;
@@ -59,7 +59,7 @@ typedef struct {
 typedef void (*SaClmClusterNodeGetCallbackT)(SaInvocationT invocation, const SaClmClusterNodeT *clusterNode,
                                              SaAisErrorT error);
 
-/* The buffer is gone when the callback returns. */
+/* notificationBuffer is valid only until the callback returns. */
 typedef void (*SaClmClusterTrackCallbackT)(const SaClmClusterNotificationBufferT *notificationBuffer,
                                            SaUint32T numberOfMembers, SaAisErrorT error);
 
@@ -73,13 +73,15 @@ SaAisErrorT saClmSelectionObjectGet(SaClmHandleT clmHandle, SaSelectionObjectT *
 SaAisErrorT saClmDispatch(SaClmHandleT clmHandle, SaDispatchFlagsT dispatchFlags);
 SaAisErrorT saClmFinalize(SaClmHandleT clmHandle);
 
-/* SA_TRACK_CURRENT: all members, in the buffer, or by callback when that is NULL.  A buffer whose `notification`
- * is NULL gets memory that the caller free()s. */
+/*
+ * With SA_TRACK_CURRENT all members are stored in notificationBuffer, or passed to the callback if it is
+ * NULL. If its `notification` is NULL, the library allocates the array; release that with free().
+ */
 SaAisErrorT saClmClusterTrack(SaClmHandleT clmHandle, SaUint8T trackFlags,
                               SaClmClusterNotificationBufferT *notificationBuffer);
 SaAisErrorT saClmClusterTrackStop(SaClmHandleT clmHandle);
 
-/* timeout: in nanoseconds. */
+/* The timeout is in nanoseconds. */
 SaAisErrorT saClmClusterNodeGet(SaClmHandleT clmHandle, SaClmNodeIdT nodeId, SaTimeT timeout,
                                 SaClmClusterNodeT *clusterNode);
 SaAisErrorT saClmClusterNodeGetAsync(SaClmHandleT clmHandle, SaInvocationT invocation, SaClmNodeIdT nodeId);

@@ -1,11 +1,11 @@
 /*
- * Event Service of the Application Interface Specification, SA Forum B.03.01.
+ * Event Service, SA Forum AIS B.03.01.
  *
- * Programs publish events on channels, which all nodes of the cluster share.  Subscribers choose events by
- * their patterns; an event may be retained for those that come later.
+ * Programs publish events on cluster-wide channels. Subscribers filter events by pattern. An event can be
+ * retained for later subscribers.
  *
- * Times are nanoseconds: moments since 1970, durations as they are.  Sizes are bytes.  All functions may
- * be called by several threads at once.  docs/programming/evt.md says what each of them does and returns.
+ * Times are in nanoseconds, absolute times since the Unix epoch. Sizes are in bytes. All functions are
+ * thread-safe. See docs/programming/events.md.
  */
 #ifndef LIBAIS_SAEVT_H
 #define LIBAIS_SAEVT_H
@@ -18,14 +18,14 @@ extern "C" {
 
 /* ------------------------------------------------------------------ handles */
 
-typedef SaUint64T SaEvtHandleT;        /* one use of the service */
-typedef SaUint64T SaEvtChannelHandleT; /* one open channel */
-typedef SaUint64T SaEvtEventHandleT;   /* an event that was allocated, or delivered */
-typedef SaUint32T SaEvtSubscriptionIdT; /* chosen by the program, for each open channel anew */
+typedef SaUint64T SaEvtHandleT;        /* a connection to the service */
+typedef SaUint64T SaEvtChannelHandleT; /* an open channel */
+typedef SaUint64T SaEvtEventHandleT;   /* an allocated or delivered event */
+typedef SaUint32T SaEvtSubscriptionIdT; /* chosen by the program; unique per channel handle */
 
 /* ------------------------------------------------------------------ callbacks */
 
-/* The event is the program's until saEvtEventFree(). */
+/* The program owns the event and must release it with saEvtEventFree(). */
 typedef void (*SaEvtEventDeliverCallbackT)(SaEvtSubscriptionIdT subscriptionId,
                                            const SaEvtEventHandleT eventHandle,
                                            const SaSizeT eventDataSize);
@@ -40,7 +40,7 @@ typedef struct {
 
 /* ------------------------------------------------------------------ channels */
 
-/* What is to be done with the channel, and whether it is to be created if there is none. */
+/* Open flags: the access that the program needs, and whether to create a missing channel. */
 #define SA_EVT_CHANNEL_PUBLISHER 0X1
 #define SA_EVT_CHANNEL_SUBSCRIBER 0X2
 #define SA_EVT_CHANNEL_CREATE 0X4
@@ -51,28 +51,28 @@ typedef SaUint8T SaEvtChannelOpenFlagsT;
 
 typedef SaUint64T SaEvtEventIdT;
 
-#define SA_EVT_EVENTID_NONE 0 /* not published yet */
-#define SA_EVT_EVENTID_LOST 1 /* a notice: events were lost, since the program did not take them in time */
+#define SA_EVT_EVENTID_NONE 0 /* the event has not been published */
+#define SA_EVT_EVENTID_LOST 1 /* reports that events were dropped because the program was too slow */
 
-/* The pattern of that notice, NUL included. */
+/* The pattern of the SA_EVT_EVENTID_LOST event. The pattern includes the terminating NUL. */
 #define SA_EVT_LOST_EVENT "SA_EVT_LOST_EVENT_PATTERN"
 
 #define SA_EVT_DATA_MAX_LEN (64 * 1024)
 
-/* Urgent events are delivered first and lost last. */
+/* Events of higher priority (lower number) are delivered first and dropped last. */
 typedef SaUint8T SaEvtEventPriorityT;
 
 #define SA_EVT_HIGHEST_PRIORITY 0
 #define SA_EVT_LOWEST_PRIORITY 3
 
 typedef struct {
-    SaSizeT allocatedSize; /* room in `pattern`, where the library fills it */
+    SaSizeT allocatedSize; /* capacity of `pattern` when the library fills it */
     SaSizeT patternSize;
     SaUint8T *pattern;
 } SaEvtEventPatternT;
 
 typedef struct {
-    SaSizeT allocatedNumber; /* room in `patterns`, where the library fills it */
+    SaSizeT allocatedNumber; /* capacity of `patterns` when the library fills it */
     SaSizeT patternsNumber;
     SaEvtEventPatternT *patterns;
 } SaEvtEventPatternArrayT;
@@ -91,7 +91,7 @@ typedef struct {
     SaEvtEventPatternT filter;
 } SaEvtEventFilterT;
 
-/* The first is for an event's first pattern, and so on; all have to match. */
+/* Filter i applies to the event's pattern i. An event is delivered only if all filters match. */
 typedef struct {
     SaSizeT filtersNumber;
     SaEvtEventFilterT *filters;
@@ -101,13 +101,13 @@ typedef struct {
 
 typedef enum {
     SA_EVT_MAX_NUM_CHANNELS_ID = 1,
-    SA_EVT_MAX_EVT_SIZE_ID = 2,           /* of its data */
-    SA_EVT_MAX_PATTERN_SIZE_ID = 3,       /* of all patterns of an event together */
+    SA_EVT_MAX_EVT_SIZE_ID = 2,           /* size of an event's data */
+    SA_EVT_MAX_PATTERN_SIZE_ID = 3,       /* total size of an event's patterns */
     SA_EVT_MAX_NUM_PATTERNS_ID = 4,
-    SA_EVT_MAX_RETENTION_DURATION_ID = 5, /* this one is a timeValue, the others are uint64Value */
+    SA_EVT_MAX_RETENTION_DURATION_ID = 5, /* a timeValue; the other limits are uint64Value */
 } SaEvtLimitIdT;
 
-/* ------------------------------------------------------------------ use of the service */
+/* ------------------------------------------------------------------ functions */
 
 SaAisErrorT saEvtInitialize(SaEvtHandleT *evtHandle, const SaEvtCallbacksT *callbacks,
                             SaVersionT *version);
@@ -134,7 +134,7 @@ SaAisErrorT saEvtEventAttributesSet(SaEvtEventHandleT eventHandle,
 SaAisErrorT saEvtEventAttributesGet(SaEvtEventHandleT eventHandle, SaEvtEventPatternArrayT *patternArray,
                                     SaEvtEventPriorityT *priority, SaTimeT *retentionTime,
                                     SaNameT *publisherName, SaTimeT *publishTime, SaEvtEventIdT *eventId);
-/* Patterns that saEvtEventAttributesGet() has given memory for, with their array. */
+/* Free the patterns, and their array, that saEvtEventAttributesGet() allocated. */
 SaAisErrorT saEvtEventPatternFree(SaEvtEventHandleT eventHandle, SaEvtEventPatternT *patterns);
 SaAisErrorT saEvtEventDataGet(SaEvtEventHandleT eventHandle, void *eventData, SaSizeT *eventDataSize);
 SaAisErrorT saEvtEventPublish(SaEvtEventHandleT eventHandle, const void *eventData, SaSizeT eventDataSize,

@@ -1,11 +1,11 @@
 /*
- * Lock Service of the Application Interface Specification, SA Forum B.03.01.
+ * Lock Service, SA Forum AIS B.03.01.
  *
- * A resource is a name that programs of all nodes can lock: any number of them to share it, or one to have it
- * for itself.
+ * A resource is a cluster-wide name that programs can lock, either shared (any number of holders) or
+ * exclusive (one holder).
  *
- * Times are nanoseconds.  All functions may be called by several threads at once; one that waits for a lock
- * holds up none of the others.  docs/operating/locks.md says what is promised when nodes fail.
+ * Times are in nanoseconds. All functions are thread-safe, and a thread that waits for a lock does not block
+ * the others. See docs/programming/locks.md for the guarantees when nodes fail.
  */
 #ifndef LIBAIS_SALCK_H
 #define LIBAIS_SALCK_H
@@ -16,21 +16,21 @@
 extern "C" {
 #endif
 
-/* ------------------------------------------------------------------ handles and numbers */
+/* ------------------------------------------------------------------ handles and ids */
 
-typedef SaUint64T SaLckHandleT;         /* one use of the service */
-typedef SaUint64T SaLckResourceHandleT; /* one open resource */
-typedef SaUint64T SaLckLockIdT;         /* a lock, or a request for one */
-typedef SaUint64T SaLckWaiterSignalT;   /* for those in whose way the lock is */
+typedef SaUint64T SaLckHandleT;         /* a connection to the service */
+typedef SaUint64T SaLckResourceHandleT; /* an open resource */
+typedef SaUint64T SaLckLockIdT;         /* a held lock or a pending request */
+typedef SaUint64T SaLckWaiterSignalT;   /* passed to the holders that block a request */
 
 /* ------------------------------------------------------------------ flags and modes */
 
-#define SA_LCK_RESOURCE_CREATE 0x1 /* if there is none of that name */
+#define SA_LCK_RESOURCE_CREATE 0x1 /* create the resource if it does not exist */
 
 typedef SaUint32T SaLckResourceOpenFlagsT;
 
-#define SA_LCK_LOCK_NO_QUEUE 0x1 /* do not wait */
-#define SA_LCK_LOCK_ORPHAN 0x2   /* the lock stays when the program ends without releasing it */
+#define SA_LCK_LOCK_NO_QUEUE 0x1 /* do not wait if the lock is unavailable */
+#define SA_LCK_LOCK_ORPHAN 0x2   /* keep the lock if the program exits without releasing it */
 
 typedef SaUint32T SaLckLockFlagsT;
 
@@ -44,14 +44,14 @@ typedef enum {
     SA_LCK_EX_LOCK_MODE = 2  /* exclusive */
 } SaLckLockModeT;
 
-/* Look at it where the error is SA_AIS_OK: only GRANTED is a lock. */
+/* Check the status even after SA_AIS_OK: the program holds the lock only if it is SA_LCK_LOCK_GRANTED. */
 typedef enum {
     SA_LCK_LOCK_GRANTED = 1,
-    SA_LCK_LOCK_DEADLOCK = 2,     /* its holder waits for this thread in the end */
-    SA_LCK_LOCK_NOT_QUEUED = 3,   /* not free, with NO_QUEUE; or the request was taken back */
-    SA_LCK_LOCK_ORPHANED = 4,     /* a program has left a lock behind: saLckLockPurge() */
-    SA_LCK_LOCK_NO_MORE = 5,      /* with SA_AIS_ERR_NO_RESOURCES */
-    SA_LCK_LOCK_DUPLICATE_EX = 6  /* held for oneself through the same handle already */
+    SA_LCK_LOCK_DEADLOCK = 2,     /* the holder waits, directly or indirectly, for this thread */
+    SA_LCK_LOCK_NOT_QUEUED = 3,   /* unavailable with NO_QUEUE, or the request was cancelled */
+    SA_LCK_LOCK_ORPHANED = 4,     /* blocked by an orphan lock; see saLckLockPurge() */
+    SA_LCK_LOCK_NO_MORE = 5,      /* a limit is reached; comes with SA_AIS_ERR_NO_RESOURCES */
+    SA_LCK_LOCK_DUPLICATE_EX = 6  /* this handle already holds the exclusive lock */
 } SaLckLockStatusT;
 
 typedef enum { SA_LCK_MAX_NUM_LOCKS_ID = 1 } SaLckLimitIdT;
@@ -62,9 +62,9 @@ typedef void (*SaLckResourceOpenCallbackT)(SaInvocationT invocation, SaLckResour
                                            SaAisErrorT error);
 typedef void (*SaLckLockGrantCallbackT)(SaInvocationT invocation, SaLckLockStatusT lockStatus,
                                         SaAisErrorT error);
-typedef SaLckLockGrantCallbackT SaLckLockGrantcallbackT; /* as OpenAIS spells it */
+typedef SaLckLockGrantCallbackT SaLckLockGrantcallbackT; /* OpenAIS spelling */
 
-/* Somebody waits for a lock of this program, which may want to let go; lockId is that lock. */
+/* Called when another request waits for lockId, which this program holds and may choose to release. */
 typedef void (*SaLckLockWaiterCallbackT)(SaLckWaiterSignalT waiterSignal, SaLckLockIdT lockId,
                                          SaLckLockModeT modeHeld, SaLckLockModeT modeRequested);
 typedef void (*SaLckResourceUnlockCallbackT)(SaInvocationT invocation, SaAisErrorT error);
@@ -93,7 +93,7 @@ SaAisErrorT saLckResourceOpenAsync(SaLckHandleT lckHandle, SaInvocationT invocat
                                    const SaNameT *lockResourceName, SaLckResourceOpenFlagsT resourceFlags);
 SaAisErrorT saLckResourceClose(SaLckResourceHandleT lockResourceHandle);
 
-/* *lockId is set before the request goes out: another thread may release it while this one waits. */
+/* *lockId is set before the request is sent, so another thread can cancel the wait by unlocking it. */
 SaAisErrorT saLckResourceLock(SaLckResourceHandleT lockResourceHandle, SaLckLockIdT *lockId,
                               SaLckLockModeT lockMode, SaLckLockFlagsT lockFlags, SaLckWaiterSignalT waiterSignal,
                               SaTimeT timeout, SaLckLockStatusT *lockStatus);
@@ -104,8 +104,10 @@ SaAisErrorT saLckResourceUnlock(SaLckLockIdT lockId, SaTimeT timeout);
 SaAisErrorT saLckResourceUnlockAsync(SaInvocationT invocation, SaLckLockIdT lockId);
 SaAisErrorT saLckLockPurge(SaLckResourceHandleT lockResourceHandle);
 
-/* Not of the specification: a number higher than those of all locks that were granted before this one.  A place
- * outside of the cluster that refuses smaller numbers is safe from late writers. */
+/*
+ * Get the lock's fencing token (an aisexec extension): a number higher than that of every lock granted
+ * earlier. An external resource that rejects lower tokens is safe from writes by former holders.
+ */
 SaAisErrorT aisLckNumberGet(SaLckLockIdT lockId, SaUint64T *number);
 
 #ifdef __cplusplus

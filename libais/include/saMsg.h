@@ -1,10 +1,10 @@
 /*
- * Message Service of the Application Interface Specification, SA Forum B.03.01.
+ * Message Service, SA Forum AIS B.03.01.
  *
- * A queue is a name to which programs of all nodes send messages, and which one program at a time reads.
+ * Programs on any node can send messages to a named queue. One program at a time reads it.
  *
- * Times are nanoseconds.  All functions may be called by several threads at once; one that waits for a message
- * holds up none of the others.  docs/programming/msg.md says what is promised when nodes fail.
+ * Times are in nanoseconds. All functions are thread-safe, and a thread that waits for a message does not
+ * block the others. See docs/programming/queues.md for the guarantees when nodes fail.
  */
 #ifndef LIBAIS_SAMSG_H
 #define LIBAIS_SAMSG_H
@@ -17,17 +17,17 @@ extern "C" {
 
 /* ------------------------------------------------------------------ queues */
 
-typedef SaUint64T SaMsgHandleT;      /* one use of the service */
-typedef SaUint64T SaMsgQueueHandleT; /* one queue that is open */
-typedef SaUint64T SaMsgSenderIdT;    /* who waits for a reply; 0: nobody */
+typedef SaUint64T SaMsgHandleT;      /* a connection to the service */
+typedef SaUint64T SaMsgQueueHandleT; /* an open queue */
+typedef SaUint64T SaMsgSenderIdT;    /* the sender that awaits a reply; 0 if none is expected */
 
-#define SA_MSG_QUEUE_PERSISTENT 0x1 /* it stays until it is unlinked */
+#define SA_MSG_QUEUE_PERSISTENT 0x1 /* keep the queue until it is unlinked */
 
 typedef SaUint32T SaMsgQueueCreationFlagsT;
 
-#define SA_MSG_QUEUE_CREATE 0x1           /* if there is none of that name */
-#define SA_MSG_QUEUE_RECEIVE_CALLBACK 0x2 /* for each message */
-#define SA_MSG_QUEUE_EMPTY 0x4            /* without the messages that wait */
+#define SA_MSG_QUEUE_CREATE 0x1           /* create the queue if it does not exist */
+#define SA_MSG_QUEUE_RECEIVE_CALLBACK 0x2 /* run the receive callback for each message */
+#define SA_MSG_QUEUE_EMPTY 0x4            /* discard the messages already in the queue */
 
 typedef SaUint32T SaMsgQueueOpenFlagsT;
 
@@ -36,8 +36,11 @@ typedef SaUint32T SaMsgQueueOpenFlagsT;
 
 typedef struct {
     SaMsgQueueCreationFlagsT creationFlags;
-    SaSizeT size[SA_MSG_MESSAGE_LOWEST_PRIORITY + 1]; /* bytes of data for each priority; 0: none is taken */
-    SaTimeT retentionTime;                            /* after it was closed, unless it is persistent */
+    /*
+     * capacity in bytes per priority; 0 accepts no messages
+     */
+    SaSizeT size[SA_MSG_MESSAGE_LOWEST_PRIORITY + 1];
+    SaTimeT retentionTime;                            /* how long a closed, non-persistent queue is kept */
 } SaMsgQueueCreationAttributesT;
 
 typedef struct {
@@ -49,7 +52,7 @@ typedef struct {
 typedef struct {
     SaMsgQueueCreationFlagsT creationFlags;
     SaTimeT retentionTime;
-    SaTimeT closeTime; /* 0 while it is open */
+    SaTimeT closeTime; /* 0 while the queue is open */
     SaMsgQueueUsageT saMsgQueueUsage[SA_MSG_MESSAGE_LOWEST_PRIORITY + 1];
 } SaMsgQueueStatusT;
 
@@ -77,21 +80,21 @@ typedef enum {
     SA_MSG_MAX_REPLY_SIZE_ID = 7
 } SaMsgLimitIdT;
 
-/* ------------------------------------------------------------------ groups of queues */
+/* ------------------------------------------------------------------ queue groups */
 
-/* Which queue gets a message. */
+/* The policy selects which queue of a group receives a message. */
 typedef enum {
     SA_MSG_QUEUE_GROUP_ROUND_ROBIN = 1,
-    SA_MSG_QUEUE_GROUP_LOCAL_ROUND_ROBIN = 2, /* of those that are open on the sender's node */
-    SA_MSG_QUEUE_GROUP_LOCAL_BEST_QUEUE = 3,  /* that with most room */
-    SA_MSG_QUEUE_GROUP_BROADCAST = 4          /* all */
+    SA_MSG_QUEUE_GROUP_LOCAL_ROUND_ROBIN = 2, /* rotate among queues open on the sender's node */
+    SA_MSG_QUEUE_GROUP_LOCAL_BEST_QUEUE = 3,  /* the local queue with the most free space */
+    SA_MSG_QUEUE_GROUP_BROADCAST = 4          /* every queue gets a copy */
 } SaMsgQueueGroupPolicyT;
 
 typedef enum {
     SA_MSG_QUEUE_GROUP_NO_CHANGE = 1,
     SA_MSG_QUEUE_GROUP_ADDED = 2,
     SA_MSG_QUEUE_GROUP_REMOVED = 3,
-    SA_MSG_QUEUE_GROUP_STATE_CHANGED = 4 /* opened or closed */
+    SA_MSG_QUEUE_GROUP_STATE_CHANGED = 4 /* the queue was opened or closed */
 } SaMsgQueueGroupChangesT;
 
 typedef struct {
@@ -112,7 +115,7 @@ typedef struct {
 /* ------------------------------------------------------------------ messages */
 
 typedef struct {
-    SaUint32T type;    /* the program's, as is the version */
+    SaUint32T type;    /* type and version are defined by the application */
     SaUint32T version;
     SaSizeT size;
     SaNameT *senderName; /* may be NULL */
@@ -120,7 +123,7 @@ typedef struct {
     SaUint8T priority;
 } SaMsgMessageT;
 
-#define SA_MSG_MESSAGE_DELIVERED_ACK 0x1 /* a callback when it is in the queue */
+#define SA_MSG_MESSAGE_DELIVERED_ACK 0x1 /* run the delivered callback once the message is queued */
 
 typedef SaUint32T SaMsgAckFlagsT;
 
@@ -165,8 +168,10 @@ SaAisErrorT saMsgQueueGroupInsert(SaMsgHandleT msgHandle, const SaNameT *queueGr
 SaAisErrorT saMsgQueueGroupRemove(SaMsgHandleT msgHandle, const SaNameT *queueGroupName, const SaNameT *queueName);
 SaAisErrorT saMsgQueueGroupDelete(SaMsgHandleT msgHandle, const SaNameT *queueGroupName);
 
-/* With SA_TRACK_CURRENT and a buffer the answer is there: where notification is NULL the library gives memory, for
- * saMsgQueueGroupNotificationFree(). */
+/*
+ * With SA_TRACK_CURRENT the members are stored in notificationBuffer, if given. If its `notification` is
+ * NULL, the library allocates the array; release that with saMsgQueueGroupNotificationFree().
+ */
 SaAisErrorT saMsgQueueGroupTrack(SaMsgHandleT msgHandle, const SaNameT *queueGroupName, SaUint8T trackFlags,
                                  SaMsgQueueGroupNotificationBufferT *notificationBuffer);
 SaAisErrorT saMsgQueueGroupTrackStop(SaMsgHandleT msgHandle, const SaNameT *queueGroupName);
@@ -177,14 +182,16 @@ SaAisErrorT saMsgMessageSend(SaMsgHandleT msgHandle, const SaNameT *destination,
 SaAisErrorT saMsgMessageSendAsync(SaMsgHandleT msgHandle, SaInvocationT invocation, const SaNameT *destination,
                                   const SaMsgMessageT *message, SaMsgAckFlagsT ackFlags);
 
-/* message->data: a buffer of message->size bytes; or NULL, and the library gives memory, for saMsgMessageDataFree().
- * message->senderName is filled if it points somewhere; sendTime may be NULL. */
+/*
+ * Receive into message->data, a buffer of message->size bytes. If it is NULL, the library allocates one;
+ * release that with saMsgMessageDataFree(). message->senderName and sendTime are filled unless NULL.
+ */
 SaAisErrorT saMsgMessageGet(SaMsgQueueHandleT queueHandle, SaMsgMessageT *message, SaTimeT *sendTime,
                             SaMsgSenderIdT *senderId, SaTimeT timeout);
 SaAisErrorT saMsgMessageDataFree(SaMsgHandleT msgHandle, void *data);
 SaAisErrorT saMsgMessageCancel(SaMsgQueueHandleT queueHandle);
 
-/* receiveMessage: as with saMsgMessageGet(). */
+/* Send a message and wait for the reply. receiveMessage is filled as by saMsgMessageGet(). */
 SaAisErrorT saMsgMessageSendReceive(SaMsgHandleT msgHandle, const SaNameT *destination,
                                     const SaMsgMessageT *sendMessage, SaMsgMessageT *receiveMessage,
                                     SaTimeT *replySendTime, SaTimeT timeout);

@@ -1,9 +1,9 @@
 /*
- * Timer Service of the Application Interface Specification, SA Forum A.01.01.
+ * Timer Service, SA Forum AIS A.01.01.
  *
- * Timers of one program, whose callbacks run in saTmrDispatch(); no executive is needed.
+ * Timers are local to the process and need no daemon. Their callbacks run in saTmrDispatch().
  *
- * Times are nanoseconds.  All functions may be called by several threads at once, and by callbacks.
+ * Times are in nanoseconds. All functions are thread-safe and may be called from callbacks.
  */
 #ifndef LIBAIS_SATMR_H
 #define LIBAIS_SATMR_H
@@ -14,22 +14,24 @@
 extern "C" {
 #endif
 
-typedef SaUint64T SaTmrHandleT;  /* one use of the service */
-typedef SaUint64T SaTmrTimerIdT; /* one timer */
+typedef SaUint64T SaTmrHandleT;  /* a set of timers */
+typedef SaUint64T SaTmrTimerIdT;
 
 typedef enum {
-    SA_TIME_ABSOLUTE = 1, /* since 1970: follows when the clock is set */
-    SA_TIME_DURATION = 2  /* from the call on */
+    SA_TIME_ABSOLUTE = 1, /* time since the Unix epoch; follows changes of the system clock */
+    SA_TIME_DURATION = 2  /* time relative to the call */
 } SaTmrTimeTypeT;
 
 typedef struct {
     SaTmrTimeTypeT type;
     SaTimeT initialExpirationTime;
-    SaTimeT timerPeriodDuration; /* 0: it expires once, and is gone when its callback has returned */
+    SaTimeT timerPeriodDuration; /* 0: a one-shot timer, deleted when its callback returns */
 } SaTmrTimerAttributesT;
 
-/* expirationCount: how often it has expired since it was started or rescheduled; expiries that nobody dispatched in
- * time come together. */
+/*
+ * expirationCount is the number of expirations since the timer was started or rescheduled. Expirations that
+ * were not dispatched in time are merged into one callback.
+ */
 typedef void (*SaTmrTimerExpiredCallbackT)(SaTmrTimerIdT timerId, const void *timerData,
                                            SaUint64T expirationCount);
 
@@ -42,14 +44,14 @@ SaAisErrorT saTmrSelectionObjectGet(SaTmrHandleT tmrHandle, SaSelectionObjectT *
 SaAisErrorT saTmrDispatch(SaTmrHandleT tmrHandle, SaDispatchFlagsT dispatchFlags);
 SaAisErrorT saTmrFinalize(SaTmrHandleT tmrHandle);
 
-/* *callTime: when it was started, since 1970. */
+/* Start a timer. *callTime receives the start time since the Unix epoch. */
 SaAisErrorT saTmrTimerStart(SaTmrHandleT tmrHandle, const SaTmrTimerAttributesT *timerAttributes,
                             const void *timerData, SaTmrTimerIdT *timerId, SaTimeT *callTime);
 SaAisErrorT saTmrTimerReschedule(SaTmrHandleT tmrHandle, SaTmrTimerIdT timerId,
                                  const SaTmrTimerAttributesT *timerAttributes, SaTimeT *callTime);
 SaAisErrorT saTmrTimerCancel(SaTmrHandleT tmrHandle, SaTmrTimerIdT timerId, void **timerDataP);
 
-/* There is no callback for the next expiry, which counts all the same. */
+/* Suppress the callback for the next expiration. The expiration is still counted. */
 SaAisErrorT saTmrPeriodicTimerSkip(SaTmrHandleT tmrHandle, SaTmrTimerIdT timerId);
 
 SaAisErrorT saTmrTimerRemainingTimeGet(SaTmrHandleT tmrHandle, SaTmrTimerIdT timerId, SaTimeT *remainingTime);

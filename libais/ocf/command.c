@@ -1,9 +1,9 @@
 /*
- * The commands of command.py that resource agents call again and again, without an interpreter to be started:
+ * A fast path for the commands of command.py that resource agents call often, without starting Python:
  *
  *     command START.PY NAME ARGUMENT...
  *
- * Whatever is unusual, and every failure, is left to START.PY: it says the same, and explains it.
+ * On any unusual argument or failure it executes START.PY, which behaves the same and reports errors.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,20 +13,20 @@
 #include "amf_protocol.h"
 #include "client.h"
 
-#define NO_SUCH 105 /* exit status of Pacemaker */
-#define PATIENCE (5 * (SaTimeT)SA_TIME_ONE_SECOND)
+#define NO_SUCH 105 /* Pacemaker's exit status for a missing object */
+#define CALL_TIMEOUT (5 * (SaTimeT)SA_TIME_ONE_SECOND)
 #define VERSION "2.1.5"
 
-static char **left_over; /* the command line for Python */
+static char **python_argv; /* the command line for the Python fallback */
 
-static _Noreturn void leave_to_python(void)
+static _Noreturn void exec_python(void)
 {
     const char *python = getenv("AISEXEC_PYTHON");
 
     fflush(stdout);
-    left_over[0] = (char *)(python != NULL && *python ? python : "python3");
-    execvp(left_over[0], left_over);
-    perror(left_over[0]);
+    python_argv[0] = (char *)(python != NULL && *python ? python : "python3");
+    execvp(python_argv[0], python_argv);
+    perror(python_argv[0]);
     _exit(127);
 }
 
@@ -37,7 +37,7 @@ static const char *variable(const char *name)
     return value != NULL ? value : "";
 }
 
-/* ------------------------------------------------------------------ command lines: words.py */
+/* ------------------------------------------------------------------ option parsing */
 
 enum option { NAME, VALUE, LIFETIME, NODE, TYPE, DEFAULT, PROMOTION, QUERY, DELETE, QUIET, IGNORED, IGNORED_VALUE, OPTIONS };
 
@@ -59,7 +59,7 @@ static const struct syntax UPDATER[] = {
     {'p', "private", IGNORED}, {'q', "quiet", QUIET}, {'V', "verbose", IGNORED}, {0, NULL, OPTIONS},
 };
 
-static int is_valued(enum option option)
+static int has_value(enum option option)
 {
     return option <= DEFAULT || option == IGNORED_VALUE;
 }
@@ -69,7 +69,7 @@ static const struct syntax *find(const struct syntax *known, const char *word, s
     for (; known->word != NULL; known++)
         if (strlen(known->word) == length && memcmp(known->word, word, length) == 0)
             return known;
-    leave_to_python();
+    exec_python();
 }
 
 static const struct syntax *find_letter(const struct syntax *known, char letter)
@@ -77,11 +77,11 @@ static const struct syntax *find_letter(const struct syntax *known, char letter)
     for (; known->word != NULL; known++)
         if (known->letter == letter)
             return known;
-    leave_to_python();
+    exec_python();
 }
 
-/* One word, and the next one if that is its value: what is left of the line. */
-static char **take(const struct syntax *known, char **words, const char **found)
+/* Parse one option, and its value if it has one. Return the remaining arguments. */
+static char **parse_option(const struct syntax *known, char **words, const char **found)
 {
     char *word = *words++;
     const char *value = NULL;
@@ -94,36 +94,39 @@ static char **take(const struct syntax *known, char **words, const char **found)
         value = equals != NULL ? equals + 1 : NULL;
     } else {
         if (word[0] != '-' || word[1] == 0)
-            leave_to_python();
+            exec_python();
         one = find_letter(known, word[1]);
-        if (word[2] != 0 && !is_valued(one->option) && one->option != PROMOTION) { /* several letters in one word */
+        /*
+         * combined short options
+         */
+        if (word[2] != 0 && !has_value(one->option) && one->option != PROMOTION) {
             word[1] = '-';
             *--words = word + 1;
         } else if (word[2] != 0) {
             value = word + 2;
         }
     }
-    if (value == NULL && is_valued(one->option)) {
+    if (value == NULL && has_value(one->option)) {
         if (*words == NULL)
-            leave_to_python();
+            exec_python();
         value = *words++;
     } else if (value == NULL && one->option == PROMOTION && *words != NULL && (*words)[0] != '-') {
         value = *words++;
     }
-    if (found[one->option] != NULL && is_valued(one->option))
-        leave_to_python(); /* one word for two things */
+    if (found[one->option] != NULL && has_value(one->option))
+        exec_python(); /* the option is repeated */
     found[one->option] = value != NULL ? value : "";
     return words;
 }
 
-/* ------------------------------------------------------------------ requests: executive.py */
+/* ------------------------------------------------------------------ requests to the daemon */
 
 static struct ais_connection *connect_amf(void)
 {
     struct ais_connection *connection;
 
     if (ais_connect(&connection, AMF_SERVICE_NAME, SA_AIS_ERR_LIBRARY) != SA_AIS_OK)
-        leave_to_python();
+        exec_python();
     return connection;
 }
 
@@ -132,13 +135,13 @@ static void set_name(SaNameT *name, const char *text)
     size_t length = strlen(text);
 
     if (length > SA_MAX_NAME_LENGTH)
-        leave_to_python();
+        exec_python();
     name->length = (SaUint16T)length;
     memcpy(name->value, text, length);
 }
 
-/* The value for KEEP_READ, which ends with the process; NULL: there is no such attribute. */
-static const char *ask(enum keep what, enum scope scope, const char *name, const char *value, const char *node)
+/* Send an attribute request. Return the value (never freed), or NULL if a read finds no such attribute. */
+static const char *call_attribute(enum keep what, enum scope scope, const char *name, const char *value, const char *node)
 {
     struct amf_attribute_request request = {
         .id = AMF_REQUEST_ATTRIBUTE, .what = what, .scope = scope,
@@ -152,36 +155,38 @@ static const char *ask(enum keep what, enum scope scope, const char *name, const
     SaAisErrorT result;
 
     set_name(&request.node, node);
-    result = ais_call_begin(connect_amf(), parts, 3, PATIENCE, &answer, &size);
+    result = ais_call_begin(connect_amf(), parts, 3, CALL_TIMEOUT, &answer, &size);
     if (result == SA_AIS_ERR_NOT_EXIST && what == KEEP_READ)
         return NULL;
     if (result != SA_AIS_OK || size < sizeof *response)
-        leave_to_python();
+        exec_python();
     text = calloc(size - sizeof *response + 1, 1);
     if (text == NULL)
-        leave_to_python();
+        exec_python();
     memcpy(text, (const char *)answer + sizeof *response, size - sizeof *response);
     return text;
 }
 
 /* ------------------------------------------------------------------ crm_attribute, crm_master, attrd_updater */
 
-/* shown: the answer's beginning, unless the value is wanted alone. */
-static int keep(const char **found, enum scope scope, const char *name, const char *shown, const char *end)
+/*
+ * Set, delete or print an attribute. The value is printed between `shown` and `end` unless --quiet is given.
+ */
+static int run_attribute(const char **found, enum scope scope, const char *name, const char *shown, const char *end)
 {
     const char *node = found[NODE] != NULL ? found[NODE] : "", *value;
 
     if (*name == 0)
-        leave_to_python();
+        exec_python();
     if (found[VALUE] != NULL) {
-        (void)ask(KEEP_WRITE, scope, name, found[VALUE], node);
+        (void)call_attribute(KEEP_WRITE, scope, name, found[VALUE], node);
         return 0;
     }
     if (found[DELETE] != NULL) {
-        (void)ask(KEEP_REMOVE, scope, name, "", node);
+        (void)call_attribute(KEEP_REMOVE, scope, name, "", node);
         return 0;
     }
-    value = ask(KEEP_READ, scope, name, "", node);
+    value = call_attribute(KEEP_READ, scope, name, "", node);
     if (value == NULL)
         value = found[DEFAULT];
     if (value == NULL) {
@@ -195,7 +200,7 @@ static int keep(const char **found, enum scope scope, const char *name, const ch
     return 0;
 }
 
-/* That agents give themselves, without the number of a copy. */
+/* Return the agent's resource name without the clone instance number. */
 static const char *resource(void)
 {
     static char name[SA_MAX_NAME_LENGTH + 1];
@@ -213,7 +218,7 @@ static int crm_attribute(const char **found)
     enum scope scope;
 
     if (found[TYPE] != NULL)
-        leave_to_python();
+        exec_python();
     if (found[PROMOTION] != NULL) {
         snprintf(promotion, sizeof promotion, "master-%s", *found[PROMOTION] ? found[PROMOTION] : resource());
         name = promotion;
@@ -225,7 +230,7 @@ static int crm_attribute(const char **found)
     else
         scope = SCOPE_NODE_FOR_GOOD;
     snprintf(shown, sizeof shown, "scope=%s  name=%s value=", scopes[scope], name);
-    return keep(found, scope, name, shown, "");
+    return run_attribute(found, scope, name, shown, "");
 }
 
 static int attrd_updater(const char **found)
@@ -235,7 +240,7 @@ static int attrd_updater(const char **found)
     char shown[4 * SA_MAX_NAME_LENGTH];
 
     snprintf(shown, sizeof shown, "name=\"%s\" host=\"%s\" value=\"", name, node);
-    return keep(found, SCOPE_NODE, name, shown, "\"");
+    return run_attribute(found, SCOPE_NODE, name, shown, "\"");
 }
 
 /* ------------------------------------------------------------------ crm_mon */
@@ -256,7 +261,7 @@ static char *text_of(const char **at, const char *end, size_t size)
     char *text = (size_t)(end - *at) >= size ? strndup(*at, size) : NULL;
 
     if (text == NULL)
-        leave_to_python();
+        exec_python();
     *at += size;
     return text;
 }
@@ -267,7 +272,7 @@ static void add_row(struct rows *rows, const char **at, const char *end)
 
     rows->all = realloc(rows->all, (rows->count + 1) * sizeof *rows->all);
     if (rows->all == NULL || (size_t)(end - *at) < sizeof row->numbers)
-        leave_to_python();
+        exec_python();
     row = &rows->all[rows->count++];
     memcpy(&row->numbers, *at, sizeof row->numbers);
     *at += sizeof row->numbers;
@@ -290,8 +295,8 @@ static struct rows list(void)
         const char *at, *end;
         size_t size;
 
-        if (ais_call_begin(connection, &part, 1, PATIENCE, &answer, &size) != SA_AIS_OK || size < sizeof head)
-            leave_to_python();
+        if (ais_call_begin(connection, &part, 1, CALL_TIMEOUT, &answer, &size) != SA_AIS_OK || size < sizeof head)
+            exec_python();
         memcpy(&head, answer, sizeof head);
         at = (const char *)answer + sizeof head;
         end = (const char *)answer + size;
@@ -302,7 +307,7 @@ static struct rows list(void)
     return rows;
 }
 
-/* For an attribute of XML. */
+/* Print the text as a quoted XML attribute value. */
 static void print_quoted(const char *text)
 {
     putchar('"');
@@ -376,7 +381,7 @@ static int crm_mon(char **words)
     return 0;
 }
 
-/* ------------------------------------------------------------------ the command line */
+/* ------------------------------------------------------------------ main */
 
 int main(int count, char **words)
 {
@@ -386,7 +391,7 @@ int main(int count, char **words)
 
     if (copy == NULL || count < 3)
         return 1;
-    left_over = copy;
+    python_argv = copy;
     copy[1] = "-I";
     copy[2] = "-S";
     for (int i = 1; i < count; i++)
@@ -399,9 +404,9 @@ int main(int count, char **words)
     if (strcmp(name, "crm_master") == 0)
         found[PROMOTION] = "";
     else if (strcmp(name, "crm_attribute") != 0 && strcmp(name, "attrd_updater") != 0)
-        leave_to_python();
+        exec_python();
     known = strcmp(name, "attrd_updater") == 0 ? UPDATER : ATTRIBUTE;
     while (*left != NULL)
-        left = take(known, left, found);
+        left = parse_option(known, left, found);
     return known == UPDATER ? attrd_updater(found) : crm_attribute(found);
 }

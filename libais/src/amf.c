@@ -1,4 +1,4 @@
-/* The availability management framework's client, release B. */
+/* The AMF client library, release B. */
 #include <errno.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -11,8 +11,8 @@
 struct amf_service {
     struct amf_client client;
     SaAmfCallbacksT callbacks;
-    int by_pointer; /* the descriptor, as OpenAIS has it */
-    amf_group_teller *teller;
+    int by_pointer; /* pass the CSI descriptor by pointer, as OpenAIS does */
+    amf_group_adapter *adapter;
 };
 
 /* ------------------------------------------------------------------ callbacks */
@@ -20,7 +20,7 @@ struct amf_service {
 typedef void csi_set_by_pointer(SaInvocationT invocation, const SaNameT *component, SaAmfHAStateT state,
                                 SaAmfCSIDescriptorT *descriptor);
 
-static void take_state(SaAmfCSIStateDescriptorT *to, const struct amf_csi_notice *notice)
+static void copy_state(SaAmfCSIStateDescriptorT *to, const struct amf_csi_notice *notice)
 {
     if (notice->role == SA_AMF_HA_ACTIVE) {
         to->activeDescriptor.transitionDescriptor = (SaAmfCSITransitionDescriptorT)notice->transition;
@@ -31,8 +31,8 @@ static void take_state(SaAmfCSIStateDescriptorT *to, const struct amf_csi_notice
     }
 }
 
-/* Pairs of strings behind the notice, which is ours; 0 when they are not whole. */
-static int take_attributes(SaAmfCSIAttributeT *to, uint32_t number, SaUint8T *text, const SaUint8T *end)
+/* Point `to` at the name/value string pairs that follow the notice. Return 0 if they are truncated. */
+static int parse_attributes(SaAmfCSIAttributeT *to, uint32_t number, SaUint8T *text, const SaUint8T *end)
 {
     for (uint32_t i = 0; i < 2 * number; i++) {
         SaUint8T *nul = memchr(text, 0, (size_t)(end - text));
@@ -45,7 +45,7 @@ static int take_attributes(SaAmfCSIAttributeT *to, uint32_t number, SaUint8T *te
     return 1;
 }
 
-static int set_csi(struct amf_service *service, struct amf_csi_notice *notice, size_t size)
+static int on_csi_set(struct amf_service *service, struct amf_csi_notice *notice, size_t size)
 {
     SaAmfCSIDescriptorT descriptor = {.csiFlags = notice->flags, .csiName = notice->csi};
     SaUint8T *text = (SaUint8T *)(notice + 1);
@@ -53,11 +53,11 @@ static int set_csi(struct amf_service *service, struct amf_csi_notice *notice, s
 
     if (notice->attributes > size - sizeof *notice)
         return 0;
-    take_state(&descriptor.csiStateDescriptor, notice);
+    copy_state(&descriptor.csiStateDescriptor, notice);
     descriptor.csiAttr.attr = calloc(notice->attributes + (size_t)1, sizeof *descriptor.csiAttr.attr);
     descriptor.csiAttr.number = notice->attributes;
     if (descriptor.csiAttr.attr == NULL
-        || !take_attributes(descriptor.csiAttr.attr, notice->attributes, text, (SaUint8T *)notice + size)) {
+        || !parse_attributes(descriptor.csiAttr.attr, notice->attributes, text, (SaUint8T *)notice + size)) {
         free(descriptor.csiAttr.attr);
         amf_respond(service->client.base.object.handle, AMF_REQUEST_RESPONSE, notice->invocation,
                     SA_AIS_ERR_FAILED_OPERATION);
@@ -74,7 +74,7 @@ static int set_csi(struct amf_service *service, struct amf_csi_notice *notice, s
     return 1;
 }
 
-static void take_notifications(SaAmfProtectionGroupNotificationT *to, const struct amf_member *from, uint32_t count)
+static void copy_notifications(SaAmfProtectionGroupNotificationT *to, const struct amf_member *from, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         to[i].member.compName = from[i].component;
@@ -84,7 +84,7 @@ static void take_notifications(SaAmfProtectionGroupNotificationT *to, const stru
     }
 }
 
-static int group_changed(struct amf_service *service, const struct amf_track_notice *notice, size_t size)
+static int on_group_changed(struct amf_service *service, const struct amf_track_notice *notice, size_t size)
 {
     struct amf_member *members = amf_members(notice + 1, size - sizeof *notice, notice->listed);
     SaAmfProtectionGroupTrackCallbackT callback = service->callbacks.saAmfProtectionGroupTrackCallback;
@@ -93,13 +93,13 @@ static int group_changed(struct amf_service *service, const struct amf_track_not
 
     buffer.notification = calloc(notice->listed + (size_t)1, sizeof *buffer.notification);
     if (members != NULL && buffer.notification != NULL) {
-        take_notifications(buffer.notification, members, notice->listed);
+        copy_notifications(buffer.notification, members, notice->listed);
     } else {
         buffer.numberOfItems = 0;
         error = SA_AIS_ERR_NO_MEMORY;
     }
-    if (service->teller != NULL)
-        service->teller((amf_any_callback *)callback, &notice->csi, &buffer, notice->members, error);
+    if (service->adapter != NULL)
+        service->adapter((amf_any_callback *)callback, &notice->csi, &buffer, notice->members, error);
     else
         callback(&notice->csi, &buffer, notice->members, error);
     free(buffer.notification);
@@ -107,7 +107,7 @@ static int group_changed(struct amf_service *service, const struct amf_track_not
     return 1;
 }
 
-static int about_component(const SaAmfCallbacksT *callbacks, const struct amf_component_notice *notice)
+static int on_component_notice(const SaAmfCallbacksT *callbacks, const struct amf_component_notice *notice)
 {
     SaAmfHealthcheckKeyT key = {.keyLen = notice->key.length};
 
@@ -130,16 +130,16 @@ static int about_component(const SaAmfCallbacksT *callbacks, const struct amf_co
     }
 }
 
-/* The executive sends nothing for which there is no callback: it was told which there are. */
+/* No callback is NULL here: the daemon sends notices only for the callbacks that were registered. */
 static int on_notice(void *context, const void *notice, size_t size)
 {
     const struct response_header *head = notice;
     struct amf_service *service = context;
 
     if (head->id == AMF_NOTICE_TRACK && size >= sizeof(struct amf_track_notice))
-        return group_changed(service, notice, size);
+        return on_group_changed(service, notice, size);
     if (head->id == AMF_NOTICE_CSI_SET && size >= sizeof(struct amf_csi_notice))
-        return set_csi(service, (struct amf_csi_notice *)notice, size);
+        return on_csi_set(service, (struct amf_csi_notice *)notice, size);
     if (head->id == AMF_NOTICE_CSI_REMOVE && size >= sizeof(struct amf_csi_notice)) {
         const struct amf_csi_notice *removed = notice;
 
@@ -147,7 +147,7 @@ static int on_notice(void *context, const void *notice, size_t size)
                                                   removed->flags);
         return 1;
     }
-    return size >= sizeof(struct amf_component_notice) ? about_component(&service->callbacks, notice) : 0;
+    return size >= sizeof(struct amf_component_notice) ? on_component_notice(&service->callbacks, notice) : 0;
 }
 
 static uint32_t callbacks_of(const SaAmfCallbacksT *callbacks)
@@ -169,7 +169,7 @@ static uint32_t callbacks_of(const SaAmfCallbacksT *callbacks)
     return found;
 }
 
-/* ------------------------------------------------------------------ a handle's life */
+/* ------------------------------------------------------------------ library life cycle */
 
 static void prepare(void *object)
 {
@@ -193,29 +193,31 @@ static void clean(void *object)
     ais_tracking_destroy(&service->client.tracking);
 }
 
-/* The functions of later versions have other names: amf_4.c. */
+/* Major version 4 is accepted; amf_4.c has the functions that B.03 and B.04 renamed. */
 #define SERVICE_TYPE                                                                                                   \
     .kind = AIS_KIND_AMF, .name = AMF_SERVICE_NAME, .major = 4, .size = sizeof(struct amf_service),                     \
     .callbacks = offsetof(struct amf_service, callbacks), .callbacks_size = sizeof(SaAmfCallbacksT),                   \
-    .on_event = on_notice, .sift = amf_is_wanted, .clean = clean
+    .on_event = on_notice, .event_filter = amf_is_wanted, .clean = clean
 
 static const struct ais_service_type TYPE = {SERVICE_TYPE, .prepare = prepare};
 static const struct ais_service_type OPENAIS_TYPE = {SERVICE_TYPE, .prepare = prepare_openais};
 
-SaAisErrorT amf_initialize_with(amf_group_teller *teller, SaAmfHandleT *handle, const SaAmfCallbacksT *callbacks,
+SaAisErrorT amf_initialize_with(amf_group_adapter *adapter, SaAmfHandleT *handle, const SaAmfCallbacksT *callbacks,
                                 SaVersionT *version)
 {
     SaAisErrorT result = ais_service_initialize(&TYPE, handle, callbacks, version);
     struct amf_service *service = result == SA_AIS_OK ? ais_handle_get(*handle, AIS_KIND_AMF) : NULL;
 
     if (service != NULL) {
-        service->teller = teller;
+        service->adapter = adapter;
         ais_handle_put(service);
     }
     return result;
 }
 
-/* Programs that are linked to OpenAIS's library look for its version of the symbol; new ones get the other. */
+/*
+ * Programs linked against OpenAIS bind to its version of saAmfInitialize; newly linked ones get this default.
+ */
 SaAisErrorT amf_initialize(SaAmfHandleT *amfHandle, const SaAmfCallbacksT *amfCallbacks, SaVersionT *version);
 __asm__(".symver amf_initialize, saAmfInitialize@@SA_AMF_B.02.01");
 
@@ -257,7 +259,7 @@ SaAisErrorT saAmfFinalize(SaAmfHandleT amfHandle)
     return ais_service_finalize(&TYPE, amfHandle);
 }
 
-/* ------------------------------------------------------------------ taking part */
+/* ------------------------------------------------------------------ components */
 
 SaAisErrorT saAmfComponentRegister(SaAmfHandleT amfHandle, const SaNameT *compName, const SaNameT *proxyCompName)
 {
@@ -311,9 +313,9 @@ SaAisErrorT saAmfResponse(SaAmfHandleT amfHandle, SaInvocationT invocation, SaAi
     return amf_respond(amfHandle, AMF_REQUEST_RESPONSE, invocation, error);
 }
 
-/* ------------------------------------------------------------------ being watched */
+/* ------------------------------------------------------------------ monitoring and health checks */
 
-static SaAisErrorT watch(SaAmfHandleT handle, struct amf_pm_request *request, const SaNameT *component)
+static SaAisErrorT call_pm(SaAmfHandleT handle, struct amf_pm_request *request, const SaNameT *component)
 {
     struct response_header response;
 
@@ -323,7 +325,7 @@ static SaAisErrorT watch(SaAmfHandleT handle, struct amf_pm_request *request, co
     return amf_call(handle, request, sizeof *request, &response, sizeof response);
 }
 
-static int exists(pid_t process)
+static int process_exists(pid_t process)
 {
     return kill(process, 0) == 0 || errno != ESRCH;
 }
@@ -338,9 +340,9 @@ SaAisErrorT saAmfPmStart(SaAmfHandleT amfHandle, const SaNameT *compName, SaUint
                                      .errors = pmErrors,
                                      .recovery = recommendedRecovery};
 
-    if (processId > INT32_MAX || (processId != 0 && !exists((pid_t)processId)))
+    if (processId > INT32_MAX || (processId != 0 && !process_exists((pid_t)processId)))
         return SA_AIS_ERR_NOT_EXIST;
-    return watch(amfHandle, &request, compName);
+    return call_pm(amfHandle, &request, compName);
 }
 
 SaAisErrorT saAmfPmStop(SaAmfHandleT amfHandle, const SaNameT *compName, SaAmfPmStopQualifierT stopQualifier,
@@ -351,10 +353,10 @@ SaAisErrorT saAmfPmStop(SaAmfHandleT amfHandle, const SaNameT *compName, SaAmfPm
                                      .errors = pmErrors,
                                      .qualifier = stopQualifier};
 
-    return watch(amfHandle, &request, compName);
+    return call_pm(amfHandle, &request, compName);
 }
 
-static SaAisErrorT check(SaAmfHandleT handle, struct amf_healthcheck_request *request, const SaNameT *component,
+static SaAisErrorT call_healthcheck(SaAmfHandleT handle, struct amf_healthcheck_request *request, const SaNameT *component,
                          const SaAmfHealthcheckKeyT *key)
 {
     struct response_header response;
@@ -380,7 +382,7 @@ SaAisErrorT saAmfHealthcheckStart(SaAmfHandleT amfHandle, const SaNameT *compNam
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     if (invocationType != SA_AMF_HEALTHCHECK_AMF_INVOKED || service->callbacks.saAmfHealthcheckCallback != NULL)
-        result = check(amfHandle, &request, compName, healthcheckKey);
+        result = call_healthcheck(amfHandle, &request, compName, healthcheckKey);
     ais_handle_put(service);
     return result;
 }
@@ -391,7 +393,7 @@ SaAisErrorT saAmfHealthcheckConfirm(SaAmfHandleT amfHandle, const SaNameT *compN
     struct amf_healthcheck_request request = {
         .id = AMF_REQUEST_HEALTHCHECK_CONFIRM, .result = healthcheckResult};
 
-    return check(amfHandle, &request, compName, healthcheckKey);
+    return call_healthcheck(amfHandle, &request, compName, healthcheckKey);
 }
 
 SaAisErrorT saAmfHealthcheckStop(SaAmfHandleT amfHandle, const SaNameT *compName,
@@ -399,7 +401,7 @@ SaAisErrorT saAmfHealthcheckStop(SaAmfHandleT amfHandle, const SaNameT *compName
 {
     struct amf_healthcheck_request request = {.id = AMF_REQUEST_HEALTHCHECK_STOP};
 
-    return check(amfHandle, &request, compName, healthcheckKey);
+    return call_healthcheck(amfHandle, &request, compName, healthcheckKey);
 }
 
 SaAisErrorT saAmfComponentErrorReport(SaAmfHandleT amfHandle, const SaNameT *compName, SaTimeT errorDetectionTime,
@@ -427,7 +429,7 @@ static SaAisErrorT fill_buffer(SaAmfProtectionGroupNotificationBufferT *buffer, 
     if (members != NULL && buffer->notification == NULL)
         buffer->notification = calloc(head.listed + (size_t)1, sizeof *buffer->notification);
     if (members != NULL && buffer->notification != NULL) {
-        take_notifications(buffer->notification, members, head.listed);
+        copy_notifications(buffer->notification, members, head.listed);
         buffer->numberOfItems = head.listed;
     }
     free(members);

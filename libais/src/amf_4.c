@@ -1,4 +1,4 @@
-/* The names that B.03 and B.04 of the availability management framework have for calls of B.02. */
+/* The AMF functions of versions B.03 and B.04, implemented on top of those of B.02. */
 #include <stdlib.h>
 
 #include <saAmf.h>
@@ -22,7 +22,7 @@ static void widen(notification_4 *to, const SaAmfProtectionGroupNotificationBuff
     }
 }
 
-static void tell_group(amf_any_callback *callback, const SaNameT *csi, SaAmfProtectionGroupNotificationBufferT *group,
+static void adapt_group_callback(amf_any_callback *callback, const SaNameT *csi, SaAmfProtectionGroupNotificationBufferT *group,
                        SaUint32T members, SaAisErrorT error)
 {
     SaAmfProtectionGroupNotificationBufferT_4 buffer = {
@@ -79,9 +79,12 @@ SaAisErrorT saAmfProtectionGroupNotificationFree_4(SaAmfHandleT amfHandle,
     return saAmfProtectionGroupNotificationFree(amfHandle, (void *)notification);
 }
 
-/* ------------------------------------------------------------------ a handle's life */
+/* ------------------------------------------------------------------ library life cycle */
 
-/* Those that are ever made: there are no containers, and attributes change only with the work. */
+/*
+ * Convert a later callback table to B.02's. The container and attribute-change callbacks are dropped:
+ * containers are not supported, and attributes change only with an assignment.
+ */
 #define CALLBACKS_OF(later)                                                                                            \
     ((later) == NULL ? NULL                                                                                            \
                      : &(SaAmfCallbacksT){                                                                             \
@@ -102,17 +105,17 @@ SaAisErrorT saAmfInitialize_3(SaAmfHandleT *amfHandle, const SaAmfCallbacksT_3 *
 
 SaAisErrorT saAmfInitialize_4(SaAmfHandleT *amfHandle, const SaAmfCallbacksT_4 *amfCallbacks, SaVersionT *version)
 {
-    return amf_initialize_with(tell_group, amfHandle, CALLBACKS_OF(amfCallbacks), version);
+    return amf_initialize_with(adapt_group_callback, amfHandle, CALLBACKS_OF(amfCallbacks), version);
 }
 
 SaAisErrorT saAmfInitialize_o4(SaAmfHandleT *amfHandle, const SaAmfCallbacksT_o4 *amfCallbacks, SaVersionT *version)
 {
-    return amf_initialize_with(tell_group, amfHandle, CALLBACKS_OF(amfCallbacks), version);
+    return amf_initialize_with(adapt_group_callback, amfHandle, CALLBACKS_OF(amfCallbacks), version);
 }
 
-/* ------------------------------------------------------------------ calls that tell of notifications */
+/* ------------------------------------------------------------------ calls with notification ids */
 
-static SaAisErrorT unnotified(SaAisErrorT result, SaNtfCorrelationIdsT *ids)
+static SaAisErrorT clear_notification_id(SaAisErrorT result, SaNtfCorrelationIdsT *ids)
 {
     if (result == SA_AIS_OK && ids != NULL)
         ids->notificationId = SA_NTF_IDENTIFIER_UNUSED;
@@ -122,20 +125,20 @@ static SaAisErrorT unnotified(SaAisErrorT result, SaNtfCorrelationIdsT *ids)
 SaAisErrorT saAmfResponse_4(SaAmfHandleT amfHandle, SaInvocationT invocation, SaNtfCorrelationIdsT *correlationIds,
                             SaAisErrorT error)
 {
-    return unnotified(saAmfResponse(amfHandle, invocation, error), correlationIds);
+    return clear_notification_id(saAmfResponse(amfHandle, invocation, error), correlationIds);
 }
 
 SaAisErrorT saAmfComponentErrorReport_4(SaAmfHandleT amfHandle, const SaNameT *compName, SaTimeT errorDetectionTime,
                                         SaAmfRecommendedRecoveryT recommendedRecovery,
                                         SaNtfCorrelationIdsT *correlationIds)
 {
-    return unnotified(amf_report(amfHandle, compName, errorDetectionTime, recommendedRecovery), correlationIds);
+    return clear_notification_id(amf_report(amfHandle, compName, errorDetectionTime, recommendedRecovery), correlationIds);
 }
 
 SaAisErrorT saAmfComponentErrorClear_4(SaAmfHandleT amfHandle, const SaNameT *compName,
                                        SaNtfCorrelationIdsT *correlationIds)
 {
-    return unnotified(saAmfComponentErrorClear(amfHandle, compName, SA_NTF_IDENTIFIER_UNUSED), correlationIds);
+    return clear_notification_id(saAmfComponentErrorClear(amfHandle, compName, SA_NTF_IDENTIFIER_UNUSED), correlationIds);
 }
 
 SaAisErrorT saAmfPmStart_3(SaAmfHandleT amfHandle, const SaNameT *compName, SaInt64T processId,

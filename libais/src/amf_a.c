@@ -1,6 +1,8 @@
-/* Release A of the availability management framework's client, on the same requests as release B.
+/*
+ * The AMF client library, release A. It sends the same requests as release B.
  *
- * Several of its functions have no handle: they take any that the program has open. */
+ * Several functions of release A take no handle; they use any handle that the program has open.
+ */
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,7 +17,7 @@ struct amf_a {
     struct amf_a *next;
 };
 
-/* Numbers above INTERRUPT are one more than in release B, since there is SYSTEM. */
+/* Release A inserts SA_ERR_SYSTEM after INTERRUPT, so its higher codes are one more than release B's. */
 static SaErrorT result_of(SaAisErrorT error)
 {
     return (SaErrorT)(error > SA_AIS_ERR_INTERRUPT ? (int)error + 1 : (int)error);
@@ -26,12 +28,12 @@ static SaAisErrorT error_of(SaErrorT result)
     return (SaAisErrorT)(result > SA_ERR_SYSTEM ? (int)result - 1 : (int)result);
 }
 
-/* ------------------------------------------------------------------ all handles */
+/* ------------------------------------------------------------------ list of open handles */
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct amf_a *all;
 
-static void remember(void *service)
+static void add_to_list(void *service)
 {
     struct amf_a *made = service;
 
@@ -42,7 +44,7 @@ static void remember(void *service)
     pthread_mutex_unlock(&lock);
 }
 
-static void forget(void *service)
+static void remove_from_list(void *service)
 {
     struct amf_a **each = &all;
 
@@ -54,7 +56,7 @@ static void forget(void *service)
     ais_tracking_destroy(&((struct amf_a *)service)->client.tracking);
 }
 
-/* The one at a place of the list, 0 behind the last. */
+/* Return the open handle at this index, or 0 past the end of the list. */
 static uint64_t handle_at(unsigned place)
 {
     struct amf_a *each;
@@ -71,12 +73,12 @@ static uint64_t handle_at(unsigned place)
 
 /* ------------------------------------------------------------------ callbacks */
 
-static void answer(const struct amf_a *service, SaInvocationT invocation)
+static void respond_ok(const struct amf_a *service, SaInvocationT invocation)
 {
     amf_respond(service->client.base.object.handle, AMF_REQUEST_RESPONSE, invocation, SA_AIS_OK);
 }
 
-static int about_component(const struct amf_a *service, const struct amf_component_notice *notice)
+static int on_component_notice(const struct amf_a *service, const struct amf_component_notice *notice)
 {
     const SaAmfCallbacksT *callbacks = &service->callbacks;
 
@@ -88,11 +90,11 @@ static int about_component(const struct amf_a *service, const struct amf_compone
     else if (notice->id == AMF_NOTICE_TERMINATE && callbacks->saAmfComponentTerminateCallback != NULL)
         callbacks->saAmfComponentTerminateCallback(notice->invocation, &notice->component);
     else
-        answer(service, notice->invocation);
+        respond_ok(service, notice->invocation);
     return 1;
 }
 
-static int about_csi(const struct amf_a *service, const struct amf_csi_notice *notice)
+static int on_csi_notice(const struct amf_a *service, const struct amf_csi_notice *notice)
 {
     SaAmfCSIFlagsT flags = notice->flags & CSI_FLAG_TARGET_ALL ? SA_AMF_CSI_ALL_INSTANCES : SA_AMF_CSI_ADD_NEW_ISTANCE;
     SaAmfHAStateT state = (SaAmfHAStateT)notice->role;
@@ -104,11 +106,11 @@ static int about_csi(const struct amf_a *service, const struct amf_csi_notice *n
     else if (service->callbacks.saAmfCSIRemoveCallback != NULL)
         service->callbacks.saAmfCSIRemoveCallback(notice->invocation, &notice->component, &notice->csi, &flags);
     else
-        answer(service, notice->invocation);
+        respond_ok(service, notice->invocation);
     return 1;
 }
 
-static int group_changed(const struct amf_a *service, const struct amf_track_notice *notice, size_t size)
+static int on_group_changed(const struct amf_a *service, const struct amf_track_notice *notice, size_t size)
 {
     struct amf_member *members = amf_members(notice + 1, size - sizeof *notice, notice->listed);
     SaAmfProtectionGroupNotificationT *items = calloc(notice->listed + (size_t)1, sizeof *items);
@@ -116,7 +118,7 @@ static int group_changed(const struct amf_a *service, const struct amf_track_not
 
     for (uint32_t i = 0; i < listed; i++) {
         items[i].member.compName = members[i].component;
-        items[i].member.readinessState = SA_AMF_IN_SERVICE; /* others have no role */
+        items[i].member.readinessState = SA_AMF_IN_SERVICE; /* only components in service have an HA state */
         items[i].member.haState = (SaAmfHAStateT)members[i].role;
         items[i].change = (SaAmfProtectionGroupChangesT)members[i].change;
     }
@@ -133,13 +135,13 @@ static int on_notice(void *context, const void *notice, size_t size)
     const struct response_header *head = notice;
 
     if (head->id == AMF_NOTICE_TRACK)
-        return size >= sizeof(struct amf_track_notice) ? group_changed(context, notice, size) : 0;
+        return size >= sizeof(struct amf_track_notice) ? on_group_changed(context, notice, size) : 0;
     if (head->id == AMF_NOTICE_CSI_SET || head->id == AMF_NOTICE_CSI_REMOVE)
-        return size >= sizeof(struct amf_csi_notice) ? about_csi(context, notice) : 0;
-    return size >= sizeof(struct amf_component_notice) ? about_component(context, notice) : 0;
+        return size >= sizeof(struct amf_csi_notice) ? on_csi_notice(context, notice) : 0;
+    return size >= sizeof(struct amf_component_notice) ? on_component_notice(context, notice) : 0;
 }
 
-/* ------------------------------------------------------------------ a handle's life */
+/* ------------------------------------------------------------------ library life cycle */
 
 static const struct ais_service_type TYPE = {
     .kind = AIS_KIND_AMF,
@@ -148,9 +150,9 @@ static const struct ais_service_type TYPE = {
     .callbacks = offsetof(struct amf_a, callbacks),
     .callbacks_size = sizeof(SaAmfCallbacksT),
     .on_event = on_notice,
-    .sift = amf_is_wanted,
-    .prepare = remember,
-    .clean = forget,
+    .event_filter = amf_is_wanted,
+    .prepare = add_to_list,
+    .clean = remove_from_list,
 };
 
 SaErrorT saAmfInitialize(SaAmfHandleT *amfHandle, const SaAmfCallbacksT *amfCallbacks, const SaVersionT *version)
@@ -180,7 +182,7 @@ SaErrorT saAmfFinalize(const SaAmfHandleT *amfHandle)
     return amfHandle == NULL ? SA_ERR_INVALID_PARAM : result_of(ais_service_finalize(&TYPE, *amfHandle));
 }
 
-/* ------------------------------------------------------------------ with a handle */
+/* ------------------------------------------------------------------ calls with a handle */
 
 SaErrorT saAmfComponentRegister(const SaAmfHandleT *amfHandle, const SaNameT *compName, const SaNameT *proxyCompName)
 {
@@ -243,7 +245,7 @@ SaErrorT saAmfProtectionGroupTrackStop(const SaAmfHandleT *amfHandle, const SaNa
     return amfHandle == NULL ? SA_ERR_INVALID_PARAM : result_of(amf_track_stop(*amfHandle, csiName));
 }
 
-/* ------------------------------------------------------------------ without one */
+/* ------------------------------------------------------------------ calls without a handle */
 
 SaErrorT saAmfReadinessStateGet(const SaNameT *compName, SaAmfReadinessStateT *readinessState)
 {
@@ -273,7 +275,7 @@ SaErrorT saAmfHAStateGet(const SaNameT *compName, const SaNameT *csiName, SaAmfH
     return result_of(result);
 }
 
-/* Each handle has invocations of its own. */
+/* An invocation belongs to one handle, so try each open handle until one knows it. */
 SaErrorT saAmfResponse(SaInvocationT invocation, SaErrorT error)
 {
     SaAisErrorT result = SA_AIS_ERR_BAD_HANDLE;
@@ -292,7 +294,7 @@ SaErrorT saAmfStoppingComplete(SaInvocationT invocation, SaErrorT error)
     return saAmfResponse(invocation, error);
 }
 
-/* That something was recovered internally stands between no recommendation and the others. */
+/* Map a recovery to release B's numbering, which lacks SA_AMF_INTERNALLY_RECOVERED (2). */
 static uint32_t recovery_of(const SaAmfErrorDescriptorT *descriptor)
 {
     if (descriptor->recommendedRecovery <= SA_AMF_INTERNALLY_RECOVERED

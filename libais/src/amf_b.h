@@ -1,4 +1,4 @@
-/* What the versions of release B of the availability management framework's client have in common. */
+/* Declarations shared by versions B.02 to B.04 of the AMF client library. */
 #ifndef AIS_AMF_B_H
 #define AIS_AMF_B_H
 
@@ -8,12 +8,12 @@
 
 typedef void amf_any_callback(void);
 
-/* Makes a callback for protection groups whose members are described otherwise than in B.02. */
-typedef void amf_group_teller(amf_any_callback *callback, const SaNameT *csi,
+/* An adapter converts protection group members from the B.02 layout and calls the program's callback. */
+typedef void amf_group_adapter(amf_any_callback *callback, const SaNameT *csi,
                               SaAmfProtectionGroupNotificationBufferT *group, SaUint32T members, SaAisErrorT error);
 
-/* saAmfInitialize(); teller may be NULL. */
-SaAisErrorT amf_initialize_with(amf_group_teller *teller, SaAmfHandleT *handle, const SaAmfCallbacksT *callbacks,
+/* Do saAmfInitialize() with an adapter for the tracking callback. `adapter` may be NULL. */
+SaAisErrorT amf_initialize_with(amf_group_adapter *adapter, SaAmfHandleT *handle, const SaAmfCallbacksT *callbacks,
                                 SaVersionT *version);
 
 #endif

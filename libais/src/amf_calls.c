@@ -69,10 +69,10 @@ SaAisErrorT amf_respond(uint64_t handle, enum amf_request id, SaInvocationT invo
 int amf_is_wanted(void *client, void **notice, size_t *size)
 {
     const struct amf_track_notice *changed = *notice;
-    struct amf_client *told = client;
+    struct amf_client *amf = client;
 
     return changed->id != AMF_NOTICE_TRACK || *size < sizeof *changed
-        || ais_tracking_wants(&told->tracking, &changed->csi, changed->number);
+        || ais_tracking_wants(&amf->tracking, &changed->csi, changed->number);
 }
 
 SaAisErrorT amf_track_stop(uint64_t handle, const SaNameT *csi)

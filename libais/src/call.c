@@ -1,4 +1,4 @@
-/* Requests and their answers. */
+/* Sending requests to the daemon and waiting for their responses. */
 #define _GNU_SOURCE
 #include "connection.h"
 
@@ -8,7 +8,7 @@
 
 #include "ipc_protocol.h"
 
-/* One byte per request: without it the executive does not look into the ring. */
+/* Write one byte per request to the socket. The daemon reads the ring only after this notification. */
 static SaAisErrorT announce(struct ais_connection *c)
 {
     static const char bytes[256];
@@ -43,7 +43,9 @@ static SaAisErrorT may_send(struct ais_connection *c, enum ais_limit limit)
     return level > 0 && level <= (int32_t)limit ? SA_AIS_ERR_TRY_AGAIN : SA_AIS_OK;
 }
 
-/* *ticket: the number of the answer, NULL for a request that has none. */
+/*
+ * Write a request to the ring. *ticket gets its response's sequence number; pass NULL if it has no response.
+ */
 static SaAisErrorT post(struct ais_connection *c, const struct iovec *parts, int count,
                         enum ais_limit limit, unsigned *ticket)
 {
@@ -70,13 +72,13 @@ static SaAisErrorT post(struct ais_connection *c, const struct iovec *parts, int
     return result;
 }
 
-/* Shows the next answer and leaves it in its place. */
+/* Wait for the next response and return a pointer to it, leaving it in the ring. */
 static SaAisErrorT await(struct ais_connection *c, SaTimeT deadline, const void **answer, size_t *size)
 {
-    int last_look = 0;
+    int hung_up = 0;
 
     for (;;) {
-        int wait = last_look ? 0 : ais_ms_left(deadline, AIS_ALIVE_CHECK_MS);
+        int wait = hung_up ? 0 : ais_ms_left(deadline, AIS_ALIVE_CHECK_MS);
         ssize_t length = ipc_ring_peek(c->response, answer, wait);
 
         if (ais_usable(c) != SA_AIS_OK)
@@ -87,22 +89,22 @@ static SaAisErrorT await(struct ais_connection *c, SaTimeT deadline, const void 
         }
         if (length == -EINTR)
             continue;
-        if (length != -ETIMEDOUT || last_look)
+        if (length != -ETIMEDOUT || hung_up)
             return SA_AIS_ERR_LIBRARY;
-        /* What the executive answered before it died counts. */
-        last_look = ais_has_hung_up(c);
-        if (!last_look && ais_ms_left(deadline, 1) == 0)
+        /* Check the ring once more after a hang-up: the daemon may have responded before it exited. */
+        hung_up = ais_has_hung_up(c);
+        if (!hung_up && ais_ms_left(deadline, 1) == 0)
             return SA_AIS_ERR_TIMEOUT;
     }
 }
 
-static void drop_answer(struct ais_connection *c)
+static void drop_response(struct ais_connection *c)
 {
     if (ipc_ring_reclaim(c->response) == 0)
         c->answered++;
 }
 
-/* Shows the answer of that number; those before it are to calls that have timed out, or to ais_tell(). */
+/* Wait for response `ticket`, discarding earlier ones (to calls that timed out, or to ais_call_no_wait()). */
 static SaAisErrorT await_ticket(struct ais_connection *c, unsigned ticket, SaTimeT deadline,
                                 const void **answer, size_t *size)
 {
@@ -111,7 +113,7 @@ static SaAisErrorT await_ticket(struct ais_connection *c, unsigned ticket, SaTim
 
         if (result != SA_AIS_OK || c->answered + 1 == ticket)
             return result;
-        drop_answer(c);
+        drop_response(c);
     }
 }
 
@@ -125,26 +127,26 @@ SaAisErrorT ais_call_limited(struct ais_connection *c, const struct iovec *parts
     *response = NULL;
     if (result != SA_AIS_OK)
         return result;
-    if (!ais_turn_take(&c->calling, deadline))
+    if (!ais_timed_lock_acquire(&c->calling, deadline))
         return SA_AIS_ERR_TIMEOUT;
-    /* An executive that owes answers gets no further requests. */
+    /* Send no new request until the daemon has answered all earlier ones. */
     ticket = __atomic_load_n(&c->asked, __ATOMIC_RELAXED);
     if (c->answered != ticket) {
         result = await_ticket(c, ticket, deadline, response, size);
         if (result == SA_AIS_OK)
-            drop_answer(c);
+            drop_response(c);
     }
     if (result == SA_AIS_OK)
         result = post(c, parts, count, limit, &ticket);
     if (result == SA_AIS_OK)
         result = await_ticket(c, ticket, deadline, response, size);
     if (result == SA_AIS_OK && *size < sizeof(struct response_header)) {
-        drop_answer(c);
+        drop_response(c);
         result = SA_AIS_ERR_LIBRARY;
     }
     if (result != SA_AIS_OK) {
         *response = NULL;
-        ais_turn_leave(&c->calling);
+        ais_timed_lock_release(&c->calling);
         return result;
     }
     return (SaAisErrorT)((const struct response_header *)*response)->error;
@@ -158,8 +160,8 @@ SaAisErrorT ais_call_begin(struct ais_connection *c, const struct iovec *parts, 
 
 void ais_call_end(struct ais_connection *c)
 {
-    drop_answer(c);
-    ais_turn_leave(&c->calling);
+    drop_response(c);
+    ais_timed_lock_release(&c->calling);
 }
 
 SaAisErrorT ais_call(struct ais_connection *c, const struct iovec *parts, int count, SaTimeT timeout,
@@ -181,7 +183,7 @@ SaAisErrorT ais_send(struct ais_connection *c, const struct iovec *parts, int co
     return post(c, parts, count, AIS_LIMIT_BULK, NULL);
 }
 
-SaAisErrorT ais_tell(struct ais_connection *c, const struct iovec *parts, int count)
+SaAisErrorT ais_call_no_wait(struct ais_connection *c, const struct iovec *parts, int count)
 {
     unsigned ticket;
 

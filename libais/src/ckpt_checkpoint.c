@@ -1,11 +1,11 @@
-/* Checkpoints as a whole: opened, closed, unlinked, asked for their state. */
+/* Operations on whole checkpoints: open, close, unlink and status. */
 #include <string.h>
 
 #include "ckpt.h"
 
 #define OPEN_FLAGS (SA_CKPT_CHECKPOINT_READ | SA_CKPT_CHECKPOINT_WRITE | SA_CKPT_CHECKPOINT_CREATE)
 
-static void forget(struct ckpt_checkpoint *checkpoint)
+static void invalidate(struct ckpt_checkpoint *checkpoint)
 {
     (void)ais_handle_remove(checkpoint);
     ais_owned_remove(checkpoint);
@@ -13,8 +13,10 @@ static void forget(struct ckpt_checkpoint *checkpoint)
 
 /* ------------------------------------------------------------------ open */
 
-/* One that nobody but us knows; with a reference for the caller.  Takes over that to the service. */
-static struct ckpt_checkpoint *make(struct ckpt_service *service, SaAisErrorT *result)
+/*
+ * Create a checkpoint object with a reference for the caller. Consumes the caller's reference to the service.
+ */
+static struct ckpt_checkpoint *new_checkpoint(struct ckpt_service *service, SaAisErrorT *result)
 {
     struct ckpt_checkpoint *checkpoint =
         ais_owned_make(service, AIS_KIND_CHECKPOINT, sizeof *checkpoint, NULL, result);
@@ -60,7 +62,7 @@ static struct ckpt_open_request open_request(const struct ckpt_checkpoint *check
     return request;
 }
 
-/* What the executive may open after we have stopped to wait for it. */
+/* Close a checkpoint whose open timed out, because the daemon may still open it. */
 static void close_late(const struct ckpt_checkpoint *checkpoint)
 {
     struct ckpt_checkpoint_request request = {
@@ -69,14 +71,14 @@ static void close_late(const struct ckpt_checkpoint *checkpoint)
     };
     struct iovec part = {&request, sizeof request};
 
-    (void)ais_tell(ckpt_service_of(checkpoint)->base.connection, &part, 1);
+    (void)ais_call_no_wait(ckpt_service_of(checkpoint)->base.connection, &part, 1);
 }
 
-SaAisErrorT ckpt_ask(struct ckpt_checkpoint *checkpoint, enum ckpt_request id, SaTimeT timeout)
+SaAisErrorT ckpt_call(struct ckpt_checkpoint *checkpoint, enum ckpt_request id, SaTimeT timeout)
 {
     struct ckpt_checkpoint_request request = {.id = (int32_t)id, .checkpoint = checkpoint->number};
 
-    return ais_service_ask(&ckpt_service_of(checkpoint)->base, &request, sizeof request, timeout);
+    return ais_service_call(&ckpt_service_of(checkpoint)->base, &request, sizeof request, timeout);
 }
 
 SaAisErrorT saCkptCheckpointOpen(SaCkptHandleT ckptHandle, const SaNameT *checkpointName,
@@ -96,18 +98,18 @@ SaAisErrorT saCkptCheckpointOpen(SaCkptHandleT ckptHandle, const SaNameT *checkp
     service = ais_handle_get(ckptHandle, AIS_KIND_CKPT);
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    checkpoint = make(service, &result);
+    checkpoint = new_checkpoint(service, &result);
     if (checkpoint == NULL)
         return result;
     request = open_request(checkpoint, checkpointName, checkpointCreationAttributes, checkpointOpenFlags);
-    /* Programs written for OpenAIS, which ignored the time, pass 0. */
-    result = ais_service_ask(&service->base, &request, sizeof request, timeout == 0 ? SA_TIME_MAX : timeout);
+    /* OpenAIS ignored the timeout, so its programs pass 0 and expect to wait. */
+    result = ais_service_call(&service->base, &request, sizeof request, timeout == 0 ? SA_TIME_MAX : timeout);
     if (result == SA_AIS_ERR_TIMEOUT)
         close_late(checkpoint);
     if (result == SA_AIS_OK)
         *checkpointHandle = checkpoint->object.handle;
     else
-        forget(checkpoint);
+        invalidate(checkpoint);
     ais_handle_put(checkpoint);
     return result;
 }
@@ -131,20 +133,20 @@ SaAisErrorT saCkptCheckpointOpenAsync(
         ais_handle_put(service);
         return SA_AIS_ERR_INIT;
     }
-    checkpoint = make(service, &result);
+    checkpoint = new_checkpoint(service, &result);
     if (checkpoint == NULL)
         return result;
     checkpoint->invocation = invocation;
     request = open_request(checkpoint, checkpointName, checkpointCreationAttributes, checkpointOpenFlags);
     request.id = CKPT_REQUEST_CHECKPOINT_OPEN_ASYNC;
-    result = ais_service_ask(&service->base, &request, sizeof request, SA_TIME_MAX);
+    result = ais_service_call(&service->base, &request, sizeof request, SA_TIME_MAX);
     if (result != SA_AIS_OK)
-        forget(checkpoint);
+        invalidate(checkpoint);
     ais_handle_put(checkpoint);
     return result;
 }
 
-int ckpt_opened(struct ckpt_service *service, const struct ckpt_open_event *event)
+int ckpt_on_opened(struct ckpt_service *service, const struct ckpt_open_event *event)
 {
     struct ckpt_checkpoint *checkpoint = ais_handle_get(event->invocation, AIS_KIND_CHECKPOINT);
     SaCkptCheckpointHandleT handle = SA_HANDLE_INVALID;
@@ -154,14 +156,14 @@ int ckpt_opened(struct ckpt_service *service, const struct ckpt_open_event *even
     if (event->error == SA_AIS_OK)
         handle = checkpoint->object.handle;
     else
-        forget(checkpoint);
+        invalidate(checkpoint);
     service->callbacks.saCkptCheckpointOpenCallback(checkpoint->invocation, handle,
                                                     (SaAisErrorT)event->error);
     ais_handle_put(checkpoint);
     return 1;
 }
 
-/* ------------------------------------------------------------------ what else there is to do */
+/* ------------------------------------------------------------------ other operations */
 
 SaAisErrorT saCkptCheckpointClose(SaCkptCheckpointHandleT checkpointHandle)
 {
@@ -170,9 +172,9 @@ SaAisErrorT saCkptCheckpointClose(SaCkptCheckpointHandleT checkpointHandle)
 
     if (checkpoint == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    result = ckpt_ask(checkpoint, CKPT_REQUEST_CHECKPOINT_CLOSE, SA_TIME_MAX);
+    result = ckpt_call(checkpoint, CKPT_REQUEST_CHECKPOINT_CLOSE, SA_TIME_MAX);
     if (result == SA_AIS_OK || result == SA_AIS_ERR_BAD_HANDLE)
-        forget(checkpoint);
+        invalidate(checkpoint);
     ais_handle_put(checkpoint);
     return result;
 }
@@ -189,7 +191,7 @@ SaAisErrorT saCkptCheckpointUnlink(SaCkptHandleT ckptHandle, const SaNameT *chec
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     ais_set_name(&request.name, checkpointName);
-    result = ais_service_ask(&service->base, &request, sizeof request, SA_TIME_MAX);
+    result = ais_service_call(&service->base, &request, sizeof request, SA_TIME_MAX);
     ais_handle_put(service);
     return result;
 }
@@ -207,7 +209,7 @@ SaAisErrorT saCkptCheckpointRetentionDurationSet(SaCkptCheckpointHandleT checkpo
     if (checkpoint == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     request.checkpoint = checkpoint->number;
-    result = ais_service_ask(&ckpt_service_of(checkpoint)->base, &request, sizeof request, SA_TIME_MAX);
+    result = ais_service_call(&ckpt_service_of(checkpoint)->base, &request, sizeof request, SA_TIME_MAX);
     ais_handle_put(checkpoint);
     return result;
 }
@@ -219,7 +221,7 @@ SaAisErrorT saCkptActiveReplicaSet(SaCkptCheckpointHandleT checkpointHandle)
 
     if (checkpoint == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    result = ckpt_ask(checkpoint, CKPT_REQUEST_ACTIVE_REPLICA_SET, SA_TIME_MAX);
+    result = ckpt_call(checkpoint, CKPT_REQUEST_ACTIVE_REPLICA_SET, SA_TIME_MAX);
     ais_handle_put(checkpoint);
     return result;
 }

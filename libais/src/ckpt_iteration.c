@@ -1,5 +1,7 @@
-/* Walks over the sections.  They come many at a time, and stay in memory until the walk is finalized:
- * programs keep the section ids they are shown. */
+/*
+ * Iteration over sections. Sections are fetched in batches, which stay in memory until the iteration is
+ * finalized because programs keep pointers to the section ids.
+ */
 #include <stdlib.h>
 #include <string.h>
 
@@ -10,9 +12,9 @@
 /* A response to ITERATION_NEXT. */
 struct ckpt_batch {
     struct ckpt_batch *next;
-    size_t size;     /* bytes of `sections` */
-    size_t at;       /* of the section that comes next */
-    uint32_t left;   /* sections not shown yet */
+    size_t size;     /* size of `sections` in bytes */
+    size_t at;       /* offset of the next section */
+    uint32_t left;   /* sections not yet returned */
     uint8_t sections[];
 };
 
@@ -29,7 +31,7 @@ static void clean(void *object)
     pthread_mutex_destroy(&iteration->lock);
 }
 
-static SaAisErrorT ask_for_walk(struct ckpt_checkpoint *checkpoint, SaCkptSectionsChosenT chosen,
+static SaAisErrorT begin_iteration(struct ckpt_checkpoint *checkpoint, SaCkptSectionsChosenT chosen,
                                 SaTimeT expiration_time, uint32_t *number)
 {
     struct ckpt_iteration_initialize_request request = {
@@ -48,11 +50,11 @@ static SaAisErrorT ask_for_walk(struct ckpt_checkpoint *checkpoint, SaCkptSectio
     return result;
 }
 
-static SaAisErrorT end_walk(const struct ckpt_checkpoint *checkpoint, uint32_t number)
+static SaAisErrorT end_iteration(const struct ckpt_checkpoint *checkpoint, uint32_t number)
 {
     struct ckpt_iteration_request request = {.id = CKPT_REQUEST_ITERATION_FINALIZE, .iteration = number};
 
-    return ais_service_ask(&ckpt_service_of(checkpoint)->base, &request, sizeof request, SA_TIME_MAX);
+    return ais_service_call(&ckpt_service_of(checkpoint)->base, &request, sizeof request, SA_TIME_MAX);
 }
 
 SaAisErrorT saCkptSectionIterationInitialize(SaCkptCheckpointHandleT checkpointHandle,
@@ -72,7 +74,7 @@ SaAisErrorT saCkptSectionIterationInitialize(SaCkptCheckpointHandleT checkpointH
     if (iteration == NULL)
         return result;
     pthread_mutex_init(&iteration->lock, NULL);
-    result = ask_for_walk(checkpoint, sectionsChosen, expirationTime, &iteration->number);
+    result = begin_iteration(checkpoint, sectionsChosen, expirationTime, &iteration->number);
     if (result == SA_AIS_OK)
         *sectionIterationHandle = iteration->object.handle;
     else
@@ -81,8 +83,8 @@ SaAisErrorT saCkptSectionIterationInitialize(SaCkptCheckpointHandleT checkpointH
     return result;
 }
 
-/* Copies the sections of a response out of the ring. */
-static SaAisErrorT keep(struct ckpt_iteration *iteration, const void *response, size_t length)
+/* Copy the sections of a response out of the ring into a new batch. */
+static SaAisErrorT add_batch(struct ckpt_iteration *iteration, const void *response, size_t length)
 {
     const struct ckpt_iteration_next_response *head = response;
     struct ckpt_batch *batch;
@@ -117,13 +119,13 @@ static SaAisErrorT fetch(struct ckpt_iteration *iteration)
     if (response == NULL)
         return result;
     if (result == SA_AIS_OK)
-        result = keep(iteration, response, length);
+        result = add_batch(iteration, response, length);
     ais_call_end(connection);
     return result;
 }
 
-/* Since B.02 section ids are the program's, for saCkptSectionIdFree(). */
-static SaAisErrorT give_id(SaCkptSectionIdT *id)
+/* Replace the id with a copy. In B.02 the program owns it and calls saCkptSectionIdFree(). */
+static SaAisErrorT duplicate_id(SaCkptSectionIdT *id)
 {
     SaUint8T *own = malloc(id->idLen + (size_t)1);
 
@@ -134,7 +136,7 @@ static SaAisErrorT give_id(SaCkptSectionIdT *id)
     return SA_AIS_OK;
 }
 
-static SaAisErrorT show(struct ckpt_batch *batch, SaCkptSectionDescriptorT *shown)
+static SaAisErrorT next_section(struct ckpt_batch *batch, SaCkptSectionDescriptorT *descriptor)
 {
     struct ckpt_section section;
     size_t end;
@@ -145,7 +147,7 @@ static SaAisErrorT show(struct ckpt_batch *batch, SaCkptSectionDescriptorT *show
     end = batch->at + sizeof section + section.section_id_size;
     if (section.section_id_size > UINT16_MAX || end > batch->size)
         return SA_AIS_ERR_LIBRARY;
-    *shown = (SaCkptSectionDescriptorT){
+    *descriptor = (SaCkptSectionDescriptorT){
         .sectionId = {(SaUint16T)section.section_id_size, batch->sections + batch->at + sizeof section},
         .expirationTime = section.expiration_time,
         .sectionSize = section.section_size,
@@ -173,9 +175,9 @@ SaAisErrorT saCkptSectionIterationNext(SaCkptSectionIterationHandleT sectionIter
     if (iteration->batches == NULL || iteration->batches->left == 0)
         result = fetch(iteration);
     if (result == SA_AIS_OK)
-        result = show(iteration->batches, sectionDescriptor);
+        result = next_section(iteration->batches, sectionDescriptor);
     if (result == SA_AIS_OK && ckpt_service_of(iteration->object.owner)->base.major > 1)
-        result = give_id(&sectionDescriptor->sectionId);
+        result = duplicate_id(&sectionDescriptor->sectionId);
     pthread_mutex_unlock(&iteration->lock);
     ais_handle_put(iteration);
     return result;
@@ -188,7 +190,7 @@ SaAisErrorT saCkptSectionIterationFinalize(SaCkptSectionIterationHandleT section
 
     if (iteration == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    result = end_walk(iteration->object.owner, iteration->number);
+    result = end_iteration(iteration->object.owner, iteration->number);
     if (result == SA_AIS_OK || result == SA_AIS_ERR_BAD_HANDLE)
         (void)ais_handle_remove(iteration);
     ais_handle_put(iteration);

@@ -3,15 +3,15 @@
 
 #include "ckpt_vectors.h"
 
-/* The response as it lies in the ring. */
+/* A cursor into a read response that is still in the ring. */
 struct answer {
     const char *results; /* a ckpt_read_result for each element */
     const char *data;
-    size_t size; /* of the data that is left */
+    size_t size; /* bytes remaining in `data` */
 };
 
-/* Memory for all that is there, where the program gave none. */
-static SaAisErrorT make_room(SaCkptIOVectorElementT *element, SaSizeT size)
+/* Allocate a buffer for an element for which the program supplied none. */
+static SaAisErrorT allocate(SaCkptIOVectorElementT *element, SaSizeT size)
 {
     element->dataBuffer = malloc(size > 0 ? size : 1);
     if (element->dataBuffer == NULL)
@@ -20,31 +20,31 @@ static SaAisErrorT make_room(SaCkptIOVectorElementT *element, SaSizeT size)
     return SA_AIS_OK;
 }
 
-/* Copies what has come of an element; *complete: there is no more to come. */
-static SaAisErrorT take(SaCkptIOVectorElementT *element, SaSizeT done, struct answer *answer, int *complete)
+/* Copy one element's data out of the response. Set *complete if the element has been read in full. */
+static SaAisErrorT copy_element(SaCkptIOVectorElementT *element, SaSizeT done, struct answer *answer, int *complete)
 {
     struct ckpt_read_result got;
-    SaSizeT there;
+    SaSizeT available;
 
     memcpy(&got, answer->results, sizeof got);
     if (got.read_size > answer->size || element->dataOffset > got.section_size)
         return SA_AIS_ERR_LIBRARY;
-    there = got.section_size - element->dataOffset;
-    if (element->dataBuffer == NULL && make_room(element, there) != SA_AIS_OK)
+    available = got.section_size - element->dataOffset;
+    if (element->dataBuffer == NULL && allocate(element, available) != SA_AIS_OK)
         return SA_AIS_ERR_NO_MEMORY;
     if (got.read_size > element->dataSize - done)
         return SA_AIS_ERR_LIBRARY;
     memcpy((char *)element->dataBuffer + done, answer->data, got.read_size);
     element->readSize = done + got.read_size;
-    *complete = element->readSize >= (there < element->dataSize ? there : element->dataSize);
+    *complete = element->readSize >= (available < element->dataSize ? available : element->dataSize);
     answer->results += sizeof got;
     answer->data += got.read_size;
     answer->size -= got.read_size;
     return SA_AIS_OK;
 }
 
-/* The elements of a response up to the first that is cut short, with which the next request begins. */
-static SaAisErrorT take_all(struct ckpt_transfer *t, SaCkptIOVectorElementT *elements, const void *response,
+/* Copy the elements of a response up to the first incomplete one, where the next request resumes. */
+static SaAisErrorT copy_elements(struct ckpt_transfer *t, SaCkptIOVectorElementT *elements, const void *response,
                             size_t size)
 {
     const struct ckpt_read_response *head = response;
@@ -58,7 +58,7 @@ static SaAisErrorT take_all(struct ckpt_transfer *t, SaCkptIOVectorElementT *ele
     answer = (struct answer){(const char *)(head + 1), (const char *)response + fixed, size - fixed};
     for (uint32_t i = 0; i < t->taken; i++) {
         int complete;
-        SaAisErrorT result = take(&elements[t->at], t->done, &answer, &complete);
+        SaAisErrorT result = copy_element(&elements[t->at], t->done, &answer, &complete);
 
         if (result != SA_AIS_OK)
             return result;
@@ -85,10 +85,10 @@ static SaAisErrorT read_some(struct ckpt_transfer *t, SaCkptIOVectorElementT *el
     if (response == NULL)
         return result;
     if (result == SA_AIS_OK) {
-        result = take_all(t, elements, response, size);
+        result = copy_elements(t, elements, response, size);
         *bad = t->at;
     } else if (result == SA_AIS_ERR_INVALID_PARAM && t->done > 0) {
-        /* The section has become shorter since the request before: there is no more of it. */
+        /* The section has shrunk since the previous request, so this element is complete. */
         t->at++;
         t->done = 0;
         result = SA_AIS_OK;
@@ -99,7 +99,7 @@ static SaAisErrorT read_some(struct ckpt_transfer *t, SaCkptIOVectorElementT *el
     return result;
 }
 
-/* A failed read changes nothing but what lies in the program's buffers. */
+/* Restore the I/O vector after a failed read. Only the contents of the program's buffers stay changed. */
 static void restore(SaCkptIOVectorElementT *elements, const SaCkptIOVectorElementT *before, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {

@@ -1,4 +1,4 @@
-/* Sections as a whole: created, deleted, overwritten, given a time to live. */
+/* Operations on whole sections: create, delete, overwrite and set the expiration time. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -9,8 +9,8 @@ static SaSizeT first_piece(SaSizeT size)
     return size < CKPT_DATA_MAX ? size : CKPT_DATA_MAX;
 }
 
-/* The id that the executive has made up, in memory that becomes the program's. */
-static SaAisErrorT take_generated(const void *response, size_t size, SaCkptSectionIdT *id)
+/* Copy the section id that the daemon generated into memory that the program will own. */
+static SaAisErrorT copy_generated_id(const void *response, size_t size, SaCkptSectionIdT *id)
 {
     const struct ckpt_section_create_response *created = response;
     SaUint8T *copy;
@@ -48,7 +48,7 @@ static SaAisErrorT create(struct ckpt_checkpoint *checkpoint, SaCkptSectionCreat
     if (response == NULL)
         return result;
     if (result == SA_AIS_OK && id->idLen == 0)
-        result = take_generated(response, length, id);
+        result = copy_generated_id(response, length, id);
     ais_call_end(connection);
     return result;
 }
@@ -109,7 +109,7 @@ SaAisErrorT saCkptSectionOverwrite(SaCkptCheckpointHandleT checkpointHandle,
     return result;
 }
 
-static SaAisErrorT ask_section(SaCkptCheckpointHandleT handle, enum ckpt_request what,
+static SaAisErrorT call_section(SaCkptCheckpointHandleT handle, enum ckpt_request what,
                                const SaCkptSectionIdT *id, SaTimeT expiration_time)
 {
     struct ckpt_section_request request = {.id = (int32_t)what, .expiration_time = expiration_time};
@@ -136,18 +136,18 @@ static SaAisErrorT ask_section(SaCkptCheckpointHandleT handle, enum ckpt_request
 
 SaAisErrorT saCkptSectionDelete(SaCkptCheckpointHandleT checkpointHandle, const SaCkptSectionIdT *sectionId)
 {
-    return ask_section(checkpointHandle, CKPT_REQUEST_SECTION_DELETE, sectionId, 0);
+    return call_section(checkpointHandle, CKPT_REQUEST_SECTION_DELETE, sectionId, 0);
 }
 
 SaAisErrorT saCkptSectionExpirationTimeSet(SaCkptCheckpointHandleT checkpointHandle,
                                            const SaCkptSectionIdT *sectionId, SaTimeT expirationTime)
 {
-    return ask_section(checkpointHandle, CKPT_REQUEST_EXPIRATION_TIME_SET, sectionId, expirationTime);
+    return call_section(checkpointHandle, CKPT_REQUEST_EXPIRATION_TIME_SET, sectionId, expirationTime);
 }
 
-/* ------------------------------------------------------------------ memory that the library has given */
+/* ------------------------------------------------------------------ freeing library memory */
 
-static SaAisErrorT free_given(SaCkptCheckpointHandleT handle, void *memory)
+static SaAisErrorT free_allocated(SaCkptCheckpointHandleT handle, void *memory)
 {
     struct ckpt_checkpoint *checkpoint;
 
@@ -163,10 +163,10 @@ static SaAisErrorT free_given(SaCkptCheckpointHandleT handle, void *memory)
 
 SaAisErrorT saCkptSectionIdFree(SaCkptCheckpointHandleT checkpointHandle, SaUint8T *id)
 {
-    return free_given(checkpointHandle, id);
+    return free_allocated(checkpointHandle, id);
 }
 
 SaAisErrorT saCkptIOVectorElementDataFree(SaCkptCheckpointHandleT checkpointHandle, void *data)
 {
-    return free_given(checkpointHandle, data);
+    return free_allocated(checkpointHandle, data);
 }

@@ -1,4 +1,4 @@
-/* saCkptInitialize() to saCkptFinalize(), and the callbacks. */
+/* The checkpoint library's life cycle and callback dispatch. */
 #include "ckpt.h"
 
 static int on_event(void *context, const void *event, size_t size)
@@ -7,9 +7,9 @@ static int on_event(void *context, const void *event, size_t size)
     const struct response_header *head = event;
 
     if (head->id == CKPT_EVENT_CHECKPOINT_OPEN && size >= sizeof(struct ckpt_open_event))
-        return ckpt_opened(service, event);
+        return ckpt_on_opened(service, event);
     if (head->id == CKPT_EVENT_SYNCHRONIZE && size >= sizeof(struct ckpt_synchronize_event))
-        return ckpt_synchronized(service, event);
+        return ckpt_on_synchronized(service, event);
     return 0;
 }
 
@@ -22,7 +22,7 @@ static const struct ais_service_type TYPE = {
     .callbacks = offsetof(struct ckpt_service, callbacks),
     .callbacks_size = sizeof(SaCkptCallbacksT),
     .on_event = on_event,
-    .forget = ais_owned_remove,
+    .invalidate = ais_owned_remove,
 };
 
 SaAisErrorT saCkptInitialize(SaCkptHandleT *ckptHandle, const SaCkptCallbacksT *callbacks,

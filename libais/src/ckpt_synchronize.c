@@ -1,4 +1,4 @@
-/* Waiting until what was written is on all nodes, in the call or for a callback. */
+/* Waiting until all nodes have the writes to a checkpoint, synchronously or with a callback. */
 #include "ckpt.h"
 
 SaAisErrorT saCkptCheckpointSynchronize(SaCkptCheckpointHandleT checkpointHandle, SaTimeT timeout)
@@ -8,18 +8,18 @@ SaAisErrorT saCkptCheckpointSynchronize(SaCkptCheckpointHandleT checkpointHandle
 
     if (checkpoint == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    result = timeout <= 0 ? SA_AIS_ERR_TIMEOUT : ckpt_ask(checkpoint, CKPT_REQUEST_SYNCHRONIZE, timeout);
+    result = timeout <= 0 ? SA_AIS_ERR_TIMEOUT : ckpt_call(checkpoint, CKPT_REQUEST_SYNCHRONIZE, timeout);
     ais_handle_put(checkpoint);
     return result;
 }
 
-/* One that a callback is to tell the end of, which belongs to the checkpoint.  Its handle goes to the executive and back. */
+/* A pending asynchronous synchronisation, owned by the checkpoint. The daemon's event echoes its handle. */
 struct synchronization {
     struct ais_object object;
     SaInvocationT invocation;
 };
 
-static SaAisErrorT make(SaCkptCheckpointHandleT checkpoint, SaInvocationT invocation, uint64_t *handle)
+static SaAisErrorT add_pending(SaCkptCheckpointHandleT checkpoint, SaInvocationT invocation, uint64_t *handle)
 {
     struct ckpt_checkpoint *owner = ais_handle_get(checkpoint, AIS_KIND_CHECKPOINT);
     struct synchronization *made;
@@ -36,8 +36,8 @@ static SaAisErrorT make(SaCkptCheckpointHandleT checkpoint, SaInvocationT invoca
     return result;
 }
 
-/* Whether it was there, neither told of nor cancelled yet. */
-static int take(uint64_t handle, SaInvocationT *invocation)
+/* Remove a pending synchronisation. Return 0 if it was already reported or cancelled. */
+static int remove_pending(uint64_t handle, SaInvocationT *invocation)
 {
     struct synchronization *found = ais_handle_get(handle, AIS_KIND_SYNCHRONIZATION);
     int taken;
@@ -61,21 +61,21 @@ SaAisErrorT saCkptCheckpointSynchronizeAsync(SaCkptCheckpointHandleT checkpointH
         return SA_AIS_ERR_BAD_HANDLE;
     request.checkpoint = checkpoint->number;
     if (ckpt_service_of(checkpoint)->callbacks.saCkptCheckpointSynchronizeCallback != NULL)
-        result = make(checkpointHandle, invocation, &request.invocation);
+        result = add_pending(checkpointHandle, invocation, &request.invocation);
     if (result == SA_AIS_OK) {
-        result = ais_service_ask(&ckpt_service_of(checkpoint)->base, &request, sizeof request, SA_TIME_MAX);
+        result = ais_service_call(&ckpt_service_of(checkpoint)->base, &request, sizeof request, SA_TIME_MAX);
         if (result != SA_AIS_OK)
-            (void)take(request.invocation, &invocation);
+            (void)remove_pending(request.invocation, &invocation);
     }
     ais_handle_put(checkpoint);
     return result;
 }
 
-int ckpt_synchronized(struct ckpt_service *service, const struct ckpt_synchronize_event *event)
+int ckpt_on_synchronized(struct ckpt_service *service, const struct ckpt_synchronize_event *event)
 {
     SaInvocationT invocation;
 
-    if (!take(event->invocation, &invocation))
+    if (!remove_pending(event->invocation, &invocation))
         return 0;
     service->callbacks.saCkptCheckpointSynchronizeCallback(invocation, (SaAisErrorT)event->error);
     return 1;

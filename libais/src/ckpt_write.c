@@ -1,6 +1,6 @@
 #include "ckpt_vectors.h"
 
-/* The data of the elements in the request, behind their ids. */
+/* Append the elements' data to the request, after their section ids. Return the new number of parts. */
 static int add_data(struct ckpt_transfer *t, int parts)
 {
     const struct ckpt_vector *vectors = ckpt_transfer_vectors(t);

@@ -1,4 +1,4 @@
-/* The cluster membership service's client. */
+/* The cluster membership (CLM) client library. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,7 +11,7 @@
 struct clm_service {
     struct ais_service base;
     SaClmCallbacksT callbacks;
-    uint64_t stopped_at; /* number of the last event that is not to be seen any more */
+    uint64_t stopped_at; /* tracking events up to this number are dropped */
 };
 
 static struct clm_service *get(SaClmHandleT handle)
@@ -21,7 +21,7 @@ static struct clm_service *get(SaClmHandleT handle)
 
 /* ------------------------------------------------------------------ nodes */
 
-static void take_node(SaClmClusterNodeT *to, const struct clm_node *from)
+static void copy_node(SaClmClusterNodeT *to, const struct clm_node *from)
 {
     memset(to, 0, sizeof *to);
     to->nodeId = from->nodeid;
@@ -34,14 +34,14 @@ static void take_node(SaClmClusterNodeT *to, const struct clm_node *from)
     to->initialViewNumber = from->initial_view_number;
 }
 
-/* What is shown in place in a ring is not aligned. */
-static void take_notifications(SaClmClusterNotificationT *to, const void *from, uint32_t count)
+/* Items are copied with memcpy() because data in a ring is not aligned. */
+static void copy_notifications(SaClmClusterNotificationT *to, const void *from, uint32_t count)
 {
     struct clm_notification item;
 
     for (uint32_t i = 0; i < count; i++) {
         memcpy(&item, (const char *)from + i * sizeof item, sizeof item);
-        take_node(&to[i].clusterNode, &item.node);
+        copy_node(&to[i].clusterNode, &item.node);
         to[i].clusterChange = (SaClmClusterChangesT)item.change;
     }
 }
@@ -62,9 +62,9 @@ SaAisErrorT saClmClusterNodeGet(SaClmHandleT clmHandle, SaClmNodeIdT nodeId, SaT
         return SA_AIS_ERR_BAD_HANDLE;
     result = SA_AIS_ERR_TIMEOUT;
     if (timeout > 0)
-        result = ais_call(service->base.connection, &part, 1, ais_patience(timeout), &response, sizeof response);
+        result = ais_call(service->base.connection, &part, 1, ais_effective_timeout(timeout), &response, sizeof response);
     if (result == SA_AIS_OK)
-        take_node(clusterNode, &response.node);
+        copy_node(clusterNode, &response.node);
     ais_handle_put(service);
     return result;
 }
@@ -101,7 +101,7 @@ static SaAisErrorT fill_buffer(SaClmClusterNotificationBufferT *buffer, const vo
         return SA_AIS_ERR_NO_MEMORY;
     buffer->viewNumber = head.view_number;
     buffer->numberOfItems = head.member_count;
-    take_notifications(buffer->notification, (const char *)response + sizeof head, head.notification_count);
+    copy_notifications(buffer->notification, (const char *)response + sizeof head, head.notification_count);
     return SA_AIS_OK;
 }
 
@@ -169,7 +169,7 @@ SaAisErrorT saClmClusterTrackStop(SaClmHandleT clmHandle)
 
 /* ------------------------------------------------------------------ callbacks */
 
-static int tracked(struct clm_service *service, const struct clm_track_event *event, size_t size)
+static int on_track(struct clm_service *service, const struct clm_track_event *event, size_t size)
 {
     SaClmClusterNotificationBufferT buffer = {event->view_number, event->notification_count, NULL};
     uint32_t room = event->notification_count;
@@ -178,7 +178,7 @@ static int tracked(struct clm_service *service, const struct clm_track_event *ev
         || event->number <= __atomic_load_n(&service->stopped_at, __ATOMIC_ACQUIRE)
         || (size - sizeof *event) / sizeof(struct clm_notification) < event->notification_count)
         return 0;
-    /* Programs written for OpenAIS look at as many items as there are members. */
+    /* OpenAIS programs read numberOfMembers items, even if the buffer has fewer. */
     if (room < event->member_count)
         room = event->member_count;
     buffer.notification = calloc(room, sizeof *buffer.notification);
@@ -187,7 +187,7 @@ static int tracked(struct clm_service *service, const struct clm_track_event *ev
         service->callbacks.saClmClusterTrackCallback(&buffer, event->member_count, SA_AIS_ERR_NO_MEMORY);
         return 1;
     }
-    take_notifications(buffer.notification, event + 1, event->notification_count);
+    copy_notifications(buffer.notification, event + 1, event->notification_count);
     service->callbacks.saClmClusterTrackCallback(&buffer, event->member_count, SA_AIS_OK);
     free(buffer.notification);
     return 1;
@@ -199,12 +199,12 @@ static int on_event(void *context, const void *event, size_t size)
     struct clm_service *service = context;
 
     if (head->id == CLM_EVENT_TRACK && size >= sizeof(struct clm_track_event))
-        return tracked(service, event, size);
+        return on_track(service, event, size);
     if (head->id == CLM_EVENT_NODE_GET && size >= sizeof(struct clm_node_get_event)) {
         const struct clm_node_get_event *found = event;
         SaClmClusterNodeT node;
 
-        take_node(&node, &found->node);
+        copy_node(&node, &found->node);
         service->callbacks.saClmClusterNodeGetCallback(found->invocation, &node, (SaAisErrorT)found->error);
         return 1;
     }

@@ -1,4 +1,4 @@
-/* The life of a connection: time, state, end, and what becomes of it in a child process. */
+/* Deadlines, connection state, disconnecting, and connections inherited across fork(). */
 #define _GNU_SOURCE
 #include "connection.h"
 
@@ -14,9 +14,9 @@
 
 #include "fork.h"
 
-/* A dead executive may need a moment to be gone from the process table. */
-#define EXIT_LOOKS 4
-#define EXIT_LOOK_INTERVAL_NS 10000000L
+/* A daemon that has exited may take a moment to disappear from the process table. */
+#define EXIT_CHECKS 4
+#define EXIT_CHECK_INTERVAL_NS 10000000L
 
 static pthread_mutex_t all_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct ais_connection *all;
@@ -40,7 +40,7 @@ SaTimeT ais_deadline(SaTimeT timeout)
     return timeout <= 0 ? now : now + timeout;
 }
 
-/* Rounded up, so that nobody spins through the last millisecond. */
+/* Return the milliseconds until the deadline, rounded up so that callers do not spin in the last one. */
 int ais_ms_left(SaTimeT deadline, int at_most)
 {
     SaTimeT left;
@@ -65,9 +65,9 @@ SaAisErrorT ais_gone(const struct ais_connection *c)
 
 int ais_has_hung_up(const struct ais_connection *c)
 {
-    struct pollfd look = {.fd = c->fd};
+    struct pollfd check = {.fd = c->fd};
 
-    return poll(&look, 1, 0) > 0 && (look.revents & (POLLHUP | POLLERR | POLLNVAL)) != 0;
+    return poll(&check, 1, 0) > 0 && (check.revents & (POLLHUP | POLLERR | POLLNVAL)) != 0;
 }
 
 SaAisErrorT ais_ring_error(int64_t code)
@@ -94,7 +94,7 @@ size_t ais_message_max(const struct ais_connection *c)
     return c->message_max;
 }
 
-/* ------------------------------------------------------------------ end */
+/* ------------------------------------------------------------------ disconnecting */
 
 void ais_shut(struct ais_connection *c)
 {
@@ -103,19 +103,19 @@ void ais_shut(struct ais_connection *c)
     if (!__atomic_compare_exchange_n(&c->state, &open, AIS_SHUT, 0, __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
         return;
     c->hung_up = ais_has_hung_up(c);
-    /* The first wakes those who poll, the second a caller who waits for an answer. */
+    /* Wake the threads that poll the socket, then the thread that waits for a response. */
     (void)shutdown(c->fd, SHUT_RDWR);
     (void)ipc_ring_wake(c->response);
 }
 
 static int server_is_dead(const struct ais_connection *c)
 {
-    const struct timespec interval = {.tv_nsec = EXIT_LOOK_INTERVAL_NS};
+    const struct timespec interval = {.tv_nsec = EXIT_CHECK_INTERVAL_NS};
 
     if (!c->hung_up || c->server <= 0)
         return 0;
-    for (int look = 0; look < EXIT_LOOKS; look++) {
-        if (look > 0)
+    for (int check = 0; check < EXIT_CHECKS; check++) {
+        if (check > 0)
             (void)nanosleep(&interval, NULL);
         if (kill(c->server, 0) != 0)
             return errno == ESRCH;
@@ -123,7 +123,7 @@ static int server_is_dead(const struct ais_connection *c)
     return 0;
 }
 
-/* Nobody else would remove a dead executive's files. */
+/* Close the rings. If the daemon is dead, also remove its files, because no other process would. */
 static void close_rings(struct ais_connection *c)
 {
     int unlink_files = server_is_dead(c);
@@ -155,7 +155,7 @@ void ais_disconnect(struct ais_connection *c)
     ais_shut(c);
     if (c->state != AIS_FOREIGN) {
         close(c->fd);
-        ais_turn_destroy(&c->calling);
+        ais_timed_lock_destroy(&c->calling);
         pthread_mutex_destroy(&c->send_lock);
         pthread_mutex_destroy(&c->event_lock);
     }
@@ -175,7 +175,7 @@ void ais_connections_unlock(void)
     pthread_mutex_unlock(&all_lock);
 }
 
-/* A copy of the descriptor in the child would hide the parent's death from the executive. */
+/* Close inherited sockets in a child process: an open copy would hide the parent's exit from the daemon. */
 void ais_connections_disown(void)
 {
     for (struct ais_connection *c = all; c != NULL; c = c->next) {

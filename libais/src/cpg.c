@@ -1,4 +1,4 @@
-/* Closed process groups: handles, membership, and the calls that are one question and one answer. */
+/* The CPG client library: handles, membership and simple request/response calls. */
 #define _GNU_SOURCE
 #include "cpg_handle.h"
 
@@ -9,12 +9,12 @@
 
 #include "ipc_protocol.h"
 
-/* While an earlier join or leave is not ordered yet, which a change of the ring may delay. */
+/* Retries while an earlier join or leave is not yet ordered, which a membership change can delay. */
 #define BUSY_RETRIES 60000
 #define BUSY_PAUSE_NS 1000000L
 
-/* Calls of other threads may be under way; the executive notices the end of a connection in any case. */
-#define FAREWELL_TIMEOUT ((SaTimeT)SA_TIME_ONE_SECOND)
+/* Other threads' calls may delay the finalize request. The daemon notices the disconnect in any case. */
+#define FINALIZE_TIMEOUT ((SaTimeT)SA_TIME_ONE_SECOND)
 
 struct cpg_handle *cpg_handle_get(cpg_handle_t handle)
 {
@@ -45,15 +45,15 @@ cs_error_t cpg_copy_name(const struct cpg_name *from, uint32_t *length, uint8_t 
     return CS_OK;
 }
 
-/* ------------------------------------------------------------------ beginning and end */
+/* ------------------------------------------------------------------ library life cycle */
 
 static void destroy(struct ais_object *object)
 {
     struct cpg_handle *h = (struct cpg_handle *)object;
 
     ais_disconnect(h->connection);
-    cpg_forget_fragments(h);
-    cpg_forget_buffers(h);
+    cpg_free_fragments(h);
+    cpg_free_buffers(h);
     pthread_mutex_destroy(&h->long_lock);
     pthread_mutex_destroy(&h->buffer_lock);
     free(h);
@@ -83,7 +83,7 @@ cs_error_t cpg_model_initialize(cpg_handle_t *handle, cpg_model_t model, cpg_mod
     }
     pthread_mutex_init(&h->long_lock, NULL);
     pthread_mutex_init(&h->buffer_lock, NULL);
-    ais_sift(h->connection, cpg_collect_fragments, h);
+    ais_set_filter(h->connection, cpg_collect_fragments, h);
     result = ais_handle_add(&h->object, AIS_KIND_CPG, destroy);
     if (result != SA_AIS_OK) {
         destroy(&h->object);
@@ -115,7 +115,7 @@ cs_error_t cpg_finalize(cpg_handle_t handle)
     if (h == NULL)
         return CS_ERR_BAD_HANDLE;
     if (ais_handle_remove(h)) {
-        result = (cs_error_t)ais_call(h->connection, &part, 1, FAREWELL_TIMEOUT, &response, sizeof response);
+        result = (cs_error_t)ais_call(h->connection, &part, 1, FINALIZE_TIMEOUT, &response, sizeof response);
         ais_shut(h->connection);
         ais_owned_remove(h);
     }
@@ -123,7 +123,7 @@ cs_error_t cpg_finalize(cpg_handle_t handle)
     return result;
 }
 
-/* ------------------------------------------------------------------ what the library knows itself */
+/* ------------------------------------------------------------------ local calls */
 
 cs_error_t cpg_fd_get(cpg_handle_t handle, int *fd)
 {
@@ -169,7 +169,7 @@ cs_error_t cpg_max_atomic_msgsize_get(cpg_handle_t handle, uint32_t *size)
     return CS_OK;
 }
 
-/* As in corosync: TRY_AGAIN from a send tells when to wait. */
+/* Always report DISABLED, as corosync does. Senders learn of flow control from TRY_AGAIN. */
 cs_error_t cpg_flow_control_state_get(cpg_handle_t handle, cpg_flow_control_state_t *flow_control_enabled)
 {
     struct cpg_handle *h = cpg_handle_get(handle);
@@ -181,7 +181,7 @@ cs_error_t cpg_flow_control_state_get(cpg_handle_t handle, cpg_flow_control_stat
     return CS_OK;
 }
 
-/* ------------------------------------------------------------------ what the executive is asked */
+/* ------------------------------------------------------------------ requests to the daemon */
 
 static cs_error_t call_while_busy(struct cpg_handle *h, void *request, size_t size)
 {

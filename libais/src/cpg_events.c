@@ -1,4 +1,4 @@
-/* From events to callbacks; long messages are put together from their fragments. */
+/* CPG event dispatch, and reassembly of fragmented messages. */
 #include "cpg_handle.h"
 
 #include <stdlib.h>
@@ -6,11 +6,11 @@
 
 #include "ipc_protocol.h"
 
-/* A longer message is not put together, and so many bytes of unfinished ones are kept at most. */
+/* Size limits for one reassembled message and for all incomplete ones. A message beyond either is dropped. */
 #define MESSAGE_BYTES_MAX (512u * 1024 * 1024)
 #define UNFINISHED_BYTES_MAX (1024u * 1024 * 1024)
 
-/* An unfinished message: the head of a DELIVER event, then as much as has come. */
+/* An incomplete message: a DELIVER event header followed by the data received so far. */
 struct cpg_fragments {
     struct cpg_fragments *next;
     struct deliver_event *event;
@@ -28,7 +28,7 @@ static struct cpg_fragments **find_sender(struct cpg_handle *h, uint32_t nodeid,
     return at;
 }
 
-static void forget(struct cpg_fragments **at)
+static void drop_message(struct cpg_fragments **at)
 {
     struct cpg_fragments *gone = *at;
 
@@ -39,10 +39,10 @@ static void forget(struct cpg_fragments **at)
     free(gone);
 }
 
-void cpg_forget_fragments(struct cpg_handle *h)
+void cpg_free_fragments(struct cpg_handle *h)
 {
     while (h->fragments != NULL)
-        forget(&h->fragments);
+        drop_message(&h->fragments);
 }
 
 static void begin_message(struct cpg_handle *h, const struct partial_deliver_event *first)
@@ -72,7 +72,7 @@ static void begin_message(struct cpg_handle *h, const struct partial_deliver_eve
     h->fragments = message;
 }
 
-/* The whole message as a DELIVER event when this is its last fragment. */
+/* Add a fragment. Return the whole message as a DELIVER event if it is now complete, otherwise NULL. */
 static struct deliver_event *add_fragment(struct cpg_handle *h, const struct partial_deliver_event *part,
                                           size_t size)
 {
@@ -80,14 +80,14 @@ static struct deliver_event *add_fragment(struct cpg_handle *h, const struct par
     struct deliver_event *whole;
 
     if (part->type == PARTIAL_TYPE_FIRST) {
-        forget(at); /* its sender was interrupted and starts again */
+        drop_message(at); /* the sender was interrupted and has started again */
         begin_message(h, part);
         at = find_sender(h, part->nodeid, part->pid);
     }
     if (*at == NULL)
         return NULL;
     if (part->fraglen > size - sizeof *part || part->fraglen > (*at)->event->msglen - (*at)->received) {
-        forget(at);
+        drop_message(at);
         return NULL;
     }
     memcpy((char *)((*at)->event + 1) + (*at)->received, part + 1, part->fraglen);
@@ -97,7 +97,7 @@ static struct deliver_event *add_fragment(struct cpg_handle *h, const struct par
     whole = (*at)->received == (*at)->event->msglen ? (*at)->event : NULL;
     if (whole != NULL)
         (*at)->event = NULL;
-    forget(at);
+    drop_message(at);
     return whole;
 }
 
@@ -109,14 +109,14 @@ static int counts_fit(const struct confchg_event *event, size_t size)
     return size >= sizeof *event && entries <= (size - sizeof *event) / sizeof(struct address);
 }
 
-static void forget_left(struct cpg_handle *h, const struct confchg_event *event, size_t size)
+static void drop_messages_of_departed(struct cpg_handle *h, const struct confchg_event *event, size_t size)
 {
     const struct address *left = (const struct address *)(event + 1) + event->member_list_entries;
 
     if (h->fragments == NULL || !counts_fit(event, size))
         return;
     for (uint32_t i = 0; i < event->left_list_entries; i++)
-        forget(find_sender(h, left[i].nodeid, left[i].pid));
+        drop_message(find_sender(h, left[i].nodeid, left[i].pid));
 }
 
 int cpg_collect_fragments(void *context, void **event, size_t *size)
@@ -125,7 +125,7 @@ int cpg_collect_fragments(void *context, void **event, size_t *size)
     struct deliver_event *whole;
 
     if (*size >= sizeof(struct confchg_event) && head->id == CPG_EVENT_CONFCHG)
-        forget_left(context, *event, *size);
+        drop_messages_of_departed(context, *event, *size);
     if (head->id != CPG_EVENT_PARTIAL_DELIVER)
         return 1;
     if (*size < sizeof(struct partial_deliver_event))
@@ -146,7 +146,7 @@ static void name_of(struct cpg_name *name, uint32_t length, const uint8_t *value
     memcpy(name->value, value, CPG_MAX_NAME_LENGTH);
 }
 
-static int deliver(struct cpg_handle *h, struct deliver_event *event, size_t size)
+static int on_deliver(struct cpg_handle *h, struct deliver_event *event, size_t size)
 {
     struct cpg_name group;
 
@@ -159,8 +159,8 @@ static int deliver(struct cpg_handle *h, struct deliver_event *event, size_t siz
     return 1;
 }
 
-/* Behind the event lie members, left, joined, in the protocol's wider form; the program's takes its place. */
-static int change(struct cpg_handle *h, struct confchg_event *event, size_t size)
+/* The member, left and joined lists follow the event. They are converted in place to struct cpg_address. */
+static int on_confchg(struct cpg_handle *h, struct confchg_event *event, size_t size)
 {
     uint32_t members, left, joined;
     struct cpg_address *list = (struct cpg_address *)(event + 1);
@@ -186,7 +186,7 @@ static int change(struct cpg_handle *h, struct confchg_event *event, size_t size
     return 1;
 }
 
-static int change_of_ring(struct cpg_handle *h, const struct totem_confchg_event *event, size_t size)
+static int on_totem_confchg(struct cpg_handle *h, const struct totem_confchg_event *event, size_t size)
 {
     const struct cpg_ring_id ring = {event->ring_nodeid, event->ring_seq};
     const uint32_t *members = (const uint32_t *)((const char *)event + CPG_TOTEM_CONFCHG_LIST_OFFSET);
@@ -203,11 +203,11 @@ static int on_event(void *context, const void *event, size_t size)
 {
     switch (((const struct response_header *)event)->id) {
     case CPG_EVENT_DELIVER:
-        return deliver(context, (struct deliver_event *)event, size);
+        return on_deliver(context, (struct deliver_event *)event, size);
     case CPG_EVENT_CONFCHG:
-        return change(context, (struct confchg_event *)event, size);
+        return on_confchg(context, (struct confchg_event *)event, size);
     case CPG_EVENT_TOTEM_CONFCHG:
-        return change_of_ring(context, event, size);
+        return on_totem_confchg(context, event, size);
     default:
         return 0;
     }

@@ -1,11 +1,11 @@
-/* Walking over the groups of the cluster, of which the executive keeps a picture meanwhile. */
+/* Iteration over the cluster's process groups. The daemon keeps a snapshot for each iteration. */
 #include "cpg_handle.h"
 
 #include <string.h>
 
 #include "ipc_protocol.h"
 
-/* Belongs to the handle of the service. */
+/* The object behind a cpg_iteration_handle_t, owned by the cpg_handle. */
 struct iteration {
     struct ais_object object;
     uint64_t server_handle;

@@ -1,4 +1,4 @@
-/* Sending to the group that a handle has joined; what is too long for one request goes in fragments. */
+/* Multicast to the joined group. A message too long for one request is sent in fragments. */
 #define _GNU_SOURCE
 #include "cpg_handle.h"
 
@@ -6,7 +6,7 @@
 
 #include "connection.h"
 
-/* As libcpg: giving up means to send all again. */
+/* Retry a fragment as libcpg does, because giving up forces the caller to resend the whole message. */
 #define FRAGMENT_RETRIES 100
 #define FRAGMENT_PAUSE_NS 10000000L
 

@@ -1,4 +1,4 @@
-/* Buffers that the program and the executive both map, so that a send copies nothing. */
+/* Zero-copy buffers, mapped by both the program and the daemon. */
 #define _GNU_SOURCE
 #include "cpg_handle.h"
 
@@ -13,12 +13,12 @@
 
 #define FOLDER "/dev/shm/"
 
-/* A file there begins with a zc_header, a mcast_request follows, then comes what the program writes. */
+/* A mapped file that holds a zc_header, a mcast_request and then the program's data. */
 struct cpg_buffer {
     struct cpg_buffer *next;
     char *map;
     size_t map_size;
-    uint64_t server_address; /* the executive's name for it; 0: it has no zero copy, and gets messages */
+    uint64_t server_address; /* the daemon's id for it; 0 if the daemon lacks zero copy */
 };
 
 static void release(struct cpg_buffer *buffer)
@@ -27,7 +27,7 @@ static void release(struct cpg_buffer *buffer)
     free(buffer);
 }
 
-void cpg_forget_buffers(struct cpg_handle *h)
+void cpg_free_buffers(struct cpg_handle *h)
 {
     while (h->buffers != NULL) {
         struct cpg_buffer *next = h->buffers->next;
@@ -37,7 +37,7 @@ void cpg_forget_buffers(struct cpg_handle *h)
     }
 }
 
-/* Its place is reserved now, so that a full /dev/shm is an error here and no SIGBUS later. */
+/* Create and map the file. Space is reserved now, so a full /dev/shm causes an error instead of a SIGBUS. */
 static cs_error_t map_file(struct cpg_buffer *buffer, char *path)
 {
     int fd = mkostemp(path, O_CLOEXEC);
@@ -54,8 +54,8 @@ static cs_error_t map_file(struct cpg_buffer *buffer, char *path)
     return CS_ERR_NO_SPACE;
 }
 
-/* The executive removes the name when it takes the buffer. */
-static cs_error_t hand_over(struct cpg_handle *h, struct cpg_buffer *buffer, const char *path)
+/* Register the buffer with the daemon, which maps and unlinks the file. */
+static cs_error_t register_buffer(struct cpg_handle *h, struct cpg_buffer *buffer, const char *path)
 {
     struct zc_alloc_request request = {.id = CPG_REQUEST_ZC_ALLOC, .map_size = buffer->map_size};
     struct response_header response = {0};
@@ -94,7 +94,7 @@ cs_error_t cpg_zcb_alloc(cpg_handle_t handle, size_t size, void **buffer)
             free(b);
     }
     if (result == CS_OK) {
-        result = hand_over(h, b, path);
+        result = register_buffer(h, b, path);
         if (result != CS_OK)
             release(b);
     }
@@ -158,7 +158,7 @@ cs_error_t cpg_zcb_mcast_joined(cpg_handle_t handle, cpg_guarantee_t guarantee, 
 
     if (h == NULL)
         return CS_ERR_BAD_HANDLE;
-    /* libcpg allows 1 MiB, whose event stalls receivers that have libcpg. */
+    /* libcpg allows 1 MiB here, but an event of that size stalls receivers that use libcpg. */
     if (msg_len > CPG_ATOMIC_MESSAGE_MAX)
         result = CS_ERR_TOO_BIG;
     pthread_mutex_lock(&h->buffer_lock);

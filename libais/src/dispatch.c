@@ -1,7 +1,7 @@
 /*
- * Events.  Each lies in the event ring and has one byte on the socket, which comes after it.  An event is
- * taken only when its byte has come, and the byte goes before its callback runs unless more events wait:
- * so the descriptor is readable exactly while there is something to dispatch.
+ * Event dispatch. The daemon writes each event to the event ring and then one notification byte to the
+ * socket. An event is consumed only after its byte has arrived, and the byte is read before the callback runs
+ * unless more events are pending. So the descriptor is readable exactly while there are events to dispatch.
  */
 #define _GNU_SOURCE
 #include "connection.h"
@@ -12,18 +12,17 @@
 
 #include "ipc_protocol.h"
 
-/* An event that is not larger than this needs no memory of its own. */
+/* Events up to this size are copied to the stack instead of the heap. */
 #define SMALL_EVENT_BYTES 4096
 
 struct event {
-    void *data; /* `small` or allocated */
+    void *data; /* points to `small` or to heap memory */
     size_t size;
     size_t room;
     uint64_t small[SMALL_EVENT_BYTES / 8];
 };
 
-/* Events whose bytes are on the socket, looked up anew when all known ones are taken.  -1: the other side
- * has gone and left no more. */
+/* Return 1 if an announced event is pending, 0 if none is, and -1 if none is and the daemon has hung up. */
 static int count_announced(struct ais_connection *c)
 {
     char bytes[AIS_EVENTS_ANNOUNCED_MAX];
@@ -39,7 +38,7 @@ static int count_announced(struct ais_connection *c)
     return count > 0;
 }
 
-static SaAisErrorT make_room(struct event *event, size_t size)
+static SaAisErrorT allocate(struct event *event, size_t size)
 {
     if (size > event->room) {
         void *data = malloc(size);
@@ -62,9 +61,9 @@ static SaAisErrorT read_event(struct ais_connection *c, struct event *event)
     ssize_t size = ipc_ring_peek(c->event, &chunk, 0);
     SaAisErrorT result;
 
-    if (size < 0) /* a byte without an event */
+    if (size < 0) /* a notification byte without an event */
         return SA_AIS_ERR_LIBRARY;
-    result = make_room(event, (size_t)size);
+    result = allocate(event, (size_t)size);
     if (result != SA_AIS_OK) {
         (void)ipc_ring_unpeek(c->event);
         return result;
@@ -78,13 +77,13 @@ static SaAisErrorT read_event(struct ais_connection *c, struct event *event)
     return SA_AIS_OK;
 }
 
-void ais_sift(struct ais_connection *c, ais_sift_fn *sift, void *context)
+void ais_set_filter(struct ais_connection *c, ais_filter_fn *event_filter, void *context)
 {
-    c->sift = sift;
-    c->sift_context = context;
+    c->event_filter = event_filter;
+    c->filter_context = context;
 }
 
-/* 0: the event is used up. */
+/* Run the event filter. Return 0 if the event is dropped. */
 static int is_for_program(struct ais_connection *c, struct event *event)
 {
     void *data = event->data;
@@ -92,7 +91,7 @@ static int is_for_program(struct ais_connection *c, struct event *event)
 
     if (event->size < sizeof(struct response_header))
         return 0;
-    stays = c->sift == NULL || c->sift(c->sift_context, &data, &event->size);
+    stays = c->event_filter == NULL || c->event_filter(c->filter_context, &data, &event->size);
     if (data != event->data) {
         if (event->data != event->small)
             free(event->data);
@@ -102,7 +101,7 @@ static int is_for_program(struct ais_connection *c, struct event *event)
     return stays;
 }
 
-/* OK: `event` is the next one; TRY_AGAIN: there is none now. */
+/* Store the next event in `event`. Return TRY_AGAIN if none is pending. */
 static SaAisErrorT take_event(struct ais_connection *c, struct event *event)
 {
     SaAisErrorT result;
@@ -128,13 +127,15 @@ static void wait_for_event(struct ais_connection *c)
 }
 
 enum mode {
-    ONE,          /* one, without waiting */
-    ALL,          /* those that are there */
+    ONE,          /* one event, without waiting */
+    ALL,          /* all pending events */
     BLOCKING,     /* until the connection is shut */
-    ONE_BLOCKING, /* one, waiting for it */
+    ONE_BLOCKING, /* wait for one event */
 };
 
-/* OK; TRY_AGAIN: there was none; BAD_HANDLE: shut by a callback or another thread; or what went wrong. */
+/*
+ * Dispatch events. Return TRY_AGAIN if there was none, and BAD_HANDLE if the connection was shut meanwhile.
+ */
 static SaAisErrorT dispatch(struct ais_connection *c, enum mode mode, ais_event_fn *handle, void *context,
                             int *handled)
 {

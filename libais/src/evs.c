@@ -1,4 +1,4 @@
-/* The extended virtual synchrony service's client. */
+/* The extended virtual synchrony (EVS) client library. */
 #include <string.h>
 
 #include <evs.h>
@@ -11,7 +11,7 @@ struct evs_service {
     struct ais_service base;
     evs_callbacks_t callbacks;
     void *context;
-    uint32_t joined; /* groups */
+    uint32_t joined; /* number of joined groups */
 };
 
 static struct evs_service *get(evs_handle_t handle)
@@ -19,7 +19,7 @@ static struct evs_service *get(evs_handle_t handle)
     return ais_handle_get(handle, AIS_KIND_EVS);
 }
 
-/* ------------------------------------------------------------------ what the library knows itself */
+/* ------------------------------------------------------------------ local calls */
 
 cs_error_t evs_context_get(evs_handle_t handle, void **context)
 {
@@ -86,8 +86,8 @@ struct members {
     uint32_t nodeids[EVS_MEMBERS_MAX];
 };
 
-/* The list is as long as there are members; ais_call() wants all that is asked for. */
-static SaAisErrorT ask_members(struct evs_service *service, struct members *members)
+/* The response has a variable length, so ais_call() cannot be used. */
+static SaAisErrorT fetch_members(struct evs_service *service, struct members *members)
 {
     struct request_header request = {.id = EVS_REQUEST_MEMBERSHIP_GET};
     const struct iovec part = {&request, sizeof request};
@@ -120,7 +120,7 @@ cs_error_t evs_membership_get(evs_handle_t handle, unsigned int *local_nodeid, u
     service = get(handle);
     if (service == NULL)
         return CS_ERR_BAD_HANDLE;
-    result = ask_members(service, &members);
+    result = fetch_members(service, &members);
     if (result == SA_AIS_OK) {
         if (local_nodeid != NULL)
             *local_nodeid = members.head.local_nodeid;
@@ -198,7 +198,7 @@ cs_error_t evs_mcast_groups(evs_handle_t handle, evs_guarantee_t guarantee, cons
 
 /* ------------------------------------------------------------------ callbacks */
 
-static int configured(struct evs_service *service, const struct evs_confchg_event *event, size_t size)
+static int on_confchg(struct evs_service *service, const struct evs_confchg_event *event, size_t size)
 {
     const struct evs_ring_id ring_id = {event->ring_nodeid, event->ring_seq};
     const uint32_t *members = (const uint32_t *)(event + 1);
@@ -219,7 +219,7 @@ static int on_event(void *context, const void *event, size_t size)
     struct evs_service *service = context;
 
     if (head->id == EVS_EVENT_CONFCHG && size >= sizeof(struct evs_confchg_event))
-        return configured(service, event, size);
+        return on_confchg(service, event, size);
     if (head->id == EVS_EVENT_DELIVER && size >= sizeof(struct evs_deliver_event)) {
         const struct evs_deliver_event *message = event;
 

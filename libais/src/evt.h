@@ -1,4 +1,4 @@
-/* The objects behind the event service's handles, and what its files have in common. */
+/* Handle objects and helpers shared by the evt_*.c files. */
 #ifndef AIS_EVT_H
 #define AIS_EVT_H
 
@@ -9,21 +9,23 @@
 #include "saEvt.h"
 #include "service.h"
 
-/* A SaEvtHandleT. */
+/* The object behind a SaEvtHandleT. */
 struct evt_service {
     struct ais_service base;
     SaEvtCallbacksT callbacks;
-    pthread_mutex_t publishing; /* of what follows */
-    uint64_t next_id;           /* the first of the event ids that are reserved for us ... */
-    uint32_t ids;               /* ... and how many there are */
-    size_t unanswered;          /* bytes of events sent since the executive answered */
-    unsigned dispatching;       /* threads that are in saEvtDispatch() */
-    pthread_mutex_t delivering; /* of what follows */
+    pthread_mutex_t publishing; /* protects next_id, ids and unanswered */
+    uint64_t next_id;           /* the next event id reserved for this client */
+    uint32_t ids;               /* number of reserved ids left */
+    size_t unanswered;          /* bytes of events sent since the daemon last responded */
+    unsigned dispatching;       /* number of threads in saEvtDispatch() */
+    pthread_mutex_t delivering; /* protects `fetched` */
     struct evt_fetched *fetched; /* events whose callbacks are still to run */
 };
 
-/* A SaEvtChannelHandleT, which belongs to the service; the executive knows the channel by the same number.  While it is opened
- * asynchronously nobody else does. */
+/*
+ * The object behind a SaEvtChannelHandleT, owned by the service. The daemon identifies the channel by the
+ * same handle. During an asynchronous open the program does not have the handle yet.
+ */
 struct evt_channel {
     struct ais_object object;
     SaInvocationT invocation;
@@ -35,29 +37,29 @@ static inline struct evt_service *evt_service_of(const struct evt_channel *chann
     return channel->object.owner;
 }
 
-/* A SaEvtEventHandleT, which belongs to the channel: an event as it travels, which is what programs publish and get. */
+/* The object behind a SaEvtEventHandleT, owned by the channel. It stores the event in wire format. */
 struct evt_held {
     struct ais_object object;
-    int delivered;               /* by the service: it does not change any more */
-    pthread_mutex_t lock;        /* of what follows */
+    int delivered;               /* set for a received event, which is read-only */
+    pthread_mutex_t lock;        /* protects `head` and `rest` */
     struct evt_event head;
-    uint8_t *rest; /* sizes of patterns, publisher's name, patterns; data if it was delivered */
+    uint8_t *rest; /* pattern sizes, publisher name, patterns, and the data of a received event */
 };
 
-/* Bytes of `rest` without data. */
+/* Return the size of `rest` in bytes, excluding the event's data. */
 size_t evt_attributes_size(const struct evt_event *head);
 
-/* Makes a handle for an event; takes over the reference to the channel, and `rest` if it succeeds. */
+/* Create an event handle. Consumes the reference to the channel, and takes ownership of `rest` on success. */
 SaAisErrorT evt_hold(struct evt_channel *channel, const struct evt_event *head, uint8_t *rest, int delivered,
                      SaEvtEventHandleT *handle);
 
-/* Handles the notice that belongs to saEvtChannelOpenAsync(). */
-int evt_opened(struct evt_service *service, const struct evt_opened_notice *notice);
+/* Handle the notice that completes saEvtChannelOpenAsync(). */
+int evt_on_opened(struct evt_service *service, const struct evt_opened_notice *notice);
 
-/* Fetches events that wait for the program, if there still are some, and hands them over.  0: none was. */
+/* Fetch pending events from the daemon and run their callbacks. Return 0 if no callback ran. */
 int evt_deliver(struct evt_service *service, uint32_t at_most);
 
-/* Drops what was fetched for a subscription that there is no more. */
+/* Discard the fetched events of a cancelled subscription. */
 void evt_drop_fetched(struct evt_service *service, SaEvtChannelHandleT channel, SaEvtSubscriptionIdT subscription);
 
 #endif

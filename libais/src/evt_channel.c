@@ -1,9 +1,9 @@
-/* Channels: opened, closed, unlinked. */
+/* Opening, closing and unlinking event channels. */
 #include "evt.h"
 
 #define OPEN_FLAGS (SA_EVT_CHANNEL_PUBLISHER | SA_EVT_CHANNEL_SUBSCRIBER | SA_EVT_CHANNEL_CREATE)
 
-static void forget(struct evt_channel *channel)
+static void invalidate(struct evt_channel *channel)
 {
     (void)ais_handle_remove(channel);
     ais_owned_remove(channel);
@@ -11,8 +11,8 @@ static void forget(struct evt_channel *channel)
 
 /* ------------------------------------------------------------------ open */
 
-/* One that nobody but us knows; with a reference for the caller.  Takes over that to the service. */
-static struct evt_channel *make(struct evt_service *service, SaEvtChannelOpenFlagsT flags, SaAisErrorT *result)
+/* Create a channel object with a reference for the caller. Consumes the caller's reference to the service. */
+static struct evt_channel *new_channel(struct evt_service *service, SaEvtChannelOpenFlagsT flags, SaAisErrorT *result)
 {
     struct evt_channel *channel = ais_owned_make(service, AIS_KIND_CHANNEL, sizeof *channel, NULL, result);
 
@@ -26,7 +26,7 @@ static int is_name(const SaNameT *name)
     return name != NULL && name->length <= SA_MAX_NAME_LENGTH;
 }
 
-static SaAisErrorT ask_open(struct evt_channel *channel, enum evt_request id, const SaNameT *name,
+static SaAisErrorT request_open(struct evt_channel *channel, enum evt_request id, const SaNameT *name,
                             SaTimeT timeout)
 {
     struct evt_open_request request = {
@@ -37,10 +37,10 @@ static SaAisErrorT ask_open(struct evt_channel *channel, enum evt_request id, co
     };
 
     ais_set_name(&request.name, name);
-    return ais_service_ask(&evt_service_of(channel)->base, &request, sizeof request, timeout);
+    return ais_service_call(&evt_service_of(channel)->base, &request, sizeof request, timeout);
 }
 
-/* The executive need not open what nobody waits for any more. */
+/* Cancel an open request that has timed out. */
 static void abandon(const struct evt_channel *channel)
 {
     struct evt_channel_request request = {
@@ -67,19 +67,19 @@ SaAisErrorT saEvtChannelOpen(SaEvtHandleT evtHandle, const SaNameT *channelName,
     service = ais_handle_get(evtHandle, AIS_KIND_EVT);
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    channel = make(service, channelOpenFlags, &result);
+    channel = new_channel(service, channelOpenFlags, &result);
     if (channel == NULL)
         return result;
     result = SA_AIS_ERR_TIMEOUT;
     if (timeout > 0) {
-        result = ask_open(channel, EVT_REQUEST_CHANNEL_OPEN, channelName, timeout);
+        result = request_open(channel, EVT_REQUEST_CHANNEL_OPEN, channelName, timeout);
         if (result == SA_AIS_ERR_TIMEOUT)
             abandon(channel);
     }
     if (result == SA_AIS_OK)
         *channelHandle = channel->object.handle;
     else
-        forget(channel);
+        invalidate(channel);
     ais_handle_put(channel);
     return result;
 }
@@ -102,18 +102,18 @@ SaAisErrorT saEvtChannelOpenAsync(SaEvtHandleT evtHandle, SaInvocationT invocati
         ais_handle_put(service);
         return SA_AIS_ERR_INIT;
     }
-    channel = make(service, channelOpenFlags, &result);
+    channel = new_channel(service, channelOpenFlags, &result);
     if (channel == NULL)
         return result;
     channel->invocation = invocation;
-    result = ask_open(channel, EVT_REQUEST_CHANNEL_OPEN_ASYNC, channelName, SA_TIME_MAX);
+    result = request_open(channel, EVT_REQUEST_CHANNEL_OPEN_ASYNC, channelName, SA_TIME_MAX);
     if (result != SA_AIS_OK)
-        forget(channel);
+        invalidate(channel);
     ais_handle_put(channel);
     return result;
 }
 
-int evt_opened(struct evt_service *service, const struct evt_opened_notice *notice)
+int evt_on_opened(struct evt_service *service, const struct evt_opened_notice *notice)
 {
     struct evt_channel *channel = ais_handle_get(notice->invocation, AIS_KIND_CHANNEL);
     SaEvtChannelHandleT handle = SA_HANDLE_INVALID;
@@ -123,7 +123,7 @@ int evt_opened(struct evt_service *service, const struct evt_opened_notice *noti
     if (notice->error == SA_AIS_OK)
         handle = channel->object.handle;
     else
-        forget(channel);
+        invalidate(channel);
     service->callbacks.saEvtChannelOpenCallback(channel->invocation, handle, (SaAisErrorT)notice->error);
     ais_handle_put(channel);
     return 1;
@@ -139,9 +139,9 @@ SaAisErrorT saEvtChannelClose(SaEvtChannelHandleT channelHandle)
 
     if (channel == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    result = ais_service_ask(&evt_service_of(channel)->base, &request, sizeof request, SA_TIME_MAX);
+    result = ais_service_call(&evt_service_of(channel)->base, &request, sizeof request, SA_TIME_MAX);
     if (result == SA_AIS_OK || result == SA_AIS_ERR_BAD_HANDLE)
-        forget(channel);
+        invalidate(channel);
     ais_handle_put(channel);
     return result;
 }
@@ -158,7 +158,7 @@ SaAisErrorT saEvtChannelUnlink(SaEvtHandleT evtHandle, const SaNameT *channelNam
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     ais_set_name(&request.name, channelName);
-    result = ais_service_ask(&service->base, &request, sizeof request, SA_TIME_MAX);
+    result = ais_service_call(&service->base, &request, sizeof request, SA_TIME_MAX);
     ais_handle_put(service);
     return result;
 }

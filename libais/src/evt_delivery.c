@@ -1,14 +1,16 @@
-/* Events on their way: published, and delivered. */
+/* Publishing events and delivering them to callbacks. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "evt.h"
 
-/* Bytes of events that are sent without waiting: with what other threads send, they have to fit into the
- * request ring. */
+/*
+ * The limit in bytes for events sent without a response. They share the request ring with other threads'
+ * requests.
+ */
 #define UNANSWERED_MAX (256 * 1024)
 
-/* Bytes of events that are fetched together; a larger one comes alone. */
+/* The limit in bytes for one batch of fetched events. A larger event is fetched alone. */
 #define FETCHED_BYTES_MAX (128 * 1024)
 
 static SaAisErrorT publish(struct evt_service *service, struct iovec *parts, int count)
@@ -30,9 +32,12 @@ static SaAisErrorT publish(struct evt_service *service, struct iovec *parts, int
     return SA_AIS_OK;
 }
 
-/* An event gets its id here as long as some are reserved for us, and need not be answered then; now and then
- * one is, so that the executive keeps up.  What is retained is: there may be no room for it. */
-static SaAisErrorT publish_in_turn(struct evt_service *service, struct iovec *parts, int count, size_t size)
+/*
+ * Publish an event, with `publishing` held. While reserved ids remain, the library assigns the id and needs
+ * no response. It still waits for one after UNANSWERED_MAX bytes, so that the daemon keeps up, and for every
+ * retained event, because the daemon may have no room to retain it.
+ */
+static SaAisErrorT publish_locked(struct evt_service *service, struct iovec *parts, int count, size_t size)
 {
     struct evt_publish_request *request = parts[0].iov_base;
 
@@ -64,7 +69,7 @@ static SaAisErrorT publish_held(struct evt_held *event, const void *data, uint32
     request.event.data_size = size;
     if (channel->flags & SA_EVT_CHANNEL_PUBLISHER) {
         pthread_mutex_lock(&service->publishing);
-        result = publish_in_turn(service, parts, 3, sizeof request + parts[1].iov_len + size);
+        result = publish_locked(service, parts, 3, sizeof request + parts[1].iov_len + size);
         pthread_mutex_unlock(&service->publishing);
     }
     if (result == SA_AIS_OK)
@@ -72,14 +77,14 @@ static SaAisErrorT publish_held(struct evt_held *event, const void *data, uint32
     return result;
 }
 
-/* A channel that is closed takes its events along, but one may still be in another thread's hands. */
+/* Closing a channel invalidates its events, but another thread may still hold a reference to one. */
 static int is_open(const struct evt_channel *channel)
 {
-    void *there = ais_handle_get(channel->object.handle, AIS_KIND_CHANNEL);
+    void *found = ais_handle_get(channel->object.handle, AIS_KIND_CHANNEL);
 
-    if (there == NULL)
+    if (found == NULL)
         return 0;
-    ais_handle_put(there);
+    ais_handle_put(found);
     return 1;
 }
 
@@ -104,7 +109,7 @@ SaAisErrorT saEvtEventPublish(SaEvtEventHandleT eventHandle, const void *eventDa
     return result;
 }
 
-/* An event in the program's memory whose callback is still to run. */
+/* A fetched event whose callback has not run yet. */
 struct evt_fetched {
     struct evt_fetched *next;
     struct evt_delivery delivery;
@@ -118,8 +123,7 @@ static void drop(struct evt_fetched *event)
     free(event);
 }
 
-/* Copies an event out of the answer, of which there are `size` bytes.  NULL: there is no whole one, or no
- * memory. */
+/* Copy one event out of `size` bytes of a response. Return NULL if it is truncated or memory is exhausted. */
 static struct evt_fetched *unpack(const uint8_t *from, size_t size)
 {
     struct evt_fetched *event = calloc(1, sizeof *event);
@@ -142,8 +146,8 @@ static struct evt_fetched *unpack(const uint8_t *from, size_t size)
     return event;
 }
 
-/* Puts the events of an answer behind those that are there. */
-static void keep(struct evt_service *service, const void *answer, size_t size)
+/* Append the events of a response to the fetched list. */
+static void append_fetched(struct evt_service *service, const void *answer, size_t size)
 {
     const uint8_t *from = (const uint8_t *)answer + sizeof(struct evt_take_response);
     struct evt_take_response taken;
@@ -182,8 +186,8 @@ static struct evt_fetched *next(struct evt_service *service)
     return event;
 }
 
-/* 0: its channel was closed meanwhile, or there is no memory for a handle. */
-static int hand_over(struct evt_service *service, struct evt_fetched *event)
+/* Run the event's callback. Return 0 if its channel has been closed or no handle can be allocated. */
+static int run_callback(struct evt_service *service, struct evt_fetched *event)
 {
     struct evt_channel *channel = ais_handle_get(event->delivery.channel, AIS_KIND_CHANNEL);
     SaEvtEventHandleT handle;
@@ -210,11 +214,11 @@ int evt_deliver(struct evt_service *service, uint32_t at_most)
     (void)ais_call_begin(service->base.connection, &part, 1, SA_TIME_MAX, &answer, &size);
     if (answer == NULL)
         return 0;
-    keep(service, answer, size);
+    append_fetched(service, answer, size);
     ais_call_end(service->base.connection);
-    /* Those of another thread may be among them: who came for one takes one. */
+    /* The list may include events fetched by other threads, so stop after one if only one was requested. */
     while (!(delivered && at_most == 1) && (event = next(service)) != NULL) {
-        delivered |= hand_over(service, event);
+        delivered |= run_callback(service, event);
         drop(event);
     }
     return delivered;

@@ -1,4 +1,4 @@
-/* Events in the program's hands: made, described, looked at. */
+/* Allocating events, and setting and getting their attributes and data. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -64,9 +64,9 @@ SaAisErrorT saEvtEventFree(SaEvtEventHandleT eventHandle)
     return result;
 }
 
-/* ------------------------------------------------------------------ attributes set */
+/* ------------------------------------------------------------------ setting attributes */
 
-/* Bytes of the patterns; OK when all of them can be read and are within the limits. */
+/* Validate the patterns against the limits and store their total size in *size. */
 static SaAisErrorT measure(const SaEvtEventPatternArrayT *patterns, uint32_t *size)
 {
     *size = 0;
@@ -98,8 +98,8 @@ static void pack_patterns(const SaEvtEventPatternArrayT *patterns, uint8_t *size
     }
 }
 
-/* What is NULL stays as it is. */
-static SaAisErrorT describe(struct evt_held *event, const SaEvtEventPatternArrayT *patterns,
+/* Replace the event's patterns and publisher name. A NULL argument leaves that attribute unchanged. */
+static SaAisErrorT set_attributes(struct evt_held *event, const SaEvtEventPatternArrayT *patterns,
                             const SaNameT *publisher)
 {
     const struct evt_event old = event->head;
@@ -150,7 +150,7 @@ SaAisErrorT saEvtEventAttributesSet(SaEvtEventHandleT eventHandle,
         return SA_AIS_ERR_BAD_HANDLE;
     pthread_mutex_lock(&event->lock);
     if (!event->delivered)
-        result = describe(event, patternArray, publisherName);
+        result = set_attributes(event, patternArray, publisherName);
     if (result == SA_AIS_OK) {
         event->head.priority = priority;
         event->head.retention_time = retentionTime;
@@ -160,7 +160,7 @@ SaAisErrorT saEvtEventAttributesSet(SaEvtEventHandleT eventHandle,
     return result;
 }
 
-/* ------------------------------------------------------------------ attributes and data got */
+/* ------------------------------------------------------------------ getting attributes and data */
 
 static void free_patterns(SaEvtEventPatternArrayT *patterns, SaSizeT count)
 {
@@ -170,15 +170,15 @@ static void free_patterns(SaEvtEventPatternArrayT *patterns, SaSizeT count)
     patterns->patterns = NULL;
 }
 
-/* For a program that has no memory for them; it frees each pattern and the array. */
-static SaAisErrorT make_room(const struct evt_held *event, SaEvtEventPatternArrayT *patterns)
+/* Allocate the pattern array and buffers for a program that supplied none. The program frees them. */
+static SaAisErrorT allocate(const struct evt_held *event, SaEvtEventPatternArrayT *patterns)
 {
     uint32_t size;
 
     patterns->allocatedNumber = event->head.patterns;
     if (event->head.patterns == 0)
         return SA_AIS_OK;
-    /* The last one has no bytes: saEvtEventPatternFree() is not told how many there are. */
+    /* Add an empty entry as a terminator, because saEvtEventPatternFree() is not given a count. */
     patterns->patterns = calloc(event->head.patterns + (size_t)1, sizeof *patterns->patterns);
     if (patterns->patterns == NULL)
         return SA_AIS_ERR_NO_MEMORY;
@@ -194,7 +194,7 @@ static SaAisErrorT make_room(const struct evt_held *event, SaEvtEventPatternArra
     return SA_AIS_OK;
 }
 
-/* As much as there is room for; the sizes and the number tell how much it is. */
+/* Copy as much of the patterns as fits. The sizes and the count report the full amounts. */
 static SaAisErrorT copy_patterns(const struct evt_held *event, SaEvtEventPatternArrayT *patterns)
 {
     const uint8_t *from = event->rest + sizeof(uint32_t) * event->head.patterns + event->head.publisher_size;
@@ -202,7 +202,7 @@ static SaAisErrorT copy_patterns(const struct evt_held *event, SaEvtEventPattern
     uint32_t size;
 
     if (patterns->patterns == NULL)
-        result = make_room(event, patterns);
+        result = allocate(event, patterns);
     if (result != SA_AIS_OK)
         return result;
     patterns->patternsNumber = event->head.patterns;

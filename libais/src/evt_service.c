@@ -1,7 +1,7 @@
-/* saEvtInitialize() to saEvtFinalize(). */
+/* The event library's life cycle, callback dispatch and limits. */
 #include "evt.h"
 
-/* Events that are fetched together. */
+/* The maximum number of events in one fetched batch. */
 #define EVENTS_AT_ONCE 64
 
 static void prepare(void *object)
@@ -27,7 +27,7 @@ static int handle_notice(struct evt_service *service, const void *notice, size_t
     if (head->id == EVT_NOTICE_AVAILABLE)
         return evt_deliver(service, at_most);
     if (head->id == EVT_NOTICE_CHANNEL_OPENED && size >= sizeof(struct evt_opened_notice))
-        return evt_opened(service, notice);
+        return evt_on_opened(service, notice);
     return 0;
 }
 
@@ -36,9 +36,11 @@ static int on_notice(void *context, const void *notice, size_t size)
     return handle_notice(context, notice, size, 1);
 }
 
-/* Who dispatches all events gets them together.  Other threads that dispatch, too, are to have their share:
- * one event may take long. */
-static int on_notice_among_others(void *context, const void *notice, size_t size)
+/*
+ * Fetch events in batches only if this is the sole dispatching thread. Otherwise a slow callback would delay
+ * events that other threads could handle.
+ */
+static int on_notice_batched(void *context, const void *notice, size_t size)
 {
     struct evt_service *service = context;
     int alone = __atomic_load_n(&service->dispatching, __ATOMIC_RELAXED) == 1;
@@ -55,7 +57,7 @@ static const struct ais_service_type TYPE = {
     .callbacks_size = sizeof(SaEvtCallbacksT),
     .prepare = prepare,
     .clean = clean,
-    .forget = ais_owned_remove,
+    .invalidate = ais_owned_remove,
 };
 
 SaAisErrorT saEvtInitialize(SaEvtHandleT *evtHandle, const SaEvtCallbacksT *callbacks, SaVersionT *version)
@@ -77,7 +79,7 @@ SaAisErrorT saEvtDispatch(SaEvtHandleT evtHandle, SaDispatchFlagsT dispatchFlags
         return SA_AIS_ERR_BAD_HANDLE;
     __atomic_add_fetch(&service->dispatching, 1, __ATOMIC_RELAXED);
     result = ais_dispatch(service->base.connection, dispatchFlags,
-                          dispatchFlags == SA_DISPATCH_ONE ? on_notice : on_notice_among_others, service);
+                          dispatchFlags == SA_DISPATCH_ONE ? on_notice : on_notice_batched, service);
     __atomic_sub_fetch(&service->dispatching, 1, __ATOMIC_RELAXED);
     ais_handle_put(service);
     return result;
@@ -88,7 +90,7 @@ SaAisErrorT saEvtFinalize(SaEvtHandleT evtHandle)
     return ais_service_finalize(&TYPE, evtHandle);
 }
 
-static SaAisErrorT ask_channels(struct evt_service *service, SaLimitValueT *limit)
+static SaAisErrorT fetch_channel_limit(struct evt_service *service, SaLimitValueT *limit)
 {
     struct request_header request = {.id = EVT_REQUEST_LIMIT_GET};
     struct iovec part = {&request, sizeof request};
@@ -112,7 +114,7 @@ SaAisErrorT saEvtLimitGet(SaEvtHandleT evtHandle, SaEvtLimitIdT limitId, SaLimit
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     if (limitId == SA_EVT_MAX_NUM_CHANNELS_ID)
-        result = ask_channels(service, limitValue);
+        result = fetch_channel_limit(service, limitValue);
     else if (limitId == SA_EVT_MAX_EVT_SIZE_ID)
         limitValue->uint64Value = EVT_EVENT_DATA_MAX;
     else if (limitId == SA_EVT_MAX_PATTERN_SIZE_ID)

@@ -1,12 +1,10 @@
-/* Subscriptions, and events on their way to the program. */
+/* Event subscriptions, and clearing the retention time of an event. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "evt.h"
 
-/* ------------------------------------------------------------------ subscribing */
-
-/* Bytes of the filters' patterns; OK when all of them can be read and are within the limits. */
+/* Validate the filters against the limits and store the total size of their patterns in *size. */
 static SaAisErrorT measure(const SaEvtEventFilterArrayT *filters, size_t *size)
 {
     *size = 0;
@@ -100,7 +98,7 @@ SaAisErrorT saEvtEventUnsubscribe(SaEvtChannelHandleT channelHandle, SaEvtSubscr
 
     if (channel == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    result = ais_service_ask(&evt_service_of(channel)->base, &request, sizeof request, SA_TIME_MAX);
+    result = ais_service_call(&evt_service_of(channel)->base, &request, sizeof request, SA_TIME_MAX);
     if (result == SA_AIS_OK)
         evt_drop_fetched(evt_service_of(channel), channelHandle, subscriptionId);
     ais_handle_put(channel);
@@ -119,7 +117,7 @@ SaAisErrorT saEvtEventRetentionTimeClear(SaEvtChannelHandleT channelHandle, SaEv
 
     if (channel == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    result = ais_service_ask(&evt_service_of(channel)->base, &request, sizeof request, SA_TIME_MAX);
+    result = ais_service_call(&evt_service_of(channel)->base, &request, sizeof request, SA_TIME_MAX);
     ais_handle_put(channel);
     return result;
 }

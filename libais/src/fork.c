@@ -23,7 +23,7 @@ static void after_in_child(void)
     after_in_parent();
 }
 
-static void watch(void)
+static void install_handlers(void)
 {
     (void)pthread_atfork(before, after_in_parent, after_in_child);
 }
@@ -32,6 +32,6 @@ unsigned ais_process(void)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
 
-    pthread_once(&once, watch);
+    pthread_once(&once, install_handlers);
     return process;
 }

@@ -1,9 +1,14 @@
-/* A child process must not inherit what another thread was about to change, and not use what is its parent's. */
+/*
+ * Handlers for fork(). They keep a child from inheriting half-updated tables or using its parent's
+ * connections.
+ */
 #ifndef AIS_FORK_H
 #define AIS_FORK_H
 
-/* A number that this process has and its child processes have not.  Has to be asked for before there is anything to
- * inherit. */
+/*
+ * Return a number that differs between this process and its children. The first call installs the fork
+ * handlers, so call it before creating anything that a child could inherit.
+ */
 unsigned ais_process(void);
 
 void ais_handles_lock(void);

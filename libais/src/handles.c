@@ -1,4 +1,4 @@
-/* Handles: the place in a table in the low bits, a serial number that is never given twice above. */
+/* The handle table. A handle has the slot index in its low bits and a unique serial number above them. */
 #include "client.h"
 
 #include <pthread.h>
@@ -10,13 +10,13 @@
 #define SLOT_BITS 20
 #define SLOTS_MAX (1u << SLOT_BITS)
 #define SLOTS_FIRST 64u
-/* So that small numbers, such as what other libraries give out, are never handles. */
+/* Serial numbers start high so that small numbers, such as other libraries' handles, are never valid. */
 #define SERIAL_FIRST 0x5a1000u
 
 static pthread_mutex_t table_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct ais_object **table;
 static uint32_t table_size;
-static uint32_t next_slot; /* where to look for a free one: as far from the last as possible */
+static uint32_t next_slot; /* where the search for a free slot starts; rotating delays reuse */
 static uint64_t next_serial = SERIAL_FIRST;
 
 void ais_handles_lock(void)
@@ -142,7 +142,7 @@ int ais_handle_remove(void *object)
     return found;
 }
 
-/* ------------------------------------------------------------------ objects that belong to others */
+/* ------------------------------------------------------------------ owned objects */
 
 static void destroy_owned(struct ais_object *object)
 {
@@ -177,7 +177,7 @@ static int belongs_to(const struct ais_object *object, const void *owner)
     return object != NULL;
 }
 
-/* The first from there on, with a reference; NULL: there is none. */
+/* Return the first object at or after *slot that `owner` owns, with a new reference, or NULL. */
 static struct ais_object *find_owned(const void *owner, uint32_t *slot)
 {
     struct ais_object *object = NULL;

@@ -1,4 +1,6 @@
-/* How a connection begins: a socket in the abstract namespace, one question, one answer, three rings. */
+/*
+ * Connecting to the daemon: open its abstract socket, exchange one request and response, and map three rings.
+ */
 #define _GNU_SOURCE
 #include "connection.h"
 
@@ -12,11 +14,11 @@
 
 #include "ipc_protocol.h"
 
-/* What all of corosync's libraries ask for. */
-#define MESSAGE_BYTES_WISHED (1024 * 1024)
+/* The message size that all of corosync's libraries request. */
+#define MESSAGE_BYTES_REQUESTED (1024 * 1024)
 #define MESSAGE_BYTES_MAX (16 * 1024 * 1024)
 
-static SaAisErrorT refusal(int code)
+static SaAisErrorT error_from_errno(int code)
 {
     switch (code) {
     case EAGAIN:
@@ -46,7 +48,7 @@ static int dial(int fd, const struct sockaddr_un *address)
     return result;
 }
 
-/* With libqb's file services are looked for in the file system first, see ipc/addresses.py. */
+/* Try file system sockets first if libqb's marker file exists; see ipc/addresses.py. */
 static int dial_path(int fd, const char *service)
 {
     static const char *const directories[] = {"/run", "/tmp"};
@@ -68,21 +70,21 @@ static SaAisErrorT open_socket(int *fd, const char *service, SaAisErrorT absent)
 
     *fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (*fd < 0)
-        return refusal(errno);
-    /* The name is padded with NULs to its full length: they are part of it. */
+        return error_from_errno(errno);
+    /* The name is padded with NULs to the full length, and the padding is part of the address. */
     strncpy(address.sun_path + 1, service, sizeof address.sun_path - 2);
     if (dial_path(*fd, service) == 0 || dial(*fd, &address) == 0)
         return SA_AIS_OK;
-    return errno == ECONNREFUSED ? absent : refusal(errno);
+    return errno == ECONNREFUSED ? absent : error_from_errno(errno);
 }
 
-static SaAisErrorT receive_answer(int fd, struct connect_response *answer)
+static SaAisErrorT receive_response(int fd, struct connect_response *response)
 {
     size_t received = 0;
 
-    while (received < sizeof *answer) {
+    while (received < sizeof *response) {
         struct pollfd look = {.fd = fd, .events = POLLIN};
-        ssize_t more = recv(fd, (char *)answer + received, sizeof *answer - received, 0);
+        ssize_t more = recv(fd, (char *)response + received, sizeof *response - received, 0);
 
         if (more > 0)
             received += (size_t)more;
@@ -91,11 +93,11 @@ static SaAisErrorT receive_answer(int fd, struct connect_response *answer)
         else
             (void)poll(&look, 1, -1);
     }
-    if (answer->error != 0)
-        return answer->error == INT32_MIN ? SA_AIS_ERR_LIBRARY : refusal(abs(answer->error));
-    if (answer->connection_type != IPC_CONNECTION_TYPE_SHM)
+    if (response->error != 0)
+        return response->error == INT32_MIN ? SA_AIS_ERR_LIBRARY : error_from_errno(abs(response->error));
+    if (response->connection_type != IPC_CONNECTION_TYPE_SHM)
         return SA_AIS_ERR_NOT_SUPPORTED;
-    if (answer->max_msg_size == 0 || answer->max_msg_size > MESSAGE_BYTES_MAX)
+    if (response->max_msg_size == 0 || response->max_msg_size > MESSAGE_BYTES_MAX)
         return SA_AIS_ERR_LIBRARY;
     return SA_AIS_OK;
 }
@@ -106,43 +108,43 @@ static SaAisErrorT open_ring(ipc_ring **ring, uint8_t base[IPC_RING_NAME_SIZE], 
 
     base[IPC_RING_NAME_SIZE - 1] = 0;
     result = ipc_ring_open(ring, (const char *)base, message_max);
-    return result == 0 ? SA_AIS_OK : refusal(-result);
+    return result == 0 ? SA_AIS_OK : error_from_errno(-result);
 }
 
-static SaAisErrorT shake_hands(struct ais_connection *c, struct connect_response *answer)
+static SaAisErrorT handshake(struct ais_connection *c, struct connect_response *response)
 {
-    struct connect_request question = {
-        .id = IPC_CONNECT_ID, .size = sizeof question, .max_msg_size = MESSAGE_BYTES_WISHED};
+    struct connect_request request = {
+        .id = IPC_CONNECT_ID, .size = sizeof request, .max_msg_size = MESSAGE_BYTES_REQUESTED};
     struct ucred server;
     socklen_t size = sizeof server;
     SaAisErrorT result;
 
-    if (send(c->fd, &question, sizeof question, MSG_NOSIGNAL) != (ssize_t)sizeof question)
+    if (send(c->fd, &request, sizeof request, MSG_NOSIGNAL) != (ssize_t)sizeof request)
         return SA_AIS_ERR_LIBRARY;
-    result = receive_answer(c->fd, answer);
+    result = receive_response(c->fd, response);
     if (result != SA_AIS_OK)
         return result;
     if (getsockopt(c->fd, SOL_SOCKET, SO_PEERCRED, &server, &size) == 0)
         c->server = server.pid;
-    c->message_max = answer->max_msg_size;
-    result = open_ring(&c->request, answer->request, answer->max_msg_size);
+    c->message_max = response->max_msg_size;
+    result = open_ring(&c->request, response->request, response->max_msg_size);
     if (result == SA_AIS_OK)
-        result = open_ring(&c->response, answer->response, answer->max_msg_size);
+        result = open_ring(&c->response, response->response, response->max_msg_size);
     if (result == SA_AIS_OK)
-        result = open_ring(&c->event, answer->event, answer->max_msg_size);
+        result = open_ring(&c->event, response->event, response->max_msg_size);
     return result;
 }
 
 SaAisErrorT ais_connect(struct ais_connection **connection, const char *service, SaAisErrorT absent)
 {
     struct ais_connection *c = calloc(1, sizeof *c);
-    struct connect_response *answer = malloc(sizeof *answer);
+    struct connect_response *response = malloc(sizeof *response);
     SaAisErrorT result = SA_AIS_ERR_NO_MEMORY;
 
-    if (c != NULL && answer != NULL) {
+    if (c != NULL && response != NULL) {
         result = open_socket(&c->fd, service, absent);
         if (result == SA_AIS_OK)
-            result = shake_hands(c, answer);
+            result = handshake(c, response);
         if (result != SA_AIS_OK) {
             ipc_ring_close(c->request, 0);
             ipc_ring_close(c->response, 0);
@@ -150,12 +152,12 @@ SaAisErrorT ais_connect(struct ais_connection **connection, const char *service,
                 close(c->fd);
         }
     }
-    free(answer);
+    free(response);
     if (result != SA_AIS_OK) {
         free(c);
         return result;
     }
-    ais_turn_init(&c->calling);
+    ais_timed_lock_init(&c->calling);
     pthread_mutex_init(&c->send_lock, NULL);
     pthread_mutex_init(&c->event_lock, NULL);
     ais_connection_register(c);

@@ -1,4 +1,4 @@
-/* The lock service. */
+/* The lock service (LCK) client library. */
 #include "ipc_protocol.h"
 #include "lck_protocol.h"
 #include "saLck.h"
@@ -6,27 +6,27 @@
 #include "waiting.h"
 
 #define LOCK_FLAGS (SA_LCK_LOCK_NO_QUEUE | SA_LCK_LOCK_ORPHAN)
-/* The executive says itself when a time-out is over; this long after it nothing more is waited for. */
+/* The daemon enforces lock timeouts. The library gives up only this much later. */
 #define GRACE ((SaTimeT)SA_TIME_ONE_SECOND)
 
-/* A SaLckHandleT. */
+/* The object behind a SaLckHandleT. */
 struct lck_service {
     struct ais_service base;
     SaLckCallbacksT callbacks;
     struct ais_waiting waiting;
 };
 
-/* A SaLckResourceHandleT, which belongs to the service; the executive knows it by the same number. */
+/* The object behind a SaLckResourceHandleT, owned by the service. The daemon uses the same handle. */
 struct lck_resource {
     struct ais_object object;
     SaInvocationT invocation;
 };
 
-/* A SaLckLockIdT, the same; it belongs to the resource. */
+/* The object behind a SaLckLockIdT, owned by the resource. The daemon uses the same id. */
 struct lck_lock {
     struct ais_object object;
     SaInvocationT invocation;
-    uint64_t number; /* 0 until it is granted */
+    uint64_t number; /* the fencing token; 0 until the lock is granted */
 };
 
 static struct lck_service *service_of(const struct lck_resource *resource)
@@ -39,13 +39,13 @@ static struct lck_resource *resource_of(const struct lck_lock *lock)
     return lock->object.owner;
 }
 
-static void forget(struct lck_resource *resource)
+static void invalidate(struct lck_resource *resource)
 {
     (void)ais_handle_remove(resource);
     ais_owned_remove(resource);
 }
 
-/* No two threads of a process have the same, also one after the other. */
+/* Return a number for the calling thread that is never reused within the process. */
 static uint64_t thread_number(void)
 {
     static uint64_t last;
@@ -56,7 +56,7 @@ static uint64_t thread_number(void)
     return number;
 }
 
-/* ------------------------------------------------------------------ the whole service */
+/* ------------------------------------------------------------------ library life cycle and callbacks */
 
 static void prepare(void *object)
 {
@@ -72,7 +72,7 @@ static void clean(void *object)
     ais_waiting_destroy(&service->waiting);
 }
 
-static void forget_all(void *object)
+static void invalidate_all(void *object)
 {
     struct lck_service *service = object;
 
@@ -90,7 +90,7 @@ static int on_opened(struct lck_service *service, const struct lck_opened_notice
     if (notice->error == SA_AIS_OK)
         handle = resource->object.handle;
     else
-        forget(resource);
+        invalidate(resource);
     service->callbacks.saLckResourceOpenCallback(resource->invocation, handle, (SaAisErrorT)notice->error);
     ais_handle_put(resource);
     return 1;
@@ -153,7 +153,7 @@ static const struct ais_service_type TYPE = {
     .on_event = on_notice,
     .prepare = prepare,
     .clean = clean,
-    .forget = forget_all,
+    .invalidate = invalidate_all,
 };
 
 SaAisErrorT saLckInitialize(SaLckHandleT *lckHandle, const SaLckCallbacksT *lckCallbacks, SaVersionT *version)
@@ -212,14 +212,14 @@ SaAisErrorT saLckLimitGet(SaLckHandleT lckHandle, SaLckLimitIdT limitId, SaLimit
 
 /* ------------------------------------------------------------------ resources */
 
-static SaAisErrorT ask_about(const struct lck_resource *resource, enum lck_request id)
+static SaAisErrorT call_resource(const struct lck_resource *resource, enum lck_request id)
 {
     struct lck_resource_request request = {.id = (int32_t)id, .resource = resource->object.handle};
 
-    return ais_service_ask(&service_of(resource)->base, &request, sizeof request, SA_TIME_MAX);
+    return ais_service_call(&service_of(resource)->base, &request, sizeof request, SA_TIME_MAX);
 }
 
-static SaAisErrorT ask_open(struct lck_resource *resource, enum lck_request id, const SaNameT *name,
+static SaAisErrorT request_open(struct lck_resource *resource, enum lck_request id, const SaNameT *name,
                             SaLckResourceOpenFlagsT flags, SaTimeT timeout)
 {
     struct lck_open_request request = {.id = (int32_t)id, .resource = resource->object.handle, .flags = flags};
@@ -228,9 +228,9 @@ static SaAisErrorT ask_open(struct lck_resource *resource, enum lck_request id, 
     SaAisErrorT result;
 
     ais_set_name(&request.name, name);
-    result = ais_service_ask(&service_of(resource)->base, &request, sizeof request, timeout);
+    result = ais_service_call(&service_of(resource)->base, &request, sizeof request, timeout);
     if (result == SA_AIS_ERR_TIMEOUT)
-        (void)ais_tell(service_of(resource)->base.connection, &part, 1);
+        (void)ais_call_no_wait(service_of(resource)->base.connection, &part, 1);
     return result;
 }
 
@@ -252,11 +252,11 @@ SaAisErrorT saLckResourceOpen(SaLckHandleT lckHandle, const SaNameT *lockResourc
     resource = ais_owned_make(service, AIS_KIND_RESOURCE, sizeof *resource, NULL, &result);
     if (resource == NULL)
         return result;
-    result = ask_open(resource, LCK_REQUEST_RESOURCE_OPEN, lockResourceName, resourceFlags, timeout);
+    result = request_open(resource, LCK_REQUEST_RESOURCE_OPEN, lockResourceName, resourceFlags, timeout);
     if (result == SA_AIS_OK)
         *lockResourceHandle = resource->object.handle;
     else
-        forget(resource);
+        invalidate(resource);
     ais_handle_put(resource);
     return result;
 }
@@ -283,9 +283,9 @@ SaAisErrorT saLckResourceOpenAsync(SaLckHandleT lckHandle, SaInvocationT invocat
     if (resource == NULL)
         return result;
     resource->invocation = invocation;
-    result = ask_open(resource, LCK_REQUEST_RESOURCE_OPEN_ASYNC, lockResourceName, resourceFlags, SA_TIME_MAX);
+    result = request_open(resource, LCK_REQUEST_RESOURCE_OPEN_ASYNC, lockResourceName, resourceFlags, SA_TIME_MAX);
     if (result != SA_AIS_OK)
-        forget(resource);
+        invalidate(resource);
     ais_handle_put(resource);
     return result;
 }
@@ -297,9 +297,9 @@ SaAisErrorT saLckResourceClose(SaLckResourceHandleT lockResourceHandle)
 
     if (resource == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    result = ask_about(resource, LCK_REQUEST_RESOURCE_CLOSE);
+    result = call_resource(resource, LCK_REQUEST_RESOURCE_CLOSE);
     if (result == SA_AIS_OK || result == SA_AIS_ERR_BAD_HANDLE)
-        forget(resource);
+        invalidate(resource);
     ais_handle_put(resource);
     return result;
 }
@@ -311,7 +311,7 @@ SaAisErrorT saLckLockPurge(SaLckResourceHandleT lockResourceHandle)
 
     if (resource == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    result = ask_about(resource, LCK_REQUEST_PURGE);
+    result = call_resource(resource, LCK_REQUEST_PURGE);
     ais_handle_put(resource);
     return result;
 }
@@ -342,16 +342,16 @@ static struct lck_lock_request request_for(const struct lck_lock *lock, enum lck
     };
 }
 
-static void take_back(struct lck_lock *lock)
+static void cancel_request(struct lck_lock *lock)
 {
     struct lck_unlock_request request = {.id = LCK_REQUEST_UNLOCK, .lock = lock->object.handle};
     struct iovec part = {&request, sizeof request};
 
-    (void)ais_tell(service_of(resource_of(lock))->base.connection, &part, 1);
+    (void)ais_call_no_wait(service_of(resource_of(lock))->base.connection, &part, 1);
 }
 
-/* Who has to wait does so on another connection. */
-static SaAisErrorT settle(struct lck_lock *lock, struct lck_lock_request *request,
+/* Request the lock and wait for the outcome. A queued request waits on a separate connection. */
+static SaAisErrorT request_and_wait(struct lck_lock *lock, struct lck_lock_request *request,
                           struct lck_lock_response *response)
 {
     struct lck_service *service = service_of(resource_of(lock));
@@ -361,13 +361,13 @@ static SaAisErrorT settle(struct lck_lock *lock, struct lck_lock_request *reques
     SaAisErrorT result = ais_call(service->base.connection, &part, 1, timeout, response, sizeof *response);
 
     if (result == SA_AIS_ERR_TIMEOUT)
-        take_back(lock);
+        cancel_request(lock);
     if (result != SA_AIS_OK || response->ticket == 0)
         return result;
     wait.ticket = response->ticket;
     result = ais_waiting_call(&service->waiting, &wait, sizeof wait, response, sizeof *response);
     if (result != SA_AIS_OK && result != SA_AIS_ERR_TIMEOUT)
-        take_back(lock);
+        cancel_request(lock);
     return result;
 }
 
@@ -392,10 +392,10 @@ SaAisErrorT saLckResourceLock(SaLckResourceHandleT lockResourceHandle, SaLckLock
     if (lock == NULL)
         return result;
     *lockId = lock->object.handle;
-    request = request_for(lock, LCK_REQUEST_LOCK, lockMode, lockFlags, waiterSignal, ais_patience(timeout));
-    if (request.timeout != timeout) /* it is to be had at once, or not at all */
+    request = request_for(lock, LCK_REQUEST_LOCK, lockMode, lockFlags, waiterSignal, ais_effective_timeout(timeout));
+    if (request.timeout != timeout) /* a timeout below 1 ms means try-lock */
         request.flags |= SA_LCK_LOCK_NO_QUEUE;
-    result = settle(lock, &request, &response);
+    result = request_and_wait(lock, &request, &response);
     if (result == SA_AIS_OK && response.status == SA_LCK_LOCK_NOT_QUEUED && !(lockFlags & SA_LCK_LOCK_NO_QUEUE))
         result = SA_AIS_ERR_TIMEOUT;
     __atomic_store_n(&lock->number, response.number, __ATOMIC_RELAXED);
@@ -431,7 +431,7 @@ SaAisErrorT saLckResourceLockAsync(SaLckResourceHandleT lockResourceHandle, SaIn
     lock->invocation = invocation;
     *lockId = lock->object.handle;
     request = request_for(lock, LCK_REQUEST_LOCK_ASYNC, lockMode, lockFlags, waiterSignal, SA_TIME_MAX);
-    result = ais_service_ask(&service_of(resource)->base, &request, sizeof request, SA_TIME_MAX);
+    result = ais_service_call(&service_of(resource)->base, &request, sizeof request, SA_TIME_MAX);
     if (result != SA_AIS_OK)
         (void)ais_handle_remove(lock);
     ais_handle_put(lock);
@@ -445,7 +445,7 @@ static SaAisErrorT unlock(struct lck_lock *lock, enum lck_request id, SaInvocati
         .lock = lock->object.handle,
         .invocation = invocation,
     };
-    SaAisErrorT result = ais_service_ask(&service_of(resource_of(lock))->base, &request, sizeof request, timeout);
+    SaAisErrorT result = ais_service_call(&service_of(resource_of(lock))->base, &request, sizeof request, timeout);
 
     if (result == SA_AIS_OK || result == SA_AIS_ERR_NOT_EXIST)
         (void)ais_handle_remove(lock);

@@ -1,10 +1,10 @@
-/* Multicasts, whose pieces are the program's. */
+/* Sending a multicast whose data is in the program's iovec array. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "client.h"
 
-/* Pieces that need no memory of their own. */
+/* Up to this many iovec entries are kept on the stack. */
 #define PARTS_FEW 16
 
 SaAisErrorT ais_send_message(struct ais_connection *connection, const struct iovec *heads, int head_count,

@@ -1,4 +1,4 @@
-/* Groups of queues, and who wants to know how they change. */
+/* Queue groups, and tracking their membership. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -50,8 +50,8 @@ SaAisErrorT saMsgQueueGroupDelete(SaMsgHandleT msgHandle, const SaNameT *queueGr
 
 /* ------------------------------------------------------------------ tracking */
 
-/* What is shown in place in a ring is not aligned. */
-static void take_notifications(SaMsgQueueGroupNotificationT *to, const void *from, uint32_t count)
+/* Items are copied with memcpy() because data in a ring is not aligned. */
+static void copy_notifications(SaMsgQueueGroupNotificationT *to, const void *from, uint32_t count)
 {
     struct msg_notification item;
 
@@ -75,7 +75,7 @@ static SaAisErrorT fill_buffer(SaMsgQueueGroupNotificationBufferT *buffer, const
         return SA_AIS_ERR_NO_MEMORY;
     buffer->numberOfItems = head.notification_count;
     buffer->queueGroupPolicy = (SaMsgQueueGroupPolicyT)head.policy;
-    take_notifications(buffer->notification, (const char *)response + sizeof head, head.notification_count);
+    copy_notifications(buffer->notification, (const char *)response + sizeof head, head.notification_count);
     return SA_AIS_OK;
 }
 
@@ -129,7 +129,7 @@ SaAisErrorT saMsgQueueGroupTrack(SaMsgHandleT msgHandle, const SaNameT *queueGro
     return result;
 }
 
-int msg_group_changed(struct msg_service *service, const struct msg_group_changed_notice *notice, size_t size)
+int msg_on_group_changed(struct msg_service *service, const struct msg_group_changed_notice *notice, size_t size)
 {
     SaMsgQueueGroupNotificationBufferT buffer = {
         .numberOfItems = notice->notification_count,
@@ -141,7 +141,7 @@ int msg_group_changed(struct msg_service *service, const struct msg_group_change
         return 0;
     buffer.notification = calloc(notice->notification_count + (size_t)1, sizeof *buffer.notification);
     if (buffer.notification != NULL) {
-        take_notifications(buffer.notification, notice + 1, notice->notification_count);
+        copy_notifications(buffer.notification, notice + 1, notice->notification_count);
     } else {
         buffer.numberOfItems = 0;
         result = SA_AIS_ERR_NO_MEMORY;

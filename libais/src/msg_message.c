@@ -1,10 +1,10 @@
-/* Messages: sent, received, answered. */
+/* Sending, receiving and replying to messages. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "msg.h"
 
-/* ------------------------------------------------------------------ on their way out */
+/* ------------------------------------------------------------------ sending */
 
 enum { HEAD, SENDER, DATA, PARTS };
 
@@ -17,7 +17,9 @@ static SaAisErrorT check_message(const SaMsgMessageT *message)
     return message->size > MSG_DATA_MAX ? SA_AIS_ERR_TOO_BIG : SA_AIS_OK;
 }
 
-/* `head` is the message in a request of that size. */
+/*
+ * Fill `parts` with the request, sender name and data. `head` points to the message header inside `request`.
+ */
 static void pack(struct iovec parts[PARTS], void *request, size_t size, struct msg_message *head,
                  const SaMsgMessageT *message)
 {
@@ -35,7 +37,7 @@ static void pack(struct iovec parts[PARTS], void *request, size_t size, struct m
     parts[DATA] = (struct iovec){message->data, message->size};
 }
 
-/* The service to send with, after what can be checked here; NULL: *result says why not. */
+/* Check the flags and return the service with a new reference. On failure return NULL and set *result. */
 static struct msg_service *sender(SaMsgHandleT handle, SaMsgAckFlagsT flags, SaAisErrorT *result)
 {
     struct msg_service *service;
@@ -56,7 +58,7 @@ static struct msg_service *sender(SaMsgHandleT handle, SaMsgAckFlagsT flags, SaA
     return NULL;
 }
 
-/* `head` is the message in a request of that size. */
+/* Send a message and wait for the response. `head` points to the message header inside `request`. */
 static SaAisErrorT post(SaMsgHandleT handle, void *request, size_t size, struct msg_message *head,
                         const SaMsgMessageT *message, SaMsgAckFlagsT flags, SaTimeT timeout)
 {
@@ -71,7 +73,7 @@ static SaAisErrorT post(SaMsgHandleT handle, void *request, size_t size, struct 
     if (service == NULL)
         return result;
     pack(parts, request, size, head, message);
-    result = ais_call(service->base.connection, parts, PARTS, ais_patience(timeout), &response, sizeof response);
+    result = ais_call(service->base.connection, parts, PARTS, ais_effective_timeout(timeout), &response, sizeof response);
     ais_handle_put(service);
     return result;
 }
@@ -127,9 +129,9 @@ SaAisErrorT saMsgMessageReplyAsync(SaMsgHandleT msgHandle, SaInvocationT invocat
     return reply(msgHandle, &request, senderId, replyMessage, SA_TIME_MAX);
 }
 
-/* ------------------------------------------------------------------ on their way in */
+/* ------------------------------------------------------------------ receiving */
 
-/* Where a message goes to. */
+/* The caller's output arguments for a received message. */
 struct receiver {
     SaMsgMessageT *message;
     SaTimeT *sent;
@@ -141,7 +143,7 @@ static uint64_t room_of(const SaMsgMessageT *message)
     return message->data != NULL ? message->size : MSG_ANY_SIZE;
 }
 
-/* `rest` is the sender's name, then the data. */
+/* Copy a received message to the caller. `rest` holds the sender's name followed by the data. */
 static SaAisErrorT fill(const struct receiver *to, const struct msg_received_response *head, const char *rest)
 {
     const struct msg_message *found = &head->message;
@@ -167,8 +169,8 @@ static SaAisErrorT fill(const struct receiver *to, const struct msg_received_res
     return SA_AIS_OK;
 }
 
-/* `response` is shown in place in a ring, and not aligned.  *ticket: 0 unless the message is still to come. */
-static SaAisErrorT take(const struct receiver *to, SaAisErrorT result, const void *response, size_t size,
+/* Parse a response, which lies unaligned in the ring. *ticket is nonzero if the message has yet to arrive. */
+static SaAisErrorT parse_response(const struct receiver *to, SaAisErrorT result, const void *response, size_t size,
                         uint64_t *ticket)
 {
     struct msg_received_response head;
@@ -187,8 +189,10 @@ static SaAisErrorT take(const struct receiver *to, SaAisErrorT result, const voi
     return fill(to, &head, (const char *)response + sizeof head);
 }
 
-/* Sends a request that a message answers; who has to wait for it does so on another connection.  The executive keeps
- * the time: an answer that nobody takes would be a message lost. */
+/*
+ * Send a request whose response is a message, and wait on a separate connection if none is available yet.
+ * Only the daemon enforces the timeout: if the library gave up first, a late response would lose the message.
+ */
 static SaAisErrorT receive(struct msg_service *service, const struct iovec *parts, int count,
                            const struct receiver *to)
 {
@@ -201,14 +205,14 @@ static SaAisErrorT receive(struct msg_service *service, const struct iovec *part
     result = ais_call_begin(service->base.connection, parts, count, SA_TIME_MAX, &response, &size);
     if (response == NULL)
         return result;
-    result = take(to, result, response, size, &wait.ticket);
+    result = parse_response(to, result, response, size, &wait.ticket);
     ais_call_end(service->base.connection);
     if (result != SA_AIS_OK || wait.ticket == 0)
         return result;
     result = ais_waiting_begin(&service->waiting, &wait, sizeof wait, &call, &response, &size);
     if (response == NULL)
         return result;
-    result = take(to, result, response, size, &wait.ticket);
+    result = parse_response(to, result, response, size, &wait.ticket);
     ais_waiting_end(&service->waiting, call);
     return result;
 }

@@ -1,4 +1,4 @@
-/* Queues: opened, closed, unlinked, asked for their state. */
+/* Operations on message queues: open, close, unlink, status and thresholds. */
 #include <string.h>
 
 #include "msg.h"
@@ -17,7 +17,7 @@ static SaAisErrorT check_open(const SaNameT *name, const SaMsgQueueCreationAttri
     return SA_AIS_OK;
 }
 
-/* One that nobody but us knows, with a reference; NULL: *result says why not. */
+/* Create a queue object with a reference for the caller. On failure return NULL and set *result. */
 static struct msg_queue *make(SaMsgHandleT handle, SaMsgQueueOpenFlagsT flags, int async, SaAisErrorT *result)
 {
     struct msg_service *service = ais_handle_get(handle, AIS_KIND_MSG);
@@ -33,7 +33,7 @@ static struct msg_queue *make(SaMsgHandleT handle, SaMsgQueueOpenFlagsT flags, i
     return NULL;
 }
 
-static SaAisErrorT ask_open(const struct msg_queue *queue, enum msg_request id, const SaNameT *name,
+static SaAisErrorT request_open(const struct msg_queue *queue, enum msg_request id, const SaNameT *name,
                             const SaMsgQueueCreationAttributesT *attributes, SaMsgQueueOpenFlagsT flags,
                             SaTimeT timeout)
 {
@@ -49,9 +49,9 @@ static SaAisErrorT ask_open(const struct msg_queue *queue, enum msg_request id, 
         request.attributes.creation_flags = attributes->creationFlags;
         memcpy(request.attributes.area_sizes, attributes->size, sizeof attributes->size);
     }
-    result = ais_service_ask(service, &request, sizeof request, timeout);
+    result = ais_service_call(service, &request, sizeof request, timeout);
     if (result == SA_AIS_ERR_TIMEOUT)
-        (void)ais_tell(service->connection, &part, 1);
+        (void)ais_call_no_wait(service->connection, &part, 1);
     return result;
 }
 
@@ -69,7 +69,7 @@ SaAisErrorT saMsgQueueOpen(SaMsgHandleT msgHandle, const SaNameT *queueName,
     queue = make(msgHandle, openFlags, 0, &result);
     if (queue == NULL)
         return result;
-    result = ask_open(queue, MSG_REQUEST_QUEUE_OPEN, queueName, creationAttributes, openFlags, timeout);
+    result = request_open(queue, MSG_REQUEST_QUEUE_OPEN, queueName, creationAttributes, openFlags, timeout);
     if (result == SA_AIS_OK)
         *queueHandle = queue->object.handle;
     else
@@ -91,14 +91,14 @@ SaAisErrorT saMsgQueueOpenAsync(SaMsgHandleT msgHandle, SaInvocationT invocation
     if (queue == NULL)
         return result;
     queue->invocation = invocation;
-    result = ask_open(queue, MSG_REQUEST_QUEUE_OPEN_ASYNC, queueName, creationAttributes, openFlags, SA_TIME_MAX);
+    result = request_open(queue, MSG_REQUEST_QUEUE_OPEN_ASYNC, queueName, creationAttributes, openFlags, SA_TIME_MAX);
     if (result != SA_AIS_OK)
         (void)ais_handle_remove(queue);
     ais_handle_put(queue);
     return result;
 }
 
-int msg_opened(struct msg_service *service, const struct msg_opened_notice *notice)
+int msg_on_opened(struct msg_service *service, const struct msg_opened_notice *notice)
 {
     struct msg_queue *queue = ais_handle_get(notice->queue, AIS_KIND_QUEUE);
     SaMsgQueueHandleT handle = SA_HANDLE_INVALID;
@@ -124,7 +124,7 @@ SaAisErrorT saMsgQueueClose(SaMsgQueueHandleT queueHandle)
 
     if (queue == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
-    result = ais_service_ask(&msg_service_of(queue)->base, &request, sizeof request, SA_TIME_MAX);
+    result = ais_service_call(&msg_service_of(queue)->base, &request, sizeof request, SA_TIME_MAX);
     if (result == SA_AIS_OK || result == SA_AIS_ERR_BAD_HANDLE)
         (void)ais_handle_remove(queue);
     ais_handle_put(queue);

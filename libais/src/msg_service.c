@@ -1,4 +1,4 @@
-/* saMsgInitialize() to saMsgFinalize(), and what is told about the service as a whole. */
+/* The message library's life cycle, callback dispatch and limits. */
 #include <stdlib.h>
 
 #include "msg.h"
@@ -28,7 +28,7 @@ static void clean(void *object)
     ais_tracking_destroy(&service->tracking);
 }
 
-static void forget_all(void *object)
+static void invalidate_all(void *object)
 {
     struct msg_service *service = object;
 
@@ -55,9 +55,9 @@ static int on_notice(void *context, const void *notice, size_t size)
     if (head->id == MSG_NOTICE_RECEIVED && size >= sizeof(struct msg_received_notice))
         return on_received(service, notice);
     if (head->id == MSG_NOTICE_OPENED && size >= sizeof(struct msg_opened_notice))
-        return msg_opened(service, notice);
+        return msg_on_opened(service, notice);
     if (head->id == MSG_NOTICE_GROUP_CHANGED && size >= sizeof(struct msg_group_changed_notice))
-        return msg_group_changed(service, notice, size);
+        return msg_on_group_changed(service, notice, size);
     if (head->id == MSG_NOTICE_DELIVERED && size >= sizeof(struct msg_delivered_notice)) {
         const struct msg_delivered_notice *delivered = notice;
 
@@ -75,10 +75,10 @@ static const struct ais_service_type TYPE = {
     .callbacks = offsetof(struct msg_service, callbacks),
     .callbacks_size = sizeof(SaMsgCallbacksT),
     .on_event = on_notice,
-    .sift = is_wanted,
+    .event_filter = is_wanted,
     .prepare = prepare,
     .clean = clean,
-    .forget = forget_all,
+    .invalidate = invalidate_all,
 };
 
 SaAisErrorT saMsgInitialize(SaMsgHandleT *msgHandle, const SaMsgCallbacksT *msgCallbacks, SaVersionT *version)
@@ -147,7 +147,7 @@ SaAisErrorT msg_call_named(SaMsgHandleT handle, enum msg_request id, const SaNam
     return msg_call(handle, &request, sizeof request, response, response_size);
 }
 
-/* ------------------------------------------------------------------ the service as a whole */
+/* ------------------------------------------------------------------ limits and memory */
 
 SaAisErrorT saMsgLimitGet(SaMsgHandleT msgHandle, SaMsgLimitIdT limitId, SaLimitValueT *limitValue)
 {
@@ -176,7 +176,7 @@ static SaAisErrorT check(SaMsgHandleT handle, const void *pointer)
     return SA_AIS_OK;
 }
 
-/* Only data counts in a queue. */
+/* The metadata size is 0 because only message data counts against a queue's capacity. */
 SaAisErrorT saMsgMetadataSizeGet(SaMsgHandleT msgHandle, SaUint32T *metadataSize)
 {
     SaAisErrorT result = check(msgHandle, metadataSize);

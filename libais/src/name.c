@@ -1,4 +1,4 @@
-/* Names as strings, for programs that do not look into SaNameT. */
+/* Conversions between SaNameT and C strings. */
 #include <string.h>
 
 #include <saAis.h>
@@ -7,7 +7,10 @@ void saAisNameLend(SaConstStringT value, SaNameT *name)
 {
     size_t length = strnlen(value, SA_MAX_NAME_LENGTH + 1);
 
-    /* One that is too long keeps a length that all calls refuse: its beginning may be another's name. */
+    /*
+     * An overlong name keeps an invalid length, which all calls reject: truncated, it could equal another
+     * name.
+     */
     name->length = (SaUint16T)length;
     if (length > SA_MAX_NAME_LENGTH)
         length = SA_MAX_NAME_LENGTH;
@@ -17,12 +20,12 @@ void saAisNameLend(SaConstStringT value, SaNameT *name)
 
 SaConstStringT saAisNameBorrow(const SaNameT *name)
 {
-    static _Thread_local char ended[SA_MAX_NAME_LENGTH + 1];
+    static _Thread_local char terminated[SA_MAX_NAME_LENGTH + 1];
     size_t length = name->length < SA_MAX_NAME_LENGTH ? name->length : SA_MAX_NAME_LENGTH;
 
     if (length < SA_MAX_NAME_LENGTH && name->value[length] == 0)
         return (SaConstStringT)name->value;
-    memcpy(ended, name->value, length);
-    ended[length] = 0;
-    return ended;
+    memcpy(terminated, name->value, length);
+    terminated[length] = 0;
+    return terminated;
 }

@@ -9,11 +9,11 @@
 #define MAJOR 1
 #define MINOR 1
 
-/* In less no answer can come. */
-#define PATIENCE_MIN SA_TIME_ONE_MILLISECOND
-#define PATIENCE_USUAL (10 * SA_TIME_ONE_SECOND)
+/* No response can arrive within a shorter timeout, so the default replaces it. */
+#define TIMEOUT_MIN SA_TIME_ONE_MILLISECOND
+#define TIMEOUT_DEFAULT (10 * SA_TIME_ONE_SECOND)
 
-static void give_back(struct ais_service *service)
+static void free_service(struct ais_service *service)
 {
     if (service->type->clean != NULL)
         service->type->clean(service);
@@ -25,7 +25,7 @@ static void destroy(struct ais_object *object)
     struct ais_service *service = (struct ais_service *)object;
 
     ais_disconnect(service->connection);
-    give_back(service);
+    free_service(service);
 }
 
 static SaAisErrorT open_version(const struct ais_service_type *type, uint64_t *handle, const void *callbacks,
@@ -47,11 +47,11 @@ static SaAisErrorT open_version(const struct ais_service_type *type, uint64_t *h
         type->prepare(service);
     result = ais_connect(&service->connection, type->name, SA_AIS_ERR_TRY_AGAIN);
     if (result != SA_AIS_OK) {
-        give_back(service);
+        free_service(service);
         return result;
     }
-    if (type->sift != NULL)
-        ais_sift(service->connection, type->sift, service);
+    if (type->event_filter != NULL)
+        ais_set_filter(service->connection, type->event_filter, service);
     result = ais_handle_add(&service->object, type->kind, destroy);
     if (result != SA_AIS_OK)
         destroy(&service->object);
@@ -114,25 +114,25 @@ SaAisErrorT ais_service_finalize(const struct ais_service_type *type, uint64_t h
         return result;
     if (ais_handle_remove(service)) {
         ais_shut(service->connection);
-        if (type->forget != NULL)
-            type->forget(service);
+        if (type->invalidate != NULL)
+            type->invalidate(service);
         result = SA_AIS_OK;
     }
     ais_handle_put(service);
     return result;
 }
 
-SaTimeT ais_patience(SaTimeT timeout)
+SaTimeT ais_effective_timeout(SaTimeT timeout)
 {
-    return timeout < (SaTimeT)PATIENCE_MIN ? (SaTimeT)PATIENCE_USUAL : timeout;
+    return timeout < (SaTimeT)TIMEOUT_MIN ? (SaTimeT)TIMEOUT_DEFAULT : timeout;
 }
 
-SaAisErrorT ais_service_ask(const struct ais_service *service, void *request, size_t size, SaTimeT timeout)
+SaAisErrorT ais_service_call(const struct ais_service *service, void *request, size_t size, SaTimeT timeout)
 {
     struct iovec part = {request, size};
     struct response_header response;
 
-    return ais_call(service->connection, &part, 1, ais_patience(timeout), &response, sizeof response);
+    return ais_call(service->connection, &part, 1, ais_effective_timeout(timeout), &response, sizeof response);
 }
 
 int ais_is_name(const SaNameT *name)

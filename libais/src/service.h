@@ -1,59 +1,63 @@
-/* What a program's handles of whole services have in common: their life, by a table for each service. */
+/* The life cycle shared by all service handles, driven by one struct ais_service_type per service. */
 #ifndef AIS_SERVICE_H
 #define AIS_SERVICE_H
 
 #include "client.h"
 
-/* First member of the object behind such a handle. */
+/* The first member of the object behind a service handle. */
 struct ais_service {
     struct ais_object object;
     struct ais_connection *connection;
     const struct ais_service_type *type;
-    unsigned char major; /* of the version that the program asked for */
+    unsigned char major; /* the major version that the program requested */
 };
 
 struct ais_service_type {
     enum ais_kind kind;
-    const char *name; /* of the executive's service */
-    unsigned char major; /* of the version B.n.m, 0 for 1 ... */
-    unsigned char minor; /* ... and the m, the same */
-    size_t size;      /* of the object ... */
-    size_t callbacks; /* ... and where the program's callbacks are in it ... */
+    const char *name; /* the service's name in the daemon */
+    unsigned char major; /* supported version B.major.minor; 0 means 1 */
+    unsigned char minor; /* 0 means 1 */
+    size_t size;      /* size of the handle object */
+    size_t callbacks; /* offset of the program's callbacks in the object */
     size_t callbacks_size;
-    ais_event_fn *on_event;         /* its context is the object */
-    ais_sift_fn *sift;              /* the same; or NULL */
-    void (*prepare)(void *service); /* the rest of a new object, which is zeroed; or NULL */
-    void (*clean)(void *service);   /* undoes it; or NULL */
-    void (*forget)(void *service);  /* what was opened with the handle is unknown from now on; or NULL */
+    ais_event_fn *on_event;         /* called with the object as its context */
+    ais_filter_fn *event_filter;              /* optional; called with the object as its context */
+    void (*prepare)(void *service); /* optional; initialises the rest of a new, zeroed object */
+    void (*clean)(void *service);   /* optional; undoes prepare() */
+    void (*invalidate)(void *service); /* optional; invalidates the handles opened through this one */
 };
 
-/* saXxxInitialize: callbacks may be NULL. */
+/* Implement saXxxInitialize(). `callbacks` may be NULL. */
 SaAisErrorT ais_service_initialize(const struct ais_service_type *type, uint64_t *handle, const void *callbacks,
                                    SaVersionT *version);
 
-/* The same where no version is asked for. */
+/* Like ais_service_initialize(), without version negotiation. */
 SaAisErrorT ais_service_open(const struct ais_service_type *type, uint64_t *handle, const void *callbacks);
 
-/* saXxxSelectionObjectGet, saXxxDispatch, saXxxFinalize. */
+/* Implement saXxxSelectionObjectGet(), saXxxDispatch() and saXxxFinalize(). */
 SaAisErrorT ais_service_selection_object(const struct ais_service_type *type, uint64_t handle,
                                          SaSelectionObjectT *object);
 SaAisErrorT ais_service_dispatch(const struct ais_service_type *type, uint64_t handle, SaDispatchFlagsT flags);
 SaAisErrorT ais_service_finalize(const struct ais_service_type *type, uint64_t handle);
 
-/* How long to wait for the executive alone.  OpenAIS took no notice of such time-outs, and programs that were written
- * for it say 0, or 10 nanoseconds as LVM's clvmd does, and mean to wait. */
-SaTimeT ais_patience(SaTimeT timeout);
+/*
+ * Return the timeout to use for a response from the daemon: 10 s if `timeout` is below 1 ms. OpenAIS ignored
+ * these timeouts, so its programs pass 0 (LVM's clvmd passes 10 ns) and expect to wait.
+ */
+SaTimeT ais_effective_timeout(SaTimeT timeout);
 
-/* Sends a request of one part whose response is only a header, and is as patient. */
-SaAisErrorT ais_service_ask(const struct ais_service *service, void *request, size_t size, SaTimeT timeout);
+/* Send a single-buffer request whose response is only a header. The timeout is ais_effective_timeout(). */
+SaAisErrorT ais_service_call(const struct ais_service *service, void *request, size_t size, SaTimeT timeout);
 
-/* 1: a name that is there and not empty. */
+/* Return whether `name` is non-NULL, not empty and not too long. */
 int ais_is_name(const SaNameT *name);
-/* Copies one that is not too long to a place of zeros. */
+/* Copy a valid name into zeroed memory. */
 void ais_set_name(SaNameT *to, const SaNameT *from);
 
-/* What saXxxTrack() may be asked for: OK, BAD_FLAGS, INVALID_PARAM, INIT.
- * buffer: where the program wants the answer, or NULL; list, items: its memory for so many, or NULL. */
+/*
+ * Validate the arguments of saXxxTrack(): return OK, BAD_FLAGS, INVALID_PARAM or INIT. `buffer` is the
+ * program's notification buffer or NULL; `list` is that buffer's array of `items` entries, or NULL.
+ */
 SaAisErrorT ais_check_track(SaUint8T flags, int has_callback, const void *buffer, const void *list, SaUint32T items);
 
 #endif

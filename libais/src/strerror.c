@@ -1,6 +1,6 @@
 #include "corosync/corotypes.h"
 
-/* The texts of corosync's own cs_strerror(). */
+/* The strings match those of corosync's cs_strerror(). */
 #define NAMED(error)                                                                                   \
     case error:                                                                                        \
         return #error

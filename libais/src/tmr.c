@@ -1,4 +1,4 @@
-/* The timer service, which needs no executive: a descriptor of the kernel's wakes those who dispatch. */
+/* The timer service. It needs no daemon: a timerfd wakes the dispatching threads. */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <poll.h>
@@ -14,19 +14,19 @@
 
 #define TIMERS_MAX 65536
 
-/* A SaTmrHandleT. */
+/* The object behind a SaTmrHandleT. */
 struct tmr_service {
     struct ais_object object;
     SaTmrCallbacksT callbacks;
     int fd;
     unsigned process;
-    pthread_mutex_t lock; /* of what follows, and of the timers */
+    pthread_mutex_t lock; /* protects the fields below and all timers */
     struct tmr_schedule schedule;
     uint32_t timers;
     int finalized;
 };
 
-/* A SaTmrTimerIdT; known as long as it is started. */
+/* The object behind a SaTmrTimerIdT. The id is valid until the timer is cancelled or has finished. */
 struct tmr_timer {
     struct ais_object object;
     struct tmr_entry entry;
@@ -47,14 +47,16 @@ static struct tmr_now clocks(void)
 {
     struct tmr_now now;
 
-    /* In this order nobody is woken too early. */
+    /* Reading the clocks in this order errs towards waking late, never early. */
     now.by[TMR_MONOTONIC] = clock_time(CLOCK_MONOTONIC);
     now.by[TMR_REAL] = clock_time(CLOCK_REALTIME);
     return now;
 }
 
-/* Makes the descriptor readable when the next timer expires, not before; and when the clock is set, since that is
- * another time then. */
+/*
+ * Arm the timerfd for the next expiration. It also becomes readable when the system clock is set, because the
+ * deadline must then be recomputed.
+ */
 static void wake_for_next(struct tmr_service *service)
 {
     const int flags = TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET;
@@ -112,7 +114,9 @@ SaAisErrorT saTmrInitialize(SaTmrHandleT *tmrHandle, const SaTmrCallbacksT *time
     return result;
 }
 
-/* With a reference; NULL for that of a parent process, too. */
+/*
+ * Return the service with a new reference, or NULL if the handle is invalid or belongs to a parent process.
+ */
 static struct tmr_service *get(SaTmrHandleT handle)
 {
     struct tmr_service *service = ais_handle_get(handle, AIS_KIND_TMR);
@@ -123,15 +127,15 @@ static struct tmr_service *get(SaTmrHandleT handle)
     return NULL;
 }
 
-static SaAisErrorT leave(struct tmr_service *service, SaAisErrorT result)
+static SaAisErrorT unlock_service(struct tmr_service *service, SaAisErrorT result)
 {
     pthread_mutex_unlock(&service->lock);
     ais_handle_put(service);
     return result;
 }
 
-/* The same, locked. */
-static struct tmr_service *enter(SaTmrHandleT handle)
+/* Like get(), but also lock the service. Return NULL if it is finalized. */
+static struct tmr_service *lock_service(SaTmrHandleT handle)
 {
     struct tmr_service *service = get(handle);
 
@@ -140,7 +144,7 @@ static struct tmr_service *enter(SaTmrHandleT handle)
     pthread_mutex_lock(&service->lock);
     if (!service->finalized)
         return service;
-    (void)leave(service, SA_AIS_ERR_BAD_HANDLE);
+    (void)unlock_service(service, SA_AIS_ERR_BAD_HANDLE);
     return NULL;
 }
 
@@ -186,7 +190,7 @@ static struct tmr_timer *timer_of(struct tmr_entry *entry)
     return (struct tmr_timer *)((char *)entry - offsetof(struct tmr_timer, entry));
 }
 
-static void forget(struct tmr_service *service, struct tmr_timer *timer)
+static void remove_timer(struct tmr_service *service, struct tmr_timer *timer)
 {
     tmr_disarm(&service->schedule, &timer->entry);
     timer->entry.armed++;
@@ -194,7 +198,7 @@ static void forget(struct tmr_service *service, struct tmr_timer *timer)
     (void)ais_handle_remove(timer);
 }
 
-/* The lock is free during the callback, in which anything may happen to the timer. */
+/* Run the timer's callback with the lock released. The callback may cancel or reschedule the timer. */
 static void call_back(struct tmr_service *service, struct tmr_timer *timer)
 {
     SaTmrTimerIdT id = timer->object.handle;
@@ -211,12 +215,15 @@ static void call_back(struct tmr_service *service, struct tmr_timer *timer)
         if (timer->entry.attributes.timerPeriodDuration > 0)
             tmr_put_back(&service->schedule, &timer->entry);
         else
-            forget(service, timer);
+            remove_timer(service, timer);
     }
     ais_handle_put(timer);
 }
 
-/* Returns how many callbacks ran.  Timers that expire meanwhile have to wait, or there might be no end. */
+/*
+ * Run the callbacks of expired timers and return how many ran. Timers that expire meanwhile wait for the next
+ * call, so that the loop ends.
+ */
 static int dispatch_expired(struct tmr_service *service, int at_most)
 {
     struct tmr_now now = clocks();
@@ -250,14 +257,14 @@ SaAisErrorT saTmrDispatch(SaTmrHandleT tmrHandle, SaDispatchFlagsT dispatchFlags
 
     if (dispatchFlags < SA_DISPATCH_ONE || dispatchFlags > SA_DISPATCH_BLOCKING)
         return SA_AIS_ERR_INVALID_PARAM;
-    service = enter(tmrHandle);
+    service = lock_service(tmrHandle);
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     if (dispatchFlags == SA_DISPATCH_BLOCKING)
         dispatch_until_finalized(service);
     else
         (void)dispatch_expired(service, dispatchFlags == SA_DISPATCH_ONE ? 1 : TIMERS_MAX);
-    return leave(service, SA_AIS_OK);
+    return unlock_service(service, SA_AIS_OK);
 }
 
 /* ------------------------------------------------------------------ timers */
@@ -323,7 +330,7 @@ SaAisErrorT saTmrTimerStart(SaTmrHandleT tmrHandle, const SaTmrTimerAttributesT 
     return result;
 }
 
-/* One that is started; it stays so while the service is locked. */
+/* Return the started timer with this id, or NULL. The pointer is valid while the service is locked. */
 static struct tmr_timer *find(const struct tmr_service *service, SaTmrTimerIdT id)
 {
     struct tmr_timer *timer = ais_handle_get(id, AIS_KIND_TIMER);
@@ -343,13 +350,13 @@ SaAisErrorT saTmrTimerReschedule(SaTmrHandleT tmrHandle, SaTmrTimerIdT timerId,
 
     if (timerAttributes == NULL || callTime == NULL)
         return SA_AIS_ERR_INVALID_PARAM;
-    service = enter(tmrHandle);
+    service = lock_service(tmrHandle);
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     timer = find(service, timerId);
     if (timer == NULL || tmr_has_ended(&timer->entry, &now))
-        return leave(service, SA_AIS_ERR_NOT_EXIST);
-    return leave(service, arm(service, timer, timerAttributes, callTime));
+        return unlock_service(service, SA_AIS_ERR_NOT_EXIST);
+    return unlock_service(service, arm(service, timer, timerAttributes, callTime));
 }
 
 SaAisErrorT saTmrTimerCancel(SaTmrHandleT tmrHandle, SaTmrTimerIdT timerId, void **timerDataP)
@@ -359,21 +366,21 @@ SaAisErrorT saTmrTimerCancel(SaTmrHandleT tmrHandle, SaTmrTimerIdT timerId, void
 
     if (timerDataP == NULL)
         return SA_AIS_ERR_INVALID_PARAM;
-    service = enter(tmrHandle);
+    service = lock_service(tmrHandle);
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     timer = find(service, timerId);
     if (timer == NULL)
-        return leave(service, SA_AIS_ERR_NOT_EXIST);
+        return unlock_service(service, SA_AIS_ERR_NOT_EXIST);
     *timerDataP = (void *)timer->data;
-    forget(service, timer);
+    remove_timer(service, timer);
     wake_for_next(service);
-    return leave(service, SA_AIS_OK);
+    return unlock_service(service, SA_AIS_OK);
 }
 
 SaAisErrorT saTmrPeriodicTimerSkip(SaTmrHandleT tmrHandle, SaTmrTimerIdT timerId)
 {
-    struct tmr_service *service = enter(tmrHandle);
+    struct tmr_service *service = lock_service(tmrHandle);
     struct tmr_now now = clocks();
     struct tmr_timer *timer;
 
@@ -381,9 +388,9 @@ SaAisErrorT saTmrPeriodicTimerSkip(SaTmrHandleT tmrHandle, SaTmrTimerIdT timerId
         return SA_AIS_ERR_BAD_HANDLE;
     timer = find(service, timerId);
     if (timer == NULL || timer->entry.attributes.timerPeriodDuration == 0)
-        return leave(service, SA_AIS_ERR_NOT_EXIST);
+        return unlock_service(service, SA_AIS_ERR_NOT_EXIST);
     tmr_skip(&timer->entry, &now);
-    return leave(service, SA_AIS_OK);
+    return unlock_service(service, SA_AIS_OK);
 }
 
 SaAisErrorT saTmrTimerRemainingTimeGet(SaTmrHandleT tmrHandle, SaTmrTimerIdT timerId, SaTimeT *remainingTime)
@@ -394,13 +401,13 @@ SaAisErrorT saTmrTimerRemainingTimeGet(SaTmrHandleT tmrHandle, SaTmrTimerIdT tim
 
     if (remainingTime == NULL)
         return SA_AIS_ERR_INVALID_PARAM;
-    service = enter(tmrHandle);
+    service = lock_service(tmrHandle);
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     timer = find(service, timerId);
     if (timer != NULL)
         *remainingTime = tmr_remaining(&timer->entry, &now);
-    return leave(service, timer != NULL ? SA_AIS_OK : SA_AIS_ERR_NOT_EXIST);
+    return unlock_service(service, timer != NULL ? SA_AIS_OK : SA_AIS_ERR_NOT_EXIST);
 }
 
 SaAisErrorT saTmrTimerAttributesGet(SaTmrHandleT tmrHandle, SaTmrTimerIdT timerId,
@@ -411,18 +418,18 @@ SaAisErrorT saTmrTimerAttributesGet(SaTmrHandleT tmrHandle, SaTmrTimerIdT timerI
 
     if (timerAttributes == NULL)
         return SA_AIS_ERR_INVALID_PARAM;
-    service = enter(tmrHandle);
+    service = lock_service(tmrHandle);
     if (service == NULL)
         return SA_AIS_ERR_BAD_HANDLE;
     timer = find(service, timerId);
     if (timer != NULL)
         *timerAttributes = timer->entry.attributes;
-    return leave(service, timer != NULL ? SA_AIS_OK : SA_AIS_ERR_NOT_EXIST);
+    return unlock_service(service, timer != NULL ? SA_AIS_OK : SA_AIS_ERR_NOT_EXIST);
 }
 
-/* ------------------------------------------------------------------ the time */
+/* ------------------------------------------------------------------ current time */
 
-static SaAisErrorT tell_time(SaTmrHandleT handle, SaTimeT *place, SaTimeT time)
+static SaAisErrorT return_time(SaTmrHandleT handle, SaTimeT *place, SaTimeT time)
 {
     struct tmr_service *service;
 
@@ -438,7 +445,7 @@ static SaAisErrorT tell_time(SaTmrHandleT handle, SaTimeT *place, SaTimeT time)
 
 SaAisErrorT saTmrTimeGet(SaTmrHandleT tmrHandle, SaTimeT *currentTime)
 {
-    return tell_time(tmrHandle, currentTime, clock_time(CLOCK_REALTIME));
+    return return_time(tmrHandle, currentTime, clock_time(CLOCK_REALTIME));
 }
 
 SaAisErrorT saTmrClockTickGet(SaTmrHandleT tmrHandle, SaTimeT *clockTick)
@@ -446,5 +453,5 @@ SaAisErrorT saTmrClockTickGet(SaTmrHandleT tmrHandle, SaTimeT *clockTick)
     struct timespec tick;
 
     clock_getres(CLOCK_MONOTONIC, &tick);
-    return tell_time(tmrHandle, clockTick, tick.tv_sec * (SaTimeT)SA_TIME_ONE_SECOND + tick.tv_nsec);
+    return return_time(tmrHandle, clockTick, tick.tv_sec * (SaTimeT)SA_TIME_ONE_SECOND + tick.tv_nsec);
 }

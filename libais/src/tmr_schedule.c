@@ -45,8 +45,8 @@ static void set(struct tmr_heap *heap, uint32_t place, struct tmr_entry *entry)
     entry->place = place;
 }
 
-/* Puts the entry where it belongs, at this place, above or below. */
-static void settle(struct tmr_heap *heap, uint32_t place, struct tmr_entry *entry)
+/* Store the entry in the heap, sifting it up or down from `place`. */
+static void sift(struct tmr_heap *heap, uint32_t place, struct tmr_entry *entry)
 {
     uint32_t child;
 
@@ -66,7 +66,7 @@ void tmr_put_back(struct tmr_schedule *schedule, struct tmr_entry *entry)
 {
     struct tmr_heap *heap = &schedule->heaps[entry->clock];
 
-    settle(heap, ++heap->count, entry);
+    sift(heap, ++heap->count, entry);
 }
 
 void tmr_disarm(struct tmr_schedule *schedule, struct tmr_entry *entry)
@@ -78,7 +78,7 @@ void tmr_disarm(struct tmr_schedule *schedule, struct tmr_entry *entry)
         return;
     entry->place = 0;
     if (place < heap->count--)
-        settle(heap, place, heap->entries[heap->count + 1]);
+        sift(heap, place, heap->entries[heap->count + 1]);
 }
 
 /* ------------------------------------------------------------------ times */
@@ -112,7 +112,7 @@ void tmr_arm(struct tmr_schedule *schedule, struct tmr_entry *entry, const SaTmr
     tmr_put_back(schedule, entry);
 }
 
-/* Expiries that are not counted yet. */
+/* Return the number of expirations that are due but not yet in entry->expirations. */
 static SaUint64T uncounted(const struct tmr_entry *entry, const struct tmr_now *now)
 {
     SaTimeT late = now->by[entry->clock] - entry->due;
@@ -122,7 +122,9 @@ static SaUint64T uncounted(const struct tmr_entry *entry, const struct tmr_now *
     return entry->attributes.timerPeriodDuration == 0 ? 1 : 1 + late / entry->attributes.timerPeriodDuration;
 }
 
-/* Periods are durations, also those behind an absolute time. */
+/*
+ * Count the due expirations and set the next. Periods use the monotonic clock, even after an absolute start.
+ */
 static void advance(struct tmr_entry *entry, const struct tmr_now *now)
 {
     SaTimeT period = entry->attributes.timerPeriodDuration;
@@ -135,7 +137,7 @@ static void advance(struct tmr_entry *entry, const struct tmr_now *now)
     entry->due = sum(now->by[TMR_MONOTONIC], period - late % period);
 }
 
-/* The one that has waited longest. */
+/* Return the most overdue entry, or NULL if none has expired. */
 static struct tmr_entry *first_expired(const struct tmr_schedule *schedule, const struct tmr_now *now)
 {
     struct tmr_entry *found = NULL;

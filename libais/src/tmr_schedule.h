@@ -1,4 +1,4 @@
-/* When timers expire.  The time is handed in. */
+/* The expiration schedule of timers. It reads no clock: callers pass in the current time. */
 #ifndef AIS_TMR_SCHEDULE_H
 #define AIS_TMR_SCHEDULE_H
 
@@ -14,15 +14,15 @@ struct tmr_now {
 
 struct tmr_entry {
     SaTmrTimerAttributesT attributes;
-    SaUint64T expirations; /* since it was armed */
-    SaUint64T skipped;     /* the last of them that has no callback */
+    SaUint64T expirations; /* expirations since the timer was armed */
+    SaUint64T skipped;     /* expirations up to this count get no callback */
     enum tmr_clock clock;
-    SaTimeT due;    /* by that clock, the next time */
-    uint32_t place; /* in the heap, from 1; 0: it does not wait */
-    unsigned armed; /* how often */
+    SaTimeT due;    /* the next expiration, on `clock` */
+    uint32_t place; /* index in the heap, from 1; 0 if not in the heap */
+    unsigned armed; /* generation counter, incremented each time the timer is armed */
 };
 
-/* The first to expire has place 1. */
+/* A min-heap ordered by `due`. The root is at index 1. */
 struct tmr_heap {
     struct tmr_entry **entries;
     uint32_t count;
@@ -30,37 +30,37 @@ struct tmr_heap {
 
 struct tmr_schedule {
     struct tmr_heap heaps[TMR_CLOCKS];
-    uint32_t room; /* in each */
+    uint32_t room; /* capacity of each heap */
 };
 
-/* Has to succeed before more than so many entries are armed; 0: out of memory. */
+/* Reserve heap space for this many entries before arming them. Return 0 if memory is exhausted. */
 int tmr_reserve(struct tmr_schedule *schedule, uint32_t entries);
 void tmr_free(struct tmr_schedule *schedule);
 
-/* 0: they make no sense at this time. */
+/* Return whether the attributes are valid at time `now`. */
 int tmr_are_valid(const SaTmrTimerAttributesT *attributes, const struct tmr_now *now);
 
-/* Begins anew with what is valid. */
+/* Start or restart the entry. The attributes must be valid. */
 void tmr_arm(struct tmr_schedule *schedule, struct tmr_entry *entry, const SaTmrTimerAttributesT *attributes,
              const struct tmr_now *now);
 void tmr_disarm(struct tmr_schedule *schedule, struct tmr_entry *entry);
 
-/* One that has expired and wants its callback, which no longer waits; NULL: there is none. */
+/* Remove and return an expired entry that needs its callback, or return NULL. */
 struct tmr_entry *tmr_take(struct tmr_schedule *schedule, const struct tmr_now *now);
 
-/* One with a period waits again after its callback. */
+/* Insert the entry into its heap, for example a periodic timer after its callback. */
 void tmr_put_back(struct tmr_schedule *schedule, struct tmr_entry *entry);
 
-/* Expiries whose callback has not come yet have none, and one more. */
+/* Suppress the callbacks of all pending expirations and of one more. */
 void tmr_skip(struct tmr_entry *entry, const struct tmr_now *now);
 
-/* Until the next expiry that has a callback; 0 if that waits already. */
+/* Return the time until the next expiration that has a callback, or 0 if a callback is already due. */
 SaTimeT tmr_remaining(const struct tmr_entry *entry, const struct tmr_now *now);
 
-/* 1: it expires once, and has; its callback waits. */
+/* Return whether this is a one-shot timer that has expired and awaits its callback. */
 int tmr_has_ended(const struct tmr_entry *entry, const struct tmr_now *now);
 
-/* When the first expires, by the real clock; SA_TIME_MAX: nobody waits. */
+/* Return the earliest expiration on the real-time clock, or SA_TIME_MAX if no timer is armed. */
 SaTimeT tmr_next(const struct tmr_schedule *schedule, const struct tmr_now *now);
 
 #endif

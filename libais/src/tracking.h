@@ -1,6 +1,9 @@
-/* The end of tracking one thing out of several on a connection: notices that are under way then are not shown.
+/*
+ * Drops the notices still in flight when a program stops tracking one of several names on a connection.
  *
- * The executive counts its notices, and says when tracking stops which one may have been the last. */
+ * The daemon numbers its notices, and its response to a stop request gives the last number that may concern
+ * the name.
+ */
 #ifndef AIS_TRACKING_H
 #define AIS_TRACKING_H
 
@@ -10,21 +13,24 @@
 #include "saAis.h"
 
 struct ais_tracking {
-    pthread_mutex_t lock;        /* of what follows */
-    uint64_t seen;               /* number of the last notice that has come */
-    struct ais_stopped *stopped; /* what nobody wants, though notices of it are still to come */
+    pthread_mutex_t lock;        /* protects the fields below */
+    uint64_t seen;               /* number of the last notice received */
+    struct ais_stopped *stopped; /* names no longer tracked whose notices may still arrive */
 };
 
 void ais_tracking_init(struct ais_tracking *tracking);
 void ais_tracking_destroy(struct ais_tracking *tracking);
 
-/* Whether a notice is still wanted: asked for each, in their order. */
+/* Return whether a notice should be delivered. Call this for every notice, in order. */
 int ais_tracking_wants(struct ais_tracking *tracking, const SaNameT *name, uint64_t number);
 
-/* To be made before the executive is asked, since afterwards it is too late for NO_MEMORY: NULL.  From malloc(). */
+/*
+ * Allocate a stop record, or return NULL. Call this before the stop request, while NO_MEMORY can still be
+ * reported.
+ */
 struct ais_stopped *ais_stopped_make(const SaNameT *name);
 
-/* No notice of it is wanted up to the last one; takes `stopped` over. */
+/* Drop the notices for this name up to number `last`. Takes ownership of `stopped`. */
 void ais_tracking_stop(struct ais_tracking *tracking, struct ais_stopped *stopped, uint64_t last);
 
 #endif

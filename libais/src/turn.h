@@ -1,4 +1,4 @@
-/* A lock that is waited for until a moment of the monotonic clock. */
+/* A lock that can be acquired with a deadline on the monotonic clock. */
 #ifndef AIS_TURN_H
 #define AIS_TURN_H
 
@@ -6,17 +6,17 @@
 
 #include "saAis.h"
 
-struct ais_turn {
-    pthread_mutex_t lock; /* taken */
-    pthread_cond_t left;
+struct ais_timed_lock {
+    pthread_mutex_t lock; /* protects `taken` */
+    pthread_cond_t released;
     int taken;
 };
 
-void ais_turn_init(struct ais_turn *turn);
-void ais_turn_destroy(struct ais_turn *turn);
+void ais_timed_lock_init(struct ais_timed_lock *timed);
+void ais_timed_lock_destroy(struct ais_timed_lock *timed);
 
-/* 0: not ours before `deadline` (nanoseconds; SA_TIME_MAX: wait for ever). */
-int ais_turn_take(struct ais_turn *turn, SaTimeT deadline);
-void ais_turn_leave(struct ais_turn *turn);
+/* Acquire the lock. Return 0 if `deadline` passes first (nanoseconds; SA_TIME_MAX waits for ever). */
+int ais_timed_lock_acquire(struct ais_timed_lock *timed, SaTimeT deadline);
+void ais_timed_lock_release(struct ais_timed_lock *timed);
 
 #endif

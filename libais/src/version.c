@@ -1,7 +1,9 @@
 #include "client.h"
 
-/* Releases are incompatible with one another; a later version of a release does all that an earlier one
- * does.  The minor version asked for does not matter. */
+/*
+ * Releases are incompatible with each other, but versions within a release are backward compatible. The
+ * requested minor version is ignored.
+ */
 SaAisErrorT ais_version(SaVersionT *version, char release, unsigned char major, unsigned char minor)
 {
     int supported;

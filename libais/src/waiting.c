@@ -30,7 +30,7 @@ static struct ais_waiting_call *take_idle(struct ais_waiting *waiting)
     return call;
 }
 
-static SaAisErrorT make(struct ais_waiting *waiting, struct ais_waiting_call **made)
+static SaAisErrorT add_connection(struct ais_waiting *waiting, struct ais_waiting_call **made)
 {
     struct ais_waiting_call *call = calloc(1, sizeof *call);
     SaAisErrorT result;
@@ -53,7 +53,7 @@ static SaAisErrorT make(struct ais_waiting *waiting, struct ais_waiting_call **m
     return SA_AIS_OK;
 }
 
-static void leave(struct ais_waiting *waiting, struct ais_waiting_call *call)
+static void release(struct ais_waiting *waiting, struct ais_waiting_call *call)
 {
     pthread_mutex_lock(&waiting->lock);
     call->busy = 0;
@@ -69,19 +69,19 @@ SaAisErrorT ais_waiting_begin(struct ais_waiting *waiting, void *request, size_t
     *response = NULL;
     *call = take_idle(waiting);
     if (*call == NULL)
-        result = make(waiting, call);
+        result = add_connection(waiting, call);
     if (result != SA_AIS_OK)
         return result;
     result = ais_call_begin((*call)->connection, &part, 1, SA_TIME_MAX, response, response_size);
     if (*response == NULL)
-        leave(waiting, *call);
+        release(waiting, *call);
     return result;
 }
 
 void ais_waiting_end(struct ais_waiting *waiting, struct ais_waiting_call *call)
 {
     ais_call_end(call->connection);
-    leave(waiting, call);
+    release(waiting, call);
 }
 
 SaAisErrorT ais_waiting_call(struct ais_waiting *waiting, void *request, size_t size, void *response,

@@ -1,5 +1,5 @@
-/* Types and results that corosync's libraries share; their numbers are those of saAis.h. */
-#ifndef COROTYPES_H_DEFINED /* as in corosync's own, of which a program needs only one */
+/* Types and error codes shared by corosync's libraries. The codes have the same values as in saAis.h. */
+#ifndef COROTYPES_H_DEFINED /* same guard as corosync's header, so only one is included */
 #define COROTYPES_H_DEFINED
 
 #include <errno.h>
@@ -12,7 +12,7 @@
 extern "C" {
 #endif
 
-/* Nanoseconds. */
+/* A time in nanoseconds. */
 typedef int64_t cs_time_t;
 
 #define CS_FALSE 0
@@ -38,8 +38,8 @@ typedef struct {
 } cs_version_t;
 
 typedef enum {
-    CS_DISPATCH_ONE = 1, /* waits for it */
-    CS_DISPATCH_ALL = 2, /* what is there */
+    CS_DISPATCH_ONE = 1, /* wait for one event and dispatch it */
+    CS_DISPATCH_ALL = 2, /* dispatch all pending events without waiting */
     CS_DISPATCH_BLOCKING = 3,
     CS_DISPATCH_ONE_NONBLOCKING = 4
 } cs_dispatch_flags_t;
@@ -81,10 +81,10 @@ typedef enum {
     CS_ERR_SECURITY = 100
 } cs_error_t;
 
-/* The name of a result: "success", "CS_ERR_LIBRARY" ... */
+/* Return the name of an error code, such as "CS_ERR_LIBRARY", or "success" for CS_OK. */
 const char *cs_strerror(cs_error_t error);
 
-/* What programs written for corosync 1 call them. */
+/* Aliases for programs written for corosync 1. */
 #define evs_error_t cs_error_t
 #define EVS_DISPATCH_ONE CS_DISPATCH_ONE
 #define EVS_DISPATCH_ALL CS_DISPATCH_ALL

@@ -1,4 +1,4 @@
-/* The type of corosync 1's handles, and what programs of that time expect to come with it. */
+/* The handle type of corosync 1, and the system headers that its programs expect this file to include. */
 #ifndef HDB_H_DEFINED
 #define HDB_H_DEFINED
 

@@ -1,3 +1,3 @@
-/* As OpenAIS has it: the callback that sets a component's state gets a pointer to the descriptor. */
+/* Select the OpenAIS variant of saAmf.h, whose CSI set callback takes the descriptor by pointer. */
 #define LIBAIS_AMF_OPENAIS
 #include "../saAmf.h"
