@@ -1,5 +1,5 @@
 /*
- * How fast one program writes a section, by size.
+ * Measures how fast one program writes a checkpoint section, for several data sizes.
  *
  *     cc -O2 $(python3 -m libais --cflags) -o ckptbench ckptbench.c $(python3 -m libais --libs ckpt)
  */
@@ -10,9 +10,9 @@
 
 #include <openais/saCkpt.h>
 
-#include "patience.h"
+#include "retry.h"
 
-#define PATIENCE (10 * (SaTimeT)SA_TIME_ONE_SECOND)
+#define TIMEOUT (10 * (SaTimeT)SA_TIME_ONE_SECOND)
 
 static const size_t SIZES[] = {1, 1000, 5000, 20000, 50000, 100000, 200000};
 static char data[200000];
@@ -28,7 +28,7 @@ static void need(const char *what, SaAisErrorT result)
 {
     if (result == SA_AIS_OK)
         return;
-    fprintf(stderr, "%s: result %d\n", what, result);
+    fprintf(stderr, "%s failed with error %d\n", what, result);
     exit(1);
 }
 
@@ -78,7 +78,7 @@ int main(int argc, char **argv)
     while (try_again(result));
     need("initialise", result);
     need("open", saCkptCheckpointOpen(handle, &name, &ATTRIBUTES,
-                                      SA_CKPT_CHECKPOINT_CREATE | SA_CKPT_CHECKPOINT_WRITE, PATIENCE,
+                                      SA_CKPT_CHECKPOINT_CREATE | SA_CKPT_CHECKPOINT_WRITE, TIMEOUT,
                                       &checkpoint));
     printf("%8s %10s %10s\n", "bytes", "writes/s", "MB/s");
     for (size_t i = 0; i < sizeof SIZES / sizeof *SIZES; i++)

@@ -1,4 +1,4 @@
-"""How fast one Python program writes and reads a section, by size: python3 ckptbench.py [SECONDS]"""
+"""Measure checkpoint write and read rates for several data sizes: python3 ckptbench.py [SECONDS]"""
 
 import functools
 import sys
@@ -11,7 +11,7 @@ SIZES = (1, 1000, 5000, 20_000, 50_000, 100_000, 200_000)
 
 
 def rate(call: Callable[[], object], seconds: float) -> float:
-    """Calls a second."""
+    """Run `call` repeatedly for `seconds` and return the number of calls per second."""
     start = time.perf_counter()
     calls = 0
     while (took := time.perf_counter() - start) < seconds:

@@ -1,5 +1,5 @@
 /*
- * How fast many threads write, each a checkpoint of its own over a handle of its own.
+ * Measures checkpoint write throughput with many threads, each with its own handle and checkpoint.
  *
  *     cc -O2 -pthread $(python3 -m libais --cflags) -o ckptbenchth ckptbenchth.c \
  *         $(python3 -m libais --libs ckpt)
@@ -13,11 +13,11 @@
 
 #include <openais/saCkpt.h>
 
-#include "patience.h"
+#include "retry.h"
 
 #define SIZE 10000
 #define THREADS_MAX 500
-#define PATIENCE (10 * (SaTimeT)SA_TIME_ONE_SECOND)
+#define TIMEOUT (10 * (SaTimeT)SA_TIME_ONE_SECOND)
 
 static const SaCkptCheckpointCreationAttributesT ATTRIBUTES = {
     .creationFlags = SA_CKPT_WR_ALL_REPLICAS,
@@ -38,7 +38,7 @@ static void need(const char *what, SaAisErrorT result)
 {
     if (result == SA_AIS_OK)
         return;
-    fprintf(stderr, "%s: result %d\n", what, result);
+    fprintf(stderr, "%s failed with error %d\n", what, result);
     exit(1);
 }
 
@@ -62,11 +62,11 @@ static void open_checkpoint(struct writer *writer, int number)
     while (try_again(result));
     need("initialise", result);
     need("open", saCkptCheckpointOpen(writer->handle, &name, &ATTRIBUTES,
-                                      SA_CKPT_CHECKPOINT_CREATE | SA_CKPT_CHECKPOINT_WRITE, PATIENCE,
+                                      SA_CKPT_CHECKPOINT_CREATE | SA_CKPT_CHECKPOINT_WRITE, TIMEOUT,
                                       &writer->checkpoint));
 }
 
-static void *write_on(void *argument)
+static void *write_loop(void *argument)
 {
     static char data[SIZE];
     const SaCkptSectionIdT id = SA_CKPT_DEFAULT_SECTION_ID;
@@ -97,8 +97,8 @@ static void measure(int threads, double duration)
     for (int i = 0; i < threads; i++) {
         writers[i].until = start + duration;
         writers[i].writes = 0;
-        if (pthread_create(&writers[i].thread, NULL, write_on, &writers[i]) != 0) {
-            fprintf(stderr, "no thread %d\n", i);
+        if (pthread_create(&writers[i].thread, NULL, write_loop, &writers[i]) != 0) {
+            fprintf(stderr, "cannot create thread %d\n", i);
             exit(1);
         }
     }
@@ -118,7 +118,7 @@ int main(int argc, char **argv)
     static const int THREADS[] = {1, 4, 16, 64};
     double duration = argc > 1 ? atof(argv[1]) : 2.0;
 
-    printf("%d bytes a write\n%8s %10s %10s\n", SIZE, "threads", "writes/s", "MB/s");
+    printf("%d bytes per write\n%8s %10s %10s\n", SIZE, "threads", "writes/s", "MB/s");
     for (int i = 2; i < argc; i++)
         measure(atoi(argv[i]) < THREADS_MAX ? atoi(argv[i]) : THREADS_MAX, duration);
     for (size_t i = 0; argc < 3 && i < sizeof THREADS / sizeof *THREADS; i++)

@@ -1,5 +1,5 @@
 /*
- * How fast one program multicasts and gets its messages back, by size.
+ * Measures how fast one program multicasts messages and receives them back, for several sizes.
  *
  *     cc -O2 $(python3 -m libais --cflags) -o evsbench evsbench.c $(python3 -m libais --libs evs)
  */
@@ -10,7 +10,7 @@
 
 #include <corosync/evs.h>
 
-#include "patience.h"
+#include "retry.h"
 
 static const size_t SIZES[] = {1, 1000, 5000, 20000, 200000, 1000000};
 static char data[1000000];
@@ -20,7 +20,7 @@ static void need(const char *what, cs_error_t result)
 {
     if (result == CS_OK)
         return;
-    fprintf(stderr, "%s: result %d\n", what, result);
+    fprintf(stderr, "%s failed with error %d\n", what, result);
     exit(1);
 }
 

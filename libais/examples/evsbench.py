@@ -1,4 +1,4 @@
-"""How fast a Python program multicasts and gets its messages back, by size: python3 evsbench.py [SECONDS]"""
+"""Measure the EVS multicast rate for several message sizes: python3 evsbench.py [SECONDS]"""
 
 import sys
 import time
@@ -7,11 +7,11 @@ from libais import evs
 
 SIZES = (1, 1000, 5000, 20_000, 200_000, 1_000_000)
 AHEAD = 16
-"""Messages sent before they are taken."""
+"""The number of messages sent before any is dispatched."""
 
 
 def rate(handle: evs.Handle, data: bytes, seconds: float) -> float:
-    """Messages a second."""
+    """Return the number of messages sent and received back per second."""
     start = time.perf_counter()
     count = 0
     while (took := time.perf_counter() - start) < seconds:

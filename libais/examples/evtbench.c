@@ -1,5 +1,5 @@
 /*
- * How fast one program publishes events, by size.
+ * Measures how fast one program publishes events, for several sizes.
  *
  *     cc -O2 $(python3 -m libais --cflags) -o evtbench evtbench.c $(python3 -m libais --libs evt)
  */
@@ -10,9 +10,9 @@
 
 #include <openais/saEvt.h>
 
-#include "patience.h"
+#include "retry.h"
 
-#define PATIENCE (10 * (SaTimeT)SA_TIME_ONE_SECOND)
+#define TIMEOUT (10 * (SaTimeT)SA_TIME_ONE_SECOND)
 
 static const size_t SIZES[] = {1, 1000, 10000, 50000};
 static char data[50000];
@@ -21,7 +21,7 @@ static void need(const char *what, SaAisErrorT result)
 {
     if (result == SA_AIS_OK)
         return;
-    fprintf(stderr, "%s: result %d\n", what, result);
+    fprintf(stderr, "%s failed with error %d\n", what, result);
     exit(1);
 }
 
@@ -71,7 +71,7 @@ int main(int argc, char **argv)
         result = saEvtInitialize(&handle, NULL, &version);
     while (try_again(result));
     need("initialise", result);
-    need("open", saEvtChannelOpen(handle, &name, SA_EVT_CHANNEL_CREATE | SA_EVT_CHANNEL_PUBLISHER, PATIENCE,
+    need("open", saEvtChannelOpen(handle, &name, SA_EVT_CHANNEL_CREATE | SA_EVT_CHANNEL_PUBLISHER, TIMEOUT,
                                   &channel));
     need("allocate", saEvtEventAllocate(channel, &event));
     printf("%8s %10s %10s\n", "bytes", "events/s", "MB/s");

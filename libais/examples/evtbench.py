@@ -1,4 +1,4 @@
-"""How fast one Python program publishes events and gets them back, by size: python3 evtbench.py [SECONDS]"""
+"""Measure the event publish and delivery rate for several sizes: python3 evtbench.py [SECONDS]"""
 
 import sys
 import time
@@ -7,11 +7,11 @@ from libais import evt
 
 SIZES = (1, 1000, 10_000, 50_000)
 AHEAD = 64
-"""Events published before they are taken."""
+"""The number of events published before any is dispatched."""
 
 
 def rate(handle: evt.Handle, channel: evt.Channel, data: bytes, seconds: float) -> float:
-    """Events a second."""
+    """Return the number of events published and received back per second."""
     start = time.perf_counter()
     count = 0
     while (took := time.perf_counter() - start) < seconds:

@@ -1,5 +1,5 @@
 /*
- * A tour of the Checkpoint Service: what a program stores, how another one finds it, what expires.
+ * A tour of the Checkpoint Service: creating, reading and iterating over sections, and section expiry.
  *
  *     cc $(python3 -m libais --cflags) -o testckpt testckpt.c $(python3 -m libais --libs ckpt)
  */
@@ -11,11 +11,11 @@
 
 #include <openais/saCkpt.h>
 
-#include "patience.h"
+#include "retry.h"
 #include "tour.h"
 
 #define ALL_MODES (SA_CKPT_CHECKPOINT_CREATE | SA_CKPT_CHECKPOINT_READ | SA_CKPT_CHECKPOINT_WRITE)
-#define PATIENCE (10 * (SaTimeT)SA_TIME_ONE_SECOND)
+#define TIMEOUT (10 * (SaTimeT)SA_TIME_ONE_SECOND)
 #define LIFETIME (SaTimeT)(SA_TIME_ONE_SECOND / 2)
 
 static const SaCkptCheckpointCreationAttributesT ATTRIBUTES = {
@@ -71,9 +71,9 @@ static void open_async(SaCkptHandleT handle, const SaNameT *name)
     SaSelectionObjectT selection;
     struct pollfd watched = {.events = POLLIN};
 
-    step("ask for the checkpoint",
+    step("open the checkpoint asynchronously",
          saCkptCheckpointOpenAsync(handle, 7, name, &ATTRIBUTES, ALL_MODES), SA_AIS_OK);
-    step("a descriptor for poll", saCkptSelectionObjectGet(handle, &selection), SA_AIS_OK);
+    step("get the descriptor for poll", saCkptSelectionObjectGet(handle, &selection), SA_AIS_OK);
     watched.fd = (int)selection;
     while (!opened) {
         poll(&watched, 1, -1);
@@ -83,15 +83,15 @@ static void open_async(SaCkptHandleT handle, const SaNameT *name)
 
 static void show_sections(SaCkptCheckpointHandleT checkpoint)
 {
-    SaCkptSectionIterationHandleT walk;
+    SaCkptSectionIterationHandleT iteration;
     SaCkptSectionDescriptorT section;
 
-    step("walk over the sections",
-         saCkptSectionIterationInitialize(checkpoint, SA_CKPT_SECTIONS_ANY, 0, &walk), SA_AIS_OK);
-    while (saCkptSectionIterationNext(walk, &section) == SA_AIS_OK)
+    step("iterate over the sections",
+         saCkptSectionIterationInitialize(checkpoint, SA_CKPT_SECTIONS_ANY, 0, &iteration), SA_AIS_OK);
+    while (saCkptSectionIterationNext(iteration, &section) == SA_AIS_OK)
         printf("  section %.*s: %llu bytes\n", section.sectionId.idLen, (char *)section.sectionId.id,
                (unsigned long long)section.sectionSize);
-    step("end of the walk", saCkptSectionIterationFinalize(walk), SA_AIS_OK);
+    step("finalize the iteration", saCkptSectionIterationFinalize(iteration), SA_AIS_OK);
 }
 
 static void use_sections(SaCkptCheckpointHandleT checkpoint)
@@ -103,13 +103,13 @@ static void use_sections(SaCkptCheckpointHandleT checkpoint)
     step("create it again", create(checkpoint, "state", SA_TIME_END, "idle"), SA_AIS_ERR_EXIST);
     step("overwrite it", saCkptSectionOverwrite(checkpoint, &id, "running", 7), SA_AIS_OK);
     step("read it", read_section(checkpoint, "state", text, sizeof text), SA_AIS_OK);
-    printf("  it holds: %s\n", text);
-    step("create one that lives for half a second", create(checkpoint, "lease", now() + LIFETIME, "mine"),
+    printf("  contents: %s\n", text);
+    step("create a section that expires in half a second", create(checkpoint, "lease", now() + LIFETIME, "mine"),
          SA_AIS_OK);
     show_sections(checkpoint);
     while (read_section(checkpoint, "lease", text, sizeof text) == SA_AIS_OK)
         poll(NULL, 0, 10);
-    step("read the other after its time", read_section(checkpoint, "lease", text, sizeof text),
+    step("read it after it has expired", read_section(checkpoint, "lease", text, sizeof text),
          SA_AIS_ERR_NOT_EXIST);
 }
 
@@ -130,11 +130,11 @@ int main(void)
     open_async(handle, &name);
     use_sections(opened);
     step("open it a second time, to read",
-         saCkptCheckpointOpen(handle, &name, NULL, SA_CKPT_CHECKPOINT_READ, PATIENCE, &second), SA_AIS_OK);
+         saCkptCheckpointOpen(handle, &name, NULL, SA_CKPT_CHECKPOINT_READ, TIMEOUT, &second), SA_AIS_OK);
     step("unlink it: its name is free", saCkptCheckpointUnlink(handle, &name), SA_AIS_OK);
-    step("what is open stays readable", read_section(second, "state", text, sizeof text), SA_AIS_OK);
-    step("write through the reader", create(second, "other", SA_TIME_END, ""), SA_AIS_ERR_ACCESS);
+    step("read it after the unlink: open handles still work", read_section(second, "state", text, sizeof text), SA_AIS_OK);
+    step("write through the read-only handle", create(second, "other", SA_TIME_END, ""), SA_AIS_ERR_ACCESS);
     step("close", saCkptCheckpointClose(opened), SA_AIS_OK);
-    step("finalize closes the rest", saCkptFinalize(handle), SA_AIS_OK);
+    step("finalize, which closes the other handle", saCkptFinalize(handle), SA_AIS_OK);
     return 0;
 }

@@ -13,7 +13,7 @@ def main() -> None:
         checkpoint.section_overwrite("state", b"running")
         checkpoint.write("state", b"ning and running", offset=3)
         print("state:", checkpoint.read("state").decode())
-        print("a part of it:", checkpoint.read("state", size=3, offset=12).decode())
+        print("3 bytes at offset 12:", checkpoint.read("state", size=3, offset=12).decode())
 
         checkpoint.section_create("lease", b"mine", expiration_time=time.time() + 0.5)
         for section in checkpoint.sections():

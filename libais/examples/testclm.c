@@ -1,5 +1,5 @@
 /*
- * A tour of the Cluster Membership Service: who is in the cluster, and what changes until Enter is pressed.
+ * A tour of the Cluster Membership Service: prints the members, then each change until Enter is pressed.
  *
  *     cc $(python3 -m libais --cflags) -o testclm testclm.c $(python3 -m libais --libs clm)
  */
@@ -9,15 +9,15 @@
 
 #include <openais/saClm.h>
 
-#include "patience.h"
+#include "retry.h"
 
-static const char *const CHANGES[] = {"", "", "has joined", "has left", "has another name or address"};
+static const char *const CHANGES[] = {"", "", "has joined", "has left", "has a new name or address"};
 
 static void need(const char *what, SaAisErrorT result)
 {
     if (result == SA_AIS_OK)
         return;
-    fprintf(stderr, "%s: result %d\n", what, result);
+    fprintf(stderr, "%s failed with error %d\n", what, result);
     exit(1);
 }
 
@@ -58,7 +58,7 @@ int main(void)
     while (try_again(result));
     need("initialise", result);
     need("this node", saClmClusterNodeGet(handle, SA_CLM_LOCAL_NODE_ID, SA_TIME_ONE_SECOND, &own));
-    print_node(&own, "is this one");
+    print_node(&own, "(this node)");
     need("track", saClmClusterTrack(handle, SA_TRACK_CURRENT | SA_TRACK_CHANGES_ONLY, &view));
     print_view(&view);
     free(view.notification);

@@ -1,4 +1,4 @@
-"""Who is in the cluster, and what changes in the next SECONDS (10): python3 testclm.py [SECONDS]"""
+"""Print the cluster's members, then the changes for SECONDS (default 10): python3 testclm.py [SECONDS]"""
 
 import sys
 
@@ -15,8 +15,9 @@ def main() -> None:
             print(f"  node {node.nodeid}, {node.name} at {node.address}")
         for event in handle.events(timeout=seconds):
             if isinstance(event, clm.View):
-                came, went = ([node.name for node in nodes] for nodes in (event.joined, event.left))
-                print(f"view {event.number}: came {came}, went {went}, now {event.member_count}", flush=True)
+                joined, left = ([node.name for node in nodes] for nodes in (event.joined, event.left))
+                count = event.member_count
+                print(f"view {event.number}: joined {joined}, left {left}, {count} members", flush=True)
 
 
 if __name__ == "__main__":

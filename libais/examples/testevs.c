@@ -1,5 +1,5 @@
 /*
- * A tour of Extended Virtual Synchrony: messages to groups, and configurations among them.
+ * A tour of Extended Virtual Synchrony: group messages and configuration changes.
  *
  *     cc $(python3 -m libais --cflags) -o testevs testevs.c $(python3 -m libais --libs evs)
  */
@@ -10,7 +10,7 @@
 
 #include <corosync/evs.h>
 
-#include "patience.h"
+#include "retry.h"
 
 #define MESSAGES 5
 
@@ -20,7 +20,7 @@ static void need(const char *what, cs_error_t result)
 {
     if (result == CS_OK)
         return;
-    fprintf(stderr, "%s: result %d\n", what, result);
+    fprintf(stderr, "%s failed with error %d\n", what, result);
     exit(1);
 }
 
@@ -42,7 +42,7 @@ static void configure(hdb_handle_t handle, const unsigned int *members, size_t m
     printf(", %zu left, %zu joined\n", left_count, joined_count);
 }
 
-static void tell(evs_handle_t handle, evs_guarantee_t guarantee, const struct evs_group *group, const char *text)
+static void send_text(evs_handle_t handle, evs_guarantee_t guarantee, const struct evs_group *group, const char *text)
 {
     struct iovec part = {(void *)text, strlen(text)};
     cs_error_t result;
@@ -67,7 +67,7 @@ int main(void)
     need("join", evs_join(handle, groups, 2));
     for (int i = 0; i < MESSAGES; i++) {
         snprintf(text, sizeof text, "message %d", i);
-        tell(handle, i % 2 ? EVS_TYPE_SAFE : EVS_TYPE_AGREED, &groups[i % 2], text);
+        send_text(handle, i % 2 ? EVS_TYPE_SAFE : EVS_TYPE_AGREED, &groups[i % 2], text);
     }
     while (delivered < MESSAGES)
         need("dispatch", evs_dispatch(handle, CS_DISPATCH_ONE));

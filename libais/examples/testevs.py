@@ -1,4 +1,4 @@
-"""Messages to groups, and configurations among them: python3 testevs.py"""
+"""Send EVS group messages and print them with the configuration changes: python3 testevs.py"""
 
 from libais import evs
 

@@ -1,5 +1,5 @@
 /*
- * A tour of the Event Service: publishing, choosing by patterns, events for those that come later.
+ * A tour of the Event Service: publishing, filtering by pattern, and retaining events for later subscribers.
  *
  *     cc $(python3 -m libais --cflags) -o testevt testevt.c $(python3 -m libais --libs evt)
  */
@@ -10,12 +10,12 @@
 
 #include <openais/saEvt.h>
 
-#include "patience.h"
+#include "retry.h"
 #include "tour.h"
 
 #define ALL_MODES (SA_EVT_CHANNEL_CREATE | SA_EVT_CHANNEL_PUBLISHER | SA_EVT_CHANNEL_SUBSCRIBER)
-#define PATIENCE (10 * (SaTimeT)SA_TIME_ONE_SECOND)
-#define ANSWER_MS 10000
+#define TIMEOUT (10 * (SaTimeT)SA_TIME_ONE_SECOND)
+#define TIMEOUT_MS 10000
 
 static SaEvtChannelHandleT opened;
 static SaEvtEventIdT last_id;
@@ -33,25 +33,25 @@ static void event_delivered(SaEvtSubscriptionIdT subscription, SaEvtEventHandleT
     SaEvtEventPriorityT priority;
     char text[64] = "";
 
-    step("look at its attributes",
+    step("get the event's attributes",
          saEvtEventAttributesGet(event, NULL, &priority, NULL, NULL, NULL, &last_id), SA_AIS_OK);
     size = sizeof text - 1;
-    step("and its data", saEvtEventDataGet(event, text, &size), SA_AIS_OK);
+    step("get the event's data", saEvtEventDataGet(event, text, &size), SA_AIS_OK);
     printf("  subscription %u, priority %u: %s\n", subscription, priority, text);
     step("free it", saEvtEventFree(event), SA_AIS_OK);
     delivered++;
 }
 
-/* Handles callbacks until as many events have come, or nothing comes for `patience` milliseconds. */
-static void dispatch(SaEvtHandleT handle, int events, int patience)
+/* Run callbacks until `events` events have arrived, or until nothing arrives for `timeout_ms`. */
+static void dispatch(SaEvtHandleT handle, int events, int timeout_ms)
 {
     struct pollfd watched = {.events = POLLIN};
     SaSelectionObjectT selection;
 
-    step("a descriptor for poll", saEvtSelectionObjectGet(handle, &selection), SA_AIS_OK);
+    step("get the descriptor for poll", saEvtSelectionObjectGet(handle, &selection), SA_AIS_OK);
     watched.fd = (int)selection;
     delivered = 0;
-    while ((delivered < events || !opened) && poll(&watched, 1, patience) > 0)
+    while ((delivered < events || !opened) && poll(&watched, 1, timeout_ms) > 0)
         if (saEvtDispatch(handle, SA_DISPATCH_ALL) != SA_AIS_OK)
             exit(1);
     printf("  %d events\n", delivered);
@@ -96,21 +96,21 @@ int main(void)
         result = saEvtInitialize(&handle, &callbacks, &version);
     while (try_again(result));
     step("initialise", result, SA_AIS_OK);
-    step("ask for a channel", saEvtChannelOpenAsync(handle, 7, &name, ALL_MODES), SA_AIS_OK);
-    dispatch(handle, 0, ANSWER_MS);
-    step("publish an event that is kept", publish(opened, "europe/rome", "sunny", 3, PATIENCE), SA_AIS_OK);
-    step("and one that is not", publish(opened, "europe/oslo", "rainy", 3, 0), SA_AIS_OK);
+    step("open a channel asynchronously", saEvtChannelOpenAsync(handle, 7, &name, ALL_MODES), SA_AIS_OK);
+    dispatch(handle, 0, TIMEOUT_MS);
+    step("publish a retained event", publish(opened, "europe/rome", "sunny", 3, TIMEOUT), SA_AIS_OK);
+    step("publish an event without retention", publish(opened, "europe/oslo", "rainy", 3, 0), SA_AIS_OK);
     step("subscribe to europe", subscribe(opened, "europe/", 1), SA_AIS_OK);
-    dispatch(handle, 1, ANSWER_MS);
-    step("publish for nobody", publish(opened, "africa/cairo", "hot", 3, 0), SA_AIS_OK);
-    step("publish something urgent", publish(opened, "europe/rome", "tornado", 0, PATIENCE), SA_AIS_OK);
-    dispatch(handle, 1, ANSWER_MS);
-    step("keep it no longer", saEvtEventRetentionTimeClear(opened, last_id), SA_AIS_OK);
+    dispatch(handle, 1, TIMEOUT_MS);
+    step("publish an event that matches no filter", publish(opened, "africa/cairo", "hot", 3, 0), SA_AIS_OK);
+    step("publish a high-priority event", publish(opened, "europe/rome", "tornado", 0, TIMEOUT), SA_AIS_OK);
+    dispatch(handle, 1, TIMEOUT_MS);
+    step("clear its retention time", saEvtEventRetentionTimeClear(opened, last_id), SA_AIS_OK);
     step("unlink the channel: its name is free", saEvtChannelUnlink(handle, &name), SA_AIS_OK);
     step("open it again without creating it",
-         saEvtChannelOpen(handle, &name, SA_EVT_CHANNEL_PUBLISHER, PATIENCE, &other), SA_AIS_ERR_NOT_EXIST);
-    step("who has it open still can use it", publish(opened, "europe/oslo", "snowy", 3, 0), SA_AIS_OK);
-    dispatch(handle, 1, ANSWER_MS);
+         saEvtChannelOpen(handle, &name, SA_EVT_CHANNEL_PUBLISHER, TIMEOUT, &other), SA_AIS_ERR_NOT_EXIST);
+    step("publish after the unlink: open handles still work", publish(opened, "europe/oslo", "snowy", 3, 0), SA_AIS_OK);
+    dispatch(handle, 1, TIMEOUT_MS);
     step("close", saEvtChannelClose(opened), SA_AIS_OK);
     step("finalize", saEvtFinalize(handle), SA_AIS_OK);
     return 0;

@@ -6,7 +6,7 @@ from libais import errors, evt
 def main() -> None:
     with evt.Handle(retry_for=60) as handle, handle.open("testevt") as channel:
         kept = channel.publish(b"sunny", ["weather", "europe/rome"], retention_time=60.0)
-        channel.publish(b"rainy", ["weather", "europe/oslo"])  # nobody listens yet
+        channel.publish(b"rainy", ["weather", "europe/oslo"])  # lost: no subscriber yet
 
         channel.subscribe("weather", "europe/*")
         channel.publish(b"stormy", ["weather", "europe/oslo"])
@@ -18,7 +18,7 @@ def main() -> None:
 
         channel.retention_time_clear(kept)
         channel.subscribe()
-        print("events for one who comes now:", list(handle.events(timeout=0.1)))
+        print("retained events for a new subscriber:", list(handle.events(timeout=0.1)))
         handle.unlink("testevt")
         try:
             handle.open("testevt", evt.OpenFlag.SUBSCRIBER)
@@ -26,7 +26,7 @@ def main() -> None:
             print(error)
 
     events = evt.subscribe("testevt", timeout=1.0)
-    evt.publish("testevt", b"all in two lines")
+    evt.publish("testevt", b"sent with the module-level shortcuts")
     print(next(events).data.decode())
 
 

@@ -6,7 +6,7 @@ from libais import errors, msg
 
 
 def serve(queue: msg.Queue) -> None:
-    """Another program would do this, on any node."""
+    """Reply to every request. In practice the server would be another program, on any node."""
     for message in queue:
         message.reply(b"the answer to " + message.data)
 
@@ -16,11 +16,11 @@ def main() -> None:
         with messages.open("testmsg", create=True, retention_time=1) as queue:
             messages.send("testmsg", b"apples")
             messages.send("testmsg", b"fire", priority=0)
-            print("urgent ones first:", queue.get().data.decode())
+            print("highest priority first:", queue.get().data.decode())
 
-        print("they stay when nobody reads:", [found.data for found in messages.browse("testmsg")])
+        print("kept while the queue is closed:", [found.data for found in messages.browse("testmsg")])
         with messages.open("testmsg") as queue:
-            print("the next reader goes on:", queue.get().data.decode())
+            print("the next reader receives:", queue.get().data.decode())
             server = threading.Thread(target=serve, args=[queue])
             server.start()
             print(messages.ask("testmsg", b"everything", timeout=10).data.decode())

@@ -1,4 +1,4 @@
-/* The steps of a tour. */
+/* Prints and checks the steps of the example programs. */
 #ifndef EXAMPLES_TOUR_H
 #define EXAMPLES_TOUR_H
 
@@ -7,7 +7,7 @@
 
 #include <openais/saAis.h>
 
-/* Says how a step went; ends the program when that is not what the step is to show. */
+/* Print the outcome of a step, and exit if it is not the expected result. */
 static inline void step(const char *what, SaAisErrorT result, SaAisErrorT expected)
 {
     printf("%-55s %s\n", what, result == expected ? "as expected" : "NOT as expected");

@@ -1,4 +1,4 @@
-/* What the programs that ask for every error of the AIS headers have in common: a line for each. */
+/* Helpers for the *_errors.c programs, which provoke each documented error and print one line for it. */
 #ifndef AIS_ERRORS_H
 #define AIS_ERRORS_H
 
@@ -15,10 +15,10 @@
 #define RETRY_MS 10
 #define TRIES_MAX 2000
 
-/* One where nobody is who could be busy. */
+/* Set to 1 while no daemon is reachable, because TRY_AGAIN is then the expected result. */
 static int tries_max = TRIES_MAX;
 
-/* A number that no library ever gives out. */
+/* A value that the library never returns as a handle. */
 #define FOREIGN_HANDLE 0x123456789abcdefULL
 
 static inline const char *ais_error_name(SaAisErrorT error)
@@ -36,12 +36,12 @@ static inline const char *ais_error_name(SaAisErrorT error)
 	return (size_t)error < sizeof names / sizeof *names ? names[error] : "?";
 }
 
-/* What the names of results begin with. */
+/* The prefix of the printed error names. */
 #ifndef RESULT_PREFIX
 #define RESULT_PREFIX "SA_AIS_"
 #endif
 
-/* function | condition | result; an executive that is busy is asked again. */
+/* Call the function and print "function | condition | result". Retry while the daemon returns TRY_AGAIN. */
 #define CONDITION(function, condition, ...)                                                  \
 	do {                                                                                 \
 		SaAisErrorT answer_;                                                         \
@@ -56,7 +56,7 @@ static inline const char *ais_error_name(SaAisErrorT error)
 		fflush(stdout);                                                              \
 	} while (0)
 
-/* What has to succeed for the rest to mean anything. */
+/* Make a set-up call, and exit if it fails. */
 #define NEED(call)                                                                   \
 	do {                                                                         \
 		SaAisErrorT answer_ = SA_AIS_ERR_LIBRARY;                            \
@@ -72,7 +72,7 @@ static inline const char *ais_error_name(SaAisErrorT error)
 		}                                                                    \
 	} while (0)
 
-/* Its process id; 0: it is not paused, and calls are answered in time. */
+/* The daemon's process id. If it is 0, pausing and resuming do nothing. */
 static pid_t executive;
 
 static inline void pause_executive(void)
@@ -87,8 +87,8 @@ static inline void resume_executive(void)
 		exit(1);
 }
 
-/* The calling thread is where no executive runs, until it comes back with the descriptor; needs root. */
-static inline int leave_the_executive(void)
+/* Move this thread to an empty network namespace, which has no daemon, and return the old one. Needs root. */
+static inline int enter_empty_namespace(void)
 {
 	int own = open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC);
 
@@ -100,7 +100,7 @@ static inline int leave_the_executive(void)
 	return own;
 }
 
-static inline void come_back(int own)
+static inline void leave_empty_namespace(int own)
 {
 	if (setns(own, CLONE_NEWNET) != 0)
 		exit(1);

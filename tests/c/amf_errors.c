@@ -1,6 +1,6 @@
 /*
  * Calls every function of <saAmf.h> with each documented error condition and prints a line for each:
- * function | condition | result.  For a node with amf_errors.conf that is alone; needs root.
+ * function | condition | result.  Needs root, and a single node that runs amf_errors.conf.
  * Libraries: saAmf
  */
 #define _GNU_SOURCE
@@ -13,21 +13,20 @@
 #define NONE SA_AMF_NO_RECOMMENDATION
 #define BY_AMF SA_AMF_HEALTHCHECK_AMF_INVOKED
 #define BY_COMPONENT SA_AMF_HEALTHCHECK_COMPONENT_INVOKED
-#define ANY_END SA_AMF_PM_ALL_ERRORS
+#define ANY_EXIT SA_AMF_PM_ALL_ERRORS
 #define ONE SA_AMF_PM_PROC
 
-/* A process id that is given to nobody. */
+/* A process id that no process can have. */
 #define NO_PROCESS 0x7fffffff
 #define UNKNOWN_INVOCATION 0x123456789ULL
 
 static SaNameT own, others, bad, csi, no_csi;
 static SaNameT endless = { SA_MAX_NAME_LENGTH + 1, "" }, empty = { 0, "" };
 
-/* `mute` has no callbacks. */
-static SaAmfHandleT handle, mute;
+static SaAmfHandleT handle, no_callbacks;
 
 static SaInvocationT asked;
-static SaAmfHAStateT told;
+static SaAmfHAStateT notified;
 
 static void on_end(SaInvocationT invocation, const SaNameT *component)
 {
@@ -47,7 +46,7 @@ static void on_set(SaInvocationT invocation, const SaNameT *component, SaAmfHASt
 	(void)component;
 	(void)descriptor;
 	asked = invocation;
-	told = state;
+	notified = state;
 }
 
 static void on_remove(SaInvocationT invocation, const SaNameT *component, const SaNameT *removed,
@@ -65,15 +64,15 @@ static const SaAmfCallbacksT callbacks = {
 	.saAmfCSIRemoveCallback = on_remove,
 };
 
-static void wait_until_told(void)
+static void wait_until_notified(void)
 {
 	SaSelectionObjectT object;
 	struct pollfd ready = { .events = POLLIN };
 
 	NEED(saAmfSelectionObjectGet(handle, &object));
 	ready.fd = (int)object;
-	told = 0;
-	while (told == 0) {
+	notified = 0;
+	while (notified == 0) {
 		poll(&ready, 1, -1);
 		NEED(saAmfDispatch(handle, SA_DISPATCH_ONE));
 	}
@@ -108,22 +107,22 @@ static void life(void)
 	SaAmfHandleT finalized = initialized(NULL), none;
 	SaSelectionObjectT object;
 	SaNameT found;
-	int back = leave_the_executive();
+	int back = enter_empty_namespace();
 
-	CONDITION(saAmfInitialize, "no executive runs", &none, NULL, &version);
-	come_back(back);
+	CONDITION(saAmfInitialize, "the daemon is not running", &none, NULL, &version);
+	leave_empty_namespace(back);
 	CONDITION(saAmfInitialize, "handle is NULL", NULL, NULL, &version);
 	CONDITION(saAmfInitialize, "version is NULL", &none, NULL, NULL);
-	CONDITION(saAmfInitialize, "unknown release", &none, NULL, &release);
-	CONDITION(saAmfInitialize, "unknown major version", &none, NULL, &major);
+	CONDITION(saAmfInitialize, "unsupported release code", &none, NULL, &release);
+	CONDITION(saAmfInitialize, "unsupported major version", &none, NULL, &major);
 	NEED(saAmfFinalize(finalized));
-	CONDITION(saAmfFinalize, "finalized before", finalized);
-	CONDITION(saAmfSelectionObjectGet, "finalized before", finalized, &object);
-	CONDITION(saAmfSelectionObjectGet, "object is NULL", handle, NULL);
-	CONDITION(saAmfDispatch, "finalized before", finalized, SA_DISPATCH_ALL);
+	CONDITION(saAmfFinalize, "already finalized", finalized);
+	CONDITION(saAmfSelectionObjectGet, "already finalized", finalized, &object);
+	CONDITION(saAmfSelectionObjectGet, "selectionObject is NULL", handle, NULL);
+	CONDITION(saAmfDispatch, "already finalized", finalized, SA_DISPATCH_ALL);
 	CONDITION(saAmfDispatch, "unknown flags", handle, 9);
-	CONDITION(saAmfComponentNameGet, "finalized before", finalized, &found);
-	CONDITION(saAmfComponentNameGet, "place for the name is NULL", handle, NULL);
+	CONDITION(saAmfComponentNameGet, "already finalized", finalized, &found);
+	CONDITION(saAmfComponentNameGet, "name pointer is NULL", handle, NULL);
 	unsetenv("SA_AMF_COMPONENT_NAME");
 	CONDITION(saAmfComponentNameGet, "AMF has not started this program", handle, &found);
 }
@@ -135,39 +134,39 @@ static void registration(void)
 	CONDITION(saAmfComponentRegister, "name is empty", handle, &empty, NULL);
 	CONDITION(saAmfComponentRegister, "name is too long", handle, &endless, NULL);
 	CONDITION(saAmfComponentRegister, "no such component in amf.conf", handle, &bad, NULL);
-	CONDITION(saAmfComponentRegister, "a callback is missing", mute, &own, NULL);
-	CONDITION(saAmfComponentRegister, "component of another node", handle, &others, NULL);
-	CONDITION(saAmfComponentRegister, "with a proxy that does not speak for it", handle, &own, &others);
+	CONDITION(saAmfComponentRegister, "a required callback is missing", no_callbacks, &own, NULL);
+	CONDITION(saAmfComponentRegister, "component belongs to another node", handle, &others, NULL);
+	CONDITION(saAmfComponentRegister, "the given proxy is not the component's proxy", handle, &own, &others);
 	CONDITION(saAmfComponentUnregister, "foreign handle", FOREIGN_HANDLE, &own, NULL);
 	CONDITION(saAmfComponentUnregister, "name is NULL", handle, NULL, NULL);
 	CONDITION(saAmfComponentUnregister, "not registered", handle, &own, NULL);
 	NEED(saAmfComponentRegister(handle, &own, NULL));
-	CONDITION(saAmfComponentRegister, "registered before", handle, &own, NULL);
-	CONDITION(saAmfComponentUnregister, "registered with another handle", mute, &own, NULL);
+	CONDITION(saAmfComponentRegister, "already registered", handle, &own, NULL);
+	CONDITION(saAmfComponentUnregister, "registered with another handle", no_callbacks, &own, NULL);
 }
 
 static void answers(void)
 {
 	SaAmfHAStateT state;
 
-	wait_until_told();
-	if (told != SA_AMF_HA_ACTIVE)
-		printf("FAILED: state %d\n", told);
+	wait_until_notified();
+	if (notified != SA_AMF_HA_ACTIVE)
+		printf("FAILED: state %d\n", notified);
 	CONDITION(saAmfResponse, "foreign handle", FOREIGN_HANDLE, asked, SA_AIS_OK);
 	CONDITION(saAmfResponse, "unknown invocation", handle, UNKNOWN_INVOCATION, SA_AIS_OK);
-	CONDITION(saAmfResponse, "invocation of another handle", mute, asked, SA_AIS_OK);
-	CONDITION(saAmfResponse, "neither OK nor FAILED_OPERATION", handle, asked, SA_AIS_ERR_BUSY);
+	CONDITION(saAmfResponse, "invocation of another handle", no_callbacks, asked, SA_AIS_OK);
+	CONDITION(saAmfResponse, "result is neither OK nor FAILED_OPERATION", handle, asked, SA_AIS_ERR_BUSY);
 	CONDITION(saAmfCSIQuiescingComplete, "foreign handle", FOREIGN_HANDLE, asked, SA_AIS_OK);
 	CONDITION(saAmfCSIQuiescingComplete, "unknown invocation", handle, UNKNOWN_INVOCATION, SA_AIS_OK);
-	CONDITION(saAmfCSIQuiescingComplete, "it was not told QUIESCING", handle, asked, SA_AIS_OK);
+	CONDITION(saAmfCSIQuiescingComplete, "the invocation did not request QUIESCING", handle, asked, SA_AIS_OK);
 	NEED(saAmfResponse(handle, asked, SA_AIS_OK));
-	CONDITION(saAmfResponse, "answered before", handle, asked, SA_AIS_OK);
+	CONDITION(saAmfResponse, "already replied", handle, asked, SA_AIS_OK);
 	CONDITION(saAmfHAStateGet, "foreign handle", FOREIGN_HANDLE, &own, &csi, &state);
-	CONDITION(saAmfHAStateGet, "name of the component is NULL", handle, NULL, &csi, &state);
-	CONDITION(saAmfHAStateGet, "name of the instance is NULL", handle, &own, NULL, &state);
-	CONDITION(saAmfHAStateGet, "place for the state is NULL", handle, &own, &csi, NULL);
+	CONDITION(saAmfHAStateGet, "component name is NULL", handle, NULL, &csi, &state);
+	CONDITION(saAmfHAStateGet, "CSI name is NULL", handle, &own, NULL, &state);
+	CONDITION(saAmfHAStateGet, "state pointer is NULL", handle, &own, &csi, NULL);
 	CONDITION(saAmfHAStateGet, "no such component", handle, &bad, &csi, &state);
-	CONDITION(saAmfHAStateGet, "not assigned to the component", handle, &own, &no_csi, &state);
+	CONDITION(saAmfHAStateGet, "CSI is not assigned to the component", handle, &own, &no_csi, &state);
 }
 
 static void healthchecks(void)
@@ -177,47 +176,47 @@ static void healthchecks(void)
 	CONDITION(saAmfHealthcheckStart, "foreign handle", FOREIGN_HANDLE, &own, &by_amf, BY_AMF, NONE);
 	CONDITION(saAmfHealthcheckStart, "name is NULL", handle, NULL, &by_amf, BY_AMF, NONE);
 	CONDITION(saAmfHealthcheckStart, "key is NULL", handle, &own, NULL, BY_AMF, NONE);
-	CONDITION(saAmfHealthcheckStart, "unknown way of invocation", handle, &own, &by_amf, 9, NONE);
+	CONDITION(saAmfHealthcheckStart, "unknown invocation type", handle, &own, &by_amf, 9, NONE);
 	CONDITION(saAmfHealthcheckStart, "unknown recovery", handle, &own, &by_amf, BY_AMF, 99);
 	CONDITION(saAmfHealthcheckStart, "no such component", handle, &bad, &by_amf, BY_AMF, NONE);
 	CONDITION(saAmfHealthcheckStart, "no such key in amf.conf", handle, &own, &unknown, BY_AMF, NONE);
-	CONDITION(saAmfHealthcheckStart, "initialized without callback", mute, &own, &by_amf, BY_AMF, NONE);
+	CONDITION(saAmfHealthcheckStart, "no callback registered", no_callbacks, &own, &by_amf, BY_AMF, NONE);
 	NEED(saAmfHealthcheckStart(handle, &own, &by_amf, BY_AMF, NONE));
-	CONDITION(saAmfHealthcheckStart, "runs already", handle, &own, &by_amf, BY_AMF, NONE);
+	CONDITION(saAmfHealthcheckStart, "already started", handle, &own, &by_amf, BY_AMF, NONE);
 	CONDITION(saAmfHealthcheckConfirm, "foreign handle", FOREIGN_HANDLE, &own, &by_component, SA_AIS_OK);
 	CONDITION(saAmfHealthcheckConfirm, "key is NULL", handle, &own, NULL, SA_AIS_OK);
-	CONDITION(saAmfHealthcheckConfirm, "does not run", handle, &own, &by_component, SA_AIS_OK);
-	CONDITION(saAmfHealthcheckConfirm, "it is invoked by AMF", handle, &own, &by_amf, SA_AIS_OK);
+	CONDITION(saAmfHealthcheckConfirm, "not started", handle, &own, &by_component, SA_AIS_OK);
+	CONDITION(saAmfHealthcheckConfirm, "health check is invoked by AMF", handle, &own, &by_amf, SA_AIS_OK);
 	NEED(saAmfHealthcheckStart(handle, &own, &by_component, BY_COMPONENT, NONE));
-	CONDITION(saAmfHealthcheckConfirm, "neither OK nor FAILED_OPERATION", handle, &own, &by_component,
+	CONDITION(saAmfHealthcheckConfirm, "result is neither OK nor FAILED_OPERATION", handle, &own, &by_component,
 		  SA_AIS_ERR_BUSY);
 	NEED(saAmfHealthcheckStop(handle, &own, &by_component));
 	CONDITION(saAmfHealthcheckStop, "foreign handle", FOREIGN_HANDLE, &own, &by_component);
 	CONDITION(saAmfHealthcheckStop, "key is NULL", handle, &own, NULL);
-	CONDITION(saAmfHealthcheckStop, "stopped before", handle, &own, &by_component);
+	CONDITION(saAmfHealthcheckStop, "already stopped", handle, &own, &by_component);
 }
 
 static void processes(void)
 {
 	SaUint64T pid = (SaUint64T)getpid();
 
-	CONDITION(saAmfPmStart, "foreign handle", FOREIGN_HANDLE, &own, pid, 0, ANY_END, NONE);
-	CONDITION(saAmfPmStart, "name is NULL", handle, NULL, pid, 0, ANY_END, NONE);
-	CONDITION(saAmfPmStart, "process is 0", handle, &own, 0, 0, ANY_END, NONE);
-	CONDITION(saAmfPmStart, "depth below -1", handle, &own, pid, -2, ANY_END, NONE);
-	CONDITION(saAmfPmStart, "no end is an error", handle, &own, pid, 0, 0, NONE);
-	CONDITION(saAmfPmStart, "unknown errors", handle, &own, pid, 0, 8, NONE);
-	CONDITION(saAmfPmStart, "unknown recovery", handle, &own, pid, 0, ANY_END, 99);
-	CONDITION(saAmfPmStart, "no such component", handle, &bad, pid, 0, ANY_END, NONE);
-	CONDITION(saAmfPmStart, "no such process", handle, &own, NO_PROCESS, 0, ANY_END, NONE);
-	NEED(saAmfPmStart(handle, &own, pid, 0, ANY_END, NONE));
-	CONDITION(saAmfPmStop, "foreign handle", FOREIGN_HANDLE, &own, ONE, (SaInt64T)pid, ANY_END);
-	CONDITION(saAmfPmStop, "name is NULL", handle, NULL, ONE, (SaInt64T)pid, ANY_END);
-	CONDITION(saAmfPmStop, "unknown qualifier", handle, &own, 9, (SaInt64T)pid, ANY_END);
-	CONDITION(saAmfPmStop, "no errors", handle, &own, ONE, (SaInt64T)pid, 0);
-	CONDITION(saAmfPmStop, "another process", handle, &own, ONE, NO_PROCESS, ANY_END);
-	NEED(saAmfPmStop(handle, &own, ONE, (SaInt64T)pid, ANY_END));
-	CONDITION(saAmfPmStop, "stopped before", handle, &own, ONE, (SaInt64T)pid, ANY_END);
+	CONDITION(saAmfPmStart, "foreign handle", FOREIGN_HANDLE, &own, pid, 0, ANY_EXIT, NONE);
+	CONDITION(saAmfPmStart, "name is NULL", handle, NULL, pid, 0, ANY_EXIT, NONE);
+	CONDITION(saAmfPmStart, "process id is 0", handle, &own, 0, 0, ANY_EXIT, NONE);
+	CONDITION(saAmfPmStart, "depth below -1", handle, &own, pid, -2, ANY_EXIT, NONE);
+	CONDITION(saAmfPmStart, "pmErrors is 0", handle, &own, pid, 0, 0, NONE);
+	CONDITION(saAmfPmStart, "unknown bits in pmErrors", handle, &own, pid, 0, 8, NONE);
+	CONDITION(saAmfPmStart, "unknown recovery", handle, &own, pid, 0, ANY_EXIT, 99);
+	CONDITION(saAmfPmStart, "no such component", handle, &bad, pid, 0, ANY_EXIT, NONE);
+	CONDITION(saAmfPmStart, "no such process", handle, &own, NO_PROCESS, 0, ANY_EXIT, NONE);
+	NEED(saAmfPmStart(handle, &own, pid, 0, ANY_EXIT, NONE));
+	CONDITION(saAmfPmStop, "foreign handle", FOREIGN_HANDLE, &own, ONE, (SaInt64T)pid, ANY_EXIT);
+	CONDITION(saAmfPmStop, "name is NULL", handle, NULL, ONE, (SaInt64T)pid, ANY_EXIT);
+	CONDITION(saAmfPmStop, "unknown qualifier", handle, &own, 9, (SaInt64T)pid, ANY_EXIT);
+	CONDITION(saAmfPmStop, "pmErrors is 0", handle, &own, ONE, (SaInt64T)pid, 0);
+	CONDITION(saAmfPmStop, "process is not monitored", handle, &own, ONE, NO_PROCESS, ANY_EXIT);
+	NEED(saAmfPmStop(handle, &own, ONE, (SaInt64T)pid, ANY_EXIT));
+	CONDITION(saAmfPmStop, "already stopped", handle, &own, ONE, (SaInt64T)pid, ANY_EXIT);
 }
 
 static void on_change(const SaNameT *group, SaAmfProtectionGroupNotificationBufferT *buffer, SaUint32T members,
@@ -239,15 +238,15 @@ static void groups(void)
 
 	CONDITION(saAmfProtectionGroupTrack, "foreign handle", FOREIGN_HANDLE, &csi, SA_TRACK_CURRENT, NULL);
 	CONDITION(saAmfProtectionGroupTrack, "name is NULL", tracker, NULL, SA_TRACK_CURRENT, NULL);
-	CONDITION(saAmfProtectionGroupTrack, "no such instance", tracker, &no_csi, SA_TRACK_CURRENT, NULL);
-	CONDITION(saAmfProtectionGroupTrack, "no flag", tracker, &csi, 0, NULL);
-	CONDITION(saAmfProtectionGroupTrack, "SA_TRACK_CHANGES and SA_TRACK_CHANGES_ONLY", tracker, &csi, both, NULL);
-	CONDITION(saAmfProtectionGroupTrack, "notification without numberOfItems", tracker, &csi, SA_TRACK_CURRENT,
+	CONDITION(saAmfProtectionGroupTrack, "no such CSI", tracker, &no_csi, SA_TRACK_CURRENT, NULL);
+	CONDITION(saAmfProtectionGroupTrack, "no flag set", tracker, &csi, 0, NULL);
+	CONDITION(saAmfProtectionGroupTrack, "both SA_TRACK_CHANGES and SA_TRACK_CHANGES_ONLY", tracker, &csi, both, NULL);
+	CONDITION(saAmfProtectionGroupTrack, "notification is set, but numberOfItems is 0", tracker, &csi, SA_TRACK_CURRENT,
 		  &buffer);
-	CONDITION(saAmfProtectionGroupTrack, "initialized without callback", mute, &csi, SA_TRACK_CHANGES, NULL);
+	CONDITION(saAmfProtectionGroupTrack, "no callback registered", no_callbacks, &csi, SA_TRACK_CHANGES, NULL);
 	CONDITION(saAmfProtectionGroupTrackStop, "foreign handle", FOREIGN_HANDLE, &csi);
 	CONDITION(saAmfProtectionGroupTrackStop, "name is NULL", tracker, NULL);
-	CONDITION(saAmfProtectionGroupTrackStop, "not tracked", tracker, &csi);
+	CONDITION(saAmfProtectionGroupTrackStop, "tracking was not started", tracker, &csi);
 	CONDITION(saAmfProtectionGroupNotificationFree, "foreign handle", FOREIGN_HANDLE, room);
 	CONDITION(saAmfProtectionGroupNotificationFree, "notification is NULL", tracker, NULL);
 	NEED(saAmfFinalize(tracker));
@@ -262,7 +261,7 @@ static void errors(void)
 	CONDITION(saAmfComponentErrorClear, "foreign handle", FOREIGN_HANDLE, &own, 0);
 	CONDITION(saAmfComponentErrorClear, "name is NULL", handle, NULL, 0);
 	CONDITION(saAmfComponentErrorClear, "no such component", handle, &bad, 0);
-	CONDITION(saAmfComponentErrorClear, "nothing is wrong with it", handle, &own, 0);
+	CONDITION(saAmfComponentErrorClear, "component has no error to clear", handle, &own, 0);
 }
 
 int main(void)
@@ -273,7 +272,7 @@ int main(void)
 	name(&csi, "safCsi=a,safSi=group,safApp=test");
 	name(&no_csi, "safCsi=b,safSi=group,safApp=test");
 	handle = initialized(&callbacks);
-	mute = initialized(NULL);
+	no_callbacks = initialized(NULL);
 	life();
 	registration();
 	answers();
@@ -281,7 +280,7 @@ int main(void)
 	processes();
 	groups();
 	errors();
-	NEED(saAmfFinalize(mute));
+	NEED(saAmfFinalize(no_callbacks));
 	NEED(saAmfFinalize(handle));
 	return 0;
 }

@@ -1,5 +1,5 @@
 /*
- * A component that uses the names of B.04 and OpenSAF's names as strings; it prints what it is told.
+ * An AMF component that uses the B.04 functions and OpenSAF's string names. It prints its callbacks.
  *
  *     amf_later COMPONENT INSTANCE
  * Libraries: saAmf
@@ -14,7 +14,7 @@
 #include "ais_errors.h"
 
 static SaAmfHandleT handle;
-static int told;
+static int notified;
 
 static void on_set(SaInvocationT invocation, const SaNameT *component, SaAmfHAStateT state, SaAmfCSIDescriptorT work)
 {
@@ -23,7 +23,7 @@ static void on_set(SaInvocationT invocation, const SaNameT *component, SaAmfHASt
 	(void)component;
 	NEED(saAmfResponse_4(handle, invocation, &ids, SA_AIS_OK));
 	printf("%d for %s, notification %d\n", state, saAisNameBorrow(&work.csiName), (int)ids.notificationId);
-	told++;
+	notified++;
 }
 
 static void on_remove(SaInvocationT invocation, const SaNameT *component, const SaNameT *work, SaAmfCSIFlagsT flags)
@@ -57,7 +57,7 @@ static void on_group(const SaNameT *work, SaAmfProtectionGroupNotificationBuffer
 	(void)members;
 	NEED(error);
 	show("callback", group);
-	told++;
+	notified++;
 }
 
 static void dispatch_until(int count)
@@ -65,7 +65,7 @@ static void dispatch_until(int count)
 	SaSelectionObjectT object;
 
 	NEED(saAmfSelectionObjectGet(handle, &object));
-	while (told < count && poll(&(struct pollfd){ .fd = (int)object, .events = POLLIN }, 1, 20000) > 0)
+	while (notified < count && poll(&(struct pollfd){ .fd = (int)object, .events = POLLIN }, 1, 20000) > 0)
 		NEED(saAmfDispatch(handle, SA_DISPATCH_ONE));
 }
 
@@ -74,7 +74,7 @@ static void look_at(const SaNameT *instance)
 	SaAmfProtectionGroupNotificationT_4 room[2];
 	SaAmfProtectionGroupNotificationBufferT_4 group = { 0, NULL }, own = { 2, room };
 
-	for (int i = 0; i < 2000 && group.numberOfItems == 0; i++) { /* the answer is on its way to all nodes */
+	for (int i = 0; i < 2000 && group.numberOfItems == 0; i++) { /* the response must reach all nodes */
 		if (group.notification != NULL)
 			NEED(saAmfProtectionGroupNotificationFree_4(handle, group.notification));
 		group.notification = NULL;

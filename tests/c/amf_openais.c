@@ -1,8 +1,8 @@
 /*
- * A component as OpenAIS 1.1.4 has them: the descriptor of its work comes by a pointer.  Prints what it is told.
+ * An OpenAIS 1.1.4 component, which gets the CSI descriptor by pointer. It prints its callbacks.
  *
- *     amf_openais COMPONENT compiled    by the header
- *     amf_openais COMPONENT linked      by the symbol that programs linked to OpenAIS's library ask for
+ *     amf_openais COMPONENT compiled    uses the variant that the header selects
+ *     amf_openais COMPONENT linked      uses the symbol version of programs linked against OpenAIS
  * Libraries: SaAmf
  */
 #include <poll.h>

@@ -1,5 +1,5 @@
 /*
- * A component by release A of the interface: prints what it is told, a word a line, and does what standard input says:
+ * An AMF component that uses release A. It prints one word per callback and reads commands from standard input:
  * register, unregister, report, clear, state INSTANCE, track INSTANCE, untrack INSTANCE.  A failed call is printed.
  *
  *     amf_story COMPONENT
@@ -104,7 +104,7 @@ static void obey(char *line)
 
 int main(int argc, char **argv)
 {
-	/* Answers are due in 100 ms, however busy the machine is. */
+	/* Run at real-time priority: responses are due within 100 ms, even on a busy machine. */
 	const struct sched_param at_once = { .sched_priority = 1 };
 	SaVersionT version = { 'A', 1, 1 };
 	struct pollfd ready[2] = { { 0, POLLIN, 0 }, { -1, POLLIN, 0 } };

@@ -1,5 +1,5 @@
 /*
- * Who follows a protection group, and stops: prints the callbacks that it gets then, and when it follows it again.
+ * Tracks a protection group, stops, and tracks it again. Prints the callbacks received after each step.
  *
  *     amf_tracking INSTANCE
  * Libraries: saAmf

@@ -1,17 +1,17 @@
 /*
- * Goes through the whole of <corosync/cfg.h> and prints what every call answered and every callback
- * brought, so that the output against two executives can be compared byte for byte:
+ * Calls every function of <corosync/cfg.h> and prints each result and callback, so that the output with two
+ * daemons can be compared byte for byte:
  *
- *     cfg_conformance queries        calls that leave the node as it is; nodes 1 and 2 are in the ring
- *     cfg_conformance votes          shutdowns that the programs of the node do not agree to
- *     cfg_conformance plain          a shutdown when nobody tracks            } the executive
- *     cfg_conformance agreed         a shutdown that all trackers agree to    } ends
- *     cfg_conformance regardless     one that goes on against a no            }
- *     cfg_conformance immediate      one that nobody is asked about           }
- *     cfg_conformance kill           node 2 is killed
+ *     cfg_conformance queries        calls that change nothing; nodes 1 and 2 are in the ring
+ *     cfg_conformance votes          shutdown requests that a local client vetoes
+ *     cfg_conformance plain          a shutdown without trackers                } the daemon
+ *     cfg_conformance agreed         a shutdown that all trackers accept        } exits
+ *     cfg_conformance regardless     a shutdown that overrides a veto           }
+ *     cfg_conformance immediate      a shutdown that does not ask the trackers  }
+ *     cfg_conformance kill           kills node 2
  *
- * Requesters of shutdowns are processes of their own, for the call blocks; what they print comes in its
- * turn, for the program waits for them.  Descriptors and handles are not printed.
+ * Each shutdown is requested by a child process, because the call blocks. The parent waits for the child, so
+ * the output order is fixed. Descriptors and handles are not printed.
  *
  * Libraries: cfg cmap
  */
@@ -36,20 +36,20 @@
 
 static unsigned asked;
 
-static void told(corosync_cfg_handle_t handle, corosync_cfg_shutdown_flags_t flags)
+static void notified(corosync_cfg_handle_t handle, corosync_cfg_shutdown_flags_t flags)
 {
 	(void)handle;
 	asked++;
 	printf("  asked to shut down, flags %d\n", flags);
 }
 
-static corosync_cfg_callbacks_t callbacks = { .corosync_cfg_shutdown_callback = told };
+static corosync_cfg_callbacks_t callbacks = { .corosync_cfg_shutdown_callback = notified };
 
 static corosync_cfg_handle_t connect_cfg(void)
 {
 	corosync_cfg_handle_t handle;
 
-	if (PATIENTLY(corosync_cfg_initialize(&handle, &callbacks)) != CS_OK)
+	if (RETRY(corosync_cfg_initialize(&handle, &callbacks)) != CS_OK)
 		fail("corosync_cfg_initialize");
 	return handle;
 }
@@ -58,7 +58,7 @@ static corosync_cfg_handle_t connect_cfg(void)
 static void expect(corosync_cfg_handle_t handle, unsigned count)
 {
 	while (asked < count) {
-		if (!comes(corosync_cfg_fd_get, handle, PATIENCE_MS))
+		if (!has_event(corosync_cfg_fd_get, handle, TIMEOUT_MS))
 			fail("no callback");
 		if (corosync_cfg_dispatch(handle, CS_DISPATCH_ALL) != CS_OK)
 			fail("corosync_cfg_dispatch");
@@ -75,7 +75,7 @@ static void expect_silence(corosync_cfg_handle_t handle, const char *who)
 	printf("%s has nothing: %s\n", who, error_name(corosync_cfg_dispatch(handle, CS_DISPATCH_ONE_NONBLOCKING)));
 }
 
-/* A process that asks for a shutdown and prints the answer. */
+/* A child process that requests a shutdown and prints the result. */
 struct requester {
 	pid_t pid;
 	int answer;
@@ -103,7 +103,7 @@ static struct requester request(corosync_cfg_shutdown_flags_t flags, int tracks)
 		decision = corosync_cfg_try_shutdown(handle, flags);
 		size = snprintf(text, sizeof text, "%s", error_name(decision));
 		if (tracks) {
-			/* The last word about a vote that took too long comes after the answer. */
+			/* The final callback of a vote that timed out arrives after the response. */
 			pause_ms(SHORT_MS);
 			fflush(stdout);
 			if (freopen("/dev/null", "w", stdout) == NULL)
@@ -128,7 +128,7 @@ static void answer(struct requester from)
 	struct pollfd at = { .fd = from.answer, .events = POLLIN };
 	ssize_t size;
 
-	if (poll(&at, 1, PATIENCE_MS) != 1)
+	if (poll(&at, 1, TIMEOUT_MS) != 1)
 		fail("no answer to corosync_cfg_try_shutdown");
 	size = read(from.answer, text, sizeof text - 1);
 	close(from.answer);
@@ -324,7 +324,7 @@ static void votes(void)
 	reply(first, 0);
 	answer(asker);
 
-	printf("== a tracker goes, the other says no\n");
+	printf("== a tracker disconnects, the other says no\n");
 	done(second);
 	second = tracker();
 	forget();
@@ -345,7 +345,7 @@ static void votes(void)
 	reply(first, 0);
 	answer(asker);
 
-	printf("== one comes during the vote\n");
+	printf("== a tracker joins during the vote\n");
 	forget();
 	asker = request(COROSYNC_CFG_SHUTDOWN_FLAG_REQUEST, 0);
 	expect(first, 1);
@@ -362,11 +362,11 @@ static void votes(void)
 	expect(third, 2);
 	kill(asker.pid, SIGKILL);
 	answer(asker);
-	/* Once the executive has noticed, a new vote is not in the way of the old one. */
+	/* Once the daemon has noticed, the old vote no longer blocks a new one. */
 	forget();
 	for (int tries = 0; asked == 0; tries++) {
 		if (tries == 100)
-			fail("the dead requester's vote goes on");
+			fail("the dead requester's vote is still open");
 		asker = request(COROSYNC_CFG_SHUTDOWN_FLAG_REQUEST, 0);
 		for (int waits = 0; waits < 20 && asked == 0; waits++) {
 			pause_ms(20);
@@ -405,8 +405,8 @@ static void ended(corosync_cfg_handle_t handle)
 	unsigned nodeid;
 	cs_error_t error;
 
-	if (!comes(corosync_cfg_fd_get, handle, PATIENCE_MS))
-		fail("the executive does not end");
+	if (!has_event(corosync_cfg_fd_get, handle, TIMEOUT_MS))
+		fail("the daemon did not exit");
 	error = corosync_cfg_dispatch(handle, CS_DISPATCH_BLOCKING);
 	printf("dispatch: %s\n", error_name(error));
 	printf("local_get: %s\n", error_name(corosync_cfg_local_get(handle, &nodeid)));

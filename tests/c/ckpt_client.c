@@ -1,12 +1,12 @@
 /*
- * The checkpoint service's C library where one call is not one request, and where threads meet:
+ * Tests the checkpoint C library with calls that take several requests, and with concurrent threads:
  *
  *     ckpt_client data       long sections, long vectors, many sections
- *     ckpt_client threads    finalizes while others call and dispatch
- *     ckpt_client closing    closes a checkpoint that a callback is still to tell of
- *     ckpt_client orphan     prints `waiting`; the executive ends and comes back
+ *     ckpt_client threads    finalizes while other threads call and dispatch
+ *     ckpt_client closing    closes a checkpoint that has a callback pending
+ *     ckpt_client orphan     prints `waiting`; the test then restarts the daemon
  *
- * Prints `== end`, or what was wrong.
+ * Prints `== end`, or the check that failed.
  * Libraries: saCkpt
  */
 #define _GNU_SOURCE
@@ -61,7 +61,7 @@ static char *pattern(size_t size, unsigned seed)
 	return data;
 }
 
-/* Reads it with a buffer of the library's, and with one of our own in pieces. */
+/* Read the section into a library-allocated buffer, then in pieces into the caller's, and check both. */
 static void check_section(SaCkptSectionIdT id, const char *data, size_t size)
 {
 	static char piece[1300000];
@@ -105,13 +105,13 @@ static void long_sections(void)
 	free(later);
 }
 
-/* A write that is several requests, and a walk that is several answers whose ids all stay valid. */
+/* Check a write that takes several requests, and an iteration over several batches whose ids stay valid. */
 static void many_sections(void)
 {
 	static SaCkptIOVectorElementT parts[SECTIONS];
 	static SaCkptSectionDescriptorT seen[SECTIONS];
 	static char ids[SECTIONS][16], numbers[SECTIONS][16];
-	SaCkptSectionIterationHandleT walk;
+	SaCkptSectionIterationHandleT iteration;
 	SaUint32T bad = 0;
 
 	for (int i = 0; i < SECTIONS; i++) {
@@ -123,20 +123,20 @@ static void many_sections(void)
 		NEED(saCkptSectionCreate(checkpoint, &attributes, "", 0));
 	}
 	NEED(saCkptCheckpointWrite(checkpoint, parts, SECTIONS, &bad));
-	NEED(saCkptSectionIterationInitialize(checkpoint, SA_CKPT_SECTIONS_ANY, 0, &walk));
+	NEED(saCkptSectionIterationInitialize(checkpoint, SA_CKPT_SECTIONS_ANY, 0, &iteration));
 	for (int i = 0; i < SECTIONS; i++)
-		NEED(saCkptSectionIterationNext(walk, &seen[i]));
-	CHECK(saCkptSectionIterationNext(walk, &seen[0]) == SA_AIS_ERR_NO_SECTIONS);
+		NEED(saCkptSectionIterationNext(iteration, &seen[i]));
+	CHECK(saCkptSectionIterationNext(iteration, &seen[0]) == SA_AIS_ERR_NO_SECTIONS);
 	for (int i = 0; i < SECTIONS; i++) {
 		CHECK(seen[i].sectionId.idLen == strlen(ids[i]) && seen[i].sectionSize == sizeof numbers[i]);
 		CHECK(memcmp(seen[i].sectionId.id, ids[i], seen[i].sectionId.idLen) == 0);
 	}
-	NEED(saCkptSectionIterationFinalize(walk));
+	NEED(saCkptSectionIterationFinalize(iteration));
 	memset(numbers, 0, sizeof numbers);
 	NEED(saCkptCheckpointRead(checkpoint, parts, SECTIONS, &bad));
 	CHECK(strcmp(numbers[0], "number 0") == 0 && strcmp(numbers[SECTIONS - 1], "number 2999") == 0);
 
-	/* Far behind the first request; nothing but the buffers may have changed. */
+	/* Make an element fail long after the first request. Only the buffers' contents may change. */
 	ids[2500][0] = 'x';
 	parts[7].dataBuffer = NULL;
 	CHECK(saCkptCheckpointRead(checkpoint, parts, SECTIONS, &bad) == SA_AIS_ERR_NOT_EXIST);
@@ -165,7 +165,7 @@ static void *dispatch_until_finalized(void *argument)
 	SaAisErrorT result = saCkptDispatch(handle, SA_DISPATCH_BLOCKING);
 
 	(void)argument;
-	/* Or it came too late. */
+	/* BAD_HANDLE means that the thread started after the finalize. */
 	CHECK(result == SA_AIS_OK || result == SA_AIS_ERR_BAD_HANDLE);
 	return NULL;
 }
@@ -189,16 +189,16 @@ static void finalize_under_threads(void)
 
 /* ------------------------------------------------------------------ closing */
 
-static SaInvocationT told[2];
+static SaInvocationT notified[2];
 static int times_told;
 
 static void on_synchronized(SaInvocationT invocation, SaAisErrorT error)
 {
 	CHECK(error == SA_AIS_OK && times_told < 2);
-	told[times_told++] = invocation;
+	notified[times_told++] = invocation;
 }
 
-/* The callback of the first is due before that of the second. */
+/* The first checkpoint's callback is due before the second's. */
 static void close_while_a_callback_is_due(void)
 {
 	const SaCkptCheckpointCreationAttributesT attributes = {
@@ -218,15 +218,15 @@ static void close_while_a_callback_is_due(void)
 	NEED(saCkptCheckpointSynchronizeAsync(closed, 1));
 	NEED(saCkptCheckpointClose(closed));
 	NEED(saCkptCheckpointSynchronizeAsync(checkpoint, 2));
-	while (times_told == 0 || told[times_told - 1] != 2)
+	while (times_told == 0 || notified[times_told - 1] != 2)
 		NEED(saCkptDispatch(handle, SA_DISPATCH_ALL));
 	CHECK(times_told == 1);
 	CHECK(saCkptFinalize(handle) == SA_AIS_OK);
 }
 
-/* ------------------------------------------------------------------ the executive ends */
+/* ------------------------------------------------------------------ daemon exit */
 
-static void survive_the_executive(void)
+static void survive_daemon_exit(void)
 {
 	const SaCkptSectionIdT id = SA_CKPT_DEFAULT_SECTION_ID;
 	SaVersionT version = { 'B', 1, 1 };
@@ -261,7 +261,7 @@ int main(int argc, char **argv)
 	} else {
 		open_checkpoint("client");
 		if (strcmp(mode, "orphan") == 0) {
-			survive_the_executive();
+			survive_daemon_exit();
 		} else {
 			long_sections();
 			many_sections();

@@ -1,8 +1,8 @@
 /*
  * Calls every function of <saCkpt.h> with each documented error condition and prints a line for each:
- * function | condition | result.  For a node whose checkpoints nobody else uses; needs root.
+ * function | condition | result.  Needs root, and a node where no other program uses checkpoints.
  *
- *     ckpt_errors PID     process id of the executive, which is paused for a moment
+ *     ckpt_errors PID     process id of the daemon, which the program pauses briefly
  * Libraries: saCkpt
  */
 #define _GNU_SOURCE
@@ -18,7 +18,7 @@
 #define CREATE SA_CKPT_CHECKPOINT_CREATE
 #define ALL_MODES (READ | WRITE | CREATE)
 #define SECOND (SaTimeT)SA_TIME_ONE_SECOND
-#define PATIENCE (20 * SECOND)
+#define TIMEOUT (20 * SECOND)
 #define SHORT (SECOND / 50)
 #define SECTION_SIZE 100
 
@@ -47,7 +47,7 @@ static const Attributes COLLOCATED = {
 static SaNameT several = { 7, "several" };
 static SaNameT single = { 6, "single" };
 static SaNameT collocated = { 10, "collocated" };
-static SaNameT nobodys = { 7, "nobodys" };
+static SaNameT unknown_name = { 7, "nobodys" };
 static SaNameT endless = { SA_MAX_NAME_LENGTH + 1, "" };
 
 static SaCkptSectionIdT first = { 5, (SaUint8T *)"first" };
@@ -61,28 +61,28 @@ static SaCkptSectionIdT whole = SA_CKPT_DEFAULT_SECTION_ID;
 static char data[SECTION_SIZE + 1];
 
 static SaCkptHandleT handle;
-static SaCkptHandleT mute; /* without callbacks */
+static SaCkptHandleT no_callbacks;
 static SaCkptCheckpointHandleT checkpoint, reader, writer, default_only;
 
-static SaAisErrorT told;
+static SaAisErrorT notified;
 static int was_told;
 
 static void on_open(SaInvocationT invocation, SaCkptCheckpointHandleT opened, SaAisErrorT result)
 {
 	(void)invocation;
 	(void)opened;
-	told = result;
+	notified = result;
 	was_told = 1;
 }
 
 static void on_synchronized(SaInvocationT invocation, SaAisErrorT result)
 {
 	(void)invocation;
-	told = result;
+	notified = result;
 	was_told = 1;
 }
 
-/* What the callback of an asynchronous call says. */
+/* Wait for the callback of an asynchronous call and return its result. */
 static SaAisErrorT callback(void)
 {
 	was_told = 0;
@@ -90,7 +90,7 @@ static SaAisErrorT callback(void)
 		NEED(saCkptDispatch(handle, SA_DISPATCH_ALL));
 		poll(NULL, 0, 1);
 	}
-	return told;
+	return notified;
 }
 
 static SaAisErrorT saCkptCheckpointOpenCallback(void)
@@ -111,7 +111,7 @@ static SaCkptCheckpointHandleT open_of(const SaNameT *name, const Attributes *at
 {
 	SaCkptCheckpointHandleT opened;
 
-	NEED(saCkptCheckpointOpen(handle, name, attributes, flags, PATIENCE, &opened));
+	NEED(saCkptCheckpointOpen(handle, name, attributes, flags, TIMEOUT, &opened));
 	return opened;
 }
 
@@ -120,25 +120,25 @@ static void life(void)
 	SaVersionT version = { 'B', 1, 1 }, future = { 'C', 1, 1 }, major = { 'B', 9, 1 };
 	SaCkptHandleT other;
 	SaSelectionObjectT selection;
-	int own = leave_the_executive();
+	int own = enter_empty_namespace();
 
-	CONDITION(saCkptInitialize, "no executive runs", &other, NULL, &version);
-	come_back(own);
+	CONDITION(saCkptInitialize, "the daemon is not running", &other, NULL, &version);
+	leave_empty_namespace(own);
 	CONDITION(saCkptInitialize, "handle is NULL", NULL, NULL, &version);
 	CONDITION(saCkptInitialize, "version is NULL", &other, NULL, NULL);
-	CONDITION(saCkptInitialize, "unknown release", &other, NULL, &future);
-	CONDITION(saCkptInitialize, "unknown major version", &other, NULL, &major);
-	CONDITION(saCkptSelectionObjectGet, "object is NULL", handle, NULL);
+	CONDITION(saCkptInitialize, "unsupported release code", &other, NULL, &future);
+	CONDITION(saCkptInitialize, "unsupported major version", &other, NULL, &major);
+	CONDITION(saCkptSelectionObjectGet, "selectionObject is NULL", handle, NULL);
 	CONDITION(saCkptSelectionObjectGet, "foreign handle", FOREIGN_HANDLE, &selection);
-	CONDITION(saCkptSelectionObjectGet, "handle of a checkpoint", checkpoint, &selection);
+	CONDITION(saCkptSelectionObjectGet, "checkpoint handle instead of a service handle", checkpoint, &selection);
 	CONDITION(saCkptDispatch, "unknown flags", handle, (SaDispatchFlagsT)4);
 	CONDITION(saCkptDispatch, "foreign handle", FOREIGN_HANDLE, SA_DISPATCH_ALL);
 	CONDITION(saCkptFinalize, "foreign handle", FOREIGN_HANDLE);
 	other = initialized(NULL);
 	NEED(saCkptFinalize(other));
-	CONDITION(saCkptFinalize, "finalized before", other);
-	CONDITION(saCkptDispatch, "finalized before", other, SA_DISPATCH_ALL);
-	CONDITION(saCkptSelectionObjectGet, "finalized before", other, &selection);
+	CONDITION(saCkptFinalize, "already finalized", other);
+	CONDITION(saCkptDispatch, "already finalized", other, SA_DISPATCH_ALL);
+	CONDITION(saCkptSelectionObjectGet, "already finalized", other, &selection);
 }
 
 static void open_arguments(void)
@@ -147,34 +147,36 @@ static void open_arguments(void)
 	Attributes wrong = SEVERAL;
 
 #define OPEN(condition, name, attributes, flags) \
-	CONDITION(saCkptCheckpointOpen, condition, handle, name, attributes, flags, PATIENCE, &opened)
+	CONDITION(saCkptCheckpointOpen, condition, handle, name, attributes, flags, TIMEOUT, &opened)
 	CONDITION(saCkptCheckpointOpen, "foreign handle", FOREIGN_HANDLE, &several, &SEVERAL, ALL_MODES,
-		  PATIENCE, &opened);
-	CONDITION(saCkptCheckpointOpen, "place for the handle is NULL", handle, &several, &SEVERAL, ALL_MODES,
-		  PATIENCE, NULL);
-	/* What it would have created is not there afterwards: "no such checkpoint" below. */
+		  TIMEOUT, &opened);
+	CONDITION(saCkptCheckpointOpen, "handle pointer is NULL", handle, &several, &SEVERAL, ALL_MODES,
+		  TIMEOUT, NULL);
+	/*
+	 * A timed-out open must not create the checkpoint; a later condition checks that it does not exist.
+	 */
 	pause_executive();
-	CONDITION(saCkptCheckpointOpen, "no answer in time", handle, &nobodys, &SEVERAL, ALL_MODES, SHORT, &opened);
+	CONDITION(saCkptCheckpointOpen, "the daemon does not respond in time", handle, &unknown_name, &SEVERAL, ALL_MODES, SHORT, &opened);
 	resume_executive();
 	OPEN("name is NULL", NULL, &SEVERAL, ALL_MODES);
-	OPEN("name too long", &endless, &SEVERAL, ALL_MODES);
+	OPEN("name is too long", &endless, &SEVERAL, ALL_MODES);
 	OPEN("unknown open flag", &several, &SEVERAL, ALL_MODES | 0x10);
-	OPEN("unknown open flag, others wrong, too", NULL, &SEVERAL, READ | 0x10);
-	OPEN("create without attributes", &several, NULL, ALL_MODES);
-	OPEN("attributes without create", &several, &SEVERAL, READ);
-	OPEN("no such checkpoint", &nobodys, NULL, READ);
+	OPEN("unknown open flag, and other invalid arguments", NULL, &SEVERAL, READ | 0x10);
+	OPEN("CREATE flag without attributes", &several, NULL, ALL_MODES);
+	OPEN("attributes without the CREATE flag", &several, &SEVERAL, READ);
+	OPEN("no such checkpoint", &unknown_name, NULL, READ);
 	wrong.maxSections++;
-	OPEN("other attributes than it was created with", &several, &wrong, ALL_MODES);
+	OPEN("exists with other attributes", &several, &wrong, ALL_MODES);
 	wrong = SEVERAL;
 	wrong.checkpointSize = 3 * SECTION_SIZE + 1;
-	OPEN("larger than all its sections", &nobodys, &wrong, ALL_MODES);
+	OPEN("checkpointSize exceeds maxSections times maxSectionSize", &unknown_name, &wrong, ALL_MODES);
 	wrong = SEVERAL;
 	wrong.creationFlags = 0;
-	OPEN("no creation flag", &nobodys, &wrong, ALL_MODES);
+	OPEN("no creation flag", &unknown_name, &wrong, ALL_MODES);
 	wrong.creationFlags = SA_CKPT_WR_ALL_REPLICAS | SA_CKPT_WR_ACTIVE_REPLICA;
-	OPEN("creation flags that exclude each other", &nobodys, &wrong, ALL_MODES);
+	OPEN("conflicting creation flags", &unknown_name, &wrong, ALL_MODES);
 	wrong.creationFlags = 0x100 | SA_CKPT_WR_ALL_REPLICAS;
-	OPEN("unknown creation flag", &nobodys, &wrong, ALL_MODES);
+	OPEN("unknown creation flag", &unknown_name, &wrong, ALL_MODES);
 #undef OPEN
 }
 
@@ -183,18 +185,18 @@ static void open_async(void)
 #define OPEN(condition, with, name, attributes, flags) \
 	CONDITION(saCkptCheckpointOpenAsync, condition, with, 1, name, attributes, flags)
 	OPEN("foreign handle", FOREIGN_HANDLE, &several, &SEVERAL, ALL_MODES);
-	OPEN("initialized without callback", mute, &several, &SEVERAL, ALL_MODES);
+	OPEN("no callback registered", no_callbacks, &several, &SEVERAL, ALL_MODES);
 	OPEN("name is NULL", handle, NULL, &SEVERAL, ALL_MODES);
-	OPEN("name too long", handle, &endless, &SEVERAL, ALL_MODES);
+	OPEN("name is too long", handle, &endless, &SEVERAL, ALL_MODES);
 	OPEN("unknown open flag", handle, &several, &SEVERAL, ALL_MODES | 0x10);
-	OPEN("unknown open flag, others wrong, too", mute, NULL, &SEVERAL, READ | 0x10);
-	OPEN("create without attributes", handle, &several, NULL, ALL_MODES);
-	OPEN("attributes without create", handle, &several, &SEVERAL, READ);
+	OPEN("unknown open flag, and other invalid arguments", no_callbacks, NULL, &SEVERAL, READ | 0x10);
+	OPEN("CREATE flag without attributes", handle, &several, NULL, ALL_MODES);
+	OPEN("attributes without the CREATE flag", handle, &several, &SEVERAL, READ);
 #undef OPEN
-	NEED(saCkptCheckpointOpenAsync(handle, 1, &nobodys, NULL, READ));
+	NEED(saCkptCheckpointOpenAsync(handle, 1, &unknown_name, NULL, READ));
 	CONDITION(saCkptCheckpointOpenCallback, "no such checkpoint");
 	NEED(saCkptCheckpointOpenAsync(handle, 1, &several, &SINGLE, ALL_MODES));
-	CONDITION(saCkptCheckpointOpenCallback, "other attributes than it was created with");
+	CONDITION(saCkptCheckpointOpenCallback, "exists with other attributes");
 }
 
 static void checkpoints(void)
@@ -204,19 +206,19 @@ static void checkpoints(void)
 
 	NEED(saCkptCheckpointClose(closed));
 	CONDITION(saCkptCheckpointClose, "foreign handle", FOREIGN_HANDLE);
-	CONDITION(saCkptCheckpointClose, "closed before", closed);
+	CONDITION(saCkptCheckpointClose, "already closed", closed);
 	CONDITION(saCkptCheckpointUnlink, "foreign handle", FOREIGN_HANDLE, &several);
 	CONDITION(saCkptCheckpointUnlink, "name is NULL", handle, NULL);
-	CONDITION(saCkptCheckpointUnlink, "name too long", handle, &endless);
-	CONDITION(saCkptCheckpointUnlink, "no such checkpoint", handle, &nobodys);
-	unlinked = open_of(&nobodys, &SEVERAL, ALL_MODES);
-	NEED(saCkptCheckpointUnlink(handle, &nobodys));
-	CONDITION(saCkptCheckpointUnlink, "unlinked before", handle, &nobodys);
-	CONDITION(saCkptCheckpointRetentionDurationSet, "unlinked", unlinked, SECOND);
+	CONDITION(saCkptCheckpointUnlink, "name is too long", handle, &endless);
+	CONDITION(saCkptCheckpointUnlink, "no such checkpoint", handle, &unknown_name);
+	unlinked = open_of(&unknown_name, &SEVERAL, ALL_MODES);
+	NEED(saCkptCheckpointUnlink(handle, &unknown_name));
+	CONDITION(saCkptCheckpointUnlink, "already unlinked", handle, &unknown_name);
+	CONDITION(saCkptCheckpointRetentionDurationSet, "checkpoint is unlinked", unlinked, SECOND);
 	NEED(saCkptCheckpointClose(unlinked));
-	CONDITION(saCkptCheckpointRetentionDurationSet, "closed before", closed, SECOND);
+	CONDITION(saCkptCheckpointRetentionDurationSet, "already closed", closed, SECOND);
 	CONDITION(saCkptCheckpointRetentionDurationSet, "negative duration", checkpoint, -1);
-	CONDITION(saCkptCheckpointStatusGet, "closed before", closed, &status);
+	CONDITION(saCkptCheckpointStatusGet, "already closed", closed, &status);
 	CONDITION(saCkptCheckpointStatusGet, "status is NULL", checkpoint, NULL);
 }
 
@@ -231,14 +233,14 @@ static void creating_sections(void)
 	} while (0)
 	CONDITION(saCkptSectionCreate, "attributes are NULL", checkpoint, NULL, data, 1);
 	CONDITION(saCkptSectionCreate, "section id is NULL", checkpoint, &without_id, data, 1);
-	CONDITION(saCkptSectionCreate, "data is NULL, its size is not 0", checkpoint, &attributes, NULL, 1);
+	CONDITION(saCkptSectionCreate, "data is NULL, but its size is not 0", checkpoint, &attributes, NULL, 1);
 	SECTION("foreign handle", FOREIGN_HANDLE, &second, 1);
 	SECTION("not opened for writing", reader, &second, 1);
-	SECTION("section id without bytes", checkpoint, &without_bytes, 1);
-	SECTION("section id without length", checkpoint, &without_length, 1);
+	SECTION("section id has a length, but id is NULL", checkpoint, &without_bytes, 1);
+	SECTION("section id is not NULL, but has length 0", checkpoint, &without_length, 1);
 	SECTION("section id too long", checkpoint, &too_long, 1);
 	SECTION("section too large", checkpoint, &second, SECTION_SIZE + 1);
-	SECTION("exists", checkpoint, &first, 1);
+	SECTION("already exists", checkpoint, &first, 1);
 	SECTION("only the default section is allowed", default_only, &second, 1);
 	SECTION("checkpoint would become too large", checkpoint, &second, SECTION_SIZE);
 	attributes.sectionId = &second;
@@ -256,12 +258,12 @@ static void changing_sections(void)
 	CONDITION(saCkptSectionDelete, "section id is NULL", checkpoint, NULL);
 	CONDITION(saCkptSectionDelete, "not opened for writing", reader, &first);
 	CONDITION(saCkptSectionDelete, "no such section", checkpoint, &missing);
-	CONDITION(saCkptSectionDelete, "default section", default_only, &whole);
+	CONDITION(saCkptSectionDelete, "the section is the default section", default_only, &whole);
 	CONDITION(saCkptSectionExpirationTimeSet, "foreign handle", FOREIGN_HANDLE, &first, SA_TIME_END);
 	CONDITION(saCkptSectionExpirationTimeSet, "section id is NULL", checkpoint, NULL, SA_TIME_END);
 	CONDITION(saCkptSectionExpirationTimeSet, "not opened for writing", reader, &first, SA_TIME_END);
 	CONDITION(saCkptSectionExpirationTimeSet, "no such section", checkpoint, &missing, SA_TIME_END);
-	CONDITION(saCkptSectionExpirationTimeSet, "default section", default_only, &whole, SA_TIME_END);
+	CONDITION(saCkptSectionExpirationTimeSet, "the section is the default section", default_only, &whole, SA_TIME_END);
 	CONDITION(saCkptSectionOverwrite, "foreign handle", FOREIGN_HANDLE, &first, data, 1);
 	CONDITION(saCkptSectionOverwrite, "section id is NULL", checkpoint, NULL, data, 1);
 	CONDITION(saCkptSectionOverwrite, "data is NULL", checkpoint, &first, NULL, 1);
@@ -270,20 +272,20 @@ static void changing_sections(void)
 	CONDITION(saCkptSectionOverwrite, "section too large", checkpoint, &first, data, SECTION_SIZE + 1);
 }
 
-/* Programs that have asked for B.02 free what a walk shows them. */
-static void given_memory(void)
+/* Programs that request version B.02 must free the section ids that an iteration returns. */
+static void free_library_memory(void)
 {
 	SaVersionT version = { 'B', 2, 2 };
-	SaCkptSectionIterationHandleT walk;
+	SaCkptSectionIterationHandleT iteration;
 	SaCkptCheckpointHandleT opened;
 	SaCkptSectionDescriptorT shown;
 	SaCkptHandleT newer;
 
 	NEED(saCkptInitialize(&newer, NULL, &version));
 	NEED(saCkptCheckpointOpen(newer, &several, NULL, SA_CKPT_CHECKPOINT_READ, 10, &opened));
-	NEED(saCkptSectionIterationInitialize(opened, SA_CKPT_SECTIONS_ANY, 0, &walk));
-	NEED(saCkptSectionIterationNext(walk, &shown));
-	NEED(saCkptSectionIterationFinalize(walk));
+	NEED(saCkptSectionIterationInitialize(opened, SA_CKPT_SECTIONS_ANY, 0, &iteration));
+	NEED(saCkptSectionIterationNext(iteration, &shown));
+	NEED(saCkptSectionIterationFinalize(iteration));
 	CONDITION(saCkptSectionIdFree, "foreign handle", FOREIGN_HANDLE, shown.sectionId.id);
 	CONDITION(saCkptSectionIdFree, "id is NULL", opened, NULL);
 	CONDITION(saCkptIOVectorElementDataFree, "foreign handle", FOREIGN_HANDLE, shown.sectionId.id);
@@ -292,24 +294,24 @@ static void given_memory(void)
 	NEED(saCkptFinalize(newer));
 }
 
-static void walking(void)
+static void iterating(void)
 {
-	SaCkptSectionIterationHandleT walk;
+	SaCkptSectionIterationHandleT iteration;
 	SaCkptSectionDescriptorT section;
 
 #define WALK(condition, with, chosen, place) \
 	CONDITION(saCkptSectionIterationInitialize, condition, with, chosen, 0, place)
-	WALK("foreign handle", FOREIGN_HANDLE, SA_CKPT_SECTIONS_ANY, &walk);
-	WALK("place for the handle is NULL", checkpoint, SA_CKPT_SECTIONS_ANY, NULL);
-	WALK("unknown choice", checkpoint, (SaCkptSectionsChosenT)6, &walk);
+	WALK("foreign handle", FOREIGN_HANDLE, SA_CKPT_SECTIONS_ANY, &iteration);
+	WALK("handle pointer is NULL", checkpoint, SA_CKPT_SECTIONS_ANY, NULL);
+	WALK("unknown sectionsChosen", checkpoint, (SaCkptSectionsChosenT)6, &iteration);
 #undef WALK
-	NEED(saCkptSectionIterationInitialize(checkpoint, SA_CKPT_SECTIONS_CORRUPTED, 0, &walk));
+	NEED(saCkptSectionIterationInitialize(checkpoint, SA_CKPT_SECTIONS_CORRUPTED, 0, &iteration));
 	CONDITION(saCkptSectionIterationNext, "foreign handle", FOREIGN_HANDLE, &section);
-	CONDITION(saCkptSectionIterationNext, "section is NULL", walk, NULL);
-	CONDITION(saCkptSectionIterationNext, "no section is left", walk, &section);
-	NEED(saCkptSectionIterationFinalize(walk));
-	CONDITION(saCkptSectionIterationNext, "finalized before", walk, &section);
-	CONDITION(saCkptSectionIterationFinalize, "finalized before", walk);
+	CONDITION(saCkptSectionIterationNext, "sectionDescriptor is NULL", iteration, NULL);
+	CONDITION(saCkptSectionIterationNext, "no more sections", iteration, &section);
+	NEED(saCkptSectionIterationFinalize(iteration));
+	CONDITION(saCkptSectionIterationNext, "already finalized", iteration, &section);
+	CONDITION(saCkptSectionIterationFinalize, "already finalized", iteration);
 	CONDITION(saCkptSectionIterationFinalize, "foreign handle", FOREIGN_HANDLE);
 }
 
@@ -332,7 +334,7 @@ static void data_both_ways(void)
 	CONDITION(saCkptCheckpointWrite, "not opened for writing", reader, parts, 2, &index);
 	BAD_SECOND("data is NULL", dataBuffer, NULL);
 	BAD_SECOND("no such section", sectionId, missing);
-	BAD_SECOND("beyond the largest section", dataOffset, SECTION_SIZE);
+	BAD_SECOND("beyond maxSectionSize", dataOffset, SECTION_SIZE);
 	parts[0].dataSize = SECTION_SIZE;
 	good.dataSize = SECTION_SIZE;
 	BAD_SECOND("checkpoint would become too large", sectionId, second);
@@ -360,7 +362,7 @@ static void replicas(void)
 	SaCkptIOVectorElementT part = { whole, data, 1, 0, 0 };
 	SaCkptCheckpointHandleT opened = open_of(&collocated, &COLLOCATED, ALL_MODES);
 	SaCkptCheckpointHandleT only_read = open_of(&collocated, NULL, READ);
-	SaCkptSectionIterationHandleT walk;
+	SaCkptSectionIterationHandleT iteration;
 	SaCkptCheckpointDescriptorT status;
 	SaUint32T index;
 
@@ -368,23 +370,23 @@ static void replicas(void)
 	CONDITION(saCkptCheckpointRead, "no active replica", opened, &part, 1, &index);
 	CONDITION(saCkptSectionOverwrite, "no active replica", opened, &whole, data, 1);
 	CONDITION(saCkptCheckpointStatusGet, "no active replica", opened, &status);
-	CONDITION(saCkptSectionIterationInitialize, "no active replica", opened, SA_CKPT_SECTIONS_ANY, 0, &walk);
+	CONDITION(saCkptSectionIterationInitialize, "no active replica", opened, SA_CKPT_SECTIONS_ANY, 0, &iteration);
 	CONDITION(saCkptActiveReplicaSet, "foreign handle", FOREIGN_HANDLE);
 	CONDITION(saCkptActiveReplicaSet, "not opened for writing", only_read);
-	CONDITION(saCkptActiveReplicaSet, "not collocated", checkpoint);
+	CONDITION(saCkptActiveReplicaSet, "checkpoint is not collocated", checkpoint);
 	NEED(saCkptActiveReplicaSet(opened));
-	CONDITION(saCkptCheckpointSynchronize, "foreign handle", FOREIGN_HANDLE, PATIENCE);
-	CONDITION(saCkptCheckpointSynchronize, "no time", opened, 0);
+	CONDITION(saCkptCheckpointSynchronize, "foreign handle", FOREIGN_HANDLE, TIMEOUT);
+	CONDITION(saCkptCheckpointSynchronize, "timeout is 0", opened, 0);
 	pause_executive();
-	CONDITION(saCkptCheckpointSynchronize, "no answer in time", opened, SHORT);
+	CONDITION(saCkptCheckpointSynchronize, "the daemon does not respond in time", opened, SHORT);
 	resume_executive();
-	CONDITION(saCkptCheckpointSynchronize, "not opened for writing", only_read, PATIENCE);
-	CONDITION(saCkptCheckpointSynchronize, "writes are synchronous", checkpoint, PATIENCE);
+	CONDITION(saCkptCheckpointSynchronize, "not opened for writing", only_read, TIMEOUT);
+	CONDITION(saCkptCheckpointSynchronize, "checkpoint uses SA_CKPT_WR_ALL_REPLICAS", checkpoint, TIMEOUT);
 	CONDITION(saCkptCheckpointSynchronizeAsync, "foreign handle", FOREIGN_HANDLE, 1);
 	CONDITION(saCkptCheckpointSynchronizeAsync, "not opened for writing", only_read, 1);
-	CONDITION(saCkptCheckpointSynchronizeAsync, "writes are synchronous", checkpoint, 1);
-	NEED(saCkptCheckpointOpen(mute, &collocated, NULL, WRITE, PATIENCE, &opened));
-	CONDITION(saCkptCheckpointSynchronizeAsync, "initialized without callback", opened, 1);
+	CONDITION(saCkptCheckpointSynchronizeAsync, "checkpoint uses SA_CKPT_WR_ALL_REPLICAS", checkpoint, 1);
+	NEED(saCkptCheckpointOpen(no_callbacks, &collocated, NULL, WRITE, TIMEOUT, &opened));
+	CONDITION(saCkptCheckpointSynchronizeAsync, "no callback registered", opened, 1);
 }
 
 int main(int argc, char **argv)
@@ -394,7 +396,7 @@ int main(int argc, char **argv)
 
 	executive = argc > 1 ? atoi(argv[1]) : 0;
 	handle = initialized(&callbacks);
-	mute = initialized(NULL);
+	no_callbacks = initialized(NULL);
 	checkpoint = open_of(&several, &SEVERAL, ALL_MODES);
 	reader = open_of(&several, NULL, READ);
 	writer = open_of(&several, NULL, WRITE);
@@ -407,11 +409,11 @@ int main(int argc, char **argv)
 	checkpoints();
 	creating_sections();
 	changing_sections();
-	walking();
-	given_memory();
+	iterating();
+	free_library_memory();
 	data_both_ways();
 	replicas();
 	NEED(saCkptFinalize(handle));
-	NEED(saCkptFinalize(mute));
+	NEED(saCkptFinalize(no_callbacks));
 	return 0;
 }

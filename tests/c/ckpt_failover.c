@@ -1,9 +1,9 @@
 /*
- * A program that keeps its state in a checkpoint, and the one that takes over from it:
+ * A worker that keeps its state in a checkpoint, and the standby that takes over from it:
  *
- *     ckpt_failover work      changes the state all the time; prints each step that was acknowledged
- *     ckpt_failover stand-by  prints `ready`; at the end of its input the step that it found, and goes on from it
- *     ckpt_failover load      writes another checkpoint all the time
+ *     ckpt_failover work      updates the state continuously and prints each acknowledged step
+ *     ckpt_failover stand-by  prints `ready`; at end of input prints the last step found and resumes
+ *     ckpt_failover load      writes another checkpoint continuously
  *
  * Step n is written to slot n modulo SLOTS, so the state holds the last SLOTS steps.
  * Libraries: saCkpt
@@ -24,7 +24,7 @@
 struct step {
 	long number;
 	char ballast[STEP_BYTES - 2 * sizeof(long)];
-	long again; /* the same number: a step that was written in part would show */
+	long again; /* repeats the number, to detect a partial write */
 };
 
 static SaCkptCheckpointHandleT checkpoint;
@@ -37,7 +37,7 @@ static void need(const char *what, SaAisErrorT result)
 	exit(1);
 }
 
-#define PATIENTLY(call)                                              \
+#define RETRY(call)                                              \
 	({                                                           \
 		SaAisErrorT answer_;                                 \
 		while ((answer_ = (call)) == SA_AIS_ERR_TRY_AGAIN)   \
@@ -62,8 +62,8 @@ static void open_checkpoint(const char *text, SaUint32T sections, SaSizeT size)
 
 	name.length = (SaUint16T)strlen(text);
 	memcpy(name.value, text, name.length);
-	need("initialize", PATIENTLY(saCkptInitialize(&handle, NULL, &version)));
-	need("open", PATIENTLY(saCkptCheckpointOpen(handle, &name, &attributes, all, SA_TIME_END, &checkpoint)));
+	need("initialize", RETRY(saCkptInitialize(&handle, NULL, &version)));
+	need("open", RETRY(saCkptCheckpointOpen(handle, &name, &attributes, all, SA_TIME_END, &checkpoint)));
 }
 
 static SaAisErrorT write_step(long number)
@@ -72,10 +72,10 @@ static SaAisErrorT write_step(long number)
 	SaCkptSectionIdT id = { 1, &slot };
 	SaCkptSectionCreationAttributesT attributes = { &id, SA_TIME_END };
 	struct step step = { .number = number, .again = number };
-	SaAisErrorT result = PATIENTLY(saCkptSectionOverwrite(checkpoint, &id, &step, sizeof step));
+	SaAisErrorT result = RETRY(saCkptSectionOverwrite(checkpoint, &id, &step, sizeof step));
 
 	if (result == SA_AIS_ERR_NOT_EXIST)
-		result = PATIENTLY(saCkptSectionCreate(checkpoint, &attributes, &step, sizeof step));
+		result = RETRY(saCkptSectionCreate(checkpoint, &attributes, &step, sizeof step));
 	return result;
 }
 
@@ -83,7 +83,7 @@ static long read_slot(SaUint8T slot)
 {
 	struct step step;
 	SaCkptIOVectorElementT part = { { 1, &slot }, &step, sizeof step, 0, 0 };
-	SaAisErrorT result = PATIENTLY(saCkptCheckpointRead(checkpoint, &part, 1, NULL));
+	SaAisErrorT result = RETRY(saCkptCheckpointRead(checkpoint, &part, 1, NULL));
 
 	if (result == SA_AIS_ERR_NOT_EXIST)
 		return 0;
@@ -93,7 +93,7 @@ static long read_slot(SaUint8T slot)
 	return step.number;
 }
 
-/* The last step, when all SLOTS steps up to it are there. */
+/* Return the last step, after checking that the SLOTS steps up to it are all present. */
 static long read_state(void)
 {
 	long last = 0;
@@ -134,7 +134,7 @@ static int load(void)
 	static char data[LOAD_BYTES];
 	const SaCkptSectionIdT id = SA_CKPT_DEFAULT_SECTION_ID;
 
-	while (PATIENTLY(saCkptSectionOverwrite(checkpoint, &id, data, sizeof data)) == SA_AIS_OK)
+	while (RETRY(saCkptSectionOverwrite(checkpoint, &id, data, sizeof data)) == SA_AIS_OK)
 		;
 	return 0;
 }

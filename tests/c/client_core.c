@@ -1,7 +1,7 @@
 /*
- * The core of the client library (libais/src/client.h) used by many threads, against the service that
- * tests/unit/libais/test_client_core.py plays; its name is the argument.  Prints a line for each thing that was
- * tried, or FAILED and why.
+ * Tests the client core (libais/src/client.h) with many threads, against the mock service in
+ * tests/unit/libais/test_client_core.py. The argument is the service's name. Prints one line per check, or
+ * FAILED and the reason.
  */
 #define _GNU_SOURCE
 #include <poll.h>
@@ -17,7 +17,7 @@
 #include "client.h"
 #include "ipc_protocol.h"
 
-/* Requests of the service: a header, a number, then anything. */
+/* The mock service's requests. Each has a header, a number and optional data. */
 enum { ECHO = 1, LATER, NEVER, EVENTS };
 
 #define CALLERS 4
@@ -25,11 +25,11 @@ enum { ECHO = 1, LATER, NEVER, EVENTS };
 #define ROUNDS 300
 #define PAYLOAD_MAX 20000
 #define EVENTS_PER_ROUND 50
-#define PATIENCE_MS 20000
+#define TIMEOUT_MS 20000
 #define MS ((SaTimeT)SA_TIME_ONE_MILLISECOND)
 
 struct message {
-	struct response_header head; /* a request's is shorter, the rest of it unused */
+	struct response_header head; /* a request header is shorter; the rest is unused */
 	uint32_t number;
 	uint32_t size;
 	unsigned char payload[PAYLOAD_MAX];
@@ -136,7 +136,7 @@ static void interrupted(int signal)
 	(void)signal;
 }
 
-/* Calls and dispatches in parallel, all of it under signals. */
+/* Run calls and dispatches in parallel while signals interrupt them. */
 static void use_together(void)
 {
 	const struct itimerval often = { { 0, 1000 }, { 0, 1000 } }, never = { { 0, 0 }, { 0, 0 } };
@@ -170,7 +170,7 @@ static int readable(int timeout)
 	return poll(&look, 1, timeout);
 }
 
-/* The descriptor is readable while events wait, and only then. */
+/* The descriptor must be readable exactly while events are pending. */
 static void watch_the_descriptor(void)
 {
 	struct message answer;
@@ -181,7 +181,7 @@ static void watch_the_descriptor(void)
 	EXPECT(ais_dispatch_cs(connection, 4, on_event, NULL) == SA_AIS_ERR_TRY_AGAIN);
 	EXPECT(call(EVENTS, 0, 3, SA_TIME_MAX, &answer) == SA_AIS_OK);
 	for (unsigned i = 1; i <= 3; i++) {
-		EXPECT(readable(PATIENCE_MS) == 1);
+		EXPECT(readable(TIMEOUT_MS) == 1);
 		EXPECT(ais_dispatch(connection, SA_DISPATCH_ONE, on_event, NULL) == SA_AIS_OK);
 		EXPECT(events_seen == i);
 	}
@@ -192,7 +192,7 @@ static void watch_the_descriptor(void)
 	printf("watched\n");
 }
 
-/* An answer that comes late is not the next call's. */
+/* A late response must not be taken for the response to the next call. */
 static void time_out(void)
 {
 	struct message answer;
@@ -207,7 +207,7 @@ static void time_out(void)
 	printf("timed out\n");
 }
 
-/* All that wait come back soon when the connection is shut, or when the executive goes. */
+/* All waiting threads must return promptly when the connection is shut or the daemon exits. */
 static void end_under_callers(int by_executive)
 {
 	pthread_t callers[CALLERS], dispatchers[DISPATCHERS];

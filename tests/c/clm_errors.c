@@ -2,7 +2,7 @@
  * Calls every function of <saClm.h> with each documented error condition and prints a line for each:
  * function | condition | result.  Needs root.
  *
- *     clm_errors PID     process id of the executive, which is paused for a moment
+ *     clm_errors PID     process id of the daemon, which the program pauses briefly
  * Libraries: saClm
  */
 #define _GNU_SOURCE
@@ -17,8 +17,7 @@
 #define NOBODY 4711
 #define BOTH (SA_TRACK_CHANGES | SA_TRACK_CHANGES_ONLY)
 
-/* `mute` has no callbacks. */
-static SaClmHandleT handle, mute;
+static SaClmHandleT handle, no_callbacks;
 static SaClmClusterNodeT node;
 static SaClmClusterNotificationT items[8];
 
@@ -52,23 +51,23 @@ static void life(void)
 	SaVersionT version = { 'B', 1, 1 }, release = { 'A', 1, 1 }, major = { 'B', 9, 1 };
 	SaClmHandleT finalized = initialized(NULL), none;
 	SaSelectionObjectT object;
-	int own = leave_the_executive();
+	int own = enter_empty_namespace();
 
-	CONDITION(saClmInitialize, "no executive runs", &none, NULL, &version);
-	come_back(own);
+	CONDITION(saClmInitialize, "the daemon is not running", &none, NULL, &version);
+	leave_empty_namespace(own);
 	CONDITION(saClmInitialize, "handle is NULL", NULL, NULL, &version);
 	CONDITION(saClmInitialize, "version is NULL", &none, NULL, NULL);
-	CONDITION(saClmInitialize, "unknown release", &none, NULL, &release);
-	CONDITION(saClmInitialize, "unknown major version", &none, NULL, &major);
-	CONDITION(saClmSelectionObjectGet, "object is NULL", handle, NULL);
+	CONDITION(saClmInitialize, "unsupported release code", &none, NULL, &release);
+	CONDITION(saClmInitialize, "unsupported major version", &none, NULL, &major);
+	CONDITION(saClmSelectionObjectGet, "selectionObject is NULL", handle, NULL);
 	CONDITION(saClmSelectionObjectGet, "foreign handle", FOREIGN_HANDLE, &object);
 	CONDITION(saClmDispatch, "unknown flags", handle, (SaDispatchFlagsT)9);
 	CONDITION(saClmDispatch, "foreign handle", FOREIGN_HANDLE, SA_DISPATCH_ALL);
 	CONDITION(saClmFinalize, "foreign handle", FOREIGN_HANDLE);
 	NEED(saClmFinalize(finalized));
-	CONDITION(saClmFinalize, "finalized before", finalized);
-	CONDITION(saClmDispatch, "finalized before", finalized, SA_DISPATCH_ALL);
-	CONDITION(saClmSelectionObjectGet, "finalized before", finalized, &object);
+	CONDITION(saClmFinalize, "already finalized", finalized);
+	CONDITION(saClmDispatch, "already finalized", finalized, SA_DISPATCH_ALL);
+	CONDITION(saClmSelectionObjectGet, "already finalized", finalized, &object);
 }
 
 static void tracking(void)
@@ -76,25 +75,25 @@ static void tracking(void)
 	SaClmClusterNotificationBufferT none = { .notification = items }, ours = { .notification = NULL };
 
 	CONDITION(saClmClusterTrack, "foreign handle", FOREIGN_HANDLE, SA_TRACK_CURRENT, &ours);
-	CONDITION(saClmClusterTrack, "no flag", handle, 0, NULL);
+	CONDITION(saClmClusterTrack, "no flag set", handle, 0, NULL);
 	CONDITION(saClmClusterTrack, "unknown flag", handle, 0x10, NULL);
-	CONDITION(saClmClusterTrack, "no flag, no callback either", mute, 0, NULL);
-	CONDITION(saClmClusterTrack, "unknown flag, wrong buffer, too", mute, SA_TRACK_CURRENT | 0x10, &none);
-	CONDITION(saClmClusterTrack, "SA_TRACK_CHANGES and SA_TRACK_CHANGES_ONLY", handle, BOTH, NULL);
-	CONDITION(saClmClusterTrack, "notification without numberOfItems", handle, SA_TRACK_CURRENT, &none);
-	CONDITION(saClmClusterTrack, "no buffer and no callback", mute, SA_TRACK_CURRENT, NULL);
-	CONDITION(saClmClusterTrack, "changes without callback", mute, SA_TRACK_CHANGES, NULL);
+	CONDITION(saClmClusterTrack, "no flag set, and no callback registered", no_callbacks, 0, NULL);
+	CONDITION(saClmClusterTrack, "unknown flag, and an invalid buffer", no_callbacks, SA_TRACK_CURRENT | 0x10, &none);
+	CONDITION(saClmClusterTrack, "both SA_TRACK_CHANGES and SA_TRACK_CHANGES_ONLY", handle, BOTH, NULL);
+	CONDITION(saClmClusterTrack, "notification is set, but numberOfItems is 0", handle, SA_TRACK_CURRENT, &none);
+	CONDITION(saClmClusterTrack, "no buffer, and no callback registered", no_callbacks, SA_TRACK_CURRENT, NULL);
+	CONDITION(saClmClusterTrack, "tracking changes with no callback registered", no_callbacks, SA_TRACK_CHANGES, NULL);
 	CONDITION(saClmClusterTrackStop, "foreign handle", FOREIGN_HANDLE);
-	CONDITION(saClmClusterTrackStop, "changes are not tracked", handle);
+	CONDITION(saClmClusterTrackStop, "tracking was not started", handle);
 	NEED(saClmClusterTrack(handle, SA_TRACK_CURRENT, &ours));
 	free(ours.notification);
-	CONDITION(saClmClusterTrackStop, "only SA_TRACK_CURRENT was asked for", handle);
+	CONDITION(saClmClusterTrackStop, "only SA_TRACK_CURRENT was requested", handle);
 	NEED(saClmClusterTrack(handle, SA_TRACK_CHANGES, NULL));
 	NEED(saClmClusterTrackStop(handle));
-	CONDITION(saClmClusterTrackStop, "stopped before", handle);
+	CONDITION(saClmClusterTrackStop, "already stopped", handle);
 }
 
-/* For a ring of several nodes: the list has no room for all. */
+/* In a ring of several nodes, pass a buffer that is too small for all members. */
 static void small_buffer(void)
 {
 	SaClmClusterNotificationBufferT one = { .numberOfItems = 1, .notification = items };
@@ -107,13 +106,13 @@ static void nodes(void)
 {
 	CONDITION(saClmClusterNodeGet, "foreign handle", FOREIGN_HANDLE, SA_CLM_LOCAL_NODE_ID, SECOND, &node);
 	CONDITION(saClmClusterNodeGet, "clusterNode is NULL", handle, SA_CLM_LOCAL_NODE_ID, SECOND, NULL);
-	CONDITION(saClmClusterNodeGet, "no time", handle, SA_CLM_LOCAL_NODE_ID, 0, &node);
+	CONDITION(saClmClusterNodeGet, "timeout is 0", handle, SA_CLM_LOCAL_NODE_ID, 0, &node);
 	pause_executive();
-	CONDITION(saClmClusterNodeGet, "no answer in time", handle, SA_CLM_LOCAL_NODE_ID, SHORT, &node);
+	CONDITION(saClmClusterNodeGet, "the daemon does not respond in time", handle, SA_CLM_LOCAL_NODE_ID, SHORT, &node);
 	resume_executive();
 	CONDITION(saClmClusterNodeGet, "no such node", handle, NOBODY, SECOND, &node);
 	CONDITION(saClmClusterNodeGetAsync, "foreign handle", FOREIGN_HANDLE, 1, SA_CLM_LOCAL_NODE_ID);
-	CONDITION(saClmClusterNodeGetAsync, "no callback", mute, 1, SA_CLM_LOCAL_NODE_ID);
+	CONDITION(saClmClusterNodeGetAsync, "no callback registered", no_callbacks, 1, SA_CLM_LOCAL_NODE_ID);
 	NEED(saClmClusterNodeGetAsync(handle, 1, NOBODY));
 	NEED(saClmDispatch(handle, SA_DISPATCH_ALL));
 }
@@ -122,7 +121,7 @@ int main(int argc, char **argv)
 {
 	executive = argc > 1 ? atoi(argv[1]) : 0;
 	handle = initialized(&callbacks);
-	mute = initialized(NULL);
+	no_callbacks = initialized(NULL);
 	if (executive == 0) {
 		small_buffer();
 		return 0;
@@ -131,6 +130,6 @@ int main(int argc, char **argv)
 	tracking();
 	nodes();
 	NEED(saClmFinalize(handle));
-	NEED(saClmFinalize(mute));
+	NEED(saClmFinalize(no_callbacks));
 	return 0;
 }

@@ -1,16 +1,17 @@
 /*
- * Goes through the whole of <corosync/cmap.h> and prints what every call answered and every callback
- * brought, so that the output against two executives can be compared byte for byte:
+ * Calls every function of <corosync/cmap.h> and prints each result and callback, so that the output with two
+ * daemons can be compared byte for byte:
  *
- *     cmap_conformance alone             all of it, as root
- *     cmap_conformance orphan            prints `waiting` and goes on when the executive has ended
+ *     cmap_conformance alone             all checks; needs root
+ *     cmap_conformance orphan            prints `waiting` and continues after the daemon has exited
  *
  * Libraries: cmap
  *
- * Handles, process ids and addresses differ from run to run and are not printed.  Left out: reading a key
- * that was deleted while an iterator stands on it (stock keeps it until the iterator moves on), types
- * that do not exist (stock stores an empty value of any type), and deleting totem.config_version (stock
- * still reads the old one while it goes, and tells the ring that).
+ * Handles, process ids and addresses vary between runs and are not printed. Three cases are omitted:
+ * * reading a key that was deleted while an iterator points to it (corosync keeps it until the iterator
+ *   advances)
+ * * unknown types (corosync stores an empty value of any type)
+ * * deleting totem.config_version (corosync still reads the old value and sends it to the ring)
  */
 #include <ctype.h>
 #include <errno.h>
@@ -32,9 +33,9 @@
 
 static unsigned long events;
 
-static void say(const char *format, ...) __attribute__((format(printf, 1, 2)));
+static void print_line(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
-static void say(const char *format, ...)
+static void print_line(const char *format, ...)
 {
 	va_list arguments;
 
@@ -47,16 +48,16 @@ static void say(const char *format, ...)
 static cmap_handle_t open_map(cmap_map_t map)
 {
 	cmap_handle_t handle;
-	cs_error_t error = PATIENTLY(cmap_initialize_map(&handle, map));
+	cs_error_t error = RETRY(cmap_initialize_map(&handle, map));
 
 	if (error != CS_OK) {
-		say("FAILED: no connection: %s\n", error_name(error));
+		print_line("FAILED: no connection: %s\n", error_name(error));
 		exit(1);
 	}
 	return handle;
 }
 
-/* Every number from 3 digits on that stands between dots is a process id, what begins with 0x an address. */
+/* Mask process ids (3 or more digits between dots) and addresses (0x...) in a key. */
 static const char *masked(const char *key)
 {
 	static char text[CMAP_KEYNAME_MAXLEN + 1];
@@ -84,9 +85,9 @@ static void print_value(const char *label, const void *data, size_t size, int ty
 {
 	const unsigned char *bytes = data;
 
-	say(" %s=%d/%zu:", label, type, size);
+	print_line(" %s=%d/%zu:", label, type, size);
 	for (size_t i = 0; i < size && i < 24; i++)
-		say("%02x", bytes[i]);
+		print_line("%02x", bytes[i]);
 }
 
 static void show(cmap_handle_t handle, const char *key)
@@ -96,15 +97,15 @@ static void show(cmap_handle_t handle, const char *key)
 	cmap_value_types_t type = 0;
 	cs_error_t error = cmap_get(handle, key, NULL, &asked, &type);
 
-	say("  %.60s: %s", key, error_name(error));
+	print_line("  %.60s: %s", key, error_name(error));
 	if (error == CS_OK) {
 		memset(value, 0xee, sizeof value);
 		error = cmap_get(handle, key, value, &size, &type);
-		say(" %zu %s", asked, error_name(error));
+		print_line(" %zu %s", asked, error_name(error));
 		if (error == CS_OK)
 			print_value("value", value, size, type);
 	}
-	say("\n");
+	print_line("\n");
 }
 
 static void notified(cmap_handle_t handle, cmap_track_handle_t track, int32_t event, const char *key,
@@ -112,28 +113,28 @@ static void notified(cmap_handle_t handle, cmap_track_handle_t track, int32_t ev
 {
 	(void)handle;
 	(void)track;
-	say("  event [%s] %d %.80s", (const char *)user_data, event, masked(key));
+	print_line("  event [%s] %d %.80s", (const char *)user_data, event, masked(key));
 	print_value("new", new_value.data, new_value.len, new_value.type);
 	print_value("old", old_value.data, old_value.len, old_value.type);
-	say("\n");
+	print_line("\n");
 	events++;
 }
 
-/* Values of statistics depend on the moment. */
+/* Print only the key, because the values of statistics vary. */
 static void notified_of_key(cmap_handle_t handle, cmap_track_handle_t track, int32_t event, const char *key,
 			    struct cmap_notify_value new_value, struct cmap_notify_value old_value,
 			    void *user_data)
 {
 	(void)handle;
 	(void)track;
-	say("  event [%s] %d %.80s new=%d/%zu old=%d/%zu same=%d\n", (const char *)user_data, event, masked(key),
+	print_line("  event [%s] %d %.80s new=%d/%zu old=%d/%zu same=%d\n", (const char *)user_data, event, masked(key),
 	    new_value.type, new_value.len, old_value.type, old_value.len,
 	    new_value.len == old_value.len && memcmp(new_value.data, old_value.data, new_value.len) == 0);
 	events++;
 }
 
-/* A callback that changes what it is told of. */
-static void meddles(cmap_handle_t handle, cmap_track_handle_t track, int32_t event, const char *key,
+/* A callback that modifies the key it is notified about. */
+static void modify_in_callback(cmap_handle_t handle, cmap_track_handle_t track, int32_t event, const char *key,
 		    struct cmap_notify_value new_value, struct cmap_notify_value old_value, void *user_data)
 {
 	notified(handle, track, event, key, new_value, old_value, user_data);
@@ -163,15 +164,15 @@ static void life(void)
 	double d;
 	char name[CMAP_KEYNAME_MAXLEN + 1];
 
-	say("== life\n");
+	print_line("== life\n");
 	handle = open_map(CMAP_MAP_DEFAULT);
 	cmap_finalize(handle);
 	CHECK(cmap_initialize(&handle));
 	CHECK(cmap_fd_get(handle, &fd));
-	say("descriptor %s\n", fd >= 0 ? "there" : "missing");
+	print_line("descriptor %s\n", fd >= 0 ? "there" : "missing");
 	CHECK(cmap_context_set(handle, "context"));
 	CHECK(cmap_context_get(handle, &context));
-	say("context %s\n", (const char *)context);
+	print_line("context %s\n", (const char *)context);
 	CHECK(cmap_finalize(handle));
 	CHECK(cmap_finalize(handle));
 	CHECK(cmap_initialize_map(&handle, CMAP_MAP_ICMAP));
@@ -226,7 +227,7 @@ static void parameters(cmap_handle_t handle)
 	cmap_track_handle_t track;
 	size_t size;
 
-	say("== parameters\n");
+	print_line("== parameters\n");
 	memset(longest, 'k', sizeof longest);
 	longest[255] = '\0';
 	memset(longer, 'k', sizeof longer);
@@ -247,7 +248,7 @@ static void parameters(cmap_handle_t handle)
 	CHECK(cmap_track_add(handle, "test.a", 0x40000004, notified, NULL, &track));
 	CHECK(cmap_track_delete(handle, 12345));
 
-	say("-- names\n");
+	print_line("-- names\n");
 	CHECK(cmap_set_uint8(handle, "", 1));
 	CHECK(cmap_set_uint8(handle, "ab", 1));
 	CHECK(cmap_set_uint8(handle, "abc", 1));
@@ -261,20 +262,20 @@ static void parameters(cmap_handle_t handle)
 		char key[] = "test._";
 
 		key[5] = *bad;
-		say("key with %02x: %s\n", (unsigned char)*bad, error_name(cmap_set_uint8(handle, key, 1)));
+		print_line("key with %02x: %s\n", (unsigned char)*bad, error_name(cmap_set_uint8(handle, key, 1)));
 	}
 	CHECK(cmap_delete(handle, "abc"));
 	CHECK(cmap_delete(handle, longest));
 	CHECK(cmap_delete(handle, "test.azAZ09._-/:"));
 	CHECK(cmap_delete(handle, "ab"));
 
-	say("-- sizes\n");
+	print_line("-- sizes\n");
 	for (int type = CMAP_VALUETYPE_INT8; type <= CMAP_VALUETYPE_DOUBLE; type++)
 		for (size_t length = 0; length <= 9; length++) {
 			cs_error_t error = cmap_set(handle, "test.size", big, length, (cmap_value_types_t)type);
 
 			if (error != CS_ERR_INVALID_PARAM)
-				say("type %d with %zu bytes: %s\n", type, length, error_name(error));
+				print_line("type %d with %zu bytes: %s\n", type, length, error_name(error));
 		}
 	CHECK(cmap_set(handle, "test.size", big, VALUE_MAX, CMAP_VALUETYPE_BINARY));
 	show(handle, "test.size");
@@ -318,7 +319,7 @@ static void values(cmap_handle_t handle)
 	size_t size;
 	cmap_value_types_t type;
 
-	say("== values\n");
+	print_line("== values\n");
 	CHECK(cmap_set_int8(handle, "test.i8", INT8_MIN));
 	CHECK(cmap_set_uint8(handle, "test.u8", UINT8_MAX));
 	CHECK(cmap_set_int16(handle, "test.i16", INT16_MIN));
@@ -332,7 +333,7 @@ static void values(cmap_handle_t handle)
 	CHECK(cmap_set_string(handle, "test.s", "text"));
 	CHECK(cmap_set(handle, "test.b", "\0\1\2\3\0", 5, CMAP_VALUETYPE_BINARY));
 	for (int i = 0; keys[i] != NULL; i++) {
-		say("-- %s\n", keys[i]);
+		print_line("-- %s\n", keys[i]);
 		show(handle, keys[i]);
 		CHECK(cmap_get_int8(handle, keys[i], &i8));
 		CHECK(cmap_get_uint8(handle, keys[i], &u8));
@@ -347,7 +348,7 @@ static void values(cmap_handle_t handle)
 		text = NULL;
 		CHECK(cmap_get_string(handle, keys[i], &text));
 		if (text != NULL)
-			say("string '%s'\n", text);
+			print_line("string '%s'\n", text);
 		free(text);
 		CHECK(cmap_inc(handle, keys[i]));
 		show(handle, keys[i]);
@@ -355,17 +356,17 @@ static void values(cmap_handle_t handle)
 		CHECK(cmap_dec(handle, keys[i]));
 		show(handle, keys[i]);
 	}
-	say("%d %u %d %u %d %u %lld %llu %g %g\n", i8, u8, i16, u16, i32, u32, (long long)i64,
+	print_line("%d %u %d %u %d %u %lld %llu %g %g\n", i8, u8, i16, u16, i32, u32, (long long)i64,
 	    (unsigned long long)u64, f, d);
 
-	say("-- room for a value\n");
+	print_line("-- room for a value\n");
 	for (size_t given = 0; given <= 7; given++) {
 		memset(room, '#', sizeof room);
 		size = given;
 		type = 0;
-		say("room for %zu: %s", given,
+		print_line("room for %zu: %s", given,
 		    error_name(cmap_get(handle, "test.s", given ? room : NULL, &size, &type)));
-		say(" size=%zu type=%d %.5s\n", size, type, room);
+		print_line(" size=%zu type=%d %.5s\n", size, type, room);
 	}
 	CHECK(cmap_get(handle, "test.s", NULL, NULL, NULL));
 	CHECK(cmap_get(handle, "test.none", NULL, NULL, NULL));
@@ -394,13 +395,13 @@ static void read_only(cmap_handle_t handle)
 		"quorum.auto_tie_breaker_node", "totem.interface.0.x", "runtime.votequorum.x",
 		"uidgid.uid.9", "cfg.x", "logging.x", "resources.x", "totem.transportx", NULL };
 
-	say("== read only\n");
+	print_line("== read only\n");
 	for (int i = 0; keys[i] != NULL; i++) {
-		say("%s:", keys[i]);
-		say(" set %s", error_name(cmap_set_string(handle, keys[i], "mine")));
-		say(" inc %s", error_name(cmap_inc(handle, keys[i])));
-		say(" bad size %s", error_name(cmap_set(handle, keys[i], "", 0, CMAP_VALUETYPE_UINT8)));
-		say(" delete %s\n", error_name(cmap_delete(handle, keys[i])));
+		print_line("%s:", keys[i]);
+		print_line(" set %s", error_name(cmap_set_string(handle, keys[i], "mine")));
+		print_line(" inc %s", error_name(cmap_inc(handle, keys[i])));
+		print_line(" bad size %s", error_name(cmap_set(handle, keys[i], "", 0, CMAP_VALUETYPE_UINT8)));
+		print_line(" delete %s\n", error_name(cmap_delete(handle, keys[i])));
 	}
 }
 
@@ -412,15 +413,15 @@ static void iterate(cmap_handle_t handle, const char *prefix, int most)
 	size_t size;
 	cs_error_t error;
 
-	say("iterate %s\n", prefix);
+	print_line("iterate %s\n", prefix);
 	CHECK(cmap_iter_init(handle, prefix, &iter));
 	for (; most > 0; most--) {
 		error = cmap_iter_next(handle, iter, name, &size, &type);
 		if (error != CS_OK)
 			break;
-		say("  %s %zu %d\n", name, size, type);
+		print_line("  %s %zu %d\n", name, size, type);
 	}
-	say("end %s\n", error_name(error));
+	print_line("end %s\n", error_name(error));
 	CHECK(cmap_iter_next(handle, iter, name, &size, &type));
 	CHECK(cmap_iter_finalize(handle, iter));
 	CHECK(cmap_iter_next(handle, iter, name, &size, &type));
@@ -435,7 +436,7 @@ static void iterations(cmap_handle_t handle)
 	cmap_iter_handle_t iter, other;
 	int sorted = 1;
 
-	say("== iterations\n");
+	print_line("== iterations\n");
 	for (int i = 0; keys[i] != NULL; i++)
 		CHECK(cmap_set_string(handle, keys[i], keys[i]));
 	iterate(handle, "itest", 100);
@@ -448,35 +449,35 @@ static void iterations(cmap_handle_t handle)
 	iterate(handle, "not a key", 100);
 	iterate(handle, "totem.v", 100);
 
-	say("-- all\n");
+	print_line("-- all\n");
 	CHECK(cmap_iter_init(handle, NULL, &iter));
 	while (cmap_iter_next(handle, iter, name, NULL, NULL) == CS_OK) {
 		sorted = sorted && strcmp(last, name) < 0;
 		strcpy(last, name);
 	}
-	say("sorted %d, last %s\n", sorted, last);
+	print_line("sorted %d, last %s\n", sorted, last);
 	CHECK(cmap_iter_finalize(handle, iter));
 
-	say("-- two at a time, while keys come and go\n");
+	print_line("-- two at a time, while keys come and go\n");
 	CHECK(cmap_iter_init(handle, "itest.", &iter));
 	CHECK(cmap_iter_init(handle, "itest.", &other));
 	for (int i = 0; cmap_iter_next(handle, iter, name, NULL, NULL) == CS_OK; i++) {
-		say("  %s\n", name);
+		print_line("  %s\n", name);
 		if (i == 1) {
 			CHECK(cmap_delete(handle, "itest.a.b"));
 			CHECK(cmap_set_uint8(handle, "itest.a.c", 1));
 			CHECK(cmap_set_uint8(handle, "itest.0", 1));
 			CHECK(cmap_iter_next(handle, other, name, NULL, NULL));
-			say("  other %s\n", name);
+			print_line("  other %s\n", name);
 		}
 	}
 	CHECK(cmap_iter_finalize(handle, iter));
 	CHECK(cmap_iter_finalize(handle, other));
 
-	say("-- deleting all\n");
+	print_line("-- deleting all\n");
 	CHECK(cmap_iter_init(handle, "itest", &iter));
 	while (cmap_iter_next(handle, iter, name, NULL, NULL) == CS_OK)
-		say("  %s %s\n", name, error_name(cmap_delete(handle, name)));
+		print_line("  %s %s\n", name, error_name(cmap_delete(handle, name)));
 	CHECK(cmap_iter_finalize(handle, iter));
 	iterate(handle, "itest", 100);
 }
@@ -486,14 +487,14 @@ static void wait_events(cmap_handle_t handle, unsigned long wanted)
 	int fd;
 
 	cmap_fd_get(handle, &fd);
-	for (int waited = 0; events < wanted && waited < PATIENCE_MS; waited += RETRY_MS) {
+	for (int waited = 0; events < wanted && waited < TIMEOUT_MS; waited += RETRY_MS) {
 		struct pollfd ready = { .fd = fd, .events = POLLIN };
 
 		if (poll(&ready, 1, RETRY_MS) > 0)
 			cmap_dispatch(handle, CS_DISPATCH_ALL);
 	}
 	if (events != wanted)
-		say("%lu events instead of %lu\n", events, wanted);
+		print_line("%lu events instead of %lu\n", events, wanted);
 	events = 0;
 }
 
@@ -503,7 +504,7 @@ static void tracks(cmap_handle_t handle)
 	cmap_track_handle_t track[12];
 	const int all = CMAP_TRACK_ADD | CMAP_TRACK_MODIFY | CMAP_TRACK_DELETE;
 
-	say("== tracks\n");
+	print_line("== tracks\n");
 	CHECK(cmap_dispatch(handle, CS_DISPATCH_ONE_NONBLOCKING));
 	CHECK(cmap_dispatch(handle, CS_DISPATCH_ALL));
 	CHECK(cmap_track_add(handle, "track.a", CMAP_TRACK_ADD, notified, "add", &track[0]));
@@ -519,29 +520,29 @@ static void tracks(cmap_handle_t handle)
 	CHECK(cmap_track_add(handle, "track.a", 0, notified, "nothing", &track[10]));
 	CHECK(cmap_track_add(handle, "track.a", all | CMAP_TRACK_PREFIX, notified, "prefix a 2", &track[11]));
 
-	say("-- new key\n");
+	print_line("-- new key\n");
 	CHECK(cmap_set_uint8(second, "track.a", 1));
 	wait_events(handle, 7);
-	say("-- same value\n");
+	print_line("-- same value\n");
 	CHECK(cmap_set_uint8(second, "track.a", 1));
-	say("-- other value\n");
+	print_line("-- other value\n");
 	CHECK(cmap_set_uint8(second, "track.a", 2));
 	wait_events(handle, 7);
-	say("-- other type, by the same connection\n");
+	print_line("-- other type, by the same connection\n");
 	CHECK(cmap_set_string(handle, "track.a", "text"));
 	wait_events(handle, 7);
-	say("-- no event for what is refused\n");
+	print_line("-- no event for what is refused\n");
 	CHECK(cmap_inc(second, "track.a"));
 	CHECK(cmap_set(second, "track.a", "x", 2, CMAP_VALUETYPE_UINT8));
-	say("-- longer key\n");
+	print_line("-- longer key\n");
 	CHECK(cmap_set(second, "track.ab", "\1\2\3", 3, CMAP_VALUETYPE_BINARY));
 	wait_events(handle, 4);
 	CHECK(cmap_delete(second, "track.ab"));
 	wait_events(handle, 4);
-	say("-- gone\n");
+	print_line("-- gone\n");
 	CHECK(cmap_delete(second, "track.a"));
 	wait_events(handle, 7);
-	say("-- counting\n");
+	print_line("-- counting\n");
 	CHECK(cmap_set_int16(second, "track.a", -1));
 	CHECK(cmap_inc(second, "track.a"));
 	CHECK(cmap_dec(second, "track.a"));
@@ -549,7 +550,7 @@ static void tracks(cmap_handle_t handle)
 	CHECK(cmap_delete(second, "track.a"));
 	wait_events(handle, 7);
 
-	say("-- fewer tracks\n");
+	print_line("-- fewer tracks\n");
 	CHECK(cmap_track_delete(handle, track[5]));
 	CHECK(cmap_track_delete(handle, track[5]));
 	CHECK(cmap_track_delete(handle, track[3]));
@@ -565,21 +566,21 @@ static void tracks(cmap_handle_t handle)
 	CHECK(cmap_delete(second, "track.a"));
 	CHECK(cmap_dispatch(handle, CS_DISPATCH_ONE_NONBLOCKING));
 
-	say("-- everything\n");
+	print_line("-- everything\n");
 	CHECK(cmap_track_add(handle, NULL, CMAP_TRACK_ADD | CMAP_TRACK_PREFIX, notified, "every key", &track[0]));
 	CHECK(cmap_set_uint8(second, "some.key", 1));
 	wait_events(handle, 1);
 	CHECK(cmap_track_delete(handle, track[0]));
 	CHECK(cmap_delete(second, "some.key"));
 
-	say("-- a callback that changes the key\n");
-	CHECK(cmap_track_add(handle, "track.m", all, meddles, "meddler", &track[0]));
+	print_line("-- a callback that changes the key\n");
+	CHECK(cmap_track_add(handle, "track.m", all, modify_in_callback, "meddler", &track[0]));
 	CHECK(cmap_set_uint8(second, "track.m", 1));
 	wait_events(handle, 2);
 	CHECK(cmap_delete(second, "track.m"));
 	wait_events(handle, 1);
 
-	say("-- one event at a time\n");
+	print_line("-- one event at a time\n");
 	CHECK(cmap_set_uint8(second, "track.m", 1));
 	CHECK(cmap_set_uint8(second, "track.m", 2));
 	CHECK(cmap_dispatch(handle, CS_DISPATCH_ONE));
@@ -587,7 +588,7 @@ static void tracks(cmap_handle_t handle)
 	CHECK(cmap_dispatch(handle, CS_DISPATCH_ONE));
 	CHECK(cmap_dispatch(handle, CS_DISPATCH_ONE_NONBLOCKING));
 	events = 0;
-	say("-- a track of another connection\n");
+	print_line("-- a track of another connection\n");
 	CHECK(cmap_track_delete(second, track[0]));
 	CHECK(cmap_delete(second, "track.m"));
 	wait_events(handle, 1);
@@ -610,17 +611,17 @@ static void maintained(cmap_handle_t handle)
 		NULL };
 	cmap_track_handle_t track;
 
-	say("== what the executive maintains\n");
+	print_line("== what the executive maintains\n");
 	for (int i = 0; keys[i] != NULL; i++)
 		show(handle, keys[i]);
-	say("-- a trigger\n");
+	print_line("-- a trigger\n");
 	CHECK(cmap_track_add(handle, "runtime.force_gather", CMAP_TRACK_MODIFY, notified, "trigger", &track));
 	CHECK(cmap_set_string(handle, "runtime.force_gather", "1"));
 	wait_events(handle, 2);
 	CHECK(cmap_track_delete(handle, track));
 	CHECK(cmap_track_add(handle, "runtime.members.1.config_version",
 			     CMAP_TRACK_ADD | CMAP_TRACK_MODIFY, notified, "version", &track));
-	say("-- another version of the configuration\n");
+	print_line("-- another version of the configuration\n");
 	CHECK(cmap_set_uint64(handle, "totem.config_version", 12));
 	wait_events(handle, 1);
 	show(handle, "runtime.members.1.config_version");
@@ -653,15 +654,15 @@ static void statistics(void)
 	uint64_t number = 0;
 	size_t size;
 
-	say("== statistics\n");
+	print_line("== statistics\n");
 	for (int i = 0; keys[i] != NULL; i++) {
 		size = 0;
 		type = 0;
-		say("%s: %s", keys[i], error_name(cmap_get(handle, keys[i], NULL, &size, &type)));
-		say(" %zu %d\n", size, type);
+		print_line("%s: %s", keys[i], error_name(cmap_get(handle, keys[i], NULL, &size, &type)));
+		print_line(" %zu %d\n", size, type);
 	}
 	CHECK(cmap_get_uint64(handle, "stats.ipcs.global.active", &number));
-	say("%d\n", number >= 1);
+	print_line("%d\n", number >= 1);
 	CHECK(cmap_get_uint32(handle, "stats.ipcs.global.active", (uint32_t *)&number));
 	CHECK(cmap_get_string(handle, "stats.ipcs.global.active", &text));
 	CHECK(cmap_set_uint64(handle, "stats.ipcs.global.active", 1));
@@ -676,31 +677,31 @@ static void statistics(void)
 	iterate(handle, "nothing", 10);
 	iterate(handle, "runtime", 10);
 
-	say("-- this connection\n");
+	print_line("-- this connection\n");
 	snprintf(prefix, sizeof prefix, "stats.ipcs.service0.%d.", (int)getpid());
 	CHECK(cmap_iter_init(handle, prefix, &iter));
 	while (cmap_iter_next(handle, iter, name, &size, &type) == CS_OK) {
-		say("  %s %zu %d", masked(name), size, type);
+		print_line("  %s %zu %d", masked(name), size, type);
 		size = 0;
-		say(" %s", error_name(cmap_get(handle, name, NULL, &size, &type)));
-		say(" %zu %d\n", size, type);
+		print_line(" %s", error_name(cmap_get(handle, name, NULL, &size, &type)));
+		print_line(" %zu %d\n", size, type);
 		if (type == CMAP_VALUETYPE_STRING) {
 			CHECK(cmap_get_string(handle, name, &text));
-			say("  %s\n", text);
+			print_line("  %s\n", text);
 		}
 	}
 	CHECK(cmap_iter_finalize(handle, iter));
 
-	say("-- clearing\n");
+	print_line("-- clearing\n");
 	for (int i = 0; clear[i] != NULL; i++)
-		say("%s: %s\n", clear[i], error_name(cmap_set_uint32(handle, clear[i], 1)));
+		print_line("%s: %s\n", clear[i], error_name(cmap_set_uint32(handle, clear[i], 1)));
 	CHECK(cmap_set_string(handle, "stats.clear.totem", "yes"));
 	CHECK(cmap_get_uint64(handle, "stats.srp.gather_entered", &number));
-	say("%llu\n", (unsigned long long)number);
+	print_line("%llu\n", (unsigned long long)number);
 	CHECK(cmap_get_uint64(handle, "stats.ipcs.global.closed", &number));
-	say("%llu\n", (unsigned long long)number);
+	print_line("%llu\n", (unsigned long long)number);
 
-	say("-- tracks\n");
+	print_line("-- tracks\n");
 	CHECK(cmap_track_add(handle, "stats.ipcs.", CMAP_TRACK_ADD | CMAP_TRACK_PREFIX, notified_of_key, "x", &track));
 	CHECK(cmap_track_add(handle, "stats.ipcs.", CMAP_TRACK_DELETE | CMAP_TRACK_PREFIX, notified_of_key, "x", &track));
 	CHECK(cmap_track_add(handle, "stats.ipcs.", CMAP_TRACK_MODIFY | CMAP_TRACK_PREFIX, notified_of_key, "x", &track));
@@ -708,11 +709,11 @@ static void statistics(void)
 			     notified_of_key, "connections", &track));
 	other = open_map(CMAP_MAP_ICMAP);
 	wait_events(handle, 13);
-	say("-- gone\n");
+	print_line("-- gone\n");
 	CHECK(cmap_finalize(other));
 	wait_events(handle, 13);
 	CHECK(cmap_track_delete(handle, track));
-	say("-- a value\n");
+	print_line("-- a value\n");
 	CHECK(cmap_track_add(handle, "stats.srp.none", CMAP_TRACK_MODIFY, notified_of_key, "no key", &second));
 	CHECK(cmap_track_add(handle, "stats.ipcs.global.active", CMAP_TRACK_MODIFY, notified_of_key, "value", &track));
 	other = open_map(CMAP_MAP_ICMAP);
@@ -725,7 +726,7 @@ static void statistics(void)
 	CHECK(cmap_finalize(handle));
 }
 
-/* What a process with these ids is told when it connects. */
+/* Print the result of connecting with this user and group id. */
 static void connect_as(uid_t uid, gid_t gid)
 {
 	pid_t child;
@@ -738,7 +739,7 @@ static void connect_as(uid_t uid, gid_t gid)
 
 		if (setgroups(0, NULL) != 0 || setgid(gid) != 0 || setuid(uid) != 0)
 			_exit(1);
-		say("user %u group %u: %s\n", uid, gid, error_name(cmap_initialize(&handle)));
+		print_line("user %u group %u: %s\n", uid, gid, error_name(cmap_initialize(&handle)));
 		_exit(0);
 	}
 	waitpid(child, &status, 0);
@@ -746,7 +747,7 @@ static void connect_as(uid_t uid, gid_t gid)
 
 static void access_control(cmap_handle_t handle)
 {
-	say("== access\n");
+	print_line("== access\n");
 	connect_as(65534, 65534);
 	connect_as(65534, 0);
 	CHECK(cmap_set_uint8(handle, "uidgid.uid.65534", 1));
@@ -778,10 +779,10 @@ static void orphan(void)
 	CHECK(cmap_track_add(handle, "track.a", CMAP_TRACK_ADD, notified, "track", &track));
 	CHECK(cmap_iter_init(handle, "totem", &iter));
 	cmap_fd_get(handle, &end.fd);
-	say("waiting\n");
+	print_line("waiting\n");
 	while (poll(&end, 1, -1) < 0 && errno == EINTR)
 		;
-	say("revents %s\n", end.revents & POLLHUP ? "HUP" : "no HUP");
+	print_line("revents %s\n", end.revents & POLLHUP ? "HUP" : "no HUP");
 	CHECK(cmap_dispatch(handle, CS_DISPATCH_ALL));
 	CHECK(cmap_get_string(handle, "totem.transport", &text));
 	CHECK(cmap_set_uint8(handle, "track.a", 1));
@@ -817,6 +818,6 @@ int main(int count, char **arguments)
 		fprintf(stderr, "usage: cmap_conformance alone | orphan\n");
 		return 2;
 	}
-	say("== end\n");
+	print_line("== end\n");
 	return 0;
 }

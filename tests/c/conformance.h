@@ -1,4 +1,4 @@
-/* What the conformance programs of all libraries have in common. */
+/* Helpers shared by the *_conformance.c programs. */
 #ifndef CONFORMANCE_H
 #define CONFORMANCE_H
 
@@ -9,7 +9,7 @@
 
 #include <corosync/corotypes.h>
 
-#define PATIENCE_MS 20000
+#define TIMEOUT_MS 20000
 #define RETRY_MS 10
 
 static inline const char *error_name(cs_error_t error)
@@ -38,7 +38,7 @@ static inline const char *error_name(cs_error_t error)
 	}
 }
 
-/* One line: the call as it is written in the program, and its answer. */
+/* Print the call's source text and its result on one line. */
 #define CHECK(call) printf("%s: %s\n", #call, error_name(call))
 
 static inline void fail(const char *text)
@@ -53,18 +53,18 @@ static inline void pause_ms(int ms)
 	poll(NULL, 0, ms);
 }
 
-/* An executive that is starting, or whose queue is full, asks to try again. */
-#define PATIENTLY(call)                                                        \
+/* Retry a call while the daemon returns TRY_AGAIN, as it does when starting or when its queue is full. */
+#define RETRY(call)                                                        \
 	({                                                                     \
 		cs_error_t answer_;                                            \
-		int tries_ = PATIENCE_MS / RETRY_MS;                           \
+		int tries_ = TIMEOUT_MS / RETRY_MS;                           \
 		while ((answer_ = (call)) == CS_ERR_TRY_AGAIN && tries_-- > 0) \
 			pause_ms(RETRY_MS);                                    \
 		answer_;                                                       \
 	})
 
-/* Whether something comes for the handle within so many milliseconds; all libraries' handles are numbers. */
-static inline int comes(cs_error_t (*fd_get)(uint64_t, int *), uint64_t handle, int timeout)
+/* Return whether an event arrives for the handle within the timeout. Works for every library's handles. */
+static inline int has_event(cs_error_t (*fd_get)(uint64_t, int *), uint64_t handle, int timeout)
 {
 	struct pollfd watched = { .events = POLLIN };
 

@@ -1,11 +1,11 @@
 /*
- * Sends long messages to its own group, and dispatches once after each, as corosync's cpgbound does: it never
- * reads while it is told to try again.
+ * Sends long messages to its own group and dispatches once after each, like corosync's cpgbound. It does not
+ * dispatch while it retries after TRY_AGAIN.
  *
  *     cpg_bound SIZE COUNT
  *
- * Each message is a byte longer than the one before.  Prints `sent NUMBER`, and behind it `got NUMBER` when all
- * have come back, or `error ERROR` and the call that ended it (exit status 1).
+ * Each message is one byte longer than the previous one. Prints `sent NUMBER`, then `got NUMBER` when all
+ * have been delivered. On failure it prints `error ERROR` and the failed call, and exits with status 1.
  */
 #include <poll.h>
 #include <stdio.h>
@@ -17,7 +17,7 @@
 
 #define SIZE_MAX_TOLD 4000000
 #define PAUSE_MS 10
-#define PATIENCE 2000
+#define TIMEOUT 2000
 
 static unsigned char buffer[SIZE_MAX_TOLD];
 static unsigned long got, wrong;
@@ -87,7 +87,7 @@ int main(int argument_count, char **arguments)
 			return ended("cpg_dispatch", error);
 	}
 	printf("sent %lu\n", sent);
-	for (int tries = 0; got < sent && tries < PATIENCE; tries++) {
+	for (int tries = 0; got < sent && tries < TIMEOUT; tries++) {
 		error = cpg_dispatch(handle, CS_DISPATCH_ALL);
 		if (error != CS_OK && error != CS_ERR_TRY_AGAIN)
 			return ended("cpg_dispatch", error);

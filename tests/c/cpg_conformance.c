@@ -1,15 +1,14 @@
 /*
- * Goes through the whole of <corosync/cpg.h> and prints what every call answered and every callback
- * brought, so that the output against two executives can be compared byte for byte:
+ * Calls every function of <corosync/cpg.h> and prints each result and callback, so that the output with two
+ * daemons can be compared byte for byte:
  *
- *     cpg_conformance alone              all of it, on a node that has no other programs in groups
- *     cpg_conformance first GROUP        the two ends of a conversation between two nodes; they talk
- *     cpg_conformance second GROUP       through the group, so their order is fixed
- *     cpg_conformance orphan             prints `waiting` and goes on when the executive has ended
+ *     cpg_conformance alone              all checks, on a node without other group members
+ *     cpg_conformance first GROUP        the two ends of an exchange between two nodes; they
+ *     cpg_conformance second GROUP       synchronise through the group, so the order is fixed
+ *     cpg_conformance orphan             prints `waiting` and continues after the daemon has exited
  *
- * Process ids, the ring's number, handles and descriptors differ from run to run and are printed by
- * name (self, other) or not at all.  Joining again on a handle that has left is left out: stock
- * corosync never lets it.
+ * Process ids, the ring number, handles and descriptors vary between runs, so they are printed as names
+ * (self, other) or omitted. Rejoining on a handle that has left is not tested: corosync never allows it.
  */
 #include <poll.h>
 #include <signal.h>
@@ -48,8 +47,8 @@ static uint32_t sum(const void *bytes, size_t count)
 	return hash;
 }
 
-/* Who: the only processes that may appear are this one, its own children and those of another node. */
-static const char *who(uint32_t nodeid, uint32_t pid)
+/* Return a stable name for a process, which must be this one, a child of it, or one on another node. */
+static const char *process_name(uint32_t nodeid, uint32_t pid)
 {
 	static char text[4][32];
 	static unsigned next;
@@ -72,7 +71,7 @@ static void print_addresses(const char *label, const struct cpg_address *list, s
 {
 	printf(" %s=[", label);
 	for (size_t i = 0; i < count; i++) {
-		printf("%s%s", i ? " " : "", who(list[i].nodeid, list[i].pid));
+		printf("%s%s", i ? " " : "", process_name(list[i].nodeid, list[i].pid));
 		if (reasons)
 			printf("/%u", list[i].reason);
 	}
@@ -87,7 +86,7 @@ static void deliver(cpg_handle_t handle, const struct cpg_name *group, uint32_t 
 	cpg_context_get(handle, &context);
 	printf("  deliver [%s] group=", context ? (char *)context : "-");
 	print_name(group);
-	printf(" from=%s size=%zu sum=%08x\n", who(nodeid, pid), size, sum(message, size));
+	printf(" from=%s size=%zu sum=%08x\n", process_name(nodeid, pid), size, sum(message, size));
 	snprintf(last_text, sizeof last_text, "%.*s", (int)(size < 200 ? size : 200), (char *)message);
 	seen[DELIVERY]++;
 }
@@ -116,7 +115,7 @@ static void ring(cpg_handle_t handle, struct cpg_ring_id id, uint32_t count, con
 	seen[RING]++;
 }
 
-/* One line: the call as it is written here, and its answer. */
+/* Print the call's source text and its result on one line. */
 #define SHOW(call) show(#call, (call))
 
 static cs_error_t show(const char *text, cs_error_t error)
@@ -125,7 +124,7 @@ static cs_error_t show(const char *text, cs_error_t error)
 	return error;
 }
 
-#define SHOW_PATIENTLY(call) show(#call, PATIENTLY(call))
+#define SHOW_PATIENTLY(call) show(#call, RETRY(call))
 
 static long milliseconds(void)
 {
@@ -139,14 +138,14 @@ static long milliseconds(void)
 static void await(cpg_handle_t handle, enum kind kind, unsigned long count)
 {
 	unsigned long target = seen[kind] + count;
-	long end = milliseconds() + PATIENCE_MS;
+	long end = milliseconds() + TIMEOUT_MS;
 
 	while (seen[kind] < target) {
 		cs_error_t error;
 
 		if (milliseconds() > end)
-			fail("an expected callback does not come");
-		comes(cpg_fd_get, handle, 100);
+			fail("an expected callback did not arrive");
+		has_event(cpg_fd_get, handle, 100);
 		error = cpg_dispatch(handle, CS_DISPATCH_ONE_NONBLOCKING);
 		if (error != CS_OK && error != CS_ERR_TRY_AGAIN)
 			fail(error_name(error));
@@ -217,7 +216,7 @@ static void membership(cpg_handle_t handle, const char *text)
 	printf("\n");
 }
 
-/* The library sends fields that its caller left out as they lie on the stack: let that be garbage. */
+/* libcpg sends uninitialised stack bytes for unset fields, so fill the stack with garbage first. */
 static __attribute__((noinline)) void dirty_stack(void)
 {
 	volatile unsigned char garbage[16384];
@@ -249,7 +248,7 @@ static void iterate(cpg_handle_t handle, cpg_iteration_type_t type, const char *
 		if (type == CPG_ITERATION_NAME_ONLY)
 			printf(" node=%u process=%u\n", description.nodeid, description.pid);
 		else
-			printf(" %s\n", who(description.nodeid, description.pid));
+			printf(" %s\n", process_name(description.nodeid, description.pid));
 	}
 	printf("\n");
 	SHOW(cpg_iteration_finalize(iteration));
@@ -421,7 +420,7 @@ static void dispatch_each_way(cpg_handle_t handle)
 	SHOW(cpg_dispatch(handle, CS_DISPATCH_ONE_NONBLOCKING));
 	SHOW(cpg_dispatch(handle, CS_DISPATCH_ALL));
 	SHOW_PATIENTLY(mcast(handle, CPG_TYPE_AGREED, "all of it"));
-	for (long end = milliseconds() + PATIENCE_MS; seen[DELIVERY] < before + 4 && milliseconds() < end;) {
+	for (long end = milliseconds() + TIMEOUT_MS; seen[DELIVERY] < before + 4 && milliseconds() < end;) {
 		cs_error_t error = cpg_dispatch(handle, CS_DISPATCH_ALL);
 
 		if (error != CS_OK)
@@ -451,7 +450,7 @@ static void dispatch_until_finalized(void)
 	SHOW(cpg_finalize(handle));
 }
 
-/* What a child does to the group of its parent. */
+/* Fork a child that joins the parent's group and sends `text`. */
 static pid_t child(const char *text, int dies)
 {
 	int from_child[2], to_child[2];
@@ -465,17 +464,17 @@ static pid_t child(const char *text, int dies)
 		fail("no child");
 	if (pid > 0)
 		return pid;
-	/* The library is used for the first time in this process only now: nothing is shared. */
+	/* The child initialises the library itself and shares no state with the parent. */
 	if (cpg_model_initialize(&handle, CPG_MODEL_V1, (cpg_model_data_t *)&without_ring, NULL) != CS_OK)
 		_exit(9);
-	PATIENTLY(cpg_join(handle, &group));
-	PATIENTLY(mcast(handle, CPG_TYPE_AGREED, "from a child"));
+	RETRY(cpg_join(handle, &group));
+	RETRY(mcast(handle, CPG_TYPE_AGREED, "from a child"));
 	if (dies) {
-		/* Until the parent kills it. */
+		/* Block until the parent kills this process. */
 		(void)!read(to_child[0], &byte, 1);
 		_exit(9);
 	}
-	PATIENTLY(cpg_leave(handle, &group));
+	RETRY(cpg_leave(handle, &group));
 	cpg_finalize(handle);
 	_exit(0);
 }
@@ -560,16 +559,16 @@ static int alone(void)
 	return 0;
 }
 
-static void say(cpg_handle_t handle, const char *text)
+static void print_line(cpg_handle_t handle, const char *text)
 {
-	cs_error_t error = PATIENTLY(mcast(handle, CPG_TYPE_AGREED, text));
+	cs_error_t error = RETRY(mcast(handle, CPG_TYPE_AGREED, text));
 
 	if (error != CS_OK)
 		fail(error_name(error));
 }
 
-/* Until that very text was delivered. */
-static void hear(cpg_handle_t handle, const char *text)
+/* Dispatch until a message with this text has been delivered. */
+static void await_text(cpg_handle_t handle, const char *text)
 {
 	do
 		await(handle, DELIVERY, 1);
@@ -589,23 +588,23 @@ static int conversation(const char *text, int first)
 	SHOW_PATIENTLY(cpg_join(handle, &group));
 	await(handle, CHANGE, 1);
 	if (first) {
-		/* Tells the test that the other may start. */
+		/* Signal to the test that it can start the second process. */
 		printf("waiting\n");
 		fflush(stdout);
 		await(handle, CHANGE, 1);
 		membership(handle, text);
-		say(handle, "hello second");
-		hear(handle, "hello first");
+		print_line(handle, "hello second");
+		await_text(handle, "hello first");
 		SHOW_PATIENTLY(cpg_mcast_joined(handle, CPG_TYPE_AGREED, &long_part, 1));
 		await(handle, DELIVERY, 1);
 		iterate(handle, CPG_ITERATION_ALL, NULL);
-		say(handle, "leave now");
+		print_line(handle, "leave now");
 		await(handle, CHANGE, 1);
 	} else {
-		hear(handle, "hello second");
+		await_text(handle, "hello second");
 		membership(handle, text);
-		say(handle, "hello first");
-		hear(handle, "leave now");
+		print_line(handle, "hello first");
+		await_text(handle, "leave now");
 		SHOW_PATIENTLY(cpg_leave(handle, &group));
 		await(handle, CHANGE, 1);
 	}
@@ -629,11 +628,11 @@ static int orphan(void)
 	printf("waiting\n");
 	if (cpg_fd_get(handle, &watched.fd) != CS_OK)
 		fail("no descriptor to wait for");
-	for (long end = milliseconds() + PATIENCE_MS;;) {
+	for (long end = milliseconds() + TIMEOUT_MS;;) {
 		if (poll(&watched, 1, 100) > 0 && (watched.revents & POLLHUP))
 			break;
 		if (milliseconds() > end)
-			fail("the executive does not end");
+			fail("the daemon did not exit");
 		error = cpg_dispatch(handle, CS_DISPATCH_ALL);
 		if (error != CS_OK)
 			break;

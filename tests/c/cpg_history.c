@@ -1,25 +1,25 @@
 /*
- * A member of a group that sends messages whose content is known beforehand, checks every message that
- * it gets, and writes down all that happens, in order:
+ * A group member that sends predictable messages, verifies every message it receives, and logs all events in
+ * order:
  *
  *     cpg_history GROUP FILE
  *
- * FILE gets a line for each event, behind the time (CLOCK_MONOTONIC, seconds):
- *     D node pid number size hash        a message; number is - where it is too short to hold it
- *     C members left joined              node:pid lists; with reasons in left and joined; - for none
- *     T ring members                     totem's configuration, ring as in the executive's log
- *     E text                             something that must not be
+ * FILE gets one line per event, after a timestamp (CLOCK_MONOTONIC, seconds):
+ *     D node pid number size hash        a message; number is - if the message is too short for one
+ *     C members left joined              node:pid lists, with reasons in left and joined; - if empty
+ *     T ring members                     a Totem configuration; ring as in the daemon's log
+ *     E text                             a violated guarantee
  *
- * Commands on standard input, one a line:
+ * Commands on standard input, one per line:
  *     send COUNT MIN MAX SEED [PAUSE [TOGETHER]]
- *                                        sizes between MIN and MAX (their logarithm evenly spread);
- *                                        TOGETHER (1) at a time, without a look at events, and PAUSE
- *                                        microseconds after them; COUNT 0: until stop
- *     stop                               send no more
- *     quit                               leave and end
- * Lines on standard output: `ready NODE PID`, `sent TOTAL` after a send is done, `hash HASH EVENTS` over
- * all events without their times at the end, `lost ERROR` when the executive is gone (exit status 3).
- * Exit status 1: the group or the arguments cannot be used; 4: an E line was written.
+ *                                        sizes are log-uniform between MIN and MAX; sends bursts of
+ *                                        TOGETHER (default 1) without dispatching, then waits PAUSE
+ *                                        microseconds; COUNT 0 sends until stop
+ *     stop                               stop sending
+ *     quit                               leave the group and exit
+ * Standard output: `ready NODE PID`; `sent TOTAL` after each send command; at the end `hash HASH EVENTS`,
+ * over all events without timestamps; `lost ERROR` if the daemon exits (exit status 3).
+ * Exit status 1: invalid group or arguments. Exit status 4: an E line was written.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -44,7 +44,7 @@
 
 static const uint32_t magic = 0x41495348;
 
-/* What a message begins with when it is long enough. */
+/* The header of every message that is long enough to hold one. */
 struct head {
 	uint32_t magic, nodeid, pid, number, size;
 };
@@ -77,7 +77,7 @@ static double now(void)
 	return t.tv_sec + t.tv_nsec / 1e9;
 }
 
-/* FNV-1a, 64 bits, on words of 8 bytes where there are any: a megabyte should not take a millisecond. */
+/* 64-bit FNV-1a over 8-byte words where possible, to hash a megabyte in under a millisecond. */
 static uint64_t hash_bytes(uint64_t hash, const unsigned char *bytes, size_t count)
 {
 	uint64_t word;
@@ -102,7 +102,7 @@ static uint64_t next_random(uint64_t *state)
 	return *state = x;
 }
 
-/* The content of message `number` of a sender. */
+/* Generate the content of a sender's message `number`. */
 static void fill(unsigned char *to, uint32_t nodeid, uint32_t pid, uint32_t number, uint32_t size)
 {
 	struct head head = { magic, nodeid, pid, number, size };
@@ -147,7 +147,7 @@ static struct sender *find_sender(uint32_t nodeid, uint32_t pid)
 	return NULL;
 }
 
-/* From the first numbered message on, or from the join on, no number of a sender may be missing. */
+/* Check that a sender's numbers have no gaps, starting from its join or its first numbered message. */
 static void check_message(uint32_t nodeid, uint32_t pid, const unsigned char *message, uint32_t size)
 {
 	struct sender *sender = find_sender(nodeid, pid);
@@ -170,7 +170,7 @@ static void check_message(uint32_t nodeid, uint32_t pid, const unsigned char *me
 			*sender = (struct sender){ nodeid, pid, number };
 		}
 		if (number != sender->next)
-			record("E message %u of %u:%u where %u was due", number, nodeid, pid, sender->next);
+			record("E message %u of %u:%u where %u was expected", number, nodeid, pid, sender->next);
 		sender->next = number;
 	} else if (sender == NULL) {
 		return;
@@ -231,7 +231,7 @@ static void confchg(cpg_handle_t handle, const struct cpg_name *group,
 	list(text[1], sizeof text[1], left, left_count, 1);
 	list(text[2], sizeof text[2], joined, joined_count, 1);
 	record("C %s %s %s", text[0], text[1], text[2]);
-	/* Who comes back may have sent what we did not see. */
+	/* A member that rejoins may have sent messages that this process did not receive. */
 	for (size_t i = 0; i < left_count; i++) {
 		struct sender *sender = find_sender(left[i].nodeid, left[i].pid);
 
@@ -264,8 +264,8 @@ static int lost(cs_error_t error)
 	return finish(3);
 }
 
-/* Repeats what an executive that is starting or in a change of membership refuses. */
-#define PATIENTLY(result, call)                                                     \
+/* Retry a call that the daemon refuses while it starts or during a membership change. */
+#define RETRY(result, call)                                                     \
 	for (int tries = 0; tries < CONNECT_TRIES; tries++) {                       \
 		result = (call);                                                    \
 		if (result != CS_ERR_TRY_AGAIN && result != CS_ERR_LIBRARY)         \
@@ -306,10 +306,10 @@ static uint32_t choose_size(struct job *job)
 	return size > job->max ? job->max : size < job->min ? job->min : (uint32_t)size;
 }
 
-/* Send what is due; returns milliseconds until it has to be called again, -1 for never. */
+/* Send the messages that are due. Return the milliseconds until the next call, or -1 for never. */
 static int work(struct job *job, cpg_handle_t handle, cs_error_t *error)
 {
-	static uint32_t size; /* of the message to come, 0: not chosen */
+	static uint32_t size; /* of the next message; 0 if not yet chosen */
 
 	*error = CS_OK;
 	if (!job->active)
@@ -320,7 +320,7 @@ static int work(struct job *job, cpg_handle_t handle, cs_error_t *error)
 		job->rest = job->together;
 	}
 	if (size == 0) {
-		/* The first one has a number, so that receivers know what comes behind it. */
+		/* The first message always has a header, so that receivers can number those that follow. */
 		size = own_number == 0 ? sizeof(struct head) : choose_size(job);
 		fill(outgoing, own_nodeid, own_pid, own_number, size);
 	}
@@ -409,13 +409,13 @@ int main(int count, char **arguments)
 	setvbuf(stdout, NULL, _IOLBF, 0);
 	group.length = strlen(arguments[1]);
 	memcpy(group.value, arguments[1], group.length);
-	PATIENTLY(error, cpg_model_initialize(&handle, CPG_MODEL_V1, (cpg_model_data_t *)&model, NULL));
+	RETRY(error, cpg_model_initialize(&handle, CPG_MODEL_V1, (cpg_model_data_t *)&model, NULL));
 	if (error == CS_OK)
-		PATIENTLY(error, cpg_local_get(handle, &nodeid));
+		RETRY(error, cpg_local_get(handle, &nodeid));
 	own_nodeid = nodeid;
 	own_pid = getpid();
 	if (error == CS_OK)
-		PATIENTLY(error, cpg_join(handle, &group));
+		RETRY(error, cpg_join(handle, &group));
 	if (error != CS_OK) {
 		fprintf(stderr, "cpg_history: cannot join: error %d\n", error);
 		return 1;

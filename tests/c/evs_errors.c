@@ -22,11 +22,11 @@ static char message[MESSAGE_MAX + 1];
 static void life(void)
 {
 	evs_handle_t finalized, none;
-	int fd, own = leave_the_executive();
+	int fd, own = enter_empty_namespace();
 	void *context;
 
-	CONDITION(evs_initialize, "no executive runs", &none, NULL);
-	come_back(own);
+	CONDITION(evs_initialize, "the daemon is not running", &none, NULL);
+	leave_empty_namespace(own);
 	CONDITION(evs_initialize, "handle is NULL", NULL, NULL);
 	CONDITION(evs_fd_get, "fd is NULL", handle, NULL);
 	CONDITION(evs_fd_get, "foreign handle", FOREIGN_HANDLE, &fd);
@@ -38,8 +38,8 @@ static void life(void)
 	CONDITION(evs_finalize, "foreign handle", FOREIGN_HANDLE);
 	NEED(evs_initialize(&finalized, NULL));
 	NEED(evs_finalize(finalized));
-	CONDITION(evs_finalize, "finalized before", finalized);
-	CONDITION(evs_dispatch, "finalized before", finalized, CS_DISPATCH_ALL);
+	CONDITION(evs_finalize, "already finalized", finalized);
+	CONDITION(evs_dispatch, "already finalized", finalized, CS_DISPATCH_ALL);
 }
 
 static void groups(void)
@@ -52,7 +52,7 @@ static void groups(void)
 	CONDITION(evs_join, "more than 4096 groups", handle, many, GROUPS_PER_HANDLE + 1);
 	CONDITION(evs_leave, "foreign handle", FOREIGN_HANDLE, many, 1);
 	CONDITION(evs_leave, "groups is NULL", handle, NULL, 1);
-	CONDITION(evs_leave, "one of them is not joined", handle, many, 2);
+	CONDITION(evs_leave, "one of the groups is not joined", handle, many, 2);
 	CONDITION(evs_membership_get, "foreign handle", FOREIGN_HANDLE, NULL, members, &room);
 	CONDITION(evs_membership_get, "member_list_entries is NULL", handle, NULL, members, NULL);
 }

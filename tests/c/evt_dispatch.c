@@ -1,5 +1,5 @@
 /*
- * What a callback does to the events behind its own: a line for each case, with those that were delivered.
+ * Tests how a callback's actions affect the events queued after it. Prints the delivered events for each case.
  * Libraries: saEvt
  */
 #define _GNU_SOURCE
@@ -10,7 +10,7 @@
 #include "ais_errors.h"
 
 #define EVENTS 10
-#define STOP 3 /* the callback of this event does something */
+#define STOP 3 /* the event whose callback performs the action */
 
 enum deed { NOTHING, UNSUBSCRIBE, UNSUBSCRIBE_FIRST, CLOSE, FINALIZE };
 
@@ -68,7 +68,7 @@ static void begin(const char *text, enum deed next)
 	NEED(saEvtEventAllocate(channel, &event));
 	for (char number = '0'; number < '0' + EVENTS; number++)
 		NEED(saEvtEventPublish(event, &number, 1, &id));
-	/* Ordered behind the events: now they wait for us. */
+	/* This open is ordered after the events, so they are all pending when it returns. */
 	NEED(saEvtChannelOpen(handle, &other, flags, SA_TIME_ONE_MINUTE, &later));
 	printf("%s:", text);
 }

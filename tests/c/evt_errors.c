@@ -1,8 +1,8 @@
 /*
  * Calls every function of <saEvt.h> with each documented error condition and prints a line for each:
- * function | condition | result.  For a node whose event channels nobody else uses; needs root.
+ * function | condition | result.  Needs root, and a node where no other program uses event channels.
  *
- *     evt_errors PID     process id of the executive, which is paused for a moment
+ *     evt_errors PID     process id of the daemon, which the program pauses briefly
  * Libraries: saEvt
  */
 #define _GNU_SOURCE
@@ -16,11 +16,11 @@
 #define SUBSCRIBER SA_EVT_CHANNEL_SUBSCRIBER
 #define CREATE SA_EVT_CHANNEL_CREATE
 #define SECOND (SaTimeT)SA_TIME_ONE_SECOND
-#define PATIENCE (20 * SECOND)
+#define TIMEOUT (20 * SECOND)
 #define SHORT (SECOND / 50)
 
 static SaNameT news = { 4, "news" };
-static SaNameT nobodys = { 7, "nobodys" };
+static SaNameT unknown_name = { 7, "nobodys" };
 static SaNameT endless = { SA_MAX_NAME_LENGTH + 1, "" };
 static SaNameT empty = { 0, "" };
 
@@ -29,10 +29,10 @@ static SaEvtEventPatternArrayT patterns = { 1, 1, &pattern };
 static char data[SA_EVT_DATA_MAX_LEN + 1];
 
 static SaEvtHandleT handle;
-static SaEvtHandleT mute; /* without callbacks */
+static SaEvtHandleT no_callbacks;
 static SaEvtChannelHandleT channel, reader, writer;
 
-static SaAisErrorT told;
+static SaAisErrorT notified;
 static SaEvtEventHandleT delivered;
 static int was_told;
 
@@ -40,7 +40,7 @@ static void on_open(SaInvocationT invocation, SaEvtChannelHandleT opened, SaAisE
 {
 	(void)invocation;
 	(void)opened;
-	told = result;
+	notified = result;
 	was_told = 1;
 }
 
@@ -66,7 +66,7 @@ static void wait_for_callback(void)
 static SaAisErrorT saEvtChannelOpenCallback(void)
 {
 	wait_for_callback();
-	return told;
+	return notified;
 }
 
 static SaEvtHandleT initialized(const SaEvtCallbacksT *with)
@@ -82,7 +82,7 @@ static SaEvtChannelHandleT open_with(SaEvtHandleT with, SaEvtChannelOpenFlagsT f
 {
 	SaEvtChannelHandleT opened;
 
-	NEED(saEvtChannelOpen(with, &news, flags, PATIENCE, &opened));
+	NEED(saEvtChannelOpen(with, &news, flags, TIMEOUT, &opened));
 	return opened;
 }
 
@@ -104,63 +104,63 @@ static void life(void)
 	SaVersionT version = { 'B', 1, 1 }, future = { 'C', 1, 1 }, major = { 'B', 9, 1 };
 	SaEvtHandleT other;
 	SaSelectionObjectT selection;
-	int own = leave_the_executive();
+	int own = enter_empty_namespace();
 
-	CONDITION(saEvtInitialize, "no executive runs", &other, NULL, &version);
-	come_back(own);
+	CONDITION(saEvtInitialize, "the daemon is not running", &other, NULL, &version);
+	leave_empty_namespace(own);
 	CONDITION(saEvtInitialize, "handle is NULL", NULL, NULL, &version);
 	CONDITION(saEvtInitialize, "version is NULL", &other, NULL, NULL);
-	CONDITION(saEvtInitialize, "unknown release", &other, NULL, &future);
-	CONDITION(saEvtInitialize, "unknown major version", &other, NULL, &major);
-	CONDITION(saEvtSelectionObjectGet, "object is NULL", handle, NULL);
+	CONDITION(saEvtInitialize, "unsupported release code", &other, NULL, &future);
+	CONDITION(saEvtInitialize, "unsupported major version", &other, NULL, &major);
+	CONDITION(saEvtSelectionObjectGet, "selectionObject is NULL", handle, NULL);
 	CONDITION(saEvtSelectionObjectGet, "foreign handle", FOREIGN_HANDLE, &selection);
-	CONDITION(saEvtSelectionObjectGet, "handle of a channel", channel, &selection);
+	CONDITION(saEvtSelectionObjectGet, "channel handle instead of a service handle", channel, &selection);
 	CONDITION(saEvtDispatch, "unknown flags", handle, (SaDispatchFlagsT)4);
 	CONDITION(saEvtDispatch, "foreign handle", FOREIGN_HANDLE, SA_DISPATCH_ALL);
 	CONDITION(saEvtFinalize, "foreign handle", FOREIGN_HANDLE);
 	limits();
 	other = initialized(NULL);
 	NEED(saEvtFinalize(other));
-	CONDITION(saEvtFinalize, "finalized before", other);
-	CONDITION(saEvtDispatch, "finalized before", other, SA_DISPATCH_ALL);
-	CONDITION(saEvtSelectionObjectGet, "finalized before", other, &selection);
+	CONDITION(saEvtFinalize, "already finalized", other);
+	CONDITION(saEvtDispatch, "already finalized", other, SA_DISPATCH_ALL);
+	CONDITION(saEvtSelectionObjectGet, "already finalized", other, &selection);
 }
 
 static void channels(void)
 {
 	SaEvtChannelHandleT opened;
 
-	CONDITION(saEvtChannelOpen, "foreign handle", FOREIGN_HANDLE, &news, CREATE, PATIENCE, &opened);
-	CONDITION(saEvtChannelOpen, "place for the handle is NULL", handle, &news, CREATE, PATIENCE, NULL);
-	CONDITION(saEvtChannelOpen, "name is NULL", handle, NULL, CREATE, PATIENCE, &opened);
-	CONDITION(saEvtChannelOpen, "name too long", handle, &endless, CREATE, PATIENCE, &opened);
-	CONDITION(saEvtChannelOpen, "name is empty", handle, &empty, CREATE, PATIENCE, &opened);
-	CONDITION(saEvtChannelOpen, "unknown flag", handle, &news, 8, PATIENCE, &opened);
-	CONDITION(saEvtChannelOpen, "unknown flag, others wrong, too", handle, NULL, 8, 0, &opened);
-	CONDITION(saEvtChannelOpen, "negative time-out", handle, &news, CREATE, -1, &opened);
-	CONDITION(saEvtChannelOpen, "no time at all", handle, &news, CREATE, 0, &opened);
+	CONDITION(saEvtChannelOpen, "foreign handle", FOREIGN_HANDLE, &news, CREATE, TIMEOUT, &opened);
+	CONDITION(saEvtChannelOpen, "handle pointer is NULL", handle, &news, CREATE, TIMEOUT, NULL);
+	CONDITION(saEvtChannelOpen, "name is NULL", handle, NULL, CREATE, TIMEOUT, &opened);
+	CONDITION(saEvtChannelOpen, "name is too long", handle, &endless, CREATE, TIMEOUT, &opened);
+	CONDITION(saEvtChannelOpen, "name is empty", handle, &empty, CREATE, TIMEOUT, &opened);
+	CONDITION(saEvtChannelOpen, "unknown flag", handle, &news, 8, TIMEOUT, &opened);
+	CONDITION(saEvtChannelOpen, "unknown flag, and other invalid arguments", handle, NULL, 8, 0, &opened);
+	CONDITION(saEvtChannelOpen, "negative timeout", handle, &news, CREATE, -1, &opened);
+	CONDITION(saEvtChannelOpen, "timeout is 0", handle, &news, CREATE, 0, &opened);
 	pause_executive();
-	CONDITION(saEvtChannelOpen, "no answer in time", handle, &news, CREATE, SHORT, &opened);
+	CONDITION(saEvtChannelOpen, "the daemon does not respond in time", handle, &news, CREATE, SHORT, &opened);
 	resume_executive();
-	CONDITION(saEvtChannelOpen, "no such channel", handle, &nobodys, PUBLISHER, PATIENCE, &opened);
+	CONDITION(saEvtChannelOpen, "no such channel", handle, &unknown_name, PUBLISHER, TIMEOUT, &opened);
 	CONDITION(saEvtChannelOpenAsync, "foreign handle", FOREIGN_HANDLE, 1, &news, CREATE);
-	CONDITION(saEvtChannelOpenAsync, "initialized without callback", mute, 1, &news, CREATE);
+	CONDITION(saEvtChannelOpenAsync, "no callback registered", no_callbacks, 1, &news, CREATE);
 	CONDITION(saEvtChannelOpenAsync, "name is NULL", handle, 1, NULL, CREATE);
-	CONDITION(saEvtChannelOpenAsync, "name too long", handle, 1, &endless, CREATE);
+	CONDITION(saEvtChannelOpenAsync, "name is too long", handle, 1, &endless, CREATE);
 	CONDITION(saEvtChannelOpenAsync, "name is empty", handle, 1, &empty, CREATE);
 	CONDITION(saEvtChannelOpenAsync, "unknown flag", handle, 1, &news, 8);
-	CONDITION(saEvtChannelOpenAsync, "unknown flag, others wrong, too", mute, 1, NULL, 8);
-	NEED(saEvtChannelOpenAsync(handle, 1, &nobodys, PUBLISHER));
+	CONDITION(saEvtChannelOpenAsync, "unknown flag, and other invalid arguments", no_callbacks, 1, NULL, 8);
+	NEED(saEvtChannelOpenAsync(handle, 1, &unknown_name, PUBLISHER));
 	CONDITION(saEvtChannelOpenCallback, "no such channel");
 	CONDITION(saEvtChannelClose, "foreign handle", FOREIGN_HANDLE);
 	opened = open_with(handle, PUBLISHER);
 	NEED(saEvtChannelClose(opened));
-	CONDITION(saEvtChannelClose, "closed before", opened);
+	CONDITION(saEvtChannelClose, "already closed", opened);
 	CONDITION(saEvtChannelUnlink, "foreign handle", FOREIGN_HANDLE, &news);
 	CONDITION(saEvtChannelUnlink, "name is NULL", handle, NULL);
-	CONDITION(saEvtChannelUnlink, "name too long", handle, &endless);
+	CONDITION(saEvtChannelUnlink, "name is too long", handle, &endless);
 	CONDITION(saEvtChannelUnlink, "name is empty", handle, &empty);
-	CONDITION(saEvtChannelUnlink, "no such channel", handle, &nobodys);
+	CONDITION(saEvtChannelUnlink, "no such channel", handle, &unknown_name);
 }
 
 static void subscriptions(void)
@@ -169,23 +169,23 @@ static void subscriptions(void)
 	SaEvtEventFilterT unknown = { (SaEvtEventFilterTypeT)5, { 0, 0, NULL } };
 	SaEvtEventFilterT without_bytes = { SA_EVT_EXACT_FILTER, { 3, 3, NULL } };
 	SaEvtEventFilterArrayT filters = { 1, &all }, missing = { 1, NULL };
-	SaEvtChannelHandleT muted = open_with(mute, SUBSCRIBER);
+	SaEvtChannelHandleT muted = open_with(no_callbacks, SUBSCRIBER);
 
 	CONDITION(saEvtEventSubscribe, "foreign handle", FOREIGN_HANDLE, &filters, 1);
-	CONDITION(saEvtEventSubscribe, "initialized without callback", muted, &filters, 1);
+	CONDITION(saEvtEventSubscribe, "no callback registered", muted, &filters, 1);
 	CONDITION(saEvtEventSubscribe, "not opened as a subscriber", writer, &filters, 1);
 	CONDITION(saEvtEventSubscribe, "filters are NULL", channel, NULL, 1);
-	CONDITION(saEvtEventSubscribe, "array of filters is NULL", channel, &missing, 1);
+	CONDITION(saEvtEventSubscribe, "filter array is NULL", channel, &missing, 1);
 	filters.filters = &without_bytes;
-	CONDITION(saEvtEventSubscribe, "bytes of a filter are NULL", channel, &filters, 1);
+	CONDITION(saEvtEventSubscribe, "a filter's pattern is NULL", channel, &filters, 1);
 	filters.filters = &unknown;
-	CONDITION(saEvtEventSubscribe, "unknown type of filter", channel, &filters, 1);
+	CONDITION(saEvtEventSubscribe, "unknown filter type", channel, &filters, 1);
 	filters.filters = &all;
 	filters.filtersNumber = 1025;
 	CONDITION(saEvtEventSubscribe, "more than 1024 filters", channel, &filters, 1);
 	filters.filtersNumber = 1;
 	NEED(saEvtEventSubscribe(channel, &filters, 1));
-	CONDITION(saEvtEventSubscribe, "subscription exists", channel, &filters, 1);
+	CONDITION(saEvtEventSubscribe, "subscription id is in use", channel, &filters, 1);
 	CONDITION(saEvtEventUnsubscribe, "foreign handle", FOREIGN_HANDLE, 1);
 	CONDITION(saEvtEventUnsubscribe, "no such subscription", channel, 2);
 }
@@ -200,20 +200,20 @@ static void attributes(void)
 	SaEvtEventHandleT event;
 
 	CONDITION(saEvtEventAllocate, "foreign handle", FOREIGN_HANDLE, &event);
-	CONDITION(saEvtEventAllocate, "place for the handle is NULL", channel, NULL);
+	CONDITION(saEvtEventAllocate, "handle pointer is NULL", channel, NULL);
 	NEED(saEvtEventAllocate(channel, &event));
 	CONDITION(saEvtEventAttributesSet, "foreign handle", FOREIGN_HANDLE, &patterns, 0, 0, NULL);
-	CONDITION(saEvtEventAttributesSet, "event was delivered", delivered, &patterns, 0, 0, NULL);
-	CONDITION(saEvtEventAttributesSet, "array of patterns is NULL", event, &missing, 0, 0, NULL);
-	CONDITION(saEvtEventAttributesSet, "bytes of a pattern are NULL", event, &broken, 0, 0, NULL);
+	CONDITION(saEvtEventAttributesSet, "a received event is read-only", delivered, &patterns, 0, 0, NULL);
+	CONDITION(saEvtEventAttributesSet, "pattern array is NULL", event, &missing, 0, 0, NULL);
+	CONDITION(saEvtEventAttributesSet, "a pattern's data is NULL", event, &broken, 0, 0, NULL);
 	CONDITION(saEvtEventAttributesSet, "more than 1024 patterns", event, &many, 0, 0, NULL);
 	CONDITION(saEvtEventAttributesSet, "unknown priority", event, &patterns, 4, 0, NULL);
 	CONDITION(saEvtEventAttributesSet, "negative retention time", event, &patterns, 0, -1, NULL);
-	CONDITION(saEvtEventAttributesSet, "name too long", event, &patterns, 0, 0, &endless);
+	CONDITION(saEvtEventAttributesSet, "name is too long", event, &patterns, 0, 0, &endless);
 	NEED(saEvtEventAttributesSet(event, &patterns, 0, 0, NULL));
 	CONDITION(saEvtEventAttributesGet, "foreign handle", FOREIGN_HANDLE, NULL, NULL, NULL, NULL, NULL, NULL);
-	CONDITION(saEvtEventAttributesGet, "no room for a pattern", event, &no_room, NULL, NULL, NULL, NULL, NULL);
-	CONDITION(saEvtEventAttributesGet, "pattern longer than its room", event, &little_room, NULL, NULL, NULL,
+	CONDITION(saEvtEventAttributesGet, "allocatedNumber is too small", event, &no_room, NULL, NULL, NULL, NULL, NULL);
+	CONDITION(saEvtEventAttributesGet, "a pattern's allocatedSize is too small", event, &little_room, NULL, NULL, NULL,
 	          NULL, NULL);
 	NEED(saEvtEventAttributesGet(event, &given, NULL, NULL, NULL, NULL, NULL));
 	CONDITION(saEvtEventPatternFree, "foreign handle", FOREIGN_HANDLE, given.patterns);
@@ -221,7 +221,7 @@ static void attributes(void)
 	NEED(saEvtEventPatternFree(event, given.patterns));
 	CONDITION(saEvtEventFree, "foreign handle", FOREIGN_HANDLE);
 	NEED(saEvtEventFree(event));
-	CONDITION(saEvtEventFree, "freed before", event);
+	CONDITION(saEvtEventFree, "already freed", event);
 }
 
 static void publishing(void)
@@ -233,8 +233,8 @@ static void publishing(void)
 	NEED(saEvtEventAllocate(channel, &event));
 	NEED(saEvtEventAllocate(reader, &readers));
 	CONDITION(saEvtEventPublish, "foreign handle", FOREIGN_HANDLE, data, 1, &id);
-	CONDITION(saEvtEventPublish, "place for the id is NULL", event, data, 1, NULL);
-	CONDITION(saEvtEventPublish, "more than SA_EVT_DATA_MAX_LEN", event, data, sizeof data, &id);
+	CONDITION(saEvtEventPublish, "id pointer is NULL", event, data, 1, NULL);
+	CONDITION(saEvtEventPublish, "data exceeds SA_EVT_DATA_MAX_LEN", event, data, sizeof data, &id);
 	CONDITION(saEvtEventPublish, "not opened as a publisher", readers, data, 1, &id);
 	NEED(saEvtEventPublish(event, data, 3, &id));
 	wait_for_callback();
@@ -243,12 +243,12 @@ static void publishing(void)
 	CONDITION(saEvtEventDataGet, "buffer is NULL", delivered, NULL, &size);
 	size = 1;
 	CONDITION(saEvtEventDataGet, "buffer is too small", delivered, data, &size);
-	CONDITION(saEvtEventDataGet, "event was not delivered", event, data, &size);
+	CONDITION(saEvtEventDataGet, "event was allocated, not received", event, data, &size);
 	CONDITION(saEvtEventRetentionTimeClear, "foreign handle", FOREIGN_HANDLE, id);
-	CONDITION(saEvtEventRetentionTimeClear, "reserved id", channel, SA_EVT_EVENTID_LOST);
+	CONDITION(saEvtEventRetentionTimeClear, "reserved event id", channel, SA_EVT_EVENTID_LOST);
 	CONDITION(saEvtEventRetentionTimeClear, "event is not retained", channel, id);
 	NEED(saEvtChannelClose(reader));
-	CONDITION(saEvtEventPublish, "channel closed before", readers, data, 1, &id);
+	CONDITION(saEvtEventPublish, "channel is closed", readers, data, 1, &id);
 }
 
 int main(int argc, char **argv)
@@ -257,7 +257,7 @@ int main(int argc, char **argv)
 		return 2;
 	executive = (pid_t)atoi(argv[1]);
 	handle = initialized(&callbacks);
-	mute = initialized(NULL);
+	no_callbacks = initialized(NULL);
 	channel = open_with(handle, PUBLISHER | SUBSCRIBER | CREATE);
 	reader = open_with(handle, SUBSCRIBER);
 	writer = open_with(handle, PUBLISHER);
@@ -267,9 +267,9 @@ int main(int argc, char **argv)
 	publishing();
 	attributes();
 	NEED(saEvtChannelUnlink(handle, &news));
-	CONDITION(saEvtChannelUnlink, "unlinked before", handle, &news);
-	NEED(saEvtFinalize(mute));
+	CONDITION(saEvtChannelUnlink, "already unlinked", handle, &news);
+	NEED(saEvtFinalize(no_callbacks));
 	NEED(saEvtFinalize(handle));
-	CONDITION(saEvtChannelClose, "service finalized before", channel);
+	CONDITION(saEvtChannelClose, "service handle is finalized", channel);
 	return 0;
 }

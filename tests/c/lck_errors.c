@@ -1,8 +1,8 @@
 /*
  * Calls every function of <saLck.h> with each documented error condition and prints a line for each:
- * function | condition | result.  For a node whose locks nobody else uses; needs root.
+ * function | condition | result.  Needs root, and a node where no other program uses locks.
  *
- *     lck_errors PID     process id of the executive, which is paused for a moment
+ *     lck_errors PID     process id of the daemon, which the program pauses briefly
  * Libraries: saLck pthread
  */
 #define _GNU_SOURCE
@@ -19,19 +19,18 @@
 #define NO_QUEUE SA_LCK_LOCK_NO_QUEUE
 #define ORPHAN SA_LCK_LOCK_ORPHAN
 #define SECOND (SaTimeT)SA_TIME_ONE_SECOND
-#define PATIENCE (20 * SECOND)
+#define TIMEOUT (20 * SECOND)
 #define SHORT (SECOND / 50)
 
-static SaNameT job = { 3, "job" }, other = { 5, "other" }, nobodys = { 7, "nobodys" };
+static SaNameT job = { 3, "job" }, other = { 5, "other" }, unknown_name = { 7, "nobodys" };
 static SaNameT endless = { SA_MAX_NAME_LENGTH + 1, "" }, empty = { 0, "" };
 
-/* `mute` has no callbacks. */
-static SaLckHandleT handle, mute;
+static SaLckHandleT handle, no_callbacks;
 static SaLckResourceHandleT resource, second, silent;
 static SaLckLockIdT held, id;
 static SaLckLockStatusT status;
 
-static SaAisErrorT told;
+static SaAisErrorT notified;
 static SaLckLockStatusT told_status;
 static int was_told;
 
@@ -39,14 +38,14 @@ static void on_open(SaInvocationT invocation, SaLckResourceHandleT opened, SaAis
 {
 	(void)invocation;
 	(void)opened;
-	told = error;
+	notified = error;
 	was_told = 1;
 }
 
 static void on_grant(SaInvocationT invocation, SaLckLockStatusT granted, SaAisErrorT error)
 {
 	(void)invocation;
-	told = error;
+	notified = error;
 	told_status = granted;
 	was_told = 1;
 }
@@ -54,7 +53,7 @@ static void on_grant(SaInvocationT invocation, SaLckLockStatusT granted, SaAisEr
 static void on_unlock(SaInvocationT invocation, SaAisErrorT error)
 {
 	(void)invocation;
-	told = error;
+	notified = error;
 	was_told = 1;
 }
 
@@ -90,23 +89,23 @@ static void life(void)
 	SaSelectionObjectT object;
 	SaLckOptionsT options;
 	SaLimitValueT limit;
-	int own = leave_the_executive();
+	int own = enter_empty_namespace();
 
-	CONDITION(saLckInitialize, "no executive runs", &none, NULL, &version);
-	come_back(own);
+	CONDITION(saLckInitialize, "the daemon is not running", &none, NULL, &version);
+	leave_empty_namespace(own);
 	CONDITION(saLckInitialize, "handle is NULL", NULL, NULL, &version);
 	CONDITION(saLckInitialize, "version is NULL", &none, NULL, NULL);
-	CONDITION(saLckInitialize, "unknown release", &none, NULL, &release);
-	CONDITION(saLckInitialize, "unknown major version", &none, NULL, &major);
+	CONDITION(saLckInitialize, "unsupported release code", &none, NULL, &release);
+	CONDITION(saLckInitialize, "unsupported major version", &none, NULL, &major);
 	NEED(saLckFinalize(finalized));
-	CONDITION(saLckFinalize, "finalized before", finalized);
-	CONDITION(saLckSelectionObjectGet, "finalized before", finalized, &object);
-	CONDITION(saLckSelectionObjectGet, "object is NULL", handle, NULL);
-	CONDITION(saLckDispatch, "finalized before", finalized, SA_DISPATCH_ALL);
+	CONDITION(saLckFinalize, "already finalized", finalized);
+	CONDITION(saLckSelectionObjectGet, "already finalized", finalized, &object);
+	CONDITION(saLckSelectionObjectGet, "selectionObject is NULL", handle, NULL);
+	CONDITION(saLckDispatch, "already finalized", finalized, SA_DISPATCH_ALL);
 	CONDITION(saLckDispatch, "unknown flags", handle, 9);
-	CONDITION(saLckOptionCheck, "finalized before", finalized, &options);
+	CONDITION(saLckOptionCheck, "already finalized", finalized, &options);
 	CONDITION(saLckOptionCheck, "options is NULL", handle, NULL);
-	CONDITION(saLckLimitGet, "finalized before", finalized, SA_LCK_MAX_NUM_LOCKS_ID, &limit);
+	CONDITION(saLckLimitGet, "already finalized", finalized, SA_LCK_MAX_NUM_LOCKS_ID, &limit);
 	CONDITION(saLckLimitGet, "unknown limit", handle, 9, &limit);
 	CONDITION(saLckLimitGet, "value is NULL", handle, SA_LCK_MAX_NUM_LOCKS_ID, NULL);
 }
@@ -115,31 +114,31 @@ static void resources(void)
 {
 	SaLckResourceHandleT made;
 
-	CONDITION(saLckResourceOpen, "foreign handle", FOREIGN_HANDLE, &job, CREATE, PATIENCE, &made);
-	CONDITION(saLckResourceOpen, "name is NULL", handle, NULL, CREATE, PATIENCE, &made);
-	CONDITION(saLckResourceOpen, "name is empty", handle, &empty, CREATE, PATIENCE, &made);
-	CONDITION(saLckResourceOpen, "name is too long", handle, &endless, CREATE, PATIENCE, &made);
-	CONDITION(saLckResourceOpen, "place for the handle is NULL", handle, &job, CREATE, PATIENCE, NULL);
-	CONDITION(saLckResourceOpen, "unknown flags", handle, &job, 8, PATIENCE, &made);
-	CONDITION(saLckResourceOpen, "does not exist", handle, &nobodys, 0, PATIENCE, &made);
+	CONDITION(saLckResourceOpen, "foreign handle", FOREIGN_HANDLE, &job, CREATE, TIMEOUT, &made);
+	CONDITION(saLckResourceOpen, "name is NULL", handle, NULL, CREATE, TIMEOUT, &made);
+	CONDITION(saLckResourceOpen, "name is empty", handle, &empty, CREATE, TIMEOUT, &made);
+	CONDITION(saLckResourceOpen, "name is too long", handle, &endless, CREATE, TIMEOUT, &made);
+	CONDITION(saLckResourceOpen, "handle pointer is NULL", handle, &job, CREATE, TIMEOUT, NULL);
+	CONDITION(saLckResourceOpen, "unknown flags", handle, &job, 8, TIMEOUT, &made);
+	CONDITION(saLckResourceOpen, "does not exist", handle, &unknown_name, 0, TIMEOUT, &made);
 	pause_executive();
-	CONDITION(saLckResourceOpen, "no answer in time", handle, &job, CREATE, SHORT, &made);
+	CONDITION(saLckResourceOpen, "the daemon does not respond in time", handle, &job, CREATE, SHORT, &made);
 	resume_executive();
 	CONDITION(saLckResourceOpenAsync, "foreign handle", FOREIGN_HANDLE, 1, &job, CREATE);
 	CONDITION(saLckResourceOpenAsync, "name is NULL", handle, 1, NULL, CREATE);
 	CONDITION(saLckResourceOpenAsync, "unknown flags", handle, 1, &job, 8);
-	CONDITION(saLckResourceOpenAsync, "initialized without callback", mute, 1, &job, CREATE);
-	NEED(saLckResourceOpenAsync(handle, 1, &nobodys, 0));
+	CONDITION(saLckResourceOpenAsync, "no callback registered", no_callbacks, 1, &job, CREATE);
+	NEED(saLckResourceOpenAsync(handle, 1, &unknown_name, 0));
 	wait_for_callback();
-	printf("SaLckResourceOpenCallbackT | does not exist | SA_AIS_%s\n", ais_error_name(told));
+	printf("SaLckResourceOpenCallbackT | does not exist | SA_AIS_%s\n", ais_error_name(notified));
 	NEED(saLckResourceOpen(handle, &other, CREATE, 10, &made)); /* as LVM's clvmd does */
 	NEED(saLckResourceClose(made));
 	NEED(saLckResourceOpen(handle, &other, CREATE, 0, &made));
 	NEED(saLckResourceClose(made));
-	CONDITION(saLckResourceClose, "closed before", made);
-	CONDITION(saLckLockPurge, "closed before", made);
-	CONDITION(saLckResourceLock, "closed resource", made, &id, PR, 0, 1, PATIENCE, &status);
-	CONDITION(saLckResourceLockAsync, "closed resource", made, 1, &id, PR, 0, 1);
+	CONDITION(saLckResourceClose, "already closed", made);
+	CONDITION(saLckLockPurge, "already closed", made);
+	CONDITION(saLckResourceLock, "resource is closed", made, &id, PR, 0, 1, TIMEOUT, &status);
+	CONDITION(saLckResourceLockAsync, "resource is closed", made, 1, &id, PR, 0, 1);
 }
 
 #define STATUS(condition, expected)                                                                       \
@@ -149,7 +148,7 @@ static void resources(void)
 static SaAisErrorT lock(SaLckResourceHandleT where, SaLckLockModeT mode, SaLckLockFlagsT flags)
 {
 	status = 0;
-	return saLckResourceLock(where, &id, mode, flags, 1, PATIENCE, &status);
+	return saLckResourceLock(where, &id, mode, flags, 1, TIMEOUT, &status);
 }
 
 static void *close_soon(void *closed)
@@ -166,51 +165,51 @@ static void locks(void)
 	SaUint64T number;
 	pthread_t closer;
 
-	NEED(saLckResourceOpen(handle, &job, CREATE, PATIENCE, &resource));
-	NEED(saLckResourceOpen(handle, &job, 0, PATIENCE, &second));
-	NEED(saLckResourceOpen(mute, &job, 0, PATIENCE, &closed));
-	NEED(saLckResourceOpen(mute, &job, 0, PATIENCE, &silent));
-	CONDITION(saLckResourceLock, "place for the id is NULL", resource, NULL, PR, 0, 1, PATIENCE, &status);
-	CONDITION(saLckResourceLock, "place for the status is NULL", resource, &id, PR, 0, 1, PATIENCE, NULL);
-	CONDITION(saLckResourceLock, "unknown mode", resource, &id, 9, 0, 1, PATIENCE, &status);
-	CONDITION(saLckResourceLock, "unknown flags", resource, &id, PR, 8, 1, PATIENCE, &status);
-	CONDITION(saLckResourceLockAsync, "place for the id is NULL", resource, 1, NULL, PR, 0, 1);
+	NEED(saLckResourceOpen(handle, &job, CREATE, TIMEOUT, &resource));
+	NEED(saLckResourceOpen(handle, &job, 0, TIMEOUT, &second));
+	NEED(saLckResourceOpen(no_callbacks, &job, 0, TIMEOUT, &closed));
+	NEED(saLckResourceOpen(no_callbacks, &job, 0, TIMEOUT, &silent));
+	CONDITION(saLckResourceLock, "id pointer is NULL", resource, NULL, PR, 0, 1, TIMEOUT, &status);
+	CONDITION(saLckResourceLock, "status pointer is NULL", resource, &id, PR, 0, 1, TIMEOUT, NULL);
+	CONDITION(saLckResourceLock, "unknown mode", resource, &id, 9, 0, 1, TIMEOUT, &status);
+	CONDITION(saLckResourceLock, "unknown flags", resource, &id, PR, 8, 1, TIMEOUT, &status);
+	CONDITION(saLckResourceLockAsync, "id pointer is NULL", resource, 1, NULL, PR, 0, 1);
 	CONDITION(saLckResourceLockAsync, "unknown mode", resource, 1, &id, 9, 0, 1);
 	CONDITION(saLckResourceLockAsync, "unknown flags", resource, 1, &id, PR, 8, 1);
-	CONDITION(saLckResourceLockAsync, "initialized without callback", silent, 1, &id, PR, 0, 1);
+	CONDITION(saLckResourceLockAsync, "no callback registered", silent, 1, &id, PR, 0, 1);
 	NEED(saLckResourceLock(resource, &held, EX, 0, 1, 0, &status));
 	if (status != SA_LCK_LOCK_GRANTED)
 		printf("FAILED: status %d\n", status);
-	CONDITION(saLckResourceLock, "not free, and no time", silent, &id, PR, 0, 1, 0, &status);
+	CONDITION(saLckResourceLock, "lock is held, and timeout is 0", silent, &id, PR, 0, 1, 0, &status);
 	result = lock(second, PR, NO_QUEUE);
-	STATUS("not free, not to be waited for", SA_LCK_LOCK_NOT_QUEUED);
+	STATUS("lock is held, with SA_LCK_LOCK_NO_QUEUE", SA_LCK_LOCK_NOT_QUEUED);
 	result = lock(second, PR, 0);
-	STATUS("its holder waits for this thread", SA_LCK_LOCK_DEADLOCK);
+	STATUS("deadlock: the holder waits for this thread", SA_LCK_LOCK_DEADLOCK);
 	result = lock(resource, EX, 0);
-	STATUS("held by this handle already", SA_LCK_LOCK_DUPLICATE_EX);
-	CONDITION(saLckResourceLock, "not free in time", silent, &id, PR, 0, 1, SHORT, &status);
+	STATUS("this handle already holds the lock", SA_LCK_LOCK_DUPLICATE_EX);
+	CONDITION(saLckResourceLock, "lock is not released before the timeout", silent, &id, PR, 0, 1, SHORT, &status);
 	pthread_create(&closer, NULL, close_soon, &closed);
-	CONDITION(saLckResourceLock, "closed while it waits", closed, &id, PR, 0, 1, PATIENCE, &status);
+	CONDITION(saLckResourceLock, "closed while the call waits", closed, &id, PR, 0, 1, TIMEOUT, &status);
 	pthread_join(closer, NULL);
 	NEED(saLckResourceLockAsync(second, 1, &id, PR, NO_QUEUE, 1));
 	wait_for_callback();
 	if (told_status != SA_LCK_LOCK_NOT_QUEUED)
 		printf("FAILED: status %d\n", told_status);
-	CONDITION(aisLckNumberGet, "place for the number is NULL", held, NULL);
+	CONDITION(aisLckNumberGet, "number pointer is NULL", held, NULL);
 	NEED(saLckResourceUnlock(held, 0));
-	CONDITION(saLckResourceUnlock, "released before", held, PATIENCE);
-	CONDITION(saLckResourceUnlockAsync, "released before", 1, held);
-	CONDITION(aisLckNumberGet, "released before", held, &number);
-	NEED(saLckResourceLock(silent, &id, PR, 0, 1, PATIENCE, &status));
-	CONDITION(saLckResourceUnlockAsync, "initialized without callback", 1, id);
-	NEED(saLckResourceUnlock(id, PATIENCE));
-	NEED(saLckResourceLock(silent, &id, EX, ORPHAN, 1, PATIENCE, &status));
+	CONDITION(saLckResourceUnlock, "already released", held, TIMEOUT);
+	CONDITION(saLckResourceUnlockAsync, "already released", 1, held);
+	CONDITION(aisLckNumberGet, "already released", held, &number);
+	NEED(saLckResourceLock(silent, &id, PR, 0, 1, TIMEOUT, &status));
+	CONDITION(saLckResourceUnlockAsync, "no callback registered", 1, id);
+	NEED(saLckResourceUnlock(id, TIMEOUT));
+	NEED(saLckResourceLock(silent, &id, EX, ORPHAN, 1, TIMEOUT, &status));
 	NEED(saLckResourceClose(silent));
 	result = lock(resource, PR, ORPHAN);
-	STATUS("a program has left a lock behind", SA_LCK_LOCK_ORPHANED);
+	STATUS("blocked by an orphan lock", SA_LCK_LOCK_ORPHANED);
 	NEED(saLckLockPurge(resource));
 	result = lock(resource, EX, NO_QUEUE);
-	STATUS("that was purged", SA_LCK_LOCK_GRANTED);
+	STATUS("the orphan lock was purged", SA_LCK_LOCK_GRANTED);
 }
 
 int main(int argc, char **argv)
@@ -219,11 +218,11 @@ int main(int argc, char **argv)
 		return 2;
 	executive = atoi(argv[1]);
 	handle = initialized(&callbacks);
-	mute = initialized(NULL);
+	no_callbacks = initialized(NULL);
 	life();
 	resources();
 	locks();
-	NEED(saLckFinalize(mute));
+	NEED(saLckFinalize(no_callbacks));
 	NEED(saLckFinalize(handle));
 	return 0;
 }

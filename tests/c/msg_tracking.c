@@ -1,5 +1,5 @@
 /*
- * Who follows a group of queues, and stops: prints the callbacks that it gets then, and when it follows it again.
+ * Tracks a queue group, stops, and tracks it again. Prints the callbacks received after each step.
  * Libraries: saMsg
  */
 #define _GNU_SOURCE

@@ -1,4 +1,4 @@
-/* Printing what the two quorum libraries tell, until SIGTERM. */
+/* Helpers that print the notifications of libquorum and libvotequorum until SIGTERM. */
 #ifndef QUORUM_CHANGES_H
 #define QUORUM_CHANGES_H
 
@@ -18,8 +18,8 @@ static inline void print_error(const char *what, cs_error_t error)
 	fflush(stdout);
 }
 
-/* kind: 0 to 2, for which the same line twice is printed once when `once` is set. */
-static inline void say(int kind, const char *line)
+/* Print a line. If `once` is set, skip it when it repeats the previous line of the same kind (0 to 2). */
+static inline void print_line(int kind, const char *line)
 {
 	static char last_line[3][LINE_MAX_BYTES];
 
@@ -36,7 +36,7 @@ static inline void stop(int number)
 	stopped = 1;
 }
 
-/* From now on only news are printed, and SIGTERM sets `stopped`. */
+/* From now on print only changes, and let SIGTERM set `stopped`. */
 static inline void watch_until_stopped(void)
 {
 	struct sigaction action = { .sa_handler = stop };
@@ -45,7 +45,7 @@ static inline void watch_until_stopped(void)
 	sigaction(SIGTERM, &action, NULL);
 }
 
-/* Tells the test that it is its turn. */
+/* Signal to the test that it can proceed. */
 static inline void print_waiting(void)
 {
 	puts("waiting");

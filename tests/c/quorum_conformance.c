@@ -1,12 +1,12 @@
 /*
- * Goes through the whole of <corosync/quorum.h> and prints what every call answered and every callback
- * brought, so that the output against two executives can be compared byte for byte:
+ * Calls every function of <corosync/quorum.h> and prints each result and callback, so that the output with
+ * two daemons can be compared byte for byte:
  *
- *     quorum_conformance alone     all of it, on a node whose ring does not change meanwhile
- *     quorum_conformance watch     prints the views as they come until SIGTERM, the same one only once
- *     quorum_conformance orphan    prints `waiting` and goes on when the executive has ended
+ *     quorum_conformance alone     all checks, on a node whose ring is stable
+ *     quorum_conformance watch     prints each changed view until SIGTERM
+ *     quorum_conformance orphan    prints `waiting` and continues after the daemon has exited
  *
- * Ring numbers, handles and descriptors differ from run to run and are not printed.
+ * Ring numbers, handles and descriptors vary between runs and are not printed.
  * Libraries: quorum
  */
 #include <poll.h>
@@ -48,7 +48,7 @@ static void quorum_v0(quorum_handle_t handle, uint32_t quorate, uint64_t seq, ui
 
 	(void)handle;
 	add_list(line, at, "view", count, list);
-	say(0, line);
+	print_line(0, line);
 }
 
 static void quorum_v1(quorum_handle_t handle, uint32_t quorate, struct quorum_ring_id id, uint32_t count,
@@ -59,7 +59,7 @@ static void quorum_v1(quorum_handle_t handle, uint32_t quorate, struct quorum_ri
 
 	(void)handle;
 	add_list(line, at, "members", count, list);
-	say(1, line);
+	print_line(1, line);
 }
 
 static void nodelist_v1(quorum_handle_t handle, struct quorum_ring_id id, uint32_t member_count,
@@ -73,12 +73,12 @@ static void nodelist_v1(quorum_handle_t handle, struct quorum_ring_id id, uint32
 	at = add_list(line, at, "members", member_count, members);
 	at = add_list(line, at, "joined", joined_count, joined);
 	add_list(line, at, "left", left_count, left);
-	say(2, line);
+	print_line(2, line);
 }
 
 static int readable(quorum_handle_t handle, int timeout)
 {
-	return comes(quorum_fd_get, handle, timeout);
+	return has_event(quorum_fd_get, handle, timeout);
 }
 
 static void settle(quorum_handle_t handle)
@@ -120,7 +120,7 @@ static void dispatches(quorum_handle_t handle)
 	quorum_trackstart(handle, CS_TRACK_CURRENT);
 	print_error("one", quorum_dispatch(handle, CS_DISPATCH_ONE));
 	quorum_trackstart(handle, CS_TRACK_CURRENT);
-	readable(handle, PATIENCE_MS);
+	readable(handle, TIMEOUT_MS);
 	print_error("one, nonblocking", quorum_dispatch(handle, CS_DISPATCH_ONE_NONBLOCKING));
 	settle(handle);
 }
@@ -208,7 +208,7 @@ static void watch(void)
 
 		for (int i = 0; i < 2; i++)
 			quorum_fd_get(handles[i], &wait[i].fd);
-		if (poll(wait, 2, PATIENCE_MS) > 0)
+		if (poll(wait, 2, TIMEOUT_MS) > 0)
 			for (int i = 0; i < 2; i++)
 				if (wait[i].revents)
 					quorum_dispatch(handles[i], CS_DISPATCH_ALL);
@@ -224,7 +224,7 @@ static void orphan(void)
 
 	quorum_trackstart(handle, CS_TRACK_CHANGES_ONLY);
 	print_waiting();
-	readable(handle, PATIENCE_MS);
+	readable(handle, TIMEOUT_MS);
 	print_error("dispatch", quorum_dispatch(handle, CS_DISPATCH_ALL));
 	print_error("getquorate", quorum_getquorate(handle, &quorate));
 	print_error("trackstop", quorum_trackstop(handle));

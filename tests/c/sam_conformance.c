@@ -1,10 +1,10 @@
 /*
- * Goes through the whole of <corosync/sam.h> and prints what every call answered, what became of the
- * supervised processes, and what they left in cmap:
+ * Calls every function of <corosync/sam.h> and prints each result, the fate of the supervised processes, and
+ * the keys that they leave in cmap:
  *
- *     sam_conformance alone      all policies on one node that is quorate
- *     sam_conformance quorum     prints `waiting` when it wants the quorum to go, `waiting again` for it to
- *                                come back
+ *     sam_conformance alone      all policies, on one quorate node
+ *     sam_conformance quorum     prints `waiting` when the test should remove quorum, and
+ *                                `waiting again` when it should restore quorum
  *
  * Libraries: sam cmap
  */
@@ -42,7 +42,7 @@ static void supervised(const char *name, void (*scenario)(void))
 		printf("supervisor ended with %d\n", WEXITSTATUS(status));
 }
 
-/* What the supervisor `pid`, or whoever has been one, has in cmap; times are not shown. */
+/* Print the cmap keys of the current or former supervisor `pid`, without timestamps. */
 static void show_keys(int pid)
 {
 	cmap_handle_t handle;
@@ -51,7 +51,7 @@ static void show_keys(int pid)
 	char prefix[64], key[CMAP_KEYNAME_MAXLEN + 1], *text;
 	uint64_t number;
 	size_t size;
-	cs_error_t error = PATIENTLY(cmap_initialize(&handle));
+	cs_error_t error = RETRY(cmap_initialize(&handle));
 
 	if (error != CS_OK) {
 		printf("no cmap: %s\n", error_name(error));
@@ -250,7 +250,7 @@ static void fails(void)
 	CHECK(sam_initialize(INTERVAL_MS, SAM_RECOVERY_POLICY_RESTART | SAM_RECOVERY_POLICY_CMAP));
 	CHECK(sam_register(NULL));
 	CHECK(sam_start());
-	sam_mark_failed(); /* which is the end of us, at once or a little later */
+	sam_mark_failed(); /* ends this process, now or shortly */
 	for (;;)
 		pause_ms(1000);
 }
@@ -267,12 +267,14 @@ static void with_quorum(void)
 {
 	int supervisor = (int)getpid();
 
-	/* No more than one call behind sam_start(): with both policies the library answers it twice. */
+	/*
+	 * Make at most one call after sam_start(): with both policies, the supervisor responds to it twice.
+	 */
 	CHECK(sam_initialize(0, SAM_RECOVERY_POLICY_QUORUM_QUIT | SAM_RECOVERY_POLICY_CMAP));
 	CHECK(sam_register(NULL));
 	CHECK(sam_start());
 	show_keys(supervisor);
-	pause_ms(300); /* its second answer would kill the supervisor after our end */
+	pause_ms(300); /* the second response would kill the supervisor if this process had exited */
 	exit(11);
 }
 

@@ -1,6 +1,6 @@
 /*
- * Timers as programs use them, in real time: several threads dispatch, callbacks change their own timer, a child
- * process has none.  Prints a line for each thing that was tried, or FAILED and why.
+ * Tests timers in real time: several threads dispatch, callbacks change their own timer, and a child process
+ * inherits no timers. Prints one line per check, or FAILED and the reason.
  * Libraries: saTmr pthread
  */
 #include <poll.h>
@@ -35,7 +35,7 @@ static void wait_until(const int *number, int at_least)
 		poll(NULL, 0, 1);
 }
 
-/* The data is a counter of the timer's own, which it has to itself. */
+/* `data` points to a counter that belongs to this timer alone. */
 static void count(SaTmrTimerIdT id, const void *data, SaUint64T expirations)
 {
 	SaUint64T *last = (SaUint64T *)data;
@@ -98,7 +98,7 @@ static void shared(void)
 	SaUint64T seen[2 * THREADS] = { 0 };
 	pthread_t threads[THREADS];
 
-	printf("threads share the callbacks, and end with the handle\n");
+	printf("threads share the callbacks, and return when the handle is finalized\n");
 	initialize(count);
 	for (int i = 0; i < THREADS; i++)
 		EXPECT(pthread_create(&threads[i], NULL, dispatch, NULL) == 0);
@@ -134,7 +134,7 @@ static void forked(void)
 	SaTimeT time;
 	int status;
 
-	printf("a child process has none of them\n");
+	printf("a child process inherits no timers\n");
 	if (fork() == 0)
 		_exit(saTmrTimerRemainingTimeGet(handle, id, &time) != SA_AIS_ERR_BAD_HANDLE ||
 		      saTmrDispatch(handle, SA_DISPATCH_BLOCKING) != SA_AIS_ERR_BAD_HANDLE);

@@ -42,19 +42,19 @@ static void life(SaTmrHandleT handle)
 
 	CONDITION(saTmrInitialize, "handle is NULL", NULL, &callbacks, &version);
 	CONDITION(saTmrInitialize, "version is NULL", &none, &callbacks, NULL);
-	CONDITION(saTmrInitialize, "unknown release", &none, &callbacks, &release);
-	CONDITION(saTmrInitialize, "unknown major version", &none, &callbacks, &major);
+	CONDITION(saTmrInitialize, "unsupported release code", &none, &callbacks, &release);
+	CONDITION(saTmrInitialize, "unsupported major version", &none, &callbacks, &major);
 	NEED(saTmrFinalize(finalized));
-	CONDITION(saTmrFinalize, "finalized before", finalized);
-	CONDITION(saTmrSelectionObjectGet, "finalized before", finalized, &object);
-	CONDITION(saTmrSelectionObjectGet, "object is NULL", handle, NULL);
-	CONDITION(saTmrDispatch, "finalized before", finalized, SA_DISPATCH_ALL);
+	CONDITION(saTmrFinalize, "already finalized", finalized);
+	CONDITION(saTmrSelectionObjectGet, "already finalized", finalized, &object);
+	CONDITION(saTmrSelectionObjectGet, "selectionObject is NULL", handle, NULL);
+	CONDITION(saTmrDispatch, "already finalized", finalized, SA_DISPATCH_ALL);
 	CONDITION(saTmrDispatch, "unknown flags", handle, 9);
-	CONDITION(saTmrTimeGet, "finalized before", finalized, &time);
-	CONDITION(saTmrTimeGet, "place for the time is NULL", handle, NULL);
-	CONDITION(saTmrClockTickGet, "finalized before", finalized, &time);
-	CONDITION(saTmrClockTickGet, "place for the time is NULL", handle, NULL);
-	CONDITION(saTmrTimerStart, "finalized before", finalized, &minute, NULL, &id, &time);
+	CONDITION(saTmrTimeGet, "already finalized", finalized, &time);
+	CONDITION(saTmrTimeGet, "time pointer is NULL", handle, NULL);
+	CONDITION(saTmrClockTickGet, "already finalized", finalized, &time);
+	CONDITION(saTmrClockTickGet, "time pointer is NULL", handle, NULL);
+	CONDITION(saTmrTimerStart, "already finalized", finalized, &minute, NULL, &id, &time);
 }
 
 static void attributes(SaTmrHandleT handle)
@@ -67,9 +67,9 @@ static void attributes(SaTmrHandleT handle)
 		{ "duration is 0", { SA_TIME_DURATION, 0, SECOND } },
 		{ "negative duration", { SA_TIME_DURATION, -SECOND, 0 } },
 		{ "negative period", { SA_TIME_DURATION, SECOND, -1 } },
-		{ "time that is over", { SA_TIME_ABSOLUTE, SECOND, 0 } },
-		{ "sum above SA_TIME_MAX", { SA_TIME_DURATION, SA_TIME_MAX, 0 } },
-		{ "sum with the period above SA_TIME_MAX", { SA_TIME_DURATION, SECOND, SA_TIME_MAX } },
+		{ "absolute time is in the past", { SA_TIME_ABSOLUTE, SECOND, 0 } },
+		{ "expiration time exceeds SA_TIME_MAX", { SA_TIME_DURATION, SA_TIME_MAX, 0 } },
+		{ "expiration time plus period exceeds SA_TIME_MAX", { SA_TIME_DURATION, SECOND, SA_TIME_MAX } },
 	};
 	SaTmrTimerIdT id, started;
 	SaTimeT time;
@@ -89,34 +89,34 @@ static void timers(SaTmrHandleT handle)
 	SaTimeT time;
 	void *data;
 
-	CONDITION(saTmrTimerStart, "initialized without callback", other, &minute, NULL, &id, &time);
+	CONDITION(saTmrTimerStart, "no callback registered", other, &minute, NULL, &id, &time);
 	CONDITION(saTmrTimerStart, "attributes are NULL", handle, NULL, NULL, &id, &time);
-	CONDITION(saTmrTimerStart, "place for the id is NULL", handle, &minute, NULL, NULL, &time);
-	CONDITION(saTmrTimerStart, "place for the time is NULL", handle, &minute, NULL, &id, NULL);
+	CONDITION(saTmrTimerStart, "id pointer is NULL", handle, &minute, NULL, NULL, &time);
+	CONDITION(saTmrTimerStart, "time pointer is NULL", handle, &minute, NULL, &id, NULL);
 	NEED(saTmrTimerStart(handle, &minute, NULL, &id, &time));
 	NEED(saTmrTimerStart(handle, &periodic, NULL, &ended, &time));
 	CONDITION(saTmrTimerReschedule, "attributes are NULL", handle, id, NULL, &time);
-	CONDITION(saTmrTimerReschedule, "place for the time is NULL", handle, id, &minute, NULL);
-	CONDITION(saTmrTimerCancel, "place for the data is NULL", handle, id, NULL);
+	CONDITION(saTmrTimerReschedule, "time pointer is NULL", handle, id, &minute, NULL);
+	CONDITION(saTmrTimerCancel, "data pointer is NULL", handle, id, NULL);
 	CONDITION(saTmrTimerCancel, "timer of another handle", other, id, &data);
-	CONDITION(saTmrPeriodicTimerSkip, "timer without a period", handle, id);
-	CONDITION(saTmrTimerRemainingTimeGet, "place for the time is NULL", handle, id, NULL);
-	CONDITION(saTmrTimerAttributesGet, "place for the attributes is NULL", handle, id, NULL);
+	CONDITION(saTmrPeriodicTimerSkip, "one-shot timer", handle, id);
+	CONDITION(saTmrTimerRemainingTimeGet, "time pointer is NULL", handle, id, NULL);
+	CONDITION(saTmrTimerAttributesGet, "attributes pointer is NULL", handle, id, NULL);
 	NEED(saTmrTimerCancel(handle, ended, &data));
-	CONDITION(saTmrTimerCancel, "cancelled before", handle, ended, &data);
-	CONDITION(saTmrTimerReschedule, "cancelled before", handle, ended, &minute, &time);
-	CONDITION(saTmrPeriodicTimerSkip, "cancelled before", handle, ended);
-	CONDITION(saTmrTimerRemainingTimeGet, "cancelled before", handle, ended, &time);
-	CONDITION(saTmrTimerAttributesGet, "cancelled before", handle, ended, &found);
+	CONDITION(saTmrTimerCancel, "already cancelled", handle, ended, &data);
+	CONDITION(saTmrTimerReschedule, "already cancelled", handle, ended, &minute, &time);
+	CONDITION(saTmrPeriodicTimerSkip, "already cancelled", handle, ended);
+	CONDITION(saTmrTimerRemainingTimeGet, "already cancelled", handle, ended, &time);
+	CONDITION(saTmrTimerAttributesGet, "already cancelled", handle, ended, &found);
 	NEED(saTmrFinalize(other));
-	CONDITION(saTmrTimerReschedule, "handle finalized before", other, id, &minute, &time);
-	CONDITION(saTmrTimerCancel, "handle finalized before", other, id, &data);
-	CONDITION(saTmrPeriodicTimerSkip, "handle finalized before", other, id);
-	CONDITION(saTmrTimerRemainingTimeGet, "handle finalized before", other, id, &time);
-	CONDITION(saTmrTimerAttributesGet, "handle finalized before", other, id, &found);
+	CONDITION(saTmrTimerReschedule, "handle is finalized", other, id, &minute, &time);
+	CONDITION(saTmrTimerCancel, "handle is finalized", other, id, &data);
+	CONDITION(saTmrPeriodicTimerSkip, "handle is finalized", other, id);
+	CONDITION(saTmrTimerRemainingTimeGet, "handle is finalized", other, id, &time);
+	CONDITION(saTmrTimerAttributesGet, "handle is finalized", other, id, &found);
 }
 
-/* Once one has expired and its callback has returned. */
+/* Check the calls on a one-shot timer that has expired and whose callback has returned. */
 static void after_expiry(SaTmrHandleT handle)
 {
 	const SaTmrTimerAttributesT at_once = { SA_TIME_DURATION, 1, 0 };
@@ -131,9 +131,9 @@ static void after_expiry(SaTmrHandleT handle)
 	expiry.fd = (int)object;
 	poll(&expiry, 1, -1);
 	NEED(saTmrTimerAttributesGet(handle, id, &(SaTmrTimerAttributesT){ 0 }));
-	CONDITION(saTmrTimerReschedule, "it has expired, its callback has yet to come", handle, id, &minute, &time);
+	CONDITION(saTmrTimerReschedule, "timer has expired, and its callback is pending", handle, id, &minute, &time);
 	NEED(saTmrDispatch(handle, SA_DISPATCH_ALL));
-	CONDITION(saTmrTimerCancel, "it has expired", handle, id, &data);
+	CONDITION(saTmrTimerCancel, "timer has expired", handle, id, &data);
 }
 
 static void too_many(SaTmrHandleT handle)
@@ -143,7 +143,7 @@ static void too_many(SaTmrHandleT handle)
 
 	for (int i = 0; i < 65536; i++)
 		NEED(saTmrTimerStart(handle, &minute, NULL, &id, &time));
-	CONDITION(saTmrTimerStart, "65,536 run already", handle, &minute, NULL, &id, &time);
+	CONDITION(saTmrTimerStart, "65,536 timers are already running", handle, &minute, NULL, &id, &time);
 }
 
 int main(void)

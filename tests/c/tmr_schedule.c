@@ -1,6 +1,6 @@
 /*
- * libais/src/tmr_schedule.c with a clock of our own: when timers expire, and how often.  Prints a line for each
- * thing that was tried, or FAILED and why.  Built and run by tests/unit/libais/test_tmr.py.
+ * Tests libais/src/tmr_schedule.c with a fake clock: when timers expire, and how often. Prints one line per
+ * check, or FAILED and the reason. Built and run by tests/unit/libais/test_tmr.py.
  */
 #include "tmr_schedule.h"
 
@@ -44,7 +44,7 @@ static void arm(struct tmr_entry *entry, SaTmrTimeTypeT type, SaTimeT first, SaT
 	tmr_arm(&schedule, entry, &attributes, &now);
 }
 
-/* The callback, which takes so long. */
+/* Check that the entry is the next to expire, and simulate a callback that lasts `takes`. */
 static void expect(struct tmr_entry *entry, SaUint64T expirations, SaTimeT takes)
 {
 	EXPECT(tmr_take(&schedule, &now) == entry);
@@ -59,7 +59,7 @@ static void in_order(void)
 	static struct tmr_entry entries[TIMERS];
 	SaTimeT last = 0;
 
-	begin("many expire in their order, without those that were cancelled");
+	begin("many timers expire in order, except the cancelled ones");
 	for (int i = 0; i < TIMERS; i++)
 		arm(&entries[i], i % 2 ? SA_TIME_DURATION : SA_TIME_ABSOLUTE, (i % 2 ? 0 : BEGIN) + 1 + i * 7919 % 1009, 0);
 	for (int i = 0; i < TIMERS; i += 3)
@@ -83,7 +83,7 @@ static void periods(void)
 {
 	struct tmr_entry entry = { 0 };
 
-	begin("periods do not drift, and what was missed comes together");
+	begin("periods do not drift, and missed expirations are merged");
 	arm(&entry, SA_TIME_DURATION, 10, 100);
 	pass(15);
 	expect(&entry, 1, 20);
@@ -101,7 +101,7 @@ static void skipped(void)
 {
 	struct tmr_entry entry = { 0 };
 
-	begin("a skipped expiry has no callback and counts");
+	begin("a skipped expiration has no callback but is counted");
 	arm(&entry, SA_TIME_DURATION, 15, 10);
 	tmr_skip(&entry, &now);
 	EXPECT(tmr_remaining(&entry, &now) == 25);
@@ -113,7 +113,7 @@ static void skipped(void)
 	pass(15);
 	expect(&entry, 3, 0);
 	pass(25);
-	tmr_skip(&entry, &now); /* those at 45 and 55, and the one at 65 */
+	tmr_skip(&entry, &now); /* skips the expirations at 45, 55 and 65 */
 	EXPECT(tmr_remaining(&entry, &now) == 15);
 	pass(5);
 	EXPECT(tmr_take(&schedule, &now) == NULL);
@@ -125,7 +125,7 @@ static void rescheduled(void)
 {
 	struct tmr_entry entry = { 0 };
 
-	begin("who is rescheduled begins anew");
+	begin("rescheduling restarts a timer");
 	arm(&entry, SA_TIME_DURATION, 10, 10);
 	pass(10);
 	expect(&entry, 1, 0);
@@ -142,7 +142,7 @@ static void ended(void)
 {
 	struct tmr_entry entry = { 0 };
 
-	begin("who expires once has ended while the callback waits, not before and not in it");
+	begin("a one-shot timer counts as ended only while its callback is pending");
 	arm(&entry, SA_TIME_DURATION, 10, 0);
 	pass(9);
 	EXPECT(!tmr_has_ended(&entry, &now));
@@ -156,7 +156,7 @@ static void clock_is_set(void)
 {
 	struct tmr_entry absolute = { 0 }, duration = { 0 };
 
-	begin("absolute times follow when the clock is set, durations and periods do not");
+	begin("setting the clock moves absolute times, but not durations or periods");
 	arm(&absolute, SA_TIME_ABSOLUTE, BEGIN + 1000, 50);
 	arm(&duration, SA_TIME_DURATION, 500, 0);
 	now.by[TMR_REAL] += 900;
@@ -177,7 +177,7 @@ static void end_of_time(void)
 {
 	struct tmr_entry entry = { 0 };
 
-	begin("the largest times there are");
+	begin("the largest times do not overflow");
 	arm(&entry, SA_TIME_DURATION, 1, SA_TIME_MAX - BEGIN - 1);
 	pass(2);
 	expect(&entry, 1, 0);

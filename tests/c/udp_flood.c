@@ -1,11 +1,11 @@
 /*
- * Sends datagrams at a rate, whatever becomes of them:
+ * Sends datagrams at a fixed rate and ignores errors:
  *
  *     udp_flood FROM PORT TO PORT RATE < DATAGRAMS
  *
- * FROM and TO are IPv4 addresses, RATE is datagrams a second.  Standard input has the datagrams, sent in
- * turn again and again until SIGTERM, each behind its length as u32 of this machine.
- * Prints `ready` when it begins and `sent NUMBER SECONDS` at the end.
+ * FROM and TO are IPv4 addresses, and RATE is in datagrams per second. Standard input holds the datagrams,
+ * each prefixed with its length as a native u32. They are sent in a loop until SIGTERM. Prints `ready` at the
+ * start and `sent NUMBER SECONDS` at the end.
  */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -95,7 +95,7 @@ int main(int argc, char **argv)
 				batch[i].msg_hdr.msg_iov = &datagrams[(sent + i) % count];
 				batch[i].msg_hdr.msg_iovlen = 1;
 			}
-			/* Refused ones count as well: the target may not listen for a moment. */
+			/* Refused datagrams count too, because the target may briefly not be listening. */
 			(void)sendmmsg(flood, batch, size, 0);
 			sent += size;
 		}

@@ -1,17 +1,17 @@
 /*
- * Goes through the whole of <corosync/votequorum.h> and prints what every call answered and every
- * callback brought, so that the output against two executives can be compared byte for byte:
+ * Calls every function of <corosync/votequorum.h> and prints each result and callback, so that the output
+ * with two daemons can be compared byte for byte:
  *
- *     votequorum_conformance alone           all of it, on a node in a ring of its own
- *     votequorum_conformance device          a quorum device's life on such a node
- *     votequorum_conformance pair            orders that concern both nodes of a ring
- *     votequorum_conformance state N         what is known of nodes 0 to N
- *     votequorum_conformance watch           prints changes as they come until SIGTERM
- *     votequorum_conformance poll NAME       a quorum device that votes until SIGTERM
- *     votequorum_conformance absent          where there is no such service
- *     votequorum_conformance orphan          prints `waiting` and goes on when the executive has ended
+ *     votequorum_conformance alone           all checks, on a single-node ring
+ *     votequorum_conformance device          the life cycle of a quorum device on such a node
+ *     votequorum_conformance pair            vote changes that affect both nodes of a ring
+ *     votequorum_conformance state N         prints the state of nodes 0 to N
+ *     votequorum_conformance watch           prints changes until SIGTERM
+ *     votequorum_conformance poll NAME       acts as a quorum device that votes until SIGTERM
+ *     votequorum_conformance absent          checks on a node without votequorum
+ *     votequorum_conformance orphan          prints `waiting` and continues after the daemon has exited
  *
- * Ring numbers, handles and descriptors differ from run to run and are not printed.
+ * Ring numbers, handles and descriptors vary between runs and are not printed.
  * Libraries: votequorum
  */
 #include <stdint.h>
@@ -39,7 +39,7 @@ static void on_quorum(votequorum_handle_t handle, uint64_t context, uint32_t quo
 	(void)handle;
 	for (uint32_t i = 0; i < count; i++)
 		at += (size_t)sprintf(line + at, " %u/%u", nodes[i].nodeid, nodes[i].state);
-	say(0, line);
+	print_line(0, line);
 }
 
 static void on_expected(votequorum_handle_t handle, uint64_t context, uint32_t votes)
@@ -48,7 +48,7 @@ static void on_expected(votequorum_handle_t handle, uint64_t context, uint32_t v
 
 	(void)handle;
 	sprintf(line, "  expected: context=%llx votes=%u", (unsigned long long)context, votes);
-	say(1, line);
+	print_line(1, line);
 }
 
 static void on_nodes(votequorum_handle_t handle, uint64_t context, votequorum_ring_id_t id, uint32_t count,
@@ -61,14 +61,14 @@ static void on_nodes(votequorum_handle_t handle, uint64_t context, votequorum_ri
 	ring_id = id;
 	for (uint32_t i = 0; i < count; i++)
 		at += (size_t)sprintf(line + at, " %u", nodes[i]);
-	say(2, line);
+	print_line(2, line);
 }
 
 static votequorum_callbacks_t callbacks = {on_quorum, on_expected, on_nodes};
 
 static int readable(votequorum_handle_t handle, int timeout)
 {
-	return comes(votequorum_fd_get, handle, timeout);
+	return has_event(votequorum_fd_get, handle, timeout);
 }
 
 static void settle(votequorum_handle_t handle)
@@ -126,8 +126,8 @@ static void dispatches(votequorum_handle_t handle)
 	print_error("the rest", votequorum_dispatch(handle, CS_DISPATCH_ALL));
 }
 
-/* Everything that changes votes, with a track that sees it. */
-static void orders(votequorum_handle_t handle, const unsigned *expected, size_t expected_count,
+/* Make every call that changes votes, while tracking the resulting notifications. */
+static void change_votes(votequorum_handle_t handle, const unsigned *expected, size_t expected_count,
 		   const unsigned (*votes)[2], size_t votes_count)
 {
 	print_error("trackstart", votequorum_trackstart(handle, 1, CS_TRACK_CURRENT | CS_TRACK_CHANGES));
@@ -183,7 +183,7 @@ static void alone(void)
 	tracks(handle);
 	tracks(silent);
 	dispatches(handle);
-	orders(handle, expected, sizeof expected / sizeof *expected, votes, sizeof votes / sizeof *votes);
+	change_votes(handle, expected, sizeof expected / sizeof *expected, votes, sizeof votes / sizeof *votes);
 	print_error("context_set", votequorum_context_set(handle, &ring_id));
 	print_error("context_get", votequorum_context_get(handle, &context));
 	printf("context is %s\n", context == &ring_id ? "ours" : "another");
@@ -275,7 +275,7 @@ static void pair(void)
 
 	for (unsigned nodeid = 0; nodeid < 4; nodeid++)
 		info(handle, nodeid);
-	orders(handle, expected, sizeof expected / sizeof *expected, votes, sizeof votes / sizeof *votes);
+	change_votes(handle, expected, sizeof expected / sizeof *expected, votes, sizeof votes / sizeof *votes);
 	print_error("finalize", votequorum_finalize(handle));
 }
 
@@ -303,7 +303,7 @@ static void watch(void)
 	print_error("finalize", votequorum_finalize(handle));
 }
 
-/* Asks for the ring before each poll, as the vote must be for the ring that there is. */
+/* Get the ring id before each poll, because a vote counts only for the current ring. */
 static void poll_on(const char *name)
 {
 	votequorum_handle_t handle = opened(&callbacks);
@@ -330,7 +330,7 @@ static void orphan(void)
 
 	votequorum_trackstart(handle, 0, CS_TRACK_CHANGES_ONLY);
 	print_waiting();
-	readable(handle, PATIENCE_MS);
+	readable(handle, TIMEOUT_MS);
 	print_error("dispatch", votequorum_dispatch(handle, CS_DISPATCH_ALL));
 	print_error("getinfo", votequorum_getinfo(handle, 0, &it));
 	print_error("setexpected", votequorum_setexpected(handle, 1));

@@ -1,4 +1,4 @@
-"""Every call of the AIS headers, with every documented error: what docs/programming/errors.md says is so."""
+"""Check that every function of the AIS headers returns the errors listed in docs/programming/errors.md."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ HEADERS = {name: f"sa{name.removesuffix('_errors').capitalize()}.h" for name in 
 
 
 def documented(header: str) -> list[str]:
-    """The rows of the header's table, as the programs print them."""
+    """Return the rows of the header's table, in the format that the programs print."""
     section = TABLES.read_text().partition(f"\n## {header}\n")[2].partition("\n## ")[0]
     rows = re.findall(r"^\| (.*) \|$", section, re.M)
-    return rows[1:]  # without the head, whose rule is no row
+    return rows[1:]  # skip the heading; the separator line does not match
 
 
 @pytest.fixture
 def node(program: str, rings: Rings, tmp_path: Path) -> Iterator[Node]:
-    """One that is alone; with an amf.conf if the program brings one."""
+    """Yield a single-node cluster, with the program's amf.conf if it has one."""
     need("a")
     configuration = SOURCES / f"{program}.conf"
     if not configuration.exists():
@@ -49,8 +49,8 @@ def test_errors_are_as_documented(program: str, node: Node) -> None:
     assert printed == documented(HEADERS[program])
 
 
-def test_what_was_asked_during_a_pause_is_answered_after_it(rings: Rings) -> None:
-    """The programs stop the executive for some of their calls; what they ask next must not be left lying."""
+def test_requests_are_answered_after_the_daemon_resumes(rings: Rings) -> None:
+    """lck_errors pauses the daemon during some calls. The requests that follow must still be answered."""
     need("a")
     node = rings.get("a", "udpu")[1]
     for _ in range(10):
@@ -58,7 +58,7 @@ def test_what_was_asked_during_a_pause_is_answered_after_it(rings: Rings) -> Non
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_no_call_is_left_out(program: str) -> None:
+def test_every_function_of_the_header_is_documented(program: str) -> None:
     header = (ROOT / "libais" / "include" / HEADERS[program]).read_text()
     calls = set(re.findall(r"^(?:SaAisErrorT|evs_error_t|cs_error_t) (\w+?)(?:_o?\d)?\(", header, re.M))
     assert len(calls) > 5

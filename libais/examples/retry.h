@@ -1,9 +1,9 @@
 /*
- * TRY_AGAIN from an Initialize means that aisexec does not run yet, or has just started and looks for the other
- * nodes.  A program that is started at boot waits, as here, for up to a minute.
+ * An Initialize call returns TRY_AGAIN while aisexec is not running yet or is forming its first membership. A
+ * program that starts at boot should retry; the examples do so for up to a minute.
  */
-#ifndef EXAMPLES_PATIENCE_H
-#define EXAMPLES_PATIENCE_H
+#ifndef EXAMPLES_RETRY_H
+#define EXAMPLES_RETRY_H
 
 #include <poll.h>
 #include <stdio.h>
@@ -12,7 +12,7 @@
 
 enum { PAUSE_MS = 100, PAUSES = 600 };
 
-/* Whether the call with this result is to be repeated; pauses before it says so. */
+/* Return whether to retry the call that gave this result, after a short pause. */
 static inline int try_again(SaAisErrorT result)
 {
     static int pauses;
