@@ -1,6 +1,6 @@
-"""What is left when guard and executive were both killed: file systems, and what runs elsewhere.
+"""Emergency cleanup for when both the guard and the executive have been killed.
 
-Whoever waited for the guard ends it, before others may do the same: see guard.mounts.
+The guard's parent runs the cleanup commands and unmounts the file systems before another node can take over.
 """
 
 from __future__ import annotations
@@ -14,35 +14,35 @@ from typing import Final
 
 from aisexec_guard.loop import now
 from aisexec_guard.mount_table import entry_at
-from aisexec_guard.mounts import SHUT_DOWN, SHUT_DOWN_DELAY, TRY_AGAIN, UNMOUNT, is_own
+from aisexec_guard.mounts import RETRY_DELAY, SHUT_DOWN, SHUT_DOWN_DELAY, UNMOUNT, is_exclusive
 from aisexec_guard.record import Record
 
-POLL: Final = 0.02
-"""Seconds."""
-ENDING_TIME: Final = 10.0
-"""Seconds for ending commands."""
+POLL_INTERVAL: Final = 0.02
+"""Seconds between checks whether a command has exited."""
+CLEANUP_TIMEOUT: Final = 10.0
+"""Timeout in seconds for a batch of cleanup commands."""
 
 
-def end_abandoned(path: Path) -> None:
-    """In the order of Guard.end."""
-    record = Record(path)  # a new guard waits until we are ready
-    _run_endings(record, [one for one in record.endings if one not in record.last])
+def clean_up_abandoned(path: Path) -> None:
+    """Release what the record at `path` lists, in the same order as `Guard.stop_all`."""
+    record = Record(path)  # holds the record's lock, so a new guard waits for this cleanup
+    _run_cleanups(record, [one for one in record.cleanups if one not in record.last])
     _release_mounts(record)
-    _run_endings(record, record.last)
+    _run_cleanups(record, record.last)
 
 
-def _run_endings(record: Record, components: Iterable[str]) -> None:
-    begun = {component: _begin(*record.endings[component]) for component in components}
-    until = now() + ENDING_TIME
-    for component, pid in begun.items():
+def _run_cleanups(record: Record, components: Iterable[str]) -> None:
+    pids = {component: _spawn(*record.cleanups[component]) for component in components}
+    until = now() + CLEANUP_TIMEOUT
+    for component, pid in pids.items():
         if _has_succeeded(pid, until):
-            del record.endings[component]
-    record.last = [one for one in record.last if one in record.endings]
+            del record.cleanups[component]
+    record.last = [one for one in record.last if one in record.cleanups]
     record.save()
 
 
 def _release_mounts(record: Record) -> None:
-    """The last one first."""
+    """Unmount in reverse order. Shut down and detach a file system that is still busy after the lease."""
     until = record.lease + SHUT_DOWN_DELAY
     while record.mounts:
         directory = record.mounts[-1].directory
@@ -50,16 +50,16 @@ def _release_mounts(record: Record) -> None:
             record.mounts.pop()
             record.save()
         elif now() < until:
-            if not _has_succeeded(_begin(["/bin/sh", "-c", UNMOUNT, directory]), until):
-                time.sleep(TRY_AGAIN)
+            if not _has_succeeded(_spawn(["/bin/sh", "-c", UNMOUNT, directory]), until):
+                time.sleep(RETRY_DELAY)
         else:
-            if is_own(record.mounts[-1], entry):
-                _has_succeeded(_begin([sys.executable, "-I", "-S", "-c", SHUT_DOWN, directory]), now() + 1.0)
-            _has_succeeded(_begin(["umount", "-l", directory]), now() + 1.0)
+            if is_exclusive(record.mounts[-1], entry):
+                _has_succeeded(_spawn([sys.executable, "-I", "-S", "-c", SHUT_DOWN, directory]), now() + 1.0)
+            _has_succeeded(_spawn(["umount", "-l", directory]), now() + 1.0)
 
 
-def _begin(argv: list[str], env: Mapping[str, str] = os.environ) -> int:
-    """Its process id, 0 if it cannot be started."""
+def _spawn(argv: list[str], env: Mapping[str, str] = os.environ) -> int:
+    """Start a command and return its process id, or 0 if it cannot be started."""
     try:
         return os.posix_spawnp(argv[0], argv, {**os.environ, **env})
     except OSError:
@@ -67,10 +67,10 @@ def _begin(argv: list[str], env: Mapping[str, str] = os.environ) -> int:
 
 
 def _has_succeeded(pid: int, until: float) -> bool:
-    """By then."""
+    """Wait for a child process, and return True if it exits with status 0 before the deadline."""
     while pid and now() < until:
         ended, status = os.waitpid(pid, os.WNOHANG)
         if ended:
             return status == 0
-        time.sleep(POLL)
+        time.sleep(POLL_INTERVAL)
     return False

@@ -1,8 +1,8 @@
-"""IP addresses that this node holds for services.
+"""Virtual IPs that this node holds for services.
 
-Before one is taken its neighbours are asked whether somebody has it; then all are told that it is here.  If
-another host asks at the same time, or has taken it all the same, the lower link address gets it.
-The kernel gets each for little longer than the lease, so that it goes even if nobody is left to remove it.
+The guard probes for duplicates before it adds an address, and announces the address afterwards. If two hosts
+probe for or hold the same address at once, the lower link address wins. Each address has a kernel lifetime
+slightly longer than the lease, so it disappears even if the guard is killed.
 """
 
 from __future__ import annotations
@@ -21,77 +21,77 @@ from aisexec_guard.netlink import Assigned, Netlink
 
 PROBES: Final = 3
 PROBE_INTERVAL: Final = 0.04
-"""Seconds: a neighbour on the same link answers within a millisecond, if its kernel is not overloaded."""
+"""Seconds between probes. A host on the same link replies within a millisecond unless it is overloaded."""
 ANNOUNCEMENTS: Final = (0.0, 0.2, 1.0, 3.0)
-"""Seconds behind the takeover: one may be lost, and some switches learn slowly."""
-ASK_AGAIN: Final = 1.0
-"""Seconds behind the takeover: another host may have asked when we did, and not have been heard."""
-LONGEST: Final = 365 * 24 * 3600
-"""Seconds."""
-SPARE_TIME: Final = 1
-"""Seconds that the kernel keeps an address behind the lease, when the guard should have removed it."""
+"""Seconds after a takeover at which the address is announced: packets get lost, and switches can be slow."""
+RECHECK_DELAY: Final = 1.0
+"""Seconds from a takeover to a second duplicate check, in case another host's probes were lost."""
+LIFETIME_MAX: Final = 365 * 24 * 3600
+"""The longest kernel lifetime of an address, in seconds."""
+LIFETIME_MARGIN: Final = 1
+"""Seconds by which an address's kernel lifetime exceeds the lease, so that the guard removes it first."""
 
-GONE: Final = (errno.EADDRNOTAVAIL, errno.ENODEV, errno.ESRCH)
+ALREADY_REMOVED: Final = (errno.EADDRNOTAVAIL, errno.ENODEV, errno.ESRCH)
 
-Answer = Callable[[str], object]
-"""With what is wrong, or nothing."""
-Contested = Callable[[str, str, bool], object]
-"""With an address that another host has, too, how that is known, and whether we have given it up."""
+ReplyCallback = Callable[[str], object]
+"""A completion callback. It receives an error text, or "" on success."""
+ConflictCallback = Callable[[str, str, bool], object]
+"""A callback for a duplicate address. It receives the address, a description, and whether this node lost."""
 
 
-class Held:
-    """An address of ours."""
+class VirtualIp:
+    """A virtual IP that this node holds or is about to add, with its network device."""
 
     def __init__(self, assigned: Assigned, device: Device) -> None:
         self.assigned = assigned
         self.device = device
         self.until = 0.0
-        """When the kernel removes it."""
+        """The time at which the kernel removes the address unless it is renewed."""
 
 
-class Question(NamedTuple):
-    """Whose an address is: its neighbours are being asked."""
+class Probe(NamedTuple):
+    """A duplicate address check in progress."""
 
     text: str
-    held: Held
-    taken: Answer
-    """Called with who has it."""
-    free: Callable[[], object]
-    """Called when nobody has answered."""
+    held: VirtualIp
+    on_failure: ReplyCallback
+    """Called with an error text if another host has the address, or if the probe fails or is cancelled."""
+    on_free: Callable[[], object]
+    """Called if no other host claims the address."""
 
 
 class Addresses:
-    """By their text, as the executive writes it."""
+    """The virtual IPs of this node, keyed by the text that the executive sends, such as 192.0.2.10/24."""
 
-    def __init__(self, loop: Loop, contested: Contested) -> None:
+    def __init__(self, loop: Loop, on_conflict: ConflictCallback) -> None:
         self._loop = loop
-        self._contested = contested
+        self._on_conflict = on_conflict
         self._netlink = Netlink()
         self._neighbours = Neighbours(loop)
-        self._held: dict[str, Held] = {}
+        self._held: dict[str, VirtualIp] = {}
         self._lease = 0.0
-        self._questions: dict[str, Question] = {}
+        self._probes: dict[str, Probe] = {}
 
-    def add(self, text: str, device: str, answer: Answer) -> None:
-        """Take it, unless somebody else has it."""
+    def add(self, text: str, device: str, answer: ReplyCallback) -> None:
+        """Add an address unless another host already has it."""
         if text in self._held:
             answer("")
             return
         try:
-            assigned = self._place(text, device)
-            held = Held(assigned, find_device(assigned.device))
-            if not held.device.link_address:  # nobody to ask
+            assigned = self._choose_device(text, device)
+            held = VirtualIp(assigned, find_device(assigned.device))
+            if not held.device.link_address:  # not Ethernet, so probing is impossible
                 self._take(text, held, answer)
                 return
         except (OSError, ValueError) as error:
-            answer(_reason(text, error))
+            answer(_error_text(text, error))
             return
-        self._give_up(text)
-        self._ask(Question(text, held, answer, partial(self._take, text, held, answer)))
+        self._cancel_probe(text)
+        self._start_probe(Probe(text, held, answer, partial(self._take, text, held, answer)))
 
     def remove(self, text: str) -> str:
-        """Give it up; it may be gone already.  What is wrong, or nothing."""
-        self._give_up(text)
+        """Remove an address if it is present. Return an error text, or "" on success."""
+        self._cancel_probe(text)
         held = self._held.pop(text, None)
         try:
             if held is not None:
@@ -99,17 +99,17 @@ class Addresses:
             else:
                 self._remove_leftover(text)
         except (OSError, ValueError) as error:
-            if not isinstance(error, OSError) or error.errno not in GONE:
-                return _reason(text, error)
+            if not isinstance(error, OSError) or error.errno not in ALREADY_REMOVED:
+                return _error_text(text, error)
         return ""
 
-    def give_up_taking(self) -> None:
-        """Those whose neighbours are being asked."""
-        for text in list(self._questions):
-            self._give_up(text)
+    def cancel_probes(self) -> None:
+        """Cancel all duplicate checks in progress, and with them the pending additions."""
+        for text in list(self._probes):
+            self._cancel_probe(text)
 
     def renew(self, until: float) -> None:
-        """The lease: how long the kernel may keep them."""
+        """Extend the kernel lifetime of every address to cover a lease that lasts until `until`."""
         self._lease = until
         for held in self._held.values():
             if held.until < until:
@@ -117,34 +117,34 @@ class Addresses:
                     self._assign(held)
 
     def announce(self) -> None:
-        """All of them, again."""
+        """Announce all held addresses to the neighbours again."""
         for text, held in self._held.items():
             self._announce(text, held, ANNOUNCEMENTS)
 
-    # Where it belongs.
+    # Choosing the device.
 
-    def _place(self, text: str, device: str) -> Assigned:
-        """Raises ValueError with the reason, or OSError."""
+    def _choose_device(self, text: str, device: str) -> Assigned:
+        """Choose the device and prefix length for an address. Raises ValueError or OSError."""
         family, address, prefix = parse_address(text)
         present = self._netlink.assigned()
         for each in present:
             if each.address == address and each.permanent:
                 name = socket.if_indextoname(each.device)
-                raise ValueError(f"this node has it on {name} already, not from AMF: remove it there")
-        near = [
+                raise ValueError(f"this node already has it on {name}, outside cluster control; remove it")
+        same_subnet = [
             each
             for each in present
             if each.family == family
-            and (each.permanent or each.prefix < 8 * len(address))  # none of ours
+            and (each.permanent or each.prefix < 8 * len(address))  # skip virtual IPs that the guard added
             and _same_network(each.address, address, min(each.prefix, prefix))
             and (not device or socket.if_indextoname(each.device) == device)
         ]
-        if near:
-            # A host's address: no route goes with it, and no other address of that network.
-            index = max(near, key=lambda each: each.prefix).device
+        if same_subnet:
+            # Use a host prefix, so that removing the address takes no route or other address with it.
+            index = max(same_subnet, key=lambda each: each.prefix).device
             return Assigned(family, address, 8 * len(address), index, permanent=False)
         if not device:
-            raise ValueError("no network device has an address in its network: name one, as in device = eth0")
+            raise ValueError("no network device has an address in this subnet; set one, as in device = eth0")
         try:
             index = socket.if_nametoindex(device)
         except OSError:
@@ -152,105 +152,105 @@ class Addresses:
         return Assigned(family, address, prefix, index, permanent=False)
 
     def _remove_leftover(self, text: str) -> None:
-        """An earlier guard of this node may have been killed with it."""
+        """Remove an address that a killed guard may have left behind."""
         _, address, _ = parse_address(text)
         for each in self._netlink.assigned():
             if each.address == address and not each.permanent:
                 self._netlink.withdraw(each)
 
-    # Taking it.
+    # Probing and takeover.
 
-    def _ask(self, question: Question) -> None:
-        text, held = question.text, question.held
+    def _start_probe(self, probe: Probe) -> None:
+        text, held = probe.text, probe.held
         try:
-            self._neighbours.listen(held.device, held.assigned.address, partial(self._heard, question))
+            self._neighbours.listen(held.device, held.assigned.address, partial(self._on_claim, probe))
         except OSError as error:
-            _cannot_ask(question, error)
+            _fail_probe(probe, error)
             return
-        self._questions[text] = question
-        self._ask_again(question, PROBES)
+        self._probes[text] = probe
+        self._send_probe(probe, PROBES)
 
-    def _ask_again(self, question: Question, times: int) -> None:
-        if self._questions.get(question.text) is not question:
+    def _send_probe(self, probe: Probe, times: int) -> None:
+        if self._probes.get(probe.text) is not probe:
             return
         if times == 0:
-            self._finish(question)
-            question.free()
+            self._finish(probe)
+            probe.on_free()
             return
         try:
-            self._neighbours.ask(question.held.device, question.held.assigned.address)
+            self._neighbours.probe(probe.held.device, probe.held.assigned.address)
         except OSError as error:
-            self._finish(question)
-            _cannot_ask(question, error)
+            self._finish(probe)
+            _fail_probe(probe, error)
             return
-        self._loop.call_later(PROBE_INTERVAL, partial(self._ask_again, question, times - 1))
+        self._loop.call_later(PROBE_INTERVAL, partial(self._send_probe, probe, times - 1))
 
-    def _heard(self, question: Question, owner: bytes, asks: bool) -> None:
-        text, device = question.text, question.held.device
-        if asks and device.link_address < owner:
-            return  # he hears us, too
-        self._finish(question)
-        does = "wants it, too," if asks else "answers for it"
-        why = f"{text} is taken: {owner.hex(':') or 'another host'} {does} on {device.name}"
+    def _on_claim(self, probe: Probe, owner: bytes, is_probe: bool) -> None:
+        text, device = probe.text, probe.held.device
+        if is_probe and device.link_address < owner:
+            return  # this node wins the tie, and the other host backs off when it sees our probe
+        self._finish(probe)
+        action = "is also probing for it" if is_probe else "answers for it"
+        why = f"{text} is in use: {owner.hex(':') or 'another host'} {action} on {device.name}"
         if text not in self._held:
-            question.taken(why)
-        elif not asks:
-            self._fight(text, owner, why)
+            probe.on_failure(why)
+        elif not is_probe:
+            self._resolve_conflict(text, owner, why)
 
-    def _fight(self, text: str, owner: bytes, why: str) -> None:
-        """For an address that we have, and he has, too."""
+    def _resolve_conflict(self, text: str, owner: bytes, why: str) -> None:
+        """Resolve a conflict over an address that two hosts hold: the lower link address keeps it."""
         held = self._held[text]
         wins = held.device.link_address < owner
         if wins:
             self._announce(text, held, ANNOUNCEMENTS)
         else:
             self.remove(text)
-        self._contested(text, why, not wins)
+        self._on_conflict(text, why, not wins)
 
-    def _give_up(self, text: str) -> None:
-        if (question := self._questions.get(text)) is not None:
-            self._finish(question)
+    def _cancel_probe(self, text: str) -> None:
+        if (probe := self._probes.get(text)) is not None:
+            self._finish(probe)
             if text not in self._held:
-                question.taken(f"{text} was given up before it was taken")
+                probe.on_failure(f"adding {text} was cancelled")
 
-    def _finish(self, question: Question) -> None:
-        del self._questions[question.text]
-        self._neighbours.forget(question.held.assigned.address)
+    def _finish(self, probe: Probe) -> None:
+        del self._probes[probe.text]
+        self._neighbours.forget(probe.held.assigned.address)
 
-    def _take(self, text: str, held: Held, answer: Answer) -> None:
+    def _take(self, text: str, held: VirtualIp, answer: ReplyCallback) -> None:
         try:
             self._assign(held)
         except OSError as error:
-            answer(_reason(text, error))
+            answer(_error_text(text, error))
             return
         self._held[text] = held
         self._announce(text, held, ANNOUNCEMENTS)
         if held.device.link_address:
-            self._loop.call_later(ASK_AGAIN, partial(self._look_again, text, held))
+            self._loop.call_later(RECHECK_DELAY, partial(self._recheck, text, held))
         answer("")
 
-    def _look_again(self, text: str, held: Held) -> None:
-        """Whether we alone have it."""
+    def _recheck(self, text: str, held: VirtualIp) -> None:
+        """Probe again to verify that no other host has the address."""
         if self._held.get(text) is held:
-            self._ask(Question(text, held, lambda why: None, lambda: None))
+            self._start_probe(Probe(text, held, lambda why: None, lambda: None))
 
-    def _assign(self, held: Held) -> None:
-        # Never for ever, as an administrator's is.
-        seconds = min(max(1, math.ceil(self._lease - now()) + SPARE_TIME), LONGEST)
+    def _assign(self, held: VirtualIp) -> None:
+        # The lifetime is always finite: a permanent address is taken for the administrator's.
+        seconds = min(max(1, math.ceil(self._lease - now()) + LIFETIME_MARGIN), LIFETIME_MAX)
         held.until = now() + seconds
         self._netlink.assign(held.assigned, seconds)
 
-    def _announce(self, text: str, held: Held, times: tuple[float, ...]) -> None:
+    def _announce(self, text: str, held: VirtualIp, times: tuple[float, ...]) -> None:
         if self._held.get(text) is not held or not held.device.link_address:
             return
-        with suppress(OSError):  # no cable: nobody could hear it
+        with suppress(OSError):  # the link is down, so no host could receive it
             self._neighbours.announce(held.device, held.assigned.address)
         if len(times) > 1:
             self._loop.call_later(times[1] - times[0], partial(self._announce, text, held, times[1:]))
 
 
 def parse_address(text: str) -> tuple[int, bytes, int]:
-    """Family, address, length of the prefix.  Raises ValueError."""
+    """Parse ADDRESS[/PREFIX] into family, packed address and prefix length. Raises ValueError."""
     address, _, prefix = text.partition("/")
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
@@ -261,7 +261,7 @@ def parse_address(text: str) -> tuple[int, bytes, int]:
     if not prefix:
         return family, packed, longest
     if not prefix.isdecimal() or not 0 < int(prefix) <= longest:
-        raise ValueError(f"behind the / the length of its network's prefix is wanted, 1 to {longest}")
+        raise ValueError(f"the prefix length after the / must be from 1 to {longest}")
     return family, packed, int(prefix)
 
 
@@ -270,10 +270,10 @@ def _same_network(one: bytes, other: bytes, prefix: int) -> bool:
     return int.from_bytes(one, "big") >> shift == int.from_bytes(other, "big") >> shift
 
 
-def _cannot_ask(question: Question, error: OSError) -> None:
-    question.taken(_reason(question.text, error))
+def _fail_probe(probe: Probe, error: OSError) -> None:
+    probe.on_failure(_error_text(probe.text, error))
 
 
-def _reason(text: str, error: OSError | ValueError) -> str:
+def _error_text(text: str, error: OSError | ValueError) -> str:
     why = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
     return f"{text}: {why}"

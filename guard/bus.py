@@ -1,6 +1,6 @@
-"""A connection to the D-Bus of this machine, without waiting for it.
+"""A non-blocking connection to the system D-Bus.
 
-What is sent and read is jeepney's affair, which is not there everywhere: then there is no connection.
+The optional jeepney library encodes and parses the messages. Without it, connecting fails.
 """
 
 from __future__ import annotations
@@ -18,100 +18,98 @@ if TYPE_CHECKING:
 BUS: Final = "org.freedesktop.DBus"
 BUS_PATH: Final = "/org/freedesktop/DBus"
 READ_MAX: Final = 64 * 1024
-"""Bytes at once."""
-UNSENT_MAX: Final = 4 * 1024 * 1024
-"""Bytes that the bus has not read: then it hangs."""
-SEND_AGAIN: Final = 0.01
-"""Seconds."""
-CONNECT_TIME: Final = 5.0
-"""Seconds for the bus to answer the first call."""
+"""The most bytes read from the socket in one call."""
+SEND_BUFFER_MAX: Final = 4 * 1024 * 1024
+"""The bus counts as hung when more than this many bytes are waiting to be sent to it."""
+SEND_RETRY_DELAY: Final = 0.01
+"""Seconds before a blocked send is retried."""
+CONNECT_TIMEOUT: Final = 5.0
+"""Seconds that the bus has to authenticate the connection and answer the first call."""
 
 
 class Reply(NamedTuple):
-    """To a call."""
-
     body: tuple[Any, ...]
     error: str = ""
-    """Its name."""
+    """The D-Bus error name, or "" on success."""
 
     @property
     def text(self) -> str:
-        """What an error says."""
+        """The message of an error reply, or the error's name if there is no message."""
         return str(self.body[0]) if self.body else self.error
 
 
 class Signal(NamedTuple):
-    """That somebody on the bus has sent."""
-
     path: str
     member: str
     body: tuple[Any, ...]
 
 
 class Bus:
-    """Until it is lost."""
+    """One connection to D-Bus. It does not reconnect once it is lost."""
 
     def __init__(
         self,
         loop: Loop,
         connected: Callable[[], object],
-        heard: Callable[[Signal], object],
+        on_signal: Callable[[Signal], object],
         lost: Callable[[str], object],
     ) -> None:
-        """connected: calls can be made.  lost: called once, with why.  Raises OSError."""
+        """Start connecting. Raises OSError.
+
+        `connected` is called when method calls can be made, and `lost` once, with the reason, on closing.
+        """
         try:
             import jeepney
         except ImportError:
             raise OSError(0, "python3-jeepney is not installed") from None
         self._jeepney = jeepney
         self._loop = loop
-        self._connected, self._heard, self._lost = connected, heard, lost
+        self._connected, self._on_signal, self._lost = connected, on_signal, lost
         self._login = jeepney.auth.Authenticator()
         self._parser = jeepney.Parser()
         self._replies: dict[int, Callable[[Reply], object]] = {}
         self._serial = 0
-        self._unsent = bytearray()
+        self._send_buffer = bytearray()
         self._blocked = False
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         try:
             self._socket.connect(jeepney.find_system_bus())
         except (OSError, ValueError, RuntimeError) as error:
             self._socket.close()
-            raise OSError(0, f"the bus cannot be reached: {error}") from None
-        self._patience = loop.call_later(CONNECT_TIME, lambda: self.close("the bus does not answer"))
+            raise OSError(0, f"cannot connect to D-Bus: {error}") from None
+        self._connect_timer = loop.call_later(CONNECT_TIMEOUT, lambda: self.close("D-Bus is not responding"))
         loop.watch(self._socket.fileno(), self._receive)
         self._send(self._login.data_to_send() or b"")
 
     def close(self, why: str) -> None:
-        """It is of no use any more."""
+        """Close the connection if it is open, and pass the reason to the `lost` callback."""
         if self._socket.fileno() >= 0:
-            self._patience.cancel()
+            self._connect_timer.cancel()
             self._loop.forget(self._socket.fileno())
             self._socket.close()
             self._lost(why)
 
     def call(
         self,
-        where: tuple[str, str, str],
+        target: tuple[str, str, str],
         member: str,
         signature: str,
         body: tuple[Any, ...],
         done: Callable[[Reply], object],
     ) -> None:
-        """where: name on the bus, object and interface."""
-        name, path, interface = where
+        """Call a method asynchronously. `target` is the bus name, the object path and the interface."""
+        name, path, interface = target
         address = self._jeepney.DBusAddress(path, name, interface)
         message = self._jeepney.new_method_call(address, member, signature or None, body)
         self._serial += 1
         self._replies[self._serial] = done
         self._send(message.serialise(self._serial))
 
-    def ask_bus(self, member: str, done: Callable[[Reply], object], *body: str) -> None:
-        """The bus itself."""
+    def call_bus(self, member: str, done: Callable[[Reply], object], *body: str) -> None:
         self.call((BUS, BUS_PATH, BUS), member, "s" * len(body), body, done)
 
     def _send(self, data: bytes) -> None:
-        self._unsent += data
+        self._send_buffer += data
         if not self._blocked:
             self._flush()
 
@@ -120,59 +118,59 @@ class Bus:
         if self._socket.fileno() < 0:
             return
         try:
-            while self._unsent:
-                del self._unsent[: self._socket.send(self._unsent)]
+            while self._send_buffer:
+                del self._send_buffer[: self._socket.send(self._send_buffer)]
         except BlockingIOError:
-            if len(self._unsent) > UNSENT_MAX:
-                self._close_soon("the bus does not read")
+            if len(self._send_buffer) > SEND_BUFFER_MAX:
+                self._close_soon("D-Bus is not reading requests")
             self._blocked = True
-            self._loop.call_later(SEND_AGAIN, self._flush)
+            self._loop.call_later(SEND_RETRY_DELAY, self._flush)
         except OSError as error:
-            self._close_soon(f"the bus: {error.strerror}")
+            self._close_soon(f"D-Bus error: {error.strerror}")
 
     def _close_soon(self, why: str) -> None:
-        """Who has just asked for something expects nothing before he is ready."""
+        """Close on the next loop iteration, so that the `lost` callback never runs inside a method call."""
         self._loop.call_later(0.0, lambda: self.close(why))
 
     def _receive(self) -> None:
         try:
             data = self._socket.recv(READ_MAX)
             if not data:
-                self.close("the bus has ended")
+                self.close("D-Bus closed the connection")
             elif self._login.authenticated:
-                self._take(data)
+                self._parse(data)
             else:
                 self._log_in(data)
         except BlockingIOError:
             return
         except (OSError, ValueError, LookupError, struct.error) as error:
-            self.close(f"the bus: {error}")
+            self.close(f"D-Bus error: {error}")
 
     def _log_in(self, data: bytes) -> None:
         self._login.feed(data)
         if self._login.authenticated:
             self._send(self._jeepney.auth.BEGIN)
-            self.ask_bus("Hello", self._greeted)
+            self.call_bus("Hello", self._on_hello_reply)
 
-    def _greeted(self, reply: Reply) -> None:
-        self._patience.cancel()
+    def _on_hello_reply(self, reply: Reply) -> None:
+        self._connect_timer.cancel()
         if reply.error:
-            self.close(f"the bus refuses us: {reply.text}")
+            self.close(f"D-Bus refused the connection: {reply.text}")
         else:
             self._connected()
 
-    def _take(self, data: bytes) -> None:
+    def _parse(self, data: bytes) -> None:
         for message in self._parser.feed(data):
             if self._socket.fileno() < 0:
                 return
-            self._hear(message)
+            self._dispatch(message)
 
-    def _hear(self, message: Message) -> None:
+    def _dispatch(self, message: Message) -> None:
         fields, kinds = self._jeepney.HeaderFields, self._jeepney.MessageType
-        known, kind = message.header.fields, message.header.message_type
+        header, kind = message.header.fields, message.header.message_type
         if kind is kinds.signal:
-            self._heard(Signal(known[fields.path], known[fields.member], message.body))
+            self._on_signal(Signal(header[fields.path], header[fields.member], message.body))
         elif kind in (kinds.method_return, kinds.error):
-            done = self._replies.pop(known[fields.reply_serial], None)
+            done = self._replies.pop(header[fields.reply_serial], None)
             if done is not None:
-                done(Reply(message.body, known.get(fields.error_name, "")))
+                done(Reply(message.body, header.get(fields.error_name, "")))

@@ -1,4 +1,4 @@
-"""Starting a program that inherits nothing of the executive's: it may be real-time, locked and unkillable."""
+"""Start a program without the executive's real-time priority, raised limits and OOM protection."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from functools import cache
 from typing import Final, NoReturn
 
 from aisexec_guard.groups import Group
-from aisexec_guard.identity import AS_GUARD, Identity, NotPreparedError, take_on
+from aisexec_guard.identity import AS_GUARD, Identity, NotPreparedError, apply_identity
 
-PASSED_ON: Final = ("PATH", "HOME", "LANG")
-"""Of the guard's own environment, where the component names none."""
+INHERITED_VARIABLES: Final = ("PATH", "HOME", "LANG")
+"""Variables that a child inherits from the guard, unless its component sets them."""
 
 PR_SET_PDEATHSIG: Final = 1
 PR_SET_CHILD_SUBREAPER: Final = 36
-"""linux/prctl.h"""
+"""prctl(2) options from linux/prctl.h."""
 
 LIMITS: Final = {
     resource.RLIMIT_NOFILE: (1024, 524288),
@@ -27,7 +27,7 @@ LIMITS: Final = {
     resource.RLIMIT_RTPRIO: (0, 0),
     resource.RLIMIT_NICE: (0, 0),
 }
-"""Soft and hard, as systemd has them for services; those that the executive's unit raises."""
+"""systemd's default soft and hard limits for the resources whose limits the executive's unit raises."""
 
 DESCRIPTORS_MAX: Final = 2**31 - 1
 
@@ -35,12 +35,12 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def adopt_orphans() -> None:
-    """Whose parent ends becomes our child, not init's."""
+    """Make this process a subreaper, so that orphaned descendants become its children instead of init's."""
     _libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
-def end_with_parent(parent: int, number: int = signal.SIGKILL) -> None:
-    """Get that signal if it is killed.  Raises ProcessLookupError when that has happened already."""
+def set_parent_death_signal(parent: int, number: int = signal.SIGKILL) -> None:
+    """Have the kernel signal this process when its parent dies. Raises ProcessLookupError if it is dead."""
     _libc.prctl(PR_SET_PDEATHSIG, number, 0, 0, 0)
     if os.getppid() != parent:
         raise ProcessLookupError
@@ -49,19 +49,22 @@ def end_with_parent(parent: int, number: int = signal.SIGKILL) -> None:
 def start_child(
     argv: Sequence[str], env: Mapping[str, str], group: Group, output: int, identity: Identity = AS_GUARD
 ) -> tuple[int, int]:
-    """Its process id, and a pipe that says why it cannot be executed, or is closed when it is."""
+    """Fork and execute a program. Return its process id and the read end of an error pipe.
+
+    The pipe delivers an error text if the program cannot be executed, and is closed empty otherwise.
+    """
     problem, report = os.pipe()
     guard = os.getpid()
-    _changed_signals()  # not anew in each child
+    _changed_signals()  # fill the cache once, not in every child
     pid = os.fork()
     if pid == 0:
-        _become(argv, env, group, output, report, guard, identity)
+        _exec_child(argv, env, group, output, report, guard, identity)
     os.close(report)
-    group.add(pid)  # it does so itself, too; but it may be killed before it gets that far
+    group.add(pid)  # the child also joins by itself, but may be killed before it does
     return pid, problem
 
 
-def _become(
+def _exec_child(
     argv: Sequence[str],
     env: Mapping[str, str],
     group: Group,
@@ -74,31 +77,31 @@ def _become(
         _reset_signals()
         for target in (1, 2):
             os.dup2(output, target)
-        # We may have more open than it is allowed.
+        # The guard may have descriptors open above the child's limit.
         os.closerange(3, report)
         os.closerange(report + 1, DESCRIPTORS_MAX)
         os.setsid()
         group.add(os.getpid())
         reset_scheduling()
         _reset_privileges()
-        os.dup2(_readable(identity.input), 0)
+        os.dup2(_input_file(identity.input), 0)
         os.umask(0o022)
-        own = take_on(identity)
-        end_with_parent(guard)  # another user's process forgets what was set before
-        passed_on = {name: os.environ[name] for name in PASSED_ON if name in os.environ}
-        os.execvpe(argv[0], list(argv), {**passed_on, **own, **group.mark, **env})
+        own = apply_identity(identity)
+        set_parent_death_signal(guard)  # must follow the change of user, which clears the parent-death signal
+        inherited = {name: os.environ[name] for name in INHERITED_VARIABLES if name in os.environ}
+        os.execvpe(argv[0], list(argv), {**inherited, **own, **group.mark, **env})
     except NotPreparedError as error:
         os.write(report, str(error).encode("utf-8", "replace"))
     except OSError as error:
-        os.write(report, why_not(argv[0], error).encode("utf-8", "replace"))
+        os.write(report, describe_exec_error(argv[0], error).encode("utf-8", "replace"))
     except BaseException as error:
         os.write(report, repr(error).encode("utf-8", "replace"))
     finally:
         os._exit(127)
 
 
-def _readable(text: str) -> int:
-    """A file with this content, which nobody else sees."""
+def _input_file(text: str) -> int:
+    """Return the descriptor of an anonymous file that contains `text`."""
     if not text:
         return os.open(os.devnull, os.O_RDONLY)
     file = os.memfd_create("input")
@@ -116,13 +119,13 @@ def _reset_signals() -> None:
 
 @cache
 def _changed_signals() -> list[int]:
-    """Those that the guard does not treat as usual.  The C library keeps some for itself: None."""
+    """Return the signals whose handler is not the default, except those reserved by the C library."""
     usual = (signal.SIG_DFL, None)
     return [number for number in signal.valid_signals() if signal.getsignal(number) not in usual]
 
 
 def reset_scheduling() -> None:
-    """Ordinary priority."""
+    """Give this process the normal scheduling policy and priority."""
     with suppress(OSError):
         os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
         os.setpriority(os.PRIO_PROCESS, 0, 0)
@@ -139,8 +142,8 @@ def _reset_privileges() -> None:
             resource.setrlimit(limit, (soft, hard))
 
 
-def why_not(program: str, error: OSError) -> str:
-    """For whoever wrote the command into amf.conf."""
+def describe_exec_error(program: str, error: OSError) -> str:
+    """Return an error text that explains why a program could not be executed."""
     if isinstance(error, FileNotFoundError) and "/" in program and os.path.exists(program):
-        return f"{program} cannot be started: the interpreter that its first line names does not exist"
+        return f"{program} cannot be started: the interpreter in its #! line does not exist"
     return f"{program} cannot be started: {error.strerror}"

@@ -1,6 +1,6 @@
-"""The executive that the guard works for: the one that has started it, and after it those that come anew.
+"""The guard's connection to the executive that started it, or to a restarted executive.
 
-They find it by a socket beside its record, which is for root and the user who runs the executive.
+A restarted executive connects to a socket next to the record file, open only to root and the guard's user.
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ from typing import Final
 
 from aisexec_guard.lines import decode_request, encode
 from aisexec_guard.loop import Loop
-from aisexec_guard.processes import look_at
+from aisexec_guard.processes import process_info
 from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, SOCKET_SUFFIX, Notice, Report, Request
 
-UNSENT_MAX: Final = 4 * 1024 * 1024
-"""Bytes that the executive has not read: then it is as good as gone."""
-SEND_AGAIN: Final = 0.01
-"""Seconds."""
+SEND_BUFFER_MAX: Final = 4 * 1024 * 1024
+"""The connection is closed when more than this many bytes are waiting to be sent to the executive."""
+SEND_RETRY_DELAY: Final = 0.01
+"""Seconds before a blocked send is retried."""
 CREDENTIALS: Final = struct.Struct("3i")
-"""struct ucred: process, user, group."""
+"""struct ucred: process id, user id, group id."""
 
 
 class Channel:
-    """Lines to and from an executive."""
+    """A non-blocking connection to one executive, which carries one message per line."""
 
     def __init__(
         self,
@@ -41,28 +41,28 @@ class Channel:
         self._handle = handle
         self._closed = closed
         self._incoming = b""
-        self._unsent = bytearray()
+        self._send_buffer = bytearray()
         self._blocked = False
         sock.setblocking(False)
         loop.watch(sock.fileno(), self._receive)
 
     def send(self, report: Report) -> None:
-        """Returns at once."""
-        self._unsent += encode(report)
+        """Queue a report for the executive without blocking."""
+        self._send_buffer += encode(report)
         if not self._blocked:
             self._flush()
 
     def _flush(self) -> None:
         self._blocked = False
         try:
-            while self._unsent:
-                del self._unsent[: self._socket.send(self._unsent)]
+            while self._send_buffer:
+                del self._send_buffer[: self._socket.send(self._send_buffer)]
         except BlockingIOError:
-            if len(self._unsent) > UNSENT_MAX:
+            if len(self._send_buffer) > SEND_BUFFER_MAX:
                 self.close()
             else:
                 self._blocked = True
-                self._loop.call_later(SEND_AGAIN, self._flush)
+                self._loop.call_later(SEND_RETRY_DELAY, self._flush)
         except OSError:
             self.close()
 
@@ -84,7 +84,7 @@ class Channel:
                 self.send(Notice(f"The guard {NOT_UNDERSTOOD}: {error}"))
 
     def close(self) -> None:
-        """It is gone."""
+        """Close the connection if it is open, and call the `closed` callback."""
         if self._socket.fileno() >= 0:
             self._loop.forget(self._socket.fileno())
             self._socket.close()
@@ -92,25 +92,25 @@ class Channel:
 
 
 class Executives:
-    """One at a time."""
+    """Listens for executives and serves one at a time. A new connection replaces the current one."""
 
     def __init__(
         self,
         loop: Loop,
         record: Path,
         handle: Callable[[Request], object],
-        came: Callable[[], object],
-        gone: Callable[[], object],
+        on_connect: Callable[[], object],
+        on_disconnect: Callable[[], object],
     ) -> None:
-        """came: another one has connected."""
+        """Start listening. `on_connect` and `on_disconnect` are called as executives come and go."""
         self._loop = loop
         self._path = path = record.with_suffix(SOCKET_SUFFIX)
         self._handle = handle
-        self._came = came
-        self._gone = gone
+        self._on_connect = on_connect
+        self._on_disconnect = on_disconnect
         self._channel: Channel | None = None
         self._listener: socket.socket | None = None
-        with suppress(OSError):  # then everything ends with the executive
+        with suppress(OSError):  # without a listener, services cannot survive a restart of the executive
             path.unlink(missing_ok=True)
             self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
             before = os.umask(0o177)
@@ -123,45 +123,44 @@ class Executives:
             loop.watch(self._listener.fileno(), self._accept)
 
     @property
-    def connected(self) -> bool:
-        """There is one."""
+    def is_connected(self) -> bool:
         return self._channel is not None
 
-    def take(self, sock: socket.socket) -> None:
-        """Its socket: from now on it is the one."""
+    def attach(self, sock: socket.socket) -> None:
+        """Serve the executive on this socket, and close any previous connection."""
         if self._channel is not None:
             self._channel.close()
         self._channel = Channel(self._loop, sock, self._handle, self._closed)
 
     def send(self, report: Report) -> None:
-        """If one is there; the next one is told what it has to know when it comes."""
+        """Send a report, or drop it if no executive is connected. The next one gets the inventory."""
         if self._channel is not None:
             self._channel.send(report)
 
     def close(self) -> None:
-        """Nobody finds us any more."""
+        """Remove the listening socket's file, so that no further executive can connect."""
         if self._listener is not None:
             self._path.unlink(missing_ok=True)
 
     def _closed(self) -> None:
         self._channel = None
-        self._gone()
+        self._on_disconnect()
 
     def _accept(self) -> None:
         assert self._listener is not None
         try:
             sock, _ = self._listener.accept()
         except OSError:
-            return  # it has gone again
+            return  # the client has already disconnected
         if credentials(sock)[1] not in (0, os.geteuid()):
             sock.close()
             return
-        self.take(sock)
-        self._came()
+        self.attach(sock)
+        self._on_connect()
 
 
 def credentials(sock: socket.socket) -> tuple[int, int, int]:
-    """Process, user and group at the other end."""
+    """Return the process id, user id and group id of a socket's peer."""
     process, user, group = CREDENTIALS.unpack(
         sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
     )
@@ -169,12 +168,12 @@ def credentials(sock: socket.socket) -> tuple[int, int, int]:
 
 
 def find_guard(record: Path) -> tuple[socket.socket, int] | None:
-    """A connection to the guard that has this record, and the process that waits for it."""
+    """Connect to the running guard of a record file. Return the socket and the pid of the guard's parent."""
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
     with suppress(OSError), _address(record.with_suffix(SOCKET_SUFFIX)) as address:
         sock.connect(address)
         process, user, _ = credentials(sock)
-        if user in (0, os.geteuid()) and (guard := look_at(process)) is not None:
+        if user in (0, os.geteuid()) and (guard := process_info(process)) is not None:
             return sock, guard.parent
     sock.close()
     return None
@@ -182,7 +181,7 @@ def find_guard(record: Path) -> tuple[socket.socket, int] | None:
 
 @contextmanager
 def _address(path: Path) -> Iterator[str]:
-    """A socket's name has room for 107 bytes; a directory's may be longer."""
+    """Yield a short alias for a socket path, because socket addresses are limited to 107 bytes."""
     directory = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{directory}/{path.name}"

@@ -1,14 +1,15 @@
-"""The process between `aisexec-lck run` and its command: all that the command starts ends with the lock.
+"""The supervisor between `aisexec-lck run` and its command. It ensures that no process outlives the lock.
 
-    FOREGROUND CHANNEL LOCK ARGUMENTS GROUP
+Its arguments are three file descriptors and a process group id:
+* a socket to `aisexec-lck`;
+* the lock's connection to the executive;
+* a file with the command's arguments;
+* the process group of `aisexec-lck`, which the command joins.
 
-descriptors of a socket to who has started us, of the lock's connection to the executive, and of a file with
-the command's arguments; and the process group that the command belongs to, with its caller.
-
-The kernel gives us every process below the command whose parent has ended, in whatever session, cgroup or
-environment it is: when we have no child any more, nothing is left.  That takes no privilege.  If we are
-killed, the same processes go to who has started us, who ends them then.  And as long as we live the executive
-sees the lock's connection open, so nobody else gets the lock before all has ended.
+The supervisor is a subreaper, which needs no privilege. It inherits every orphan below the command, in any
+session or cgroup, so once it has no children, nothing is left. If it is killed, `aisexec-lck` inherits those
+processes and kills them. The supervisor keeps the lock's connection open, so the executive does not grant the
+lock to another client until all processes have exited.
 """
 
 from __future__ import annotations
@@ -25,53 +26,53 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Final, NoReturn
 
-from aisexec_guard.child import adopt_orphans, end_with_parent
+from aisexec_guard.child import adopt_orphans, set_parent_death_signal
 from aisexec_guard.loop import Loop
-from aisexec_guard.processes import KILL_AGAIN, descendants, may_signal, send_signal
+from aisexec_guard.processes import KILL_INTERVAL, descendants, may_signal, send_signal
 from aisexec_guard.signals import catch_signals
 
 PROCESS_NAME: Final = "aisexec-guard"
 
 STOP_TIME: Final = 0.5
-"""Seconds from SIGTERM to SIGKILL: when a lock is lost, others wait a whole one."""
-LEFT_TIME: Final = 5.0
-"""Seconds that processes have to finish which the command has left in the background: a `tee`, a mail."""
-UNREAD_TIME: Final = 0.25
-"""Seconds until who has started us has read what the executive says of the lock; else he hangs."""
+"""Seconds from SIGTERM to SIGKILL. The next holder of a lost lock waits for a full second."""
+BACKGROUND_TIMEOUT: Final = 5.0
+"""Seconds that background processes, such as `tee` or `mail`, may run on after the command has exited."""
+READ_TIMEOUT: Final = 0.25
+"""Seconds within which `aisexec-lck` must read an event on the lock's connection, or it counts as hung."""
 END: Final = 0
-"""In place of a signal's number: end everything."""
+"""Sent to the supervisor instead of a signal number to make it stop all processes."""
 
 MESSAGE_MAX: Final = 4096
-"""Bytes."""
+"""The size limit in bytes for messages between the supervisor and `aisexec-lck`."""
 
 
 class News(IntEnum):
-    """First byte of what we say; text follows."""
+    """The first byte of a report from the supervisor to `aisexec-lck`. Text follows it."""
 
     FAILED = 1
-    """The command cannot be executed: the error's number."""
+    """The command could not be executed. The text is the errno."""
     ENDED = 2
-    """Its exit status; negative: the signal that it died of."""
+    """The command has exited. The text is its exit status, or the negated number of the fatal signal."""
     REFUSED = 3
-    """Processes of other users, which we may not end."""
+    """Some processes belong to other users and cannot be killed. The text lists their ids."""
 
 
 class Foreground:
-    """The command, until nothing is left of it."""
+    """Supervises the command until it and all its descendants have exited."""
 
     def __init__(self, loop: Loop, channel: socket.socket, lock: int) -> None:
         self._loop = loop
         self._channel = channel
         self._lock = lock
         self._pid = 0
-        """Of the command, while it runs."""
-        self._ending = False
-        self.over = False
-        loop.watch(channel.fileno(), self._hear)
-        loop.watch(lock, self._unread)
+        """The command's process id, or 0 if it is not running."""
+        self._is_stopping = False
+        self.is_finished = False
+        loop.watch(channel.fileno(), self._on_request)
+        loop.watch(lock, self._on_lock_event)
 
     def start(self, argv: Sequence[bytes], group: int, ignored: Sequence[int]) -> None:
-        """In that process group."""
+        """Start the command in process group `group`, with the signals in `ignored` ignored."""
         problem, report = os.pipe()
         own = os.getpid()
         self._pid = os.fork()
@@ -80,31 +81,31 @@ class Foreground:
         os.close(report)
         with os.fdopen(problem, "rb") as file:
             if error := file.read():
-                self._tell(News.FAILED, error.decode())
+                self._report(News.FAILED, error.decode())
 
-    def _tell(self, news: News, text: object) -> None:
-        with suppress(OSError):  # he is gone, which the loop notices
+    def _report(self, news: News, text: object) -> None:
+        with suppress(OSError):  # aisexec-lck has exited; the event loop will notice
             self._channel.send(bytes([news]) + str(text).encode()[:MESSAGE_MAX])
 
     def reap(self) -> None:
-        """Children have ended, or such that others left to us."""
+        """Collect the children that have exited, including adopted orphans."""
         try:
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
                 if ended[0] == self._pid:
                     self._pid = 0
-                    self._command_ended(os.waitstatus_to_exitcode(ended[1]))
+                    self._on_command_exit(os.waitstatus_to_exitcode(ended[1]))
         except ChildProcessError:
-            self.over = True
+            self.is_finished = True
 
-    def _command_ended(self, status: int) -> None:
-        self._tell(News.ENDED, status)
-        if status < 0:  # somebody wants it to end
-            self.end()
+    def _on_command_exit(self, status: int) -> None:
+        self._report(News.ENDED, status)
+        if status < 0:  # killed by a signal: stop its background processes at once
+            self.stop_all()
         else:
-            self._loop.call_later(LEFT_TIME, self.end)
+            self._loop.call_later(BACKGROUND_TIMEOUT, self.stop_all)
 
-    def _hear(self) -> None:
-        """Signals for the command; or the end, also if nobody is there any more."""
+    def _on_request(self) -> None:
+        """Forward signals from `aisexec-lck` to the command. Stop everything on END or disconnection."""
         try:
             numbers = self._channel.recv(MESSAGE_MAX)
         except OSError:
@@ -112,43 +113,43 @@ class Foreground:
         if not numbers:
             self._loop.forget(self._channel.fileno())
         if not numbers or END in numbers or not self._pid:
-            self.end()
+            self.stop_all()
             return
         for number in numbers:
             send_signal(self._pid, number)
 
-    def _unread(self) -> None:
-        """The executive says something about the lock, or is gone."""
+    def _on_lock_event(self) -> None:
+        """Give `aisexec-lck` a deadline to read the event or hang-up on the lock's connection."""
         self._loop.forget(self._lock)
-        self._loop.call_later(UNREAD_TIME, self._look_whether_read)
+        self._loop.call_later(READ_TIMEOUT, self._check_event_was_read)
 
-    def _look_whether_read(self) -> None:
+    def _check_event_was_read(self) -> None:
         poller = select.poll()
         poller.register(self._lock, select.POLLIN)
         if poller.poll(0):
-            self.end()
+            self.stop_all()
         else:
-            self._loop.watch(self._lock, self._unread)
+            self._loop.watch(self._lock, self._on_lock_event)
 
-    def end(self) -> None:
-        """Everything."""
-        if not self._ending:
-            self._ending = True
-            for pid in self._all():
+    def stop_all(self) -> None:
+        """Send SIGTERM to all descendants, and SIGKILL after a timeout."""
+        if not self._is_stopping:
+            self._is_stopping = True
+            for pid in self._descendants():
                 send_signal(pid, signal.SIGTERM)
                 send_signal(pid, signal.SIGCONT)
             self._loop.call_later(STOP_TIME, self._kill)
 
     def _kill(self) -> None:
-        left = self._all()
+        left = self._descendants()
         for pid in left:
             send_signal(pid, signal.SIGKILL)
         if left and not any(map(may_signal, left)):
-            self._tell(News.REFUSED, " ".join(map(str, left)))
-            self.over = True
-        self._loop.call_later(KILL_AGAIN, self._kill)
+            self._report(News.REFUSED, " ".join(map(str, left)))
+            self.is_finished = True
+        self._loop.call_later(KILL_INTERVAL, self._kill)
 
-    def _all(self) -> list[int]:
+    def _descendants(self) -> list[int]:
         return descendants([os.getpid()])
 
 
@@ -156,10 +157,10 @@ def _execute(argv: Sequence[bytes], group: int, ignored: Sequence[int], report: 
     try:
         signal.set_wakeup_fd(-1)
         for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
-            with suppress(OSError, ValueError):  # the C library keeps some for itself
+            with suppress(OSError, ValueError):  # the C library reserves some signals
                 signal.signal(number, signal.SIG_IGN if number in ignored else signal.SIG_DFL)
         os.setpgid(0, group)
-        end_with_parent(parent)
+        set_parent_death_signal(parent)
         os.execvpe(argv[0], list(argv), os.environb)
     except OSError as error:
         os.write(report, str(error.errno).encode())
@@ -168,8 +169,8 @@ def _execute(argv: Sequence[bytes], group: int, ignored: Sequence[int], report: 
 
 
 def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
-    """Until nothing is left."""
-    # Whoever called may have closed standard descriptors, so that these took their places.
+    """Run the command, and return when all its processes have exited."""
+    # If the caller closed its standard descriptors, these may have taken their numbers.
     descriptor, lock, file = (fcntl.fcntl(int(each), fcntl.F_DUPFD_CLOEXEC, 3) for each in arguments[:3])
     for each in arguments[:3]:
         os.set_inheritable(int(each), False)
@@ -181,28 +182,28 @@ def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
     loop = Loop()
     foreground = Foreground(loop, socket.socket(fileno=descriptor), lock)
     ignored = _ignored()
-    # What a terminal, a shell or systemd says to all is for the command.
+    # Signals that a terminal, a shell or systemd sends to all processes are meant for the command.
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGTSTP):
         signal.signal(number, signal.SIG_IGN)
     catch_signals(loop, (signal.SIGCHLD,), lambda numbers: foreground.reap())
     foreground.start(argv, int(arguments[3]), ignored)
-    _let_go_of_terminal()
-    while not foreground.over:
-        loop.turn()
+    _detach_stdio()
+    while not foreground.is_finished:
+        loop.run_once()
 
 
 def _ignored() -> list[int]:
-    """Signals that whoever called `aisexec-lck` has ignored, as nohup does; Python ignores some by itself."""
-    pythons = (signal.SIGPIPE, signal.SIGXFSZ)
+    """Return the signals that the caller ignored, as nohup does, except those that Python itself ignores."""
+    ignored_by_python = (signal.SIGPIPE, signal.SIGXFSZ)
     return [
         number
         for number in signal.valid_signals()
-        if number not in pythons and signal.getsignal(number) is signal.SIG_IGN
+        if number not in ignored_by_python and signal.getsignal(number) is signal.SIG_IGN
     ]
 
 
-def _let_go_of_terminal() -> None:
-    """Who reads from the command hears the end when it has ended."""
+def _detach_stdio() -> None:
+    """Redirect the standard descriptors to /dev/null, so that readers see EOF when the command exits."""
     null = os.open(os.devnull, os.O_RDWR)
     for standard in range(3):
         os.dup2(null, standard)

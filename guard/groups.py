@@ -1,8 +1,8 @@
-"""How programs that we start are known again, with all that they start: a cgroup, and a variable.
+"""Identify each started program and its descendants by a cgroup and an environment variable.
 
-While we live the kernel tells us what is below us (guard.reaper), and cgroups only make killing quick and
-sure.  When the guard and its parent are killed together, the next one goes by them and by the variable; where
-no cgroup can be made, as in many containers, by the variable alone.
+A running guard tracks its descendants as a subreaper (see reaper.py), and cgroups only make killing fast and
+reliable. If the guard and its parent are both killed, the next guard finds the leftover processes by cgroup
+and variable. Where cgroups cannot be created, as in many containers, it uses the variable alone.
 """
 
 from __future__ import annotations
@@ -15,72 +15,72 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from aisexec_guard.processes import all_processes, descendants, look_at, read, send_signal
+from aisexec_guard.processes import all_processes, descendants, process_info, read, send_signal
 
 MARK: Final = "AISEXEC_GUARD"
-"""Variable that names the guard and the group."""
+"""The environment variable that identifies a process's guard and group."""
 
-LEFTOVERS_TIME: Final = 5.0
-"""Seconds for what an earlier guard left to end."""
+LEFTOVERS_TIMEOUT: Final = 5.0
+"""Timeout in seconds for killing the processes that an earlier guard left behind."""
 
-TRIES: Final = 10
-"""Of entering a new cgroup: systemd removes empty ones of a service that has just ended, as the executive."""
+ENTER_ATTEMPTS: Final = 10
+"""Attempts to enter a new cgroup, since systemd removes empty ones after the executive's unit stops."""
 
 
 class Group:
-    """A program with its descendants."""
+    """The cgroup and the environment marker of one program and its descendants."""
 
     def __init__(self, number: int, mark: str, directory: Path | None) -> None:
         self.number = number
         self.mark: Mapping[str, str] = {MARK: mark}
-        """For its environment."""
+        """The variable to add to the program's environment."""
         self._directory = directory
 
     def add(self, pid: int) -> None:
-        """This process, and what it will start."""
-        for _ in range(TRIES if self._directory is not None else 0):
+        """Move a process into the cgroup, which its future children inherit."""
+        for _ in range(ENTER_ATTEMPTS if self._directory is not None else 0):
             try:
                 assert self._directory is not None
                 self._directory.mkdir(parents=True, exist_ok=True)
                 _write(self._directory / "cgroup.procs", str(pid))
             except FileNotFoundError:
                 continue
-            except OSError:  # it has ended, or there may be no more cgroups: it is found without
+            except OSError:  # it has exited, or the cgroup limit is reached; tracking works without
                 return
             return
 
     def kill(self) -> None:
-        """All at once, as far as they are in the cgroup."""
+        """Kill all processes in the cgroup at once."""
         if self._directory is not None:
-            with suppress(OSError):  # Linux before 5.14, or systemd has removed it: they are found without
+            with suppress(OSError):  # Linux before 5.14, or the cgroup is gone; the caller also kills by pid
                 _write(self._directory / "cgroup.kill", "1")
 
     def remove(self) -> None:
-        """When it is empty."""
+        """Remove the cgroup, which must be empty."""
         if self._directory is not None:
             remove_cgroup(self._directory)
 
 
 class Groups:
-    """Makes them."""
+    """Creates the groups of one guard, and kills the processes that an earlier guard left in its groups."""
 
     def __init__(self, name: str, place: str) -> None:
-        """name: this node's on this machine; place: where the guard before had cgroups, or empty."""
+        """`name` identifies the node on this machine. `place` is the previous guard's cgroup, or ""."""
         self._name = name
         self._marked = f"\0{MARK}={name}/".encode()
-        self._made = 0
-        self._directory = next(filter(_can_be_had, [Path(place)] if place else own_cgroup(name)), None)
+        self._last_number = 0
+        self._directory = next(filter(_try_create_cgroup, [Path(place)] if place else own_cgroup(name)), None)
         self.place = str(self._directory or "")
-        """For the next guard; empty: no cgroup can be made here."""
+        """The parent cgroup of all groups, recorded for the next guard; "" if cgroups are unavailable."""
 
     def make(self) -> Group:
-        """A new one."""
-        self._made += 1
-        directory = self._directory / str(self._made) if self._directory is not None else None
-        return Group(self._made, f"{self._name}/{self._made}.", directory)
+        """Return a new group with the next free number."""
+        self._last_number += 1
+        directory = self._directory / str(self._last_number) if self._directory is not None else None
+        return Group(self._last_number, f"{self._name}/{self._last_number}.", directory)
 
     def number_of(self, pid: int) -> int | None:
-        """Of the group that a process was started in."""
+        """Return the number of the group in which a process was started, or None if it is unknown."""
         with suppress(OSError, ValueError):
             if self._directory is not None:
                 below = f"/{self._directory.name}/".encode()
@@ -89,30 +89,30 @@ class Groups:
             return int(_environment(pid).partition(self._marked)[2].partition(b".")[0])
         return None
 
-    def end_leftovers(self) -> int:
-        """Kill what an earlier guard of this node has left; how many there were."""
+    def kill_leftovers(self) -> int:
+        """Kill the processes that an earlier guard of this node left behind, and return their number."""
         if self._directory is None:
-            return _end(self._find_marked)
+            return _kill_all(self._find_marked)
         directories = [each for each in self._directory.iterdir() if each.is_dir()]
-        found = _end(lambda: [pid for directory in directories for pid in pids_in(directory)])
+        found = _kill_all(lambda: [pid for directory in directories for pid in pids_in(directory)])
         for directory in directories:
             remove_cgroup(directory)
-            if directory.exists():  # something there cannot be killed, so the name is taken
-                self._made = max(self._made, int(directory.name))
-        return found + _end(self._find_marked)
+            if directory.exists():  # it holds an unkillable process, so its number must not be reused
+                self._last_number = max(self._last_number, int(directory.name))
+        return found + _kill_all(self._find_marked)
 
     def _find_marked(self) -> list[int]:
-        found = [pid for pid in all_processes() if self._marked in _environment(pid) and look_at(pid)]
+        found = [pid for pid in all_processes() if self._marked in _environment(pid) and process_info(pid)]
         return [*found, *descendants(found)]
 
     def remove(self) -> None:
-        """At the end, when all are empty."""
+        """Remove the parent cgroup when the guard exits. All groups must be empty."""
         if self._directory is not None:
             remove_cgroup(self._directory)
 
 
 def own_cgroup(name: str) -> Iterator[Path]:
-    """A directory below the cgroup that we are in, if this machine has cgroup v2."""
+    """Yield the path of a cgroup `name` below this process's own, for each cgroup v2 mount."""
     with suppress(OSError, ValueError, StopIteration):
         lines = Path("/proc/self/cgroup").read_text().splitlines()
         own = next(line[3:] for line in lines if line.startswith("0::"))
@@ -123,8 +123,8 @@ def own_cgroup(name: str) -> Iterator[Path]:
                 yield Path(fields[4] + own.removeprefix(root).rstrip("/"), name)
 
 
-def _can_be_had(directory: Path) -> bool:
-    """It is one, and we may make others in it."""
+def _try_create_cgroup(directory: Path) -> bool:
+    """Create a cgroup if necessary. Return False if that fails or the directory is not a cgroup."""
     with suppress(OSError):
         directory.mkdir(exist_ok=True)
         if (directory / "cgroup.procs").exists():
@@ -133,10 +133,10 @@ def _can_be_had(directory: Path) -> bool:
     return False
 
 
-def _end(find: Callable[[], Sequence[int]]) -> int:
-    """Kill them until there are none; how many there were."""
+def _kill_all(find: Callable[[], Sequence[int]]) -> int:
+    """Kill the processes that `find` returns until none is left or time is up. Return the initial count."""
     found = len(left := find())
-    until = time.monotonic() + LEFTOVERS_TIME
+    until = time.monotonic() + LEFTOVERS_TIMEOUT
     while left and time.monotonic() < until:
         for pid in left:
             send_signal(pid, signal.SIGKILL)
@@ -146,7 +146,7 @@ def _end(find: Callable[[], Sequence[int]]) -> int:
 
 
 def _environment(pid: int) -> bytes:
-    """As it was at its start; a zero byte before each variable."""
+    """Return a process's initial environment, with a NUL byte before each variable."""
     try:
         return b"\0" + read(f"/proc/{pid}/environ")
     except OSError:
@@ -154,7 +154,7 @@ def _environment(pid: int) -> bytes:
 
 
 def pids_in(directory: Path) -> list[int]:
-    """Processes of a cgroup; none where there is no such cgroup."""
+    """Return the process ids in a cgroup, or an empty list if it does not exist."""
     try:
         return [int(line) for line in (directory / "cgroup.procs").read_text().split()]
     except FileNotFoundError:
@@ -162,7 +162,7 @@ def pids_in(directory: Path) -> list[int]:
 
 
 def remove_cgroup(directory: Path) -> None:
-    """With those that a program made inside; nothing that is no cgroup."""
+    """Remove a cgroup and the cgroups nested in it. Leave a directory alone that is not a cgroup."""
     if not (directory / "cgroup.procs").exists():
         return
     for below, _, _ in os.walk(directory, topdown=False):
@@ -171,7 +171,7 @@ def remove_cgroup(directory: Path) -> None:
 
 
 def _write(path: Path, text: str) -> None:
-    fd = os.open(path, os.O_WRONLY)  # never makes a file
+    fd = os.open(path, os.O_WRONLY)  # no O_CREAT: never create a file outside cgroupfs
     try:
         os.write(fd, text.encode())
     finally:

@@ -1,4 +1,4 @@
-"""What the executive asks for, carried out; and the end of it all when the lease is over or nobody asks."""
+"""Execute the executive's requests, and stop everything when the lease expires or the executive is gone."""
 
 from __future__ import annotations
 
@@ -9,10 +9,9 @@ from functools import partial
 from typing import Any, Final
 
 from aisexec_guard.addresses import Addresses
-from aisexec_guard.ending import Ending
 from aisexec_guard.groups import Groups
-from aisexec_guard.holdings import Holdings
 from aisexec_guard.identity import AS_GUARD, Identity
+from aisexec_guard.inventory import Inventory
 from aisexec_guard.jobs import Job
 from aisexec_guard.loop import Loop, Timer, now
 from aisexec_guard.mounts import Mounts
@@ -49,25 +48,26 @@ from aisexec_guard.reaper import Reaper
 from aisexec_guard.record import Record
 from aisexec_guard.system_log import SystemLog
 from aisexec_guard.systemd import Systemd
+from aisexec_guard.termination import Termination
 from aisexec_guard.unit_jobs import Owned, UnitJobs
 from aisexec_guard.unit_watches import UnitWatches
 from aisexec_guard.watches import Watches
 
 NOT_EXECUTED: Final = 127
-"""The exit status that shells give."""
+"""The exit status of a command that could not be executed, as in a shell."""
 REQUESTS_MAX: Final = 65536
-"""Of the executive that wait."""
-WORKING_TIME: Final = 0.02
-"""Seconds for starting programs and the like, until we look again what the executive says."""
-ENDING_TIME: Final = 10.0
-"""Seconds for a component's ending command when everything has to end."""
+"""The guard stops everything if more than this many requests are queued."""
+TIME_SLICE: Final = 0.02
+"""Seconds that the guard spends on queued requests before it reads from the executive again."""
+CLEANUP_TIMEOUT: Final = 10.0
+"""Timeout in seconds for a component's cleanup when the guard stops it on its own initiative."""
 
 Completed = Callable[[int, bool, str], object]
-"""Exit status, whether it was killed for taking too long, its last lines or why it could not be started."""
+"""A callback for a finished command: exit status, whether it timed out, and its output or start error."""
 
 
 class Guard:
-    """Holds programs and addresses."""
+    """Owns this node's service processes, virtual IPs and mounts, and enforces the lease on them."""
 
     def __init__(
         self,
@@ -79,29 +79,29 @@ class Guard:
         self._loop = loop
         self._groups = groups
         self._reaper = Reaper(loop, groups)
-        self._addresses = Addresses(loop, self._contested)
+        self._addresses = Addresses(loop, self._on_address_conflict)
         self._holders: dict[str, AddAddress] = {}
-        """Requests for addresses."""
-        self._holdings = Holdings()
-        self._outlives = False
-        """What is kept may go on without an executive."""
-        self._ends = 0
-        """How often everything is being ended just now."""
+        """The latest AddAddress request for each address, which identifies its component."""
+        self._inventory = Inventory()
+        self._survives_executive = False
+        """True if the lease lets kept components run on while no executive is connected."""
+        self._stops_in_progress = 0
+        """The number of `stop_all` calls that have not completed yet."""
         self._record = record
         self._send = send
-        self._todo: deque[Request] = deque()
-        """What the executive has asked for, in its order."""
+        self._queue: deque[Request] = deque()
+        """Requests that have not been executed yet, in order of arrival."""
         self._working = False
         self._lease = float("-inf")
         self._expiry: Timer | None = None
-        self._heard = True
-        """The executive knows all that has ended without being told to."""
+        self._clean_acknowledged = True
+        """False from `stop_all` until Heard arrives. Meanwhile only Lease and Heard are handled."""
         self._watches = watches = Watches(loop, send)
         systemd = Systemd(loop)
         self._unit_jobs = UnitJobs(loop, systemd)
         self._unit_watches = UnitWatches(systemd, send)
         self._mounts = Mounts(loop, record, self._save, self._run_tool, lambda text: send(Notice(text)))
-        self._always: dict[type, Callable[[Any], object]] = {Lease: self._renew, Heard: self._was_heard}
+        self._immediate: dict[type, Callable[[Any], object]] = {Lease: self._renew, Heard: self._on_heard}
         self._handlers: dict[type, Callable[[Any], object]] = {
             Run: self._run,
             Start: self._start,
@@ -114,47 +114,47 @@ class Guard:
             Mount: lambda request: self._mounts.mount(request, partial(self._mounted, request.number)),
             Unmount: self._unmount,
             Announce: lambda request: self._addresses.announce(),
-            Keep: lambda request: None,  # the holdings know it
+            Keep: lambda request: None,  # only the inventory records it
         }
 
     def handle(self, request: Request) -> None:
-        """From the executive.  Leases are never kept waiting: without them it takes us for dead."""
-        if (handler := self._always.get(type(request))) is not None:
+        """Queue a request. Lease and Heard skip the queue: a guard that answers late is taken for dead."""
+        if (handler := self._immediate.get(type(request))) is not None:
             handler(request)
-        elif self._heard and len(self._todo) >= REQUESTS_MAX:
-            self.end(f"more than {REQUESTS_MAX} requests wait")
-        elif self._heard:
-            self._todo.append(request)
+        elif self._clean_acknowledged and len(self._queue) >= REQUESTS_MAX:
+            self.stop_all(f"more than {REQUESTS_MAX} requests were queued for the guard")
+        elif self._clean_acknowledged:
+            self._queue.append(request)
             self._work_soon()
 
     def _work_soon(self) -> None:
-        if self._todo and not self._working:
+        if self._queue and not self._working:
             self._working = True
             self._loop.call_later(0, self._work)
 
     def _work(self) -> None:
-        """For a moment."""
+        """Execute queued requests for one time slice."""
         self._working = False
-        until = now() + WORKING_TIME
-        while self._todo and now() < until:
-            request = self._todo.popleft()
+        until = now() + TIME_SLICE
+        while self._queue and now() < until:
+            request = self._queue.popleft()
             if self._lease <= now() and needs_lease(request):
-                self._expired()
+                self._expire_lease()
             else:
-                self._carry_out(request)
+                self._execute(request)
         self._work_soon()
 
-    def _carry_out(self, request: Request) -> None:
-        self._holdings.hear(request)
+    def _execute(self, request: Request) -> None:
+        self._inventory.on_request(request)
         self._handlers[type(request)](request)
 
     def reap(self) -> None:
-        """Children have ended; perhaps also such that others left to us."""
-        self._reaper.reap(self._watches.reaped)
+        """Collect the children that have exited, including adopted orphans."""
+        self._reaper.reap(self._watches.on_reaped)
 
-    # Programs.
+    # Processes.
 
-    def _begin(
+    def _spawn(
         self,
         component: str,
         argv: Sequence[str],
@@ -162,7 +162,7 @@ class Guard:
         log: SystemLog | None = None,
         identity: Identity = AS_GUARD,
     ) -> Job:
-        """Raises OSError."""
+        """Start a process in a new group and track it. Raises OSError."""
         if not argv:
             raise OSError(0, "the command is empty")
         job = Job(self._loop, component, argv, env, self._groups.make(), log, identity)
@@ -170,21 +170,21 @@ class Guard:
         self._reaper.add(job)
         return job
 
-    def _begin_component(self, request: Run | Start) -> Job:
-        """Raises OSError."""
-        self._note_ending(request)
-        # The last part of its name is that of the application.  Commands have their output in the answer.
+    def _spawn_component(self, request: Run | Start) -> Job:
+        """Record a request's cleanup command and start its process. Raises OSError."""
+        self._record_cleanup(request)
+        # A component's name ends in that of its application. The output of a Run goes in the reply instead.
         service = request.component.rpartition("=")[2]
         log = SystemLog(service) if isinstance(request, Start) else None
         identity = Identity(request.user, request.directory, request.limits)
         if isinstance(request, Run):
             identity = identity._replace(input=request.input)
-        return self._begin(request.component, request.argv, request.env, log, identity)
+        return self._spawn(request.component, request.argv, request.env, log, identity)
 
-    def _note_ending(self, request: Run | Start) -> None:
+    def _record_cleanup(self, request: Run | Start) -> None:
         ending = request.ending, request.env
-        if request.ending and self._record.endings.get(request.component) != ending:
-            self._record.endings[request.component] = ending
+        if request.ending and self._record.cleanups.get(request.component) != ending:
+            self._record.cleanups[request.component] = ending
             if isinstance(request, Run) and request.last:
                 self._record.last.append(request.component)
             self._save()
@@ -194,13 +194,13 @@ class Guard:
             self._send(Ran(request.number, status, timed_out, output[:TEXT_MAX]))
 
         if self._unit_jobs.begin(request, answer, lambda: self._run_command(request)):
-            self._note_ending(request)
+            self._record_cleanup(request)
         else:
             self._run_command(request)
 
     def _run_command(self, request: Run) -> None:
         try:
-            job = self._begin_component(request)
+            job = self._spawn_component(request)
         except OSError as error:
             self._send(Ran(request.number, NOT_EXECUTED, False, str(error.strerror)))
             return
@@ -214,10 +214,10 @@ class Guard:
         self._await(job, request.timeout, completed)
 
     def _await(self, job: Job, timeout: float, completed: Completed) -> None:
-        """For a command that ends by itself."""
+        """Call `completed` when a command exits, or when it times out and is killed."""
 
-        def late() -> None:
-            job.ended = lambda: None
+        def on_timeout() -> None:
+            job.on_exit = lambda: None
             completed(-signal.SIGKILL, True, job.output.text())
             job.kill()
 
@@ -225,12 +225,12 @@ class Guard:
             assert job.status is not None
             completed(job.status, False, job.error[:TEXT_MAX] or job.output.text())
 
-        job.deadline = self._loop.call_later(timeout, late)
-        job.ended = ended
+        job.deadline = self._loop.call_later(timeout, on_timeout)
+        job.on_exit = ended
 
     def _start(self, request: Start) -> None:
         try:
-            job = self._begin_component(request)
+            job = self._spawn_component(request)
         except OSError as error:
             self._send(Started(request.number, str(error.strerror)))
             return
@@ -238,26 +238,28 @@ class Guard:
         def ended() -> None:
             if not job.error:
                 assert job.status is not None
-                self._tell_end(request.component, Ended(request.number, job.status, job.output.text()))
+                self._report_exit(request.component, Ended(request.number, job.status, job.output.text()))
 
-        job.executed = lambda: self._send(Started(request.number, job.error[:TEXT_MAX]))
-        job.ended = ended
+        job.on_exec = lambda: self._send(Started(request.number, job.error[:TEXT_MAX]))
+        job.on_exit = ended
 
-    def _tell_end(self, component: str, report: Ended) -> None:
-        self._holdings.ended(component, report)
+    def _report_exit(self, component: str, report: Ended) -> None:
+        self._inventory.on_exit(component, report)
         self._send(report)
 
     def _stop(self, request: Stop) -> None:
-        component, held = request.component, self._holdings
-        jobs = self._silence(lambda job: job.component == component)
+        component, held = request.component, self._inventory
+        jobs = self._mute(lambda job: job.component == component)
         until = now() + request.timeout
-        given_up = self._give_up(held.addresses[component]) if component in held.addresses else ""
+        ip_error = self._release_address(held.addresses[component]) if component in held.addresses else ""
 
-        def end_processes(failure: str) -> None:
+        def stop_processes(failure: str) -> None:
             left = until - now()
-            # The ending command may have ended some.
-            still = [job for job in jobs if job in self._reaper.jobs]
-            Ending(self._loop, still, left, lambda problem: unmount(failure or problem), asked=request.asked)
+            # The cleanup command may already have stopped some jobs.
+            remaining = [job for job in jobs if job in self._reaper.jobs]
+            Termination(
+                self._loop, remaining, left, lambda problem: unmount(failure or problem), asked=request.asked
+            )
 
         def unmount(problem: str) -> None:
             if problem or component not in held.directories:
@@ -267,11 +269,11 @@ class Guard:
             self._mounts.unmount(Unmount(request.number, component, directory, request.timeout), answer)
 
         def answer(problem: str) -> None:
-            if not (problem or given_up):
+            if not (problem or ip_error):
                 held.released(component)
-            self._send(Stopped(request.number, (problem or given_up)[:TEXT_MAX]))
+            self._send(Stopped(request.number, (problem or ip_error)[:TEXT_MAX]))
 
-        self._run_ending(component, request.timeout, end_processes)
+        self._run_cleanup(component, request.timeout, stop_processes)
 
     def _unwatch(self, request: Unwatch) -> None:
         self._watches.remove(request)
@@ -281,39 +283,39 @@ class Guard:
         self._watches.clear()
         self._unit_watches.clear()
 
-    def _silence(self, which: Callable[[Owned], bool]) -> list[Job]:
-        """Those that are to end; nobody is told any more what comes of them."""
-        self._unit_jobs.silence(which)
+    def _mute(self, which: Callable[[Owned], bool]) -> list[Job]:
+        """Suppress further reports about the selected jobs and systemd operations, and return the jobs."""
+        self._unit_jobs.mute(which)
         jobs = [job for job in self._reaper.jobs if which(job)]
         for job in jobs:
-            job.silence()
+            job.mute()
         return jobs
 
-    def _run_ending(self, component: str, timeout: float, done: Callable[[str], object]) -> None:
-        """The component's ending command, if it has one; done: with what went wrong."""
-        if component not in self._record.endings:
+    def _run_cleanup(self, component: str, timeout: float, done: Callable[[str], object]) -> None:
+        """Run the component's cleanup command, if any, and call `done` with an error text or ""."""
+        if component not in self._record.cleanups:
             done("")
             return
-        argv, env = self._record.endings[component]
+        argv, env = self._record.cleanups[component]
 
         def completed(status: int, timed_out: bool, output: str) -> None:
             if status == 0:
-                self._record.endings.pop(component, None)
+                self._record.cleanups.pop(component, None)
                 self._record.last = [one for one in self._record.last if one != component]
                 self._save()
                 done("")
             else:
-                how = "takes too long" if timed_out else f"failed with status {status}"
+                how = "timed out" if timed_out else f"failed with status {status}"
                 done(f"{' '.join(argv)} {how}: {output}")
 
         try:
-            job = self._begin("", argv, env)
+            job = self._spawn("", argv, env)
         except OSError as error:
             done(f"{' '.join(argv)}: {error.strerror}")
         else:
             self._await(job, timeout, completed)
 
-    # Addresses.
+    # Virtual IPs.
 
     def _add_address(self, request: AddAddress) -> None:
         def answer(problem: str) -> None:
@@ -325,22 +327,22 @@ class Guard:
         self._holders[request.address] = request
         self._addresses.add(request.address, request.device, answer)
 
-    def _contested(self, address: str, why: str, lost: bool) -> None:
-        """Another host has it, too."""
+    def _on_address_conflict(self, address: str, why: str, lost: bool) -> None:
+        """Report that another host has one of our addresses. If this node lost it, the component fails."""
         if not lost:
-            self._send(Notice(f"{why}; it stays here, so end it there"))
+            self._send(Notice(f"{why}; this node keeps the address, so remove it from the other host"))
             return
-        self._give_up(address)
+        self._release_address(address)
         holder = self._holders[address]
-        self._tell_end(holder.component, Ended(holder.number, UNKNOWN_STATUS, why))
+        self._report_exit(holder.component, Ended(holder.number, UNKNOWN_STATUS, why))
 
     def _remove_address(self, request: RemoveAddress) -> None:
-        problem = self._give_up(request.address)
+        problem = self._release_address(request.address)
         if not problem:
-            self._holdings.released(request.component)
+            self._inventory.released(request.component)
         self._send(Addressed(request.number, problem))
 
-    def _give_up(self, address: str) -> str:
+    def _release_address(self, address: str) -> str:
         problem = self._addresses.remove(address)
         if address in self._record.addresses and not problem:
             self._record.addresses.remove(address)
@@ -352,7 +354,7 @@ class Guard:
     def _unmount(self, request: Unmount) -> None:
         def answer(problem: str) -> None:
             if not problem:
-                self._holdings.released(request.component)
+                self._inventory.released(request.component)
             self._mounted(request.number, problem)
 
         self._mounts.unmount(request, answer)
@@ -361,9 +363,9 @@ class Guard:
         self._send(Mounted(number, problem[:TEXT_MAX]))
 
     def _run_tool(self, argv: Sequence[str], done: Callable[[int, str], object]) -> None:
-        """Of our own: it takes as long as it takes, also when everything has to end."""
+        """Run a helper such as mount(8). It has no timeout, and `stop_all` does not kill it."""
         try:
-            job = self._begin("", argv, {"LC_ALL": "C"})
+            job = self._spawn("", argv, {"LC_ALL": "C"})
         except OSError as error:
             self._loop.call_later(0.0, partial(done, NOT_EXECUTED, str(error.strerror)))
             return
@@ -372,105 +374,109 @@ class Guard:
             assert job.status is not None
             done(job.status, job.error or job.output.text())
 
-        job.ended = ended
+        job.on_exit = ended
 
     def _save(self) -> None:
         try:
             self._record.save()
         except OSError as error:
-            self._send(Notice(f"If the guard is killed, the next one cannot undo everything: {error}"))
+            self._send(Notice(f"Cannot write the guard's record, needed to clean up after a crash: {error}"))
 
-    # Executives come and go.
+    # Restarts of the executive.
 
     @property
-    def works(self) -> bool:
-        """Something goes on, or is being ended, be there an executive or not."""
-        return self._ends > 0 or bool(self._holdings.kept)
+    def is_busy(self) -> bool:
+        """True while components are kept running or being stopped, so the guard must not exit."""
+        return self._stops_in_progress > 0 or bool(self._inventory.kept)
 
-    def executive_gone(self) -> None:
-        """What is kept goes on until the lease is over, all else ends."""
-        may = self._outlives and self._heard and now() < self._lease
-        pending, self._todo = self._todo, deque()
-        for request in pending if may else ():
+    def on_executive_disconnected(self) -> None:
+        """Stop everything except the kept components, which may run until the lease expires."""
+        may_continue = self._survives_executive and self._clean_acknowledged and now() < self._lease
+        pending, self._queue = self._queue, deque()
+        for request in pending if may_continue else ():
             if not isinstance(request, Run | Watch | WatchUnit) and not needs_lease(request):
-                self._carry_out(request)
-        if not may or not self._holdings.kept:
-            self.end("the executive is gone")
+                self._execute(request)
+        if not may_continue or not self._inventory.kept:
+            self.stop_all("the daemon has exited")
             return
         self._stop_watching()
-        for component in self._holdings.all(self._with_processes()) - self._holdings.kept:
-            self._stop(Stop(0, component, ENDING_TIME))
+        for component in self._inventory.all(self._with_processes()) - self._inventory.kept:
+            self._stop(Stop(0, component, CLEANUP_TIMEOUT))
 
-    def executive_came(self) -> None:
-        """It learns what there is; if everything is being ended, it hears of that when it is done."""
-        for report in self._holdings.report(self._with_processes()) if not self._ends else ():
+    def on_executive_connected(self) -> None:
+        """Send the inventory to a new executive. During `stop_all` it gets Clean afterwards instead."""
+        for report in self._inventory.report(self._with_processes()) if not self._stops_in_progress else ():
             self._send(report)
 
     def _with_processes(self) -> set[str]:
-        return {*self._record.endings, *(job.component for job in self._reaper.jobs)}
+        return {*self._record.cleanups, *(job.component for job in self._reaper.jobs)}
 
-    # The end.
+    # The lease, and stopping everything.
 
     def _renew(self, request: Lease) -> None:
-        self._lease, self._outlives = request.until, request.outlives
+        self._lease, self._survives_executive = request.until, request.outlives
         self._addresses.renew(request.until)
         self._mounts.renew(request.until)
         if self._expiry is not None:
             self._expiry.cancel()
-        self._expiry = self._loop.call_at(request.until, self._run_out)
+        self._expiry = self._loop.call_at(request.until, self._on_lease_timer)
         self._send(Alive())
 
-    def _run_out(self) -> None:
+    def _on_lease_timer(self) -> None:
         leased = any(job.leased for job in self._reaper.jobs)
-        if self._heard and (leased or self._holdings.kept or not self._record.is_empty):
-            self._expired()
+        if self._clean_acknowledged and (leased or self._inventory.kept or not self._record.is_empty):
+            self._expire_lease()
 
-    def _expired(self) -> None:
-        unleased = [request for request in self._todo if isinstance(request, Run) and not request.leased]
-        self.end("the lease has ended", lambda job: job.leased)
-        self._todo.extend(unleased)
+    def _expire_lease(self) -> None:
+        unleased = [request for request in self._queue if isinstance(request, Run) and not request.leased]
+        self.stop_all("the lease expired", lambda job: job.leased)
+        self._queue.extend(unleased)
 
-    def _was_heard(self, request: Heard) -> None:
-        self._heard = True
+    def _on_heard(self, request: Heard) -> None:
+        self._clean_acknowledged = True
 
-    def end(
+    def stop_all(
         self,
         reason: str,
         which: Callable[[Owned], bool] = lambda job: True,
         done: Callable[[], object] = lambda: None,
     ) -> None:
-        """Everything, at once: addresses first, so that nobody reaches what is about to die.
+        """Stop all components at once, then send Clean with the reason.
 
-        File systems are unmounted when nothing of ours uses them any more, and then comes what is to be last.
+        Addresses go first, so that clients cannot reach a dying service. Processes are killed and cleanup
+        commands run next, then file systems are unmounted. Cleanup commands marked `last` run at the end.
         """
-        self._heard = False
-        self._ends += 1
-        self._todo.clear()
+        self._clean_acknowledged = False
+        self._stops_in_progress += 1
+        self._queue.clear()
         self._stop_watching()
-        self._addresses.give_up_taking()
+        self._addresses.cancel_probes()
         for address in list(self._record.addresses):
-            self._give_up(address)
+            self._release_address(address)
 
         def clean() -> None:
-            self._ends -= 1
-            self._holdings.clear()
+            self._stops_in_progress -= 1
+            self._inventory.clear()
             self._send(Clean(reason))
             done()
 
         def unmounted() -> None:
-            # What is to be last, and what could not end while others used it.
-            self._run_endings(list(self._record.endings), clean)("")
+            # Run the commands marked `last`, and retry those that failed while their resource was in use.
+            self._run_cleanups(list(self._record.cleanups), clean)("")
 
-        components = [one for one in self._record.endings if one not in self._record.last]
-        ended = self._run_endings(components, lambda: self._mounts.end(unmounted))
-        # Those that were just begun have no component.
-        jobs = self._silence(lambda job: job.component != "" and which(job))
-        Ending(self._loop, jobs, 0, partial(self._end_strays, ended))
+        components = [one for one in self._record.cleanups if one not in self._record.last]
+        ended = self._run_cleanups(components, lambda: self._mounts.unmount_all(unmounted))
+        # Spare the cleanup commands that were just started: they have no component.
+        jobs = self._mute(lambda job: job.component != "" and which(job))
+        Termination(self._loop, jobs, 0, partial(self._kill_strays, ended))
 
-    def _run_endings(
+    def _run_cleanups(
         self, components: Sequence[str], done: Callable[[], object]
     ) -> Callable[[str], object]:
-        """Those of all these at once.  done: when they have ended, and what is returned was called."""
+        """Run the components' cleanup commands in parallel.
+
+        `done` is called once they have all finished and the returned callback has been called too.
+        """
         left = [*components, ""]
 
         def ended(component: str, problem: str) -> None:
@@ -481,16 +487,16 @@ class Guard:
                 done()
 
         for component in list(components):
-            self._run_ending(component, ENDING_TIME, partial(ended, component))
+            self._run_cleanup(component, CLEANUP_TIMEOUT, partial(ended, component))
         return partial(ended, "")
 
-    def _end_strays(self, done: Callable[[str], object], problem: str) -> None:
-        """Some may have lost their parents without our hearing of it, or when these were killed."""
-        self._reaper.look()
+    def _kill_strays(self, done: Callable[[str], object], problem: str) -> None:
+        """Kill the orphans that belong to no known job, including those orphaned by the kills just made."""
+        self._reaper.adopt_orphans()
         strays = [self._reaper.strays] if self._reaper.strays.roots else []
-        Ending(self._loop, strays, 0, lambda another: done(problem or another))
+        Termination(self._loop, strays, 0, lambda another: done(problem or another))
 
 
 def needs_lease(request: Request) -> bool:
-    """It begins something that must not run twice in the cluster."""
+    """Return True if the request starts something that must not run twice in the cluster."""
     return isinstance(request, Start | AddAddress | Mount) or (isinstance(request, Run) and request.leased)

@@ -1,4 +1,4 @@
-"""As whom a program runs, where, with which limits, and what it reads."""
+"""The user, working directory, resource limits and standard input of a started program."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 
 class Identity(NamedTuple):
-    """See Run in guard.protocol."""
+    """The execution settings of a program. The fields are those of `protocol.Run`."""
 
     user: str = ""
     directory: str = "/"
@@ -24,38 +24,38 @@ AS_GUARD: Final = Identity()
 
 
 class NotPreparedError(Exception):
-    """With the reason, for whoever wrote the command into amf.conf."""
+    """A program's user, directory or limits cannot be applied. The message is meant for the operator."""
 
 
 class Account(NamedTuple):
-    """A user as processes have him."""
+    """The user id, group id and login environment of a user account."""
 
     uid: int
     gid: int
     env: Mapping[str, str]
-    """Variables that a login sets."""
+    """The environment variables that a login would set."""
 
 
-def take_on(identity: Identity) -> Mapping[str, str]:
-    """For this process, for good; comes back with variables for its environment.  Raises NotPreparedError."""
+def apply_identity(identity: Identity) -> Mapping[str, str]:
+    """Apply limits, user and directory to this process; return login variables. Raises NotPreparedError."""
     for name, (soft, hard) in identity.limits.items():
         try:
             resource.setrlimit(getattr(resource, f"RLIMIT_{name.upper()}"), (soft, hard))
         except (AttributeError, OSError, ValueError) as error:
-            raise NotPreparedError(f"limit {name} cannot be {soft}:{hard}: {error}") from None
+            raise NotPreparedError(f"cannot set limit {name} to {soft}:{hard}: {error}") from None
     env: Mapping[str, str] = {}
     if identity.user:
         account = find_account(identity.user)
         env = account.env
         for output in (1, 2):
-            with suppress(OSError):  # so that it can open /dev/stderr
+            with suppress(OSError):  # lets the program open /dev/stdout and /dev/stderr
                 os.fchown(output, account.uid, account.gid)
         try:
             os.initgroups(env["USER"], account.gid)
             os.setgid(account.gid)
             os.setuid(account.uid)
         except OSError as error:
-            raise NotPreparedError(f"it cannot become user {identity.user}: {error.strerror}") from None
+            raise NotPreparedError(f"cannot switch to user {identity.user}: {error.strerror}") from None
     try:
         os.chdir(identity.directory)
     except OSError as error:
@@ -64,7 +64,7 @@ def take_on(identity: Identity) -> Mapping[str, str]:
 
 
 def find_account(user: str) -> Account:
-    """NAME or NAME:GROUP, also by their numbers.  Raises NotPreparedError."""
+    """Look up USER or USER:GROUP, given as names or numeric ids. Raises NotPreparedError."""
     name, _, group = user.partition(":")
     try:
         entry = pwd.getpwuid(int(name)) if name.isdecimal() else pwd.getpwnam(name)

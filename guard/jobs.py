@@ -1,4 +1,4 @@
-"""One program that the guard has started, with everything that belongs to it."""
+"""A program that the guard has started."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from aisexec_guard.trees import Tree
 
 
 class Job(Tree):
-    """From its start until nothing is left of it."""
+    """A started program and all its descendants, tracked until the last of them has exited."""
 
     def __init__(
         self,
@@ -27,54 +27,53 @@ class Job(Tree):
         log: SystemLog | None = None,
         identity: Identity = AS_GUARD,
     ) -> None:
-        """log: for what it prints.  Raises OSError when no process can be made."""
+        """Start the program, and send its output to `log` if given. Raises OSError if the fork fails."""
         super().__init__(loop, group)
         self.number = group.number
         self.component = component
         self.leased = True
         self.status: int | None = None
-        """Of the program itself; negative: the signal that ended it."""
+        """The main process's exit status, or the negated number of the fatal signal; None while it runs."""
         self.error = ""
-        """Why it was not executed."""
-        self.executed: Callable[[], object] = lambda: None
-        """Called when that is known."""
-        self.ended: Callable[[], object] = lambda: None
-        """Called when the program itself has ended."""
+        """The reason why the program could not be executed, or ""."""
+        self.on_exec: Callable[[], object] = lambda: None
+        """Called once it is known whether the program could be executed."""
+        self.on_exit: Callable[[], object] = lambda: None
+        """Called when the main process has exited."""
         self.deadline: Timer | None = None
-        """When it will be killed."""
+        """The timer that kills the job when its timeout expires."""
         self.output = Output(loop, log)
         try:
-            self.pid, self._problem = start_child(argv, env, group, self.output.writer, identity)
+            self.pid, self._error_pipe = start_child(argv, env, group, self.output.writer, identity)
         except OSError:
             self.output.close()
             raise
         finally:
             self.output.started()
-        loop.watch(self._problem, self._learn_whether_executed)
+        loop.watch(self._error_pipe, self._read_exec_result)
 
-    def silence(self) -> None:
-        """Call nobody back before it is empty."""
-        self.executed = self.ended = lambda: None
+    def mute(self) -> None:
+        """Disable the `on_exec` and `on_exit` callbacks. The `when_empty` callbacks still run."""
+        self.on_exec = self.on_exit = lambda: None
 
-    def reaped(self, status: int) -> None:
-        """The program itself has ended."""
-        self._learn_whether_executed()
+    def on_reaped(self, status: int) -> None:
+        """Record the main process's exit status and call `on_exit`."""
+        self._read_exec_result()
         self.status = status
         if self.deadline is not None:
             self.deadline.cancel()
-        self.ended()
+        self.on_exit()
 
     def close(self) -> None:
-        """Nothing is left of it."""
         super().close()
-        self.output.text()  # its last words may wait in the pipe
+        self.output.text()  # drain the pipe, so that the last lines reach the log
         self.output.close()
 
-    def _learn_whether_executed(self) -> None:
-        if self._problem < 0:
+    def _read_exec_result(self) -> None:
+        if self._error_pipe < 0:
             return
-        self.error = os.read(self._problem, 4096).decode("utf-8", "replace")
-        self.loop.forget(self._problem)
-        os.close(self._problem)
-        self._problem = -1
-        self.executed()
+        self.error = os.read(self._error_pipe, 4096).decode("utf-8", "replace")
+        self.loop.forget(self._error_pipe)
+        os.close(self._error_pipe)
+        self._error_pipe = -1
+        self.on_exec()

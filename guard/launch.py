@@ -1,4 +1,4 @@
-"""How a process of this package is started: a bare interpreter, which is small and quick."""
+"""Build the command line of a guard process, using a bare interpreter that is small and starts quickly."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from typing import Final
 START: Final = "import sys; sys.path[:0] = {path!r}; from aisexec_guard.{module} import main; main()"
 
 LIBRARY: Final = "jeepney"
-"""What the guard imports when it needs it, and can do without."""
+"""The optional library that the guard imports on demand for D-Bus."""
 
 
 def launch(module: str, *arguments: object) -> list[str]:
-    """The command that runs a module's main()."""
+    """Return the command that runs `main()` of a module of this package."""
     path = [str(Path(__file__).parents[1])]
     library = find_spec(LIBRARY)
     if library is not None and library.origin is not None:

@@ -1,4 +1,4 @@
-"""Messages of the protocol as they go over the socket: a JSON object a line."""
+"""Encode and decode the messages of the guard protocol: one JSON object per line."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from aisexec_guard.protocol import LINE_MAX, REPORTS, REQUESTS, Report, Request
 
 
 def encode(message: Request | Report) -> bytes:
-    """Its line.  Raises ValueError when that is too long."""
+    """Return a message as a JSON line. Raises ValueError if that exceeds LINE_MAX."""
     line = json.dumps({"do": type(message).__name__, **message._asdict()}).encode() + b"\n"
     if len(line) > LINE_MAX:
-        raise ValueError(f"a message of {len(line)} bytes: at most {LINE_MAX} are possible")
+        raise ValueError(f"the message has {len(line)} bytes; the guard's limit is {LINE_MAX}")
     return line
 
 
 def decode_request(line: bytes) -> Request:
-    """Raises ValueError."""
+    """Parse a line from the executive. Raises ValueError if it is malformed."""
     return _decode(line, REQUESTS)  # type: ignore[return-value]
 
 
 def decode_report(line: bytes) -> Report:
-    """Raises ValueError."""
+    """Parse a line from the guard. Raises ValueError if it is malformed."""
     return _decode(line, REPORTS)  # type: ignore[return-value]
 
 
@@ -32,4 +32,4 @@ def _decode(line: bytes, kinds: Sequence[type]) -> object:
         name = members.pop("do")
         return next(kind for kind in kinds if kind.__name__ == name)(**members)
     except (AttributeError, KeyError, StopIteration, TypeError) as error:
-        raise ValueError(f"not a message: {line[:100]!r}: {error!r}") from None
+        raise ValueError(f"malformed message {line[:100]!r}: {error!r}") from None

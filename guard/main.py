@@ -1,14 +1,11 @@
-"""The guard's process: starts, watches and ends what AMF runs.
+"""The entry point of the guard process, which supervises the services that AMF runs.
 
-It outlives the executive: what may go on does so until the lease is over, and the next executive finds it.
+The guard survives the executive: kept components run until the lease expires, and a restarted executive
+reconnects. The guard's parent is a subreaper that only waits. If the guard is killed, the parent inherits its
+descendants and kills them.
 
-It has a parent that does nothing but wait: if the guard is killed, the kernel gives that one all that was
-below it, and it ends there.
-
-    aisexec-guard FD NAME RECORD
-
-FD: a stream socket to the executive; NAME: this node's on this machine; RECORD: a file below /run, beside
-which later executives find us.
+The arguments are the descriptor of a stream socket to the executive, the name of the node on this machine,
+and the path of the record file under /run.
 """
 
 from __future__ import annotations
@@ -23,8 +20,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from aisexec_guard.abandoned import end_abandoned
-from aisexec_guard.child import adopt_orphans, end_with_parent, reset_scheduling
+from aisexec_guard.abandoned import clean_up_abandoned
+from aisexec_guard.child import adopt_orphans, reset_scheduling, set_parent_death_signal
 from aisexec_guard.executives import Executives
 from aisexec_guard.groups import Groups
 from aisexec_guard.guard import Guard
@@ -36,17 +33,17 @@ from aisexec_guard.signals import catch_signals
 
 PROCESS_NAME: Final = "aisexec-guard"
 STANDARD_ERROR: Final = 2
-LOOK_AGAIN: Final = 1.0
-"""Seconds until it is looked again whether another guard waits."""
+POLL_INTERVAL: Final = 1.0
+"""Seconds between checks whether another guard is waiting to take over."""
 
 
 def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
-    """Until the executive closes the socket."""
+    """Run the guard until it is told to stop, or has neither an executive nor running components."""
     descriptor, name, path = arguments
     with suppress(OSError):
         Path("/proc/self/comm").write_text(PROCESS_NAME)
     for each in os.listdir("/proc/self/fd"):
-        with suppress(OSError):  # the directory itself is closed by now
+        with suppress(OSError):  # the descriptor that listed the directory is already closed
             os.set_inheritable(int(each), int(each) <= STANDARD_ERROR)
     reset_scheduling()
     adopt_orphans()
@@ -56,44 +53,44 @@ def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
     loop = Loop()
     record = Record(Path(path))
     groups = Groups(name, record.groups)
-    leftovers = groups.end_leftovers()
+    leftovers = groups.kill_leftovers()
     record.groups = groups.place
 
-    over: list[bool] = []
+    finished: list[bool] = []
     executives = Executives(
         loop,
         Path(path),
         lambda request: guard.handle(request),
-        lambda: guard.executive_came(),
-        lambda: guard.executive_gone(),
+        lambda: guard.on_executive_connected(),
+        lambda: guard.on_executive_disconnected(),
     )
     guard = Guard(loop, groups, record, executives.send)
-    executives.take(socket.socket(fileno=int(descriptor)))
+    executives.attach(socket.socket(fileno=int(descriptor)))
 
-    def arrived(numbers: bytes) -> None:
+    def on_signals(numbers: bytes) -> None:
         if signal.SIGTERM in numbers:
-            guard.end("the guard was told to end", done=lambda: over.append(True))
+            guard.stop_all("the guard received SIGTERM", done=lambda: finished.append(True))
         guard.reap()
 
-    catch_signals(loop, (signal.SIGCHLD, signal.SIGTERM), arrived)
+    catch_signals(loop, (signal.SIGCHLD, signal.SIGTERM), on_signals)
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
         signal.signal(number, signal.SIG_IGN)
     if not groups.place:
-        found = "No cgroup can be made here: components' processes are found by their parents."
+        found = "Cannot create cgroups; tracking service processes by their parents instead"
         executives.send(Notice(found))
     if leftovers:
-        executives.send(Notice(f"Processes of an earlier guard were ended: {leftovers}"))
-    def give_way() -> None:
-        """An executive that does not know of us, as older ones, has started a guard of its own."""
-        if record.is_wanted:
-            guard.end("another guard takes its place", done=lambda: over.append(True))
+        executives.send(Notice(f"Killed processes left by an earlier guard: {leftovers}"))
+    def check_for_successor() -> None:
+        """Stop everything and exit if an executive that cannot use this guard has started another one."""
+        if record.has_waiter:
+            guard.stop_all("another guard is taking over", done=lambda: finished.append(True))
         else:
-            loop.call_later(LOOK_AGAIN, give_way)
+            loop.call_later(POLL_INTERVAL, check_for_successor)
 
-    give_way()
-    guard.end("the guard has started")
-    while not over and (executives.connected or guard.works):
-        loop.turn()
+    check_for_successor()
+    guard.stop_all("the guard has started")
+    while not finished and (executives.is_connected or guard.is_busy):
+        loop.run_once()
     executives.close()
     groups.remove()
     if record.is_empty:
@@ -101,30 +98,30 @@ def main(arguments: Sequence[str] = sys.argv[1:]) -> None:
 
 
 def _fork_from_parent(descriptor: int, record: Path) -> None:
-    """Only the child comes back."""
+    """Fork, and return only in the child. The parent waits, and cleans up if the child dies abnormally."""
     parent, executive = os.getpid(), os.getppid()
     pid = os.fork()
     if not pid:
-        end_with_parent(parent, signal.SIGTERM)
+        set_parent_death_signal(parent, signal.SIGTERM)
         return
     os.close(descriptor)
-    # SIGTERM: end all in order.  SIGQUIT: it does not answer any more.
+    # SIGTERM requests a clean stop. SIGQUIT kills a guard that no longer responds.
     signal.signal(signal.SIGTERM, lambda *_: send_signal(pid, signal.SIGTERM))
     signal.signal(signal.SIGQUIT, lambda *_: send_signal(pid, signal.SIGKILL))
     for number in (signal.SIGHUP, signal.SIGINT):
         signal.signal(number, signal.SIG_IGN)
     status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
     for number in (signal.SIGTERM, signal.SIGQUIT):
-        signal.signal(number, signal.SIG_IGN)  # its id may be another's by now
+        signal.signal(number, signal.SIG_IGN)  # the guard's pid may have been reused
     if status:
         end_children()
-        if os.getppid() != executive:  # else it starts the next guard at once
-            end_abandoned(record)
+        if os.getppid() != executive:  # a live executive starts a new guard, which cleans up
+            clean_up_abandoned(record)
     os._exit(bool(status))
 
 
 def _allow_descriptors() -> None:
-    """Each program takes some; containers allow 1024 unless one asks for more."""
+    """Raise the limit on open files: each program needs several, and containers default to 1024."""
     with suppress(OSError, ValueError):
         most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))

@@ -1,4 +1,4 @@
-"""What is mounted on this machine, and who uses it, as proc(5) tells."""
+"""Read from /proc which file systems are mounted and which processes use them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 USERS_MAX: Final = 5
-"""Processes that are named."""
+"""The most processes that are listed as users of a file system."""
 
 _ESCAPED: Final = re.compile(r"\\([0-7]{3})")
 
@@ -19,13 +19,13 @@ class Entry(NamedTuple):
     """A line of /proc/self/mountinfo."""
 
     number: str
-    """Of the device: 8:1."""
+    """The device's major and minor number, such as 8:1."""
     directory: str
     source: str
 
 
 def entries(process: str = "self") -> list[Entry]:
-    """In the order in which they were mounted."""
+    """Return the mounts that a process sees, in the order in which they were mounted."""
     found = []
     for line in Path(f"/proc/{process}/mountinfo").read_text("utf-8", "surrogateescape").splitlines():
         fields = line.split(" ")
@@ -35,7 +35,7 @@ def entries(process: str = "self") -> list[Entry]:
 
 
 def entry_at(directory: str) -> Entry | None:
-    """What is mounted there, if something is."""
+    """Return the topmost mount on a directory, or None."""
     return next((one for one in reversed(entries()) if one.directory == directory), None)
 
 
@@ -44,13 +44,13 @@ def _plain(field: str) -> str:
 
 
 def users(directory: str) -> list[tuple[int, str]]:
-    """Process ids and names of some that have something open there."""
+    """Return the pid and name of up to USERS_MAX processes that have files open under a directory."""
     inside = f"{directory}/"
     return _some(lambda pid: any(f"{path}/".startswith(inside) for path in _open(pid)))
 
 
 def holders(number: str) -> list[tuple[int, str]]:
-    """Of some that have the device mounted in a namespace of their own."""
+    """Return the pid and name of up to USERS_MAX processes that mount a device only in another namespace."""
     own = entries()
     if not number or any(one.number == number for one in own):
         return []
@@ -69,7 +69,7 @@ def _some(which: Callable[[str], bool]) -> list[tuple[int, str]]:
 
 
 def _open(pid: str) -> Iterator[str]:
-    """Paths that a process has."""
+    """Yield the paths that a process uses: its directories, executable, open files and mapped files."""
     for name in ("cwd", "root", "exe"):
         with suppress(OSError):
             yield os.readlink(f"/proc/{pid}/{name}")

@@ -1,7 +1,7 @@
-"""File systems that are mounted here for services, and by nobody else.
+"""File systems that the guard mounts exclusively for services.
 
-Others may mount them when our lease is over and a second has passed.  What cannot be unmounted by then is
-shut down: the kernel writes nothing to it any more, as if the power had failed, whoever still uses it.
+Another node may mount them one second after this node's lease expires. A file system that cannot be unmounted
+by then is shut down: the kernel stops all writes to it, as in a power failure, even if it is still in use.
 """
 
 from __future__ import annotations
@@ -23,37 +23,37 @@ from aisexec_guard.protocol import Mount, Unmount
 from aisexec_guard.record import MountPoint, Record
 
 SHUT_DOWN_DELAY: Final = 0.5
-"""Seconds behind the end of the lease."""
-TRY_AGAIN: Final = 0.2
-"""Seconds until what is in use is unmounted once more, when everything has to end ..."""
-TELL_AGAIN: Final = 10.0
-"""... and until it is said again who uses it."""
+"""Seconds after the lease expires at which file systems that are still mounted are shut down."""
+RETRY_DELAY: Final = 0.2
+"""Seconds between attempts to unmount or shut down a busy file system."""
+LOG_INTERVAL: Final = 10.0
+"""Seconds between log lines that name the users of a busy file system."""
 
 UNMOUNT: Final = 'sync -f "$0"; exec umount "$0"'
-"""While it is written back it is still there, and can be shut down."""
+"""The unmount script. It syncs first, so that the mount can still be shut down during writeback."""
 
 SHUT_DOWN: Final = """\
 import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY | os.O_DIRECTORY), 0x8004587D, struct.pack("I", 2))
 """
-"""FS_IOC_SHUTDOWN with FS_SHUTDOWN_FLAGS_NOLOGFLUSH, see linux/fs.h: in a process that may have to wait."""
+"""A script for FS_IOC_SHUTDOWN with NOLOGFLUSH (linux/fs.h). It runs in a child, as the ioctl may block."""
 
-FSTAB: Final = ", and write noauto where /etc/fstab has it"
+FSTAB_HINT: Final = ", and add noauto to its entry in /etc/fstab, if any"
 
-PLACES: Final = {
+TAG_DIRECTORIES: Final = {
     "UUID": "/dev/disk/by-uuid", "LABEL": "/dev/disk/by-label",
     "PARTUUID": "/dev/disk/by-partuuid", "PARTLABEL": "/dev/disk/by-partlabel",
 }  # fmt: skip
-"""Where udev has what fstab(5) names in other ways."""
+"""The udev directory for each kind of device tag in fstab(5)."""
 
-Answer = Callable[[str], object]
-"""With what is wrong, or nothing."""
+ReplyCallback = Callable[[str], object]
+"""A completion callback. It receives an error text, or "" on success."""
 Run = Callable[[Sequence[str], Callable[[int, str], object]], object]
-"""A command that takes as long as it takes; then its exit status and output."""
+"""A function that runs a command without a timeout, then calls back with its exit status and output."""
 
 
 class Mounts:
-    """By their directories."""
+    """The file systems that the guard has mounted, identified by their mount points."""
 
     def __init__(
         self,
@@ -61,33 +61,33 @@ class Mounts:
         record: Record,
         save: Callable[[], object],
         run: Run,
-        tell: Callable[[str], object],
+        log: Callable[[str], object],
     ) -> None:
-        """save: the record.  tell: somebody who reads the log."""
+        """`save` writes the record, and `log` sends a line to the executive's log."""
         self._loop = loop
         self._record = record
         self._save = save
         self._run = run
-        self._tell = tell
+        self._log = log
         self._busy: set[str] = set()
-        """Directories that a command is at work on."""
-        self._dead: set[str] = set()
-        """Nothing is written there any more."""
+        """The mount points on which a command is running."""
+        self._abandoned: set[str] = set()
+        """The mount points that were shut down, or cannot be, after the lease expired. They are detached."""
         self._waiting: list[Callable[[], object]] = []
-        """Called when nothing is mounted."""
-        self._tell_at = 0.0
+        """Callbacks to run once all file systems are unmounted."""
+        self._next_log_time = 0.0
         self._expiry = loop.call_at(record.lease + SHUT_DOWN_DELAY, self._shut_down_all)
 
     def renew(self, until: float) -> None:
-        """The lease.  The next guard has to know it, too."""
+        """Move the shutdown deadline for a renewed lease, and record the lease for the next guard."""
         self._record.lease = until
         if self._record.mounts:
             self._save()
         self._expiry.cancel()
         self._expiry = self._loop.call_at(until + SHUT_DOWN_DELAY, self._shut_down_all)
 
-    def mount(self, request: Mount, answer: Answer) -> None:
-        """Unless it is mounted by somebody else."""
+    def mount(self, request: Mount, answer: ReplyCallback) -> None:
+        """Mount a file system, unless its device or mount point is in use outside the guard's control."""
         directory = os.path.realpath(request.directory)
         if self._point(directory) is not None and directory not in self._busy and entry_at(directory):
             answer("")
@@ -97,55 +97,55 @@ class Mounts:
             return
         self._record.mounts.append(MountPoint(directory, request.device))
         self._save()
-        self._dead.discard(directory)
-        answer, timer = self._in_time(answer, request.timeout, f"{directory} is not mounted yet")
+        self._abandoned.discard(directory)
+        answer, timer = self._with_timeout(answer, request.timeout, f"mounting {directory} timed out")
 
         def done(status: int, output: str) -> None:
             timer.cancel()
             self._busy.discard(directory)
             if status and not entry_at(directory):
                 self._forget(directory)
-            answer(output.strip() or f"mount ended with status {status}" if status else "")
+            answer(output.strip() or f"mount exited with status {status}" if status else "")
 
         self._busy.add(directory)
         kind = ["-t", request.type] if request.type else []
         options = ["-o", request.options] if request.options else []
         self._run(["mount", *kind, *options, request.device, directory], done)
 
-    def unmount(self, request: Unmount, answer: Answer) -> None:
-        """What is not ours stays."""
+    def unmount(self, request: Unmount, answer: ReplyCallback) -> None:
+        """Unmount a file system if the guard mounted it. Other mounts are left alone."""
         directory = os.path.realpath(request.directory)
-        late = f"{directory} is still being written to its disk"
-        answer, timer = self._in_time(answer, request.timeout, late)
+        late = f"flushing and unmounting {directory} timed out"
+        answer, timer = self._with_timeout(answer, request.timeout, late)
 
         def done(output: str) -> None:
             timer.cancel()
-            answer(output and self._why(directory, output))
+            answer(output and self._explain_busy(directory, output))
 
-        self._undo(directory, done)
+        self._try_unmount(directory, done)
 
-    def end(self, done: Callable[[], object]) -> None:
-        """All of them, the last one first: it may be mounted in another."""
+    def unmount_all(self, done: Callable[[], object]) -> None:
+        """Unmount all file systems, in reverse order because they may be nested, then call `done`."""
         self._waiting.append(done)
         if len(self._waiting) == 1:
-            self._end_last()
+            self._unmount_last()
 
-    def _end_last(self) -> None:
+    def _unmount_last(self) -> None:
         if self._record.mounts:
             directory = self._record.mounts[-1].directory
-            self._undo(directory, partial(self._tried, directory))
+            self._try_unmount(directory, partial(self._on_unmount_attempt, directory))
             return
         waiting, self._waiting = self._waiting, []
         for done in waiting:
             done()
 
-    def _tried(self, directory: str, output: str) -> None:
-        if output and now() >= self._tell_at:
-            self._tell_at = now() + TELL_AGAIN
-            self._tell(f"{self._why(directory, output)}; others wait until it is unmounted here")
-        self._loop.call_later(TRY_AGAIN if output else 0.0, self._end_last)
+    def _on_unmount_attempt(self, directory: str, output: str) -> None:
+        if output and now() >= self._next_log_time:
+            self._next_log_time = now() + LOG_INTERVAL
+            self._log(f"{self._explain_busy(directory, output)}; failover waits until it is unmounted")
+        self._loop.call_later(RETRY_DELAY if output else 0.0, self._unmount_last)
 
-    # One of them.
+    # Single mounts.
 
     def _point(self, directory: str) -> MountPoint | None:
         return next((one for one in self._record.mounts if one.directory == directory), None)
@@ -154,44 +154,44 @@ class Mounts:
         self._record.mounts = [one for one in self._record.mounts if one.directory != directory]
         self._save()
 
-    def _in_time(self, answer: Answer, seconds: float, otherwise: str) -> tuple[Answer, Timer]:
-        """Answered once: the command may go on for longer."""
+    def _with_timeout(self, answer: ReplyCallback, seconds: float, error: str) -> tuple[ReplyCallback, Timer]:
+        """Return a callback that answers only once, and a timer that answers with a timeout error."""
         answers = [answer]
 
         def once(problem: str) -> None:
             if answers:
                 answers.pop()(problem)
 
-        return once, self._loop.call_later(seconds, lambda: once(f"{otherwise} after {seconds:g} s"))
+        return once, self._loop.call_later(seconds, lambda: once(f"{error} after {seconds:g} s"))
 
-    def _undo(self, directory: str, done: Answer) -> None:
-        """done: with what umount says, if it is still there."""
+    def _try_unmount(self, directory: str, done: ReplyCallback) -> None:
+        """Unmount one file system, and call `done` with umount's error output or ""."""
         point = self._point(directory)
         if directory in self._busy:
-            self._loop.call_later(TRY_AGAIN, partial(self._undo, directory, done))
+            self._loop.call_later(RETRY_DELAY, partial(self._try_unmount, directory, done))
         elif point is None:
             done("")
         elif entry_at(directory) is None:
-            if directory in self._dead or not _is_held(point.device):
+            if directory in self._abandoned or not _is_held(point.device):
                 self._forget(directory)
                 done("")
             else:
-                done("it is still mounted elsewhere")
+                done("the device is still mounted in another mount namespace")
         else:
 
             def ended(status: int, output: str) -> None:
                 self._busy.discard(directory)
                 if status:
-                    done(output or f"umount ended with status {status}")
+                    done(output or f"umount exited with status {status}")
                 else:
-                    self._undo(directory, done)  # there may be another one below
+                    self._try_unmount(directory, done)  # another mount may be stacked underneath
 
             self._busy.add(directory)
-            dead = directory in self._dead
-            self._run(["umount", "-l", directory] if dead else ["/bin/sh", "-c", UNMOUNT, directory], ended)
+            lazy = directory in self._abandoned
+            self._run(["umount", "-l", directory] if lazy else ["/bin/sh", "-c", UNMOUNT, directory], ended)
 
-    def _why(self, directory: str, output: str) -> str:
-        """It cannot be unmounted."""
+    def _explain_busy(self, directory: str, output: str) -> str:
+        """Return an error text that explains why a file system cannot be unmounted."""
         point = self._point(directory)
         using = users(directory)
         if not using and point is not None:
@@ -201,27 +201,27 @@ class Mounts:
         inner = [one.directory for one in entries() if one.directory.startswith(f"{directory}/")]
         return f"{inner[-1]} is mounted in {directory}" if inner else output.strip()
 
-    # When others may have it.
+    # Shutdown after the lease has expired.
 
     def _shut_down_all(self) -> None:
         for point in self._record.mounts:
             entry = entry_at(point.directory)
-            if entry is not None and point.directory not in self._dead:
+            if entry is not None and point.directory not in self._abandoned:
                 self._shut_down(point, entry)
         if self._record.mounts:
-            self._expiry = self._loop.call_later(TRY_AGAIN, self._shut_down_all)
+            self._expiry = self._loop.call_later(RETRY_DELAY, self._shut_down_all)
 
     def _shut_down(self, point: MountPoint, entry: Entry) -> None:
         directory = point.directory
-        if not is_own(point, entry):  # of a server, in memory, or part of another
-            self._dead.add(directory)
+        if not is_exclusive(point, entry):  # a network, memory or bind mount must not be shut down
+            self._abandoned.add(directory)
             return
 
         def done(status: int, output: str) -> None:
             self._busy.discard(key)
             if not status:
-                self._dead.add(directory)
-                self._tell(f"{directory} could not be unmounted in time, and was shut down")
+                self._abandoned.add(directory)
+                self._log(f"Shut down file system {directory}: the lease expired before it was unmounted")
                 return
             for pid, _ in users(directory):
                 send_signal(pid, signal.SIGKILL)
@@ -233,13 +233,13 @@ class Mounts:
 
 
 def _path(device: str) -> str:
-    """As a file, also of UUID=..."""
+    """Return the path of a device, resolving tags such as UUID=."""
     kind, _, value = device.partition("=")
-    return f"{PLACES[kind]}/{value.strip(chr(34))}" if kind in PLACES else device
+    return f"{TAG_DIRECTORIES[kind]}/{value.strip(chr(34))}" if kind in TAG_DIRECTORIES else device
 
 
 def _number(device: str) -> str:
-    """As the kernel's table of mounts has it: 8:1; empty for what is no disk."""
+    """Return a block device's major and minor number, such as 8:1, or "" if it is not a block device."""
     with suppress(OSError):
         status = os.stat(_path(device))
         if stat.S_ISBLK(status.st_mode):
@@ -248,13 +248,13 @@ def _number(device: str) -> str:
 
 
 def _obstacle(device: str, directory: str) -> str:
-    """Why it must not be mounted, or nothing."""
+    """Return the reason why the device must not be mounted on the directory, or ""."""
     if (entry := entry_at(directory)) is not None:
-        return f"{directory} is mounted already, from {entry.source}: unmount it{FSTAB}"
+        return f"{directory} is already mounted from {entry.source}: unmount it{FSTAB_HINT}"
     number = _number(device)
     for entry in entries():
         if number == entry.number:
-            return f"{device} is mounted already, on {entry.directory}: unmount it{FSTAB}"
+            return f"{device} is already mounted on {entry.directory}: unmount it{FSTAB_HINT}"
     if _is_held(device):
         using = [f"{name} (process {pid})" for pid, name in holders(number)]
         return f"{device} is in use: {', '.join(using) or 'by the kernel'}"
@@ -262,7 +262,7 @@ def _obstacle(device: str, directory: str) -> str:
 
 
 def _is_held(device: str) -> bool:
-    """By a mount that we do not see, as those of a container."""
+    """Return True if a block device is held exclusively, for example by a mount inside a container."""
     if not _number(device):
         return False
     try:
@@ -272,8 +272,8 @@ def _is_held(device: str) -> bool:
     return False
 
 
-def is_own(point: MountPoint, entry: Entry) -> bool:
-    """A disk that only this mount uses: one that has others' files, too, must not be shut down."""
+def is_exclusive(point: MountPoint, entry: Entry) -> bool:
+    """Return True if only this mount uses the disk, so that shutting it down affects no other files."""
     if _number(point.device):
         return True
     alike = [one for one in entries() if one.number == entry.number]

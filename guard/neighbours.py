@@ -1,4 +1,4 @@
-"""Who has an address, and that we have it now: ARP (RFC 5227) and neighbour discovery (RFC 4861, 4862)."""
+"""Probe for and announce IP addresses with ARP (RFC 5227) and IPv6 neighbour discovery (RFC 4861, 4862)."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ ARPHRD_ETHER: Final = 1
 BROADCAST: Final = b"\xff" * 6
 
 _ARP = struct.Struct("!HHBBH6s4s6s4s")
-"""Hardware, protocol, their addresses' lengths, operation; sender's and target's addresses."""
+"""An ARP packet: hardware and protocol types, address lengths, operation, sender and target addresses."""
 REQUEST: Final = 1
 REPLY: Final = 2
 
 _IPV6 = struct.Struct("!IHBB16s16s")
 _NEIGHBOUR = struct.Struct("!BBHI16s")
-"""Type, code, checksum, flags, target."""
+"""A neighbour discovery message: type, code, checksum, flags, target address."""
 SOLICITATION: Final = 135
 ADVERTISEMENT: Final = 136
 OVERRIDE: Final = 0x20000000
 TARGET_LINK_ADDRESS: Final = 2
 NONCE: Final = 14
-"""Options; the latter is of RFC 7527, by which who looks for duplicates knows his own question."""
+"""Neighbour discovery options. The nonce (RFC 7527) lets a host recognise its own probes."""
 IPV6_JOIN_GROUP: Final = 20
 IPV6_LEAVE_GROUP: Final = 21  # linux/in6.h
 ICMP6_FILTER: Final = 1  # netinet/icmp6.h
@@ -39,31 +39,30 @@ SOLICITED_NODE: Final = socket.inet_pton(socket.AF_INET6, "ff02::1:ff00:0")
 
 
 SIOCGIFHWADDR: Final = 0x8927
-"""linux/sockios.h; answers with a struct ifreq."""
+"""The ioctl from linux/sockios.h that returns a device's link address in a struct ifreq."""
 _IFREQ = struct.Struct("=16sH14s8x")
 
-LISTEN_ON: Final = 5.0
-"""Seconds behind the last question: to close such a socket takes the kernel many milliseconds."""
+LINGER_TIME: Final = 5.0
+"""Seconds that listening sockets stay open after the last probe, as closing one takes many milliseconds."""
 
-Heard = Callable[[bytes, bool], object]
-"""Called with the link address of whoever says that an address is his; empty when he does not tell.
+ClaimCallback = Callable[[bytes, bool], object]
+"""A callback for another host's claim to an address.
 
-True: he has not got it, and is asking whether he may (RFC 5227, 2.1.1; RFC 4862, 5.4.3).
+It receives the host's link address (empty if unknown), and True if the host is only probing for the address
+(RFC 5227, 2.1.1; RFC 4862, 5.4.3).
 """
 
 
 class Device(NamedTuple):
-    """A network device."""
-
     name: str
     link_address: bytes
-    """Of 6 bytes where there are neighbours to talk to."""
+    """The 6-byte Ethernet address, or empty for other kinds of device."""
     number: int
-    """Its index."""
+    """The interface index."""
 
 
 def find_device(index: int) -> Device:
-    """Raises OSError."""
+    """Return the network device with this interface index. Raises OSError."""
     name = socket.if_indextoname(index)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sock:
         answer = fcntl.ioctl(sock, SIOCGIFHWADDR, _IFREQ.pack(name.encode(), 0, b""))
@@ -72,55 +71,55 @@ def find_device(index: int) -> Device:
 
 
 class Neighbours:
-    """On all devices."""
+    """Sends probes and announcements on any network device, and listens for other hosts' claims."""
 
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
         self._packets: socket.socket | None = None
-        """For sending."""
-        self._asked: dict[bytes, tuple[Device, Heard]] = {}
+        """The packet socket for sending, opened on first use."""
+        self._probed: dict[bytes, tuple[Device, ClaimCallback]] = {}
         self._listeners: dict[int, socket.socket] = {}
-        """By the length of addresses."""
+        """The receiving sockets, keyed by address length: 4 for ARP, 16 for neighbour discovery."""
         self._closing: Timer | None = None
 
-    def listen(self, device: Device, address: bytes, heard: Heard) -> None:
-        """Until told to forget it.  Raises OSError."""
+    def listen(self, device: Device, address: bytes, on_claim: ClaimCallback) -> None:
+        """Report other hosts' claims to an address until `forget` is called. Raises OSError."""
         if len(address) not in self._listeners:
             listener = _arp_listener() if len(address) == 4 else _discovery_listener()
             self._listeners[len(address)] = listener
             receive = self._receive_arp if len(address) == 4 else self._receive_discovery
             self._loop.watch(listener.fileno(), partial(receive, listener))
-        self._asked[address] = device, heard
-        self._hear_questions(device, address, IPV6_JOIN_GROUP)
+        self._probed[address] = device, on_claim
+        self._set_membership(device, address, IPV6_JOIN_GROUP)
 
-    def _hear_questions(self, device: Device, address: bytes, option: int) -> None:
-        """Those about an IPv6 address go to few hosts only."""
+    def _set_membership(self, device: Device, address: bytes, option: int) -> None:
+        """Join or leave the multicast group to which probes for an IPv6 address are sent."""
         if len(address) == 16:
             group = _solicited_node(address) + struct.pack("=I", device.number)
             with suppress(OSError):  # the device has gone
                 self._listeners[16].setsockopt(socket.IPPROTO_IPV6, option, group)
 
     def forget(self, address: bytes) -> None:
-        """Nobody wants to know any more."""
-        device, _ = self._asked.pop(address)
-        self._hear_questions(device, address, IPV6_LEAVE_GROUP)
+        """Stop listening for claims to an address."""
+        device, _ = self._probed.pop(address)
+        self._set_membership(device, address, IPV6_LEAVE_GROUP)
         if self._closing is not None:
             self._closing.cancel()
-        self._closing = self._loop.call_later(LISTEN_ON, self._close)
+        self._closing = self._loop.call_later(LINGER_TIME, self._close)
 
     def _close(self) -> None:
-        if not self._asked:
+        if not self._probed:
             for listener in self._listeners.values():
                 self._loop.forget(listener.fileno())
                 listener.close()
             self._listeners.clear()
 
-    def _tell(self, address: bytes, owner: bytes, name: str = "", *, asks: bool = False) -> None:
-        device, heard = self._asked.get(address, (None, None))
-        if device is None or heard is None or owner == device.link_address:
+    def _report_claim(self, address: bytes, owner: bytes, name: str = "", *, is_probe: bool = False) -> None:
+        device, on_claim = self._probed.get(address, (None, None))
+        if device is None or on_claim is None or owner == device.link_address:
             return
         if name in ("", device.name):
-            heard(owner, asks)
+            on_claim(owner, is_probe)
 
     def _receive_arp(self, listener: socket.socket) -> None:
         with suppress(BlockingIOError):
@@ -128,9 +127,9 @@ class Neighbours:
             if len(message) >= _ARP.size:
                 *_, operation, owner, address, _, target = _ARP.unpack_from(message)
                 if any(address):
-                    self._tell(address, owner, name)
+                    self._report_claim(address, owner, name)
                 elif operation == REQUEST:
-                    self._tell(target, owner, name, asks=True)
+                    self._report_claim(target, owner, name, is_probe=True)
 
     def _receive_discovery(self, listener: socket.socket) -> None:
         with suppress(BlockingIOError):
@@ -138,20 +137,20 @@ class Neighbours:
             if len(message) >= _NEIGHBOUR.size:
                 kind, _, _, _, address = _NEIGHBOUR.unpack_from(message)
                 if kind == ADVERTISEMENT:
-                    self._tell(address, _option(message, TARGET_LINK_ADDRESS))
+                    self._report_claim(address, _option(message, TARGET_LINK_ADDRESS))
                 elif source == "::":
-                    self._tell(address, _option(message, NONCE), asks=True)
+                    self._report_claim(address, _option(message, NONCE), is_probe=True)
 
-    def ask(self, device: Device, address: bytes) -> None:
-        """Who has it?  From no address, as a host that looks for duplicates.  Raises OSError."""
+    def probe(self, device: Device, address: bytes) -> None:
+        """Send one duplicate address probe, from the unspecified source address. Raises OSError."""
         if len(address) == 4:
             self._send_arp(device, REQUEST, bytes(4), address)
         else:
-            question = _NEIGHBOUR.pack(SOLICITATION, 0, 0, 0, address) + _pack_option(NONCE, device)
-            self._send_ipv6(device, bytes(16), _solicited_node(address), question)
+            solicitation = _NEIGHBOUR.pack(SOLICITATION, 0, 0, 0, address) + _pack_option(NONCE, device)
+            self._send_ipv6(device, bytes(16), _solicited_node(address), solicitation)
 
     def announce(self, device: Device, address: bytes) -> None:
-        """It is ours.  Raises OSError."""
+        """Announce an address by gratuitous ARP or neighbour advertisement. Raises OSError."""
         if len(address) == 4:
             # Some systems learn from requests only, others from replies.
             self._send_arp(device, REQUEST, address, address)
@@ -169,7 +168,7 @@ class Neighbours:
     def _send_ipv6(self, device: Device, source: bytes, target: bytes, message: bytes) -> None:
         pseudo = source + target + struct.pack("!II", len(message), socket.IPPROTO_ICMPV6)
         message = message[:2] + struct.pack("!H", checksum(pseudo + message)) + message[4:]
-        # Neighbours take such messages only with a hop limit that no router has lowered.
+        # Hosts accept neighbour discovery only with hop limit 255, which proves that no router forwarded it.
         head = _IPV6.pack(6 << 28, len(message), socket.IPPROTO_ICMPV6, 255, source, target)
         self._send(device, ETH_P_IPV6, b"\x33\x33" + target[12:], head + message)
 
@@ -180,7 +179,7 @@ class Neighbours:
 
 
 def _solicited_node(address: bytes) -> bytes:
-    """The group that hears questions about an address."""
+    """Return the solicited-node multicast address of an IPv6 address."""
     return SOLICITED_NODE[:13] + address[13:]
 
 
@@ -189,7 +188,7 @@ def _pack_option(kind: int, device: Device) -> bytes:
 
 
 def _option(message: bytes, kind: int) -> bytes:
-    """Its first 6 bytes, or none."""
+    """Return the first 6 bytes of a neighbour discovery option, or b"" if it is absent."""
     at = _NEIGHBOUR.size
     while at + 8 <= len(message) and message[at + 1]:
         if message[at] == kind:
@@ -210,7 +209,7 @@ def _arp_listener() -> socket.socket:
 def _discovery_listener() -> socket.socket:
     kind = socket.SOCK_RAW | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK
     listener = socket.socket(socket.AF_INET6, kind, socket.IPPROTO_ICMPV6)
-    # struct icmp6_filter: a bit for each type that is blocked, in words of this machine.
+    # struct icmp6_filter has one bit for each blocked type, in native byte order.
     blocked = [0xFFFFFFFF] * 8
     for kind in (SOLICITATION, ADVERTISEMENT):
         blocked[kind // 32] ^= 1 << kind % 32
@@ -219,7 +218,7 @@ def _discovery_listener() -> socket.socket:
 
 
 def checksum(data: bytes) -> int:
-    """RFC 1071."""
+    """Return the Internet checksum (RFC 1071)."""
     data += b"\0" * (len(data) % 2)
     total = sum(struct.unpack(f"!{len(data) // 2}H", data))
     while total >> 16:

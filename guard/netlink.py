@@ -1,4 +1,4 @@
-"""Addresses of network devices: the few messages of rtnetlink(7) that this takes."""
+"""List, add and remove IP addresses through rtnetlink(7)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ IFA_CACHEINFO: Final = 6
 IFA_FLAGS: Final = 8
 IFA_F_NODAD: Final = 0x02
 IFA_F_PERMANENT: Final = 0x80
-"""linux/netlink.h, linux/rtnetlink.h, linux/if_addr.h"""
+"""Constants from linux/netlink.h, linux/rtnetlink.h and linux/if_addr.h."""
 
 _HEADER = struct.Struct("=IHHII")
 """struct nlmsghdr: length, type, flags, sequence number, port."""
@@ -35,12 +35,12 @@ _ATTRIBUTE = struct.Struct("=HH")
 _LIFETIMES = struct.Struct("=4I")
 """struct ifa_cacheinfo: preferred and valid seconds, created, updated."""
 
-ANSWER_TIME: Final = 2.0
-"""Seconds; the kernel answers within the call."""
+REPLY_TIMEOUT: Final = 2.0
+"""Socket timeout in seconds. It is only a safeguard, as the kernel replies synchronously."""
 
 
 class Assigned(NamedTuple):
-    """An address that a device has."""
+    """An IP address assigned to a network device."""
 
     family: int
     address: bytes
@@ -50,37 +50,37 @@ class Assigned(NamedTuple):
 
 
 class Netlink:
-    """A socket to the kernel's routing tables."""
+    """An rtnetlink socket for synchronous requests."""
 
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, 0)
         self._socket.bind((0, 0))
-        self._socket.settimeout(ANSWER_TIME)
+        self._socket.settimeout(REPLY_TIMEOUT)
         self._serial = 0
 
     def assigned(self) -> list[Assigned]:
-        """All addresses of all devices."""
         payload = _ADDRESS.pack(socket.AF_UNSPEC, 0, 0, 0, 0)
         return [
             _parse_address(body)
-            for kind, body in self._ask(RTM_GETADDR, NLM_F_DUMP, payload)
+            for kind, body in self._request(RTM_GETADDR, NLM_F_DUMP, payload)
             if kind == RTM_NEWADDR
         ]
 
     def assign(self, address: Assigned, seconds: int) -> None:
-        """For so long; a present one gets this time.  Raises OSError."""
-        # Not preferred: programs do not take an IPv6 address for their own that may move.
+        """Add an address with a lifetime of `seconds`, or update its lifetime. Raises OSError."""
+        # Mark an IPv6 address deprecated, so that programs do not pick a movable address as their source.
         preferred = 0 if address.family == socket.AF_INET6 else seconds
         attributes = _attribute(IFA_CACHEINFO, _LIFETIMES.pack(preferred, seconds, 0, 0))
-        # Duplicates have been looked for, and the kernel would take a second.
+        # The guard has already probed, and the kernel's duplicate detection would take a second.
         attributes += _attribute(IFA_FLAGS, struct.pack("=I", IFA_F_NODAD))
-        self._ask(RTM_NEWADDR, NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE, _pack_address(address) + attributes)
+        flags = NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE
+        self._request(RTM_NEWADDR, flags, _pack_address(address) + attributes)
 
     def withdraw(self, address: Assigned) -> None:
-        """Raises OSError."""
-        self._ask(RTM_DELADDR, NLM_F_ACK, _pack_address(address))
+        """Remove an address. Raises OSError."""
+        self._request(RTM_DELADDR, NLM_F_ACK, _pack_address(address))
 
-    def _ask(self, kind: int, flags: int, payload: bytes) -> list[tuple[int, bytes]]:
+    def _request(self, kind: int, flags: int, payload: bytes) -> list[tuple[int, bytes]]:
         self._serial += 1
         length = _HEADER.size + len(payload)
         self._socket.send(_HEADER.pack(length, kind, flags | NLM_F_REQUEST, self._serial, 0) + payload)
@@ -88,7 +88,7 @@ class Netlink:
         while True:
             for answer, serial, body in _messages(self._socket.recv(65536)):
                 if serial != self._serial:
-                    continue  # of a question that was given up
+                    continue  # a late reply to an abandoned request
                 if answer == NLMSG_ERROR:
                     (error,) = struct.unpack_from("=i", body)
                     if error:
@@ -127,6 +127,6 @@ def _parse_address(body: bytes) -> Assigned:
         length, kind = _ATTRIBUTE.unpack_from(rest)
         attributes[kind] = rest[_ATTRIBUTE.size : length]
         rest = rest[_aligned(length) :]
-    # On point-to-point links IFA_ADDRESS is the other end's.
+    # On point-to-point links IFA_ADDRESS is the peer's address.
     address = attributes.get(IFA_LOCAL) or attributes.get(IFA_ADDRESS, b"")
     return Assigned(family, address, prefix, device, bool(flags & IFA_F_PERMANENT))

@@ -1,4 +1,4 @@
-"""The last lines that a program printed."""
+"""Capture the last lines of a program's output."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from aisexec_guard.protocol import OUTPUT_MAX
 from aisexec_guard.system_log import SystemLog
 
 CHUNK: Final = 64 * 1024
-"""Bytes: what a pipe holds."""
-REST: Final = 0.01
-"""Seconds for which a program has to wait that prints more than OUTPUT_MAX bytes at once."""
+"""Bytes read at once, which is the default capacity of a pipe."""
+THROTTLE_DELAY: Final = 0.01
+"""Seconds that reading pauses after more than OUTPUT_MAX bytes arrived at once, to throttle the program."""
 
 
 class Output:
-    """Reads a pipe until its last writer has ended, keeps the end, forgets the rest."""
+    """Reads a program's output pipe until EOF, and keeps the last OUTPUT_MAX bytes."""
 
     def __init__(self, loop: Loop, log: SystemLog | None = None) -> None:
         self._loop = loop
@@ -24,23 +24,22 @@ class Output:
         self._fd, self.writer = os.pipe()
         os.set_blocking(self._fd, False)
         self._tail = b""
-        self._cut = False
+        self._truncated = False
         loop.watch(self._fd, self._read)
 
     def started(self) -> None:
-        """The program has its end of the pipe."""
+        """Close the guard's copy of the pipe's write end, once the program has inherited it."""
         os.close(self.writer)
 
     def text(self) -> str:
-        """What there is of it so far, in whole lines."""
+        """Read pending output and return the kept text, without a truncated first line."""
         self._read()
         tail = self._tail
-        if self._cut:
+        if self._truncated:
             tail = tail.partition(b"\n")[2] or tail
         return tail.decode("utf-8", "replace").rstrip()
 
     def close(self) -> None:
-        """Nobody is left who could write."""
         if self._fd >= 0:
             self._loop.forget(self._fd)
             os.close(self._fd)
@@ -58,14 +57,14 @@ class Output:
         if not data:
             self.close()
             return
-        self._cut = self._cut or len(self._tail) + len(data) > OUTPUT_MAX
+        self._truncated = self._truncated or len(self._tail) + len(data) > OUTPUT_MAX
         self._tail = (self._tail + data)[-OUTPUT_MAX:]
         if self._log is not None:
             self._log.write(data)
         if len(data) > OUTPUT_MAX:
             self._loop.forget(self._fd)
-            self._loop.call_later(REST, self._go_on)
+            self._loop.call_later(THROTTLE_DELAY, self._resume)
 
-    def _go_on(self) -> None:
+    def _resume(self) -> None:
         if self._fd >= 0:
             self._loop.watch(self._fd, self._read)

@@ -1,4 +1,4 @@
-"""The processes of this machine, as /proc shows them: proc(5)."""
+"""Find processes through /proc, and signal them."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-KILL_AGAIN: Final = 0.02
-"""Seconds between looking whether all have ended that were killed."""
+KILL_INTERVAL: Final = 0.02
+"""Seconds between rounds of SIGKILL while processes remain."""
 
 
 class Process(NamedTuple):
-    """One that lives."""
+    """The parent and the session of a live process."""
 
     parent: int
     session: int
 
 
 def all_processes() -> Iterator[int]:
-    """Their ids, also of those that only wait for their parents to hear of their end."""
+    """Return the ids of all processes, including zombies."""
     return (int(name) for name in os.listdir("/proc") if name.isdigit())
 
 
-def look_at(pid: int) -> Process | None:
-    """None when it has ended."""
+def process_info(pid: int) -> Process | None:
+    """Return a process's parent and session, or None if it has exited."""
     with suppress(OSError, ValueError):
         state, parent, _, session = read(f"/proc/{pid}/stat").rpartition(b")")[2].split(None, 4)[:4]
         return None if state in b"ZX" else Process(int(parent), int(session))
@@ -35,13 +35,13 @@ def look_at(pid: int) -> Process | None:
 
 
 def read(path: str) -> bytes:
-    """A file of /proc.  Raises OSError."""
+    """Return the contents of a file in /proc. Raises OSError."""
     with open(path, "rb", 0) as file:
         return file.read()
 
 
 def children(pid: int) -> list[int]:
-    """Of all its threads; where others end meanwhile one may be missing, so who must know looks again."""
+    """Return the children of all threads of a process. The list can miss one while others are exiting."""
     found: list[int] = []
     with suppress(OSError):
         for thread in os.listdir(f"/proc/{pid}/task"):
@@ -51,32 +51,32 @@ def children(pid: int) -> list[int]:
 
 
 def descendants(pids: Iterable[int]) -> list[int]:
-    """Those below these processes, parents first: who starts others again and again is to end before them."""
-    look = children if os.path.exists("/proc/thread-self/children") else _children_by_parent()
+    """Return the processes' descendants, parents first, so that killing in order prevents respawning."""
+    children_of = children if os.path.exists("/proc/thread-self/children") else _children_by_parent()
     found: list[int] = []
     generation = list(pids)
-    while generation := [child for parent in generation for child in look(parent)]:
+    while generation := [child for parent in generation for child in children_of(parent)]:
         found += generation
     return found
 
 
 def _children_by_parent() -> Callable[[int], list[int]]:
-    """For kernels without CONFIG_PROC_CHILDREN."""
+    """Return a function that lists a process's children, for kernels without CONFIG_PROC_CHILDREN."""
     table = defaultdict(list)
     for pid in all_processes():
-        if (process := look_at(pid)) is not None:
+        if (process := process_info(pid)) is not None:
             table[process.parent].append(pid)
     return lambda pid: table.pop(pid, [])
 
 
 def send_signal(pid: int, number: int) -> None:
-    """If it still lives, and belongs to a user whose processes we may end."""
+    """Send a signal, and ignore a process that has exited or may not be signalled."""
     with suppress(ProcessLookupError, PermissionError):
         os.kill(pid, number)
 
 
 def may_signal(pid: int) -> bool:
-    """False: it belongs to another user."""
+    """Return False if this process lacks the permission to signal `pid`."""
     try:
         os.kill(pid, 0)
     except PermissionError:
@@ -87,7 +87,7 @@ def may_signal(pid: int) -> bool:
 
 
 def end_children() -> None:
-    """Kill all processes below this one, and those that they leave to it, until there is none."""
+    """Kill and reap all descendants, including adopted orphans, until none is left that may be signalled."""
     while True:
         found = descendants([os.getpid()])
         for pid in found:
@@ -99,4 +99,4 @@ def end_children() -> None:
             return
         if found and not any(map(may_signal, found)):
             return
-        time.sleep(KILL_AGAIN)
+        time.sleep(KILL_INTERVAL)

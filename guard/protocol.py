@@ -1,7 +1,8 @@
-"""What the executive and the guard say to each other: one JSON object a line, over a socket pair.
+"""The messages between the executive and the guard, sent as one JSON object per line over a Unix socket.
 
-Moments are seconds on CLOCK_BOOTTIME, which goes on while the computer sleeps: a lease that ran out meanwhile
-has ended when it wakes up.  Durations are seconds, too.
+Class and field names appear in the JSON. They must not change, because a running guard survives an upgrade.
+
+Times are seconds on CLOCK_BOOTTIME, so a lease also expires during system suspend. Durations are seconds.
 """
 
 from __future__ import annotations
@@ -9,53 +10,54 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 LINE_MAX: Final = 64 * 1024
-"""Bytes of a message."""
+"""The size limit of an encoded message, in bytes."""
 OUTPUT_MAX: Final = 4096
-"""Bytes of a program's last output that are kept."""
+"""The number of bytes kept from the end of a program's output."""
 TEXT_MAX: Final = 1024
-"""Characters of a problem's text."""
+"""The length limit of an error text, in characters."""
 UNKNOWN_STATUS: Final = 256
-"""No exit status and no signal."""
+"""The status reported when neither an exit status nor a signal is known."""
 SOCKET_SUFFIX: Final = ".socket"
-"""Of the name by which executives find the guard, in place of that of its record."""
+"""Replaces the suffix of the record file's name to give the path of the guard's listening socket."""
 NOT_UNDERSTOOD: Final = "does not understand the executive"
-"""In the Notice that answers an unknown request."""
+"""Part of the Notice that answers an unknown request. The executive matches it, so it must not change."""
 VERSION: Final = 1
-"""Grows when an executive of today could not go on with a guard of yesterday; then it starts its own, and the
-other one ends everything."""
+"""The protocol version. Increase it when a new executive cannot work with an older guard: the executive then
+starts its own guard, and the older one stops everything.
+"""
 
 
-# From the executive.  Answers carry the number of the request.
+# Requests from the executive. A reply carries the number of its request.
 
 
 class Run(NamedTuple):
-    """A command that ends by itself.  Answer: Ran."""
+    """Run a command to completion. The reply is Ran."""
 
     number: int
     component: str
     argv: list[str]
     env: dict[str, str]
     ending: list[str]
-    """A command to be run whenever the component is ended, for what is not among its processes."""
+    """A cleanup command, run whenever the component is stopped, for resources other than its processes."""
     timeout: float
-    """The command and all that it started are killed then."""
+    """Seconds after which the command and its descendants are killed."""
     keeps: bool = True
-    """What it leaves running in the background belongs to the component; else that is killed."""
+    """If True, background processes of a successful command join the component instead of being killed."""
     leased: bool = True
-    """Only with a lease, and ended with it."""
+    """If True, the command needs a valid lease and is killed when the lease expires."""
     user: str = ""
-    """NAME or NAME:GROUP, also by their numbers; empty: as the guard."""
+    """USER or USER:GROUP, as names or numeric ids. Empty means the guard's user."""
     directory: str = "/"
     limits: dict[str, list[int]] = {}  # noqa: RUF012
-    """Soft and hard, by their names of setrlimit(2) in small letters; -1: none."""
+    """Soft and hard limits by lower-case setrlimit(2) name, such as nofile. -1 means unlimited."""
     input: str = ""
-    """What it finds on its standard input."""
+    """The text on the command's standard input."""
     last: bool = False
-    """Its ending command is run when all else has ended."""
+    """If True, the cleanup command runs after everything else has been stopped and unmounted."""
 
 
 class Start(NamedTuple):
-    """A program that is the component.  Answer: Started; later Ended."""
+    """Start a component's long-running process. The reply is Started; Ended follows if it exits."""
 
     number: int
     component: str
@@ -65,34 +67,34 @@ class Start(NamedTuple):
     user: str = ""
     directory: str = "/"
     limits: dict[str, list[int]] = {}  # noqa: RUF012
-    """As in Run."""
+    """`ending`, `user`, `directory` and `limits` mean the same as in Run."""
 
 
 class Stop(NamedTuple):
-    """SIGTERM to all processes of a component, then SIGKILL; its address or file system is given up.
+    """Stop a component: remove its address, run its cleanup command, stop its processes and unmount.
 
-    Answer: Stopped, when nothing is left.
+    Processes get SIGTERM, and SIGKILL after the timeout. The reply is Stopped.
     """
 
     number: int
     component: str
     timeout: float
     asked: bool = False
-    """It was asked to end: no SIGTERM."""
+    """If True, the component has already been asked to stop, so SIGTERM is skipped."""
 
 
 class Watch(NamedTuple):
-    """A process that somebody else has started.  Answer: Ended."""
+    """Watch a process that the guard did not start. Ended is sent when it exits."""
 
     number: int
     component: str
     pid: int
     depth: int
-    """Generations of its descendants that count, too; -1: all."""
+    """The number of generations of descendants to watch as well; -1 means all."""
 
 
 class WatchUnit(NamedTuple):
-    """A unit of systemd that runs.  Answer: Watched; later Ended, unless somebody has just restarted it."""
+    """Watch a running systemd unit. The reply is Watched; Ended follows if it stops with no job queued."""
 
     number: int
     component: str
@@ -100,24 +102,24 @@ class WatchUnit(NamedTuple):
 
 
 class Unwatch(NamedTuple):
-    """number: that of Watch or WatchUnit.  No answer."""
+    """Cancel the Watch or WatchUnit request with this number. There is no reply."""
 
     number: int
 
 
 class AddAddress(NamedTuple):
-    """Answer: Addressed; later Ended, if another host turns out to have it."""
+    """Add a virtual IP. The reply is Addressed, and Ended follows if the address is lost in a conflict."""
 
     number: int
     component: str
     address: str
-    """With the length of its network's prefix: 192.0.2.10/24."""
+    """The address with its prefix length, such as 192.0.2.10/24."""
     device: str
-    """Empty: the one that has an address in the same network."""
+    """The network device. Empty means the device that has an address in the same subnet."""
 
 
 class RemoveAddress(NamedTuple):
-    """Answer: Addressed."""
+    """Remove a virtual IP. The reply is Addressed."""
 
     number: int
     component: str
@@ -125,21 +127,21 @@ class RemoveAddress(NamedTuple):
 
 
 class Mount(NamedTuple):
-    """Answer: Mounted."""
+    """Mount a file system. The reply is Mounted."""
 
     number: int
     component: str
     device: str
-    """As in fstab(5)."""
+    """The device, written as in fstab(5)."""
     directory: str
     type: str
-    """Of the file system; empty: what mount(8) finds out."""
+    """The file system type. Empty lets mount(8) detect it."""
     options: str
     timeout: float
 
 
 class Unmount(NamedTuple):
-    """Answer: Mounted; problem: who uses it, if so."""
+    """Unmount a file system. The reply is Mounted, whose error text names any processes that use it."""
 
     number: int
     component: str
@@ -148,27 +150,27 @@ class Unmount(NamedTuple):
 
 
 class Announce(NamedTuple):
-    """Tell the neighbours again who has the addresses held here."""
+    """Announce all virtual IPs of this node to its neighbours again."""
 
 
 class Keep(NamedTuple):
-    """A component works: when the executive is gone it may go on, see Lease.  No answer."""
+    """Mark a running component as kept: it may run on without an executive (see Lease). There is no reply."""
 
     component: str
     key: str
-    """Comes back in Held; empty: it may not go on any more."""
+    """An opaque value that the guard returns in Held. An empty key removes the mark."""
 
 
 class Lease(NamedTuple):
-    """Until when everything may go on; then it is ended.  Answer: Alive; then Clean, if something ran."""
+    """Renew the lease. The reply is Alive. On expiry the guard stops whatever runs, and then sends Clean."""
 
     until: float
     outlives: bool = False
-    """What is kept may go on until then without an executive; else it ends with that."""
+    """If True, kept components run on until the lease expires when the executive exits."""
 
 
 class Heard(NamedTuple):
-    """Clean has arrived.  What was asked for before this was not carried out, and nobody waits for it."""
+    """Acknowledge Clean. The guard has dropped earlier unanswered requests and will not reply to them."""
 
 
 REQUESTS: Final = (
@@ -181,97 +183,97 @@ Request = (
 )  # fmt: skip
 
 
-# From the guard.
+# Reports from the guard.
 
 
 class Ran(NamedTuple):
-    """A command has ended, or was ended."""
+    """The reply to Run: the command has exited or timed out."""
 
     number: int
     status: int
-    """Exit status; negative: the signal that ended it; 127: it could not be started."""
+    """The exit status, the negated number of the fatal signal, or 127 if the command could not be started."""
     timed_out: bool
     output: str
-    """Its last lines, or why it could not be started."""
+    """The command's last lines of output, or the reason why it could not be started."""
 
 
 class Started(NamedTuple):
-    """problem: why it could not be, if so."""
+    """The reply to Start. `problem` is an error text, or empty on success."""
 
     number: int
     problem: str
 
 
 class Ended(NamedTuple):
-    """A program, or a watched process, without having been told to."""
+    """A started or watched process or unit has stopped unexpectedly, or an address was lost in a conflict."""
 
     number: int
     status: int
-    """As in Ran; UNKNOWN_STATUS where only the process's parent learns it."""
+    """The status as in Ran, or UNKNOWN_STATUS if the guard is not the process's parent."""
     output: str
 
 
 class Watched(NamedTuple):
-    """Whether the guard will hear of a unit's end; said again when that changes."""
+    """The reply to WatchUnit: whether the guard can watch the unit. It is resent on every change."""
 
     number: int
     problem: str
-    """Why it will not, if so: then the executive has to ask."""
+    """The reason why the unit cannot be watched, or empty. If it is set, the executive must poll the unit."""
 
 
 class Stopped(NamedTuple):
-    """problem: what is still there, if so."""
+    """The reply to Stop. `problem` describes what could not be stopped, or is empty on success."""
 
     number: int
     problem: str
 
 
 class Addressed(NamedTuple):
-    """problem: why it was not done, if so."""
+    """The reply to AddAddress and RemoveAddress. `problem` is an error text, or empty on success."""
 
     number: int
     problem: str
 
 
 class Mounted(NamedTuple):
-    """problem: why it was not done, if so."""
+    """The reply to Mount and Unmount. `problem` is an error text, or empty on success."""
 
     number: int
     problem: str
 
 
 class Clean(NamedTuple):
-    """Nothing runs or is held.  Comes first of all, and when everything was ended for the reason given.
+    """The guard runs and holds nothing. It sends this on starting, and after it has stopped everything.
 
-    What is asked for without a lease is answered by this, too.  Behind it the guard waits for Heard.
+    Clean also answers a request that needs a lease when there is none. The guard then waits for Heard.
     """
 
     reason: str
 
 
 class Held(NamedTuple):
-    """To an executive that has connected anew: something of this component may be there."""
+    """Tells a reconnected executive that the guard may still hold resources of this component."""
 
     component: str
     key: str
-    """Of Keep; empty: it has not begun to work, or was to end."""
+    """The key from Keep. It is empty if the component was still starting or was being stopped."""
     number: int
-    """That Ended will have."""
+    """The request number that an Ended report for this component will carry."""
 
 
 class AllHeld(NamedTuple):
-    """Behind all Held: the executive may go on from there.  Comes first of all in place of Clean."""
+    """Ends the list of Held reports, which a reconnected executive receives instead of Clean."""
 
     version: int
-    """Of what this guard understands."""
+    """The guard's protocol version."""
 
 
 class Alive(NamedTuple):
-    """A lease was heard of."""
+    """The reply to Lease."""
 
 
 class Notice(NamedTuple):
-    """For the log."""
+    """A line for the executive's log."""
 
     text: str
 

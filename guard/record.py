@@ -1,6 +1,6 @@
-"""What the next guard has to undo if this one is killed.
+"""The record file, which lists what the next guard must clean up if this one is killed.
 
-The file is below /run, which is empty when the machine has been started anew.
+The file is under /run, so a reboot removes it. Its JSON members must stay readable across upgrades.
 """
 
 from __future__ import annotations
@@ -14,38 +14,38 @@ from typing import NamedTuple
 
 
 class MountPoint(NamedTuple):
-    """What is mounted for a service, or is about to be."""
+    """A file system that is mounted for a service, or is about to be."""
 
     directory: str
     device: str
 
 
 class Record:
-    """Written at each change; a file system in memory never makes us wait."""
+    """The guard's crash recovery state. It is saved on every change, which does not block on a tmpfs."""
 
     def __init__(self, path: Path) -> None:
-        """Waits until the guard before this one has ended."""
+        """Lock and load the record. This blocks until the previous guard has exited."""
         self._path = path
         self._lock = -1
         with suppress(OSError):
             self._lock = os.open(path.with_suffix(".lock"), os.O_WRONLY | os.O_CREAT, 0o600)
             fcntl.flock(self._lock, fcntl.LOCK_EX)
         self.groups = ""
-        """Where processes are."""
+        """The path of the cgroup that contains the components' processes."""
         self.addresses: list[str] = []
-        self.endings: dict[str, tuple[list[str], dict[str, str]]] = {}
-        """By component: command and environment."""
+        self.cleanups: dict[str, tuple[list[str], dict[str, str]]] = {}
+        """The cleanup command and its environment for each component."""
         self.last: list[str] = []
-        """Components whose ending command is run when all else has ended."""
+        """The components whose cleanup command runs after everything else has stopped."""
         self.mounts: list[MountPoint] = []
-        """In their order."""
+        """The file systems, in the order in which they were mounted."""
         self.lease = float("-inf")
-        """Until when what is mounted may be."""
+        """The time at which the lease for the mounts expires."""
         with suppress(OSError, ValueError):
             known = json.loads(path.read_bytes())
             self.groups = str(known["groups"])
             self.addresses = [str(address) for address in known["addresses"]]
-            self.endings = {
+            self.cleanups = {
                 str(component): (argv, env) for component, (argv, env) in known["endings"].items()
             }
             self.last = [str(component) for component in known.get("last", ())]
@@ -53,11 +53,11 @@ class Record:
             self.lease = float(known.get("lease", self.lease))
 
     def save(self) -> None:
-        """Raises OSError."""
+        """Replace the record file atomically. Raises OSError."""
         members = {
             "groups": self.groups,
             "addresses": self.addresses,
-            "endings": self.endings,
+            "endings": self.cleanups,
             "last": self.last,
             "mounts": self.mounts,
             "lease": self.lease,
@@ -69,8 +69,8 @@ class Record:
         new.replace(self._path)
 
     @property
-    def is_wanted(self) -> bool:
-        """Another guard waits for us to end: proc_locks(5)."""
+    def has_waiter(self) -> bool:
+        """True if /proc/locks shows that another guard is waiting for the record's lock."""
         with suppress(OSError):
             lock = os.fstat(self._lock)
             place = f"{os.major(lock.st_dev):02x}:{os.minor(lock.st_dev):02x}:{lock.st_ino}"
@@ -80,10 +80,8 @@ class Record:
 
     @property
     def is_empty(self) -> bool:
-        """There is nothing to undo."""
-        return not (self.endings or self.addresses or self.mounts)
+        return not (self.cleanups or self.addresses or self.mounts)
 
     def remove(self) -> None:
-        """When it is empty."""
         with suppress(OSError):
             self._path.unlink()

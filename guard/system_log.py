@@ -1,4 +1,4 @@
-"""What programs print goes to the system log, under the name of their service: `journalctl -t web`."""
+"""Forward the output of programs to the system log, tagged with the service's name (`journalctl -t web`)."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from aisexec_guard.loop import now
 PATH: Final = "/dev/log"
 
 DAEMON_INFO: Final = 3 << 3 | 6
-"""Facility and severity of RFC 3164."""
+"""The syslog priority daemon.info (RFC 3164)."""
 
 LINE_MAX: Final = 2048
-"""Bytes of a line; the rest is the next one."""
-LINES_A_SECOND: Final = 100
-LINES_AT_ONCE: Final = 1000
-"""A program that prints more is not written down completely."""
+"""The length in bytes to which a line is truncated."""
+LINES_PER_SECOND: Final = 100
+BURST_LINES: Final = 1000
+"""The rate and the burst size of the token bucket that limits a program's lines. Excess lines are dropped."""
 
 
 class SystemLog:
-    """Of one program."""
+    """Sends one program's output to syslog, line by line and rate-limited."""
 
     def __init__(self, name: str, path: str = PATH) -> None:
         self._name = name
@@ -29,33 +29,33 @@ class SystemLog:
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
         self._socket.setblocking(False)
         self._rest = b""
-        self._room = float(LINES_AT_ONCE)
-        self._at = now()
-        self._left_out = 0
+        self._tokens = float(BURST_LINES)
+        self._refilled_at = now()
+        self._dropped = 0
 
     def write(self, data: bytes) -> None:
-        """As it comes out of a pipe."""
+        """Log the complete lines in a chunk of output, and buffer the rest."""
         *lines, rest = (self._rest + data).split(b"\n")
         self._rest = rest[-LINE_MAX:]
         moment = now()
-        self._room = min(LINES_AT_ONCE, self._room + (moment - self._at) * LINES_A_SECOND)
-        self._at = moment
-        writable = int(self._room)
-        if lines and writable and self._left_out:
-            self._send(b"(%d lines left out)" % self._left_out)
-            self._left_out = 0
+        self._tokens = min(BURST_LINES, self._tokens + (moment - self._refilled_at) * LINES_PER_SECOND)
+        self._refilled_at = moment
+        writable = int(self._tokens)
+        if lines and writable and self._dropped:
+            self._send(b"(%d lines dropped by the rate limit)" % self._dropped)
+            self._dropped = 0
         for line in lines[:writable]:
             self._send(line[:LINE_MAX])
-        self._left_out += len(lines[writable:])
-        self._room -= len(lines[:writable])
+        self._dropped += len(lines[writable:])
+        self._tokens -= len(lines[:writable])
 
     def close(self) -> None:
-        """It has ended, perhaps in the middle of a line."""
+        """Log any unfinished last line and close the socket."""
         if self._rest:
             self.write(b"\n")
         self._socket.close()
 
     def _send(self, line: bytes) -> None:
         if line.strip():
-            with suppress(OSError):  # there is no log, or it does not keep up: programs come first
+            with suppress(OSError):  # syslog is absent or slow; never block a program for it
                 self._socket.sendto(f"<{DAEMON_INFO}>{self._name}: ".encode() + line, self._path)

@@ -1,7 +1,7 @@
-"""systemd, as it is found on the D-Bus: org.freedesktop.systemd1(5).
+"""The guard's D-Bus connection to systemd; see org.freedesktop.systemd1(5).
 
-It goes away and comes back (`systemctl daemon-reexec`), and so may the bus.  Who needs it while it cannot be
-reached uses systemctl, which has a way of its own.
+systemd can disappear and return (`systemctl daemon-reexec`), and so can the bus. While systemd is
+unreachable, callers fall back to systemctl, which does not need the bus.
 """
 
 from __future__ import annotations
@@ -26,118 +26,117 @@ RULES: Final = (
     f"type='signal',sender='{NAME}',interface='{PROPERTIES}',member='PropertiesChanged',arg0='{UNIT}',"
     f"path_namespace='{PATH}/unit'",
 )
-"""What we want to hear of."""
+"""The D-Bus match rules for the signals that the guard needs."""
 
-ABSENCE_TIME: Final = 5.0
-"""Seconds that it may be away, or owe an answer, while others wait for it."""
-CONNECT_AGAIN: Final = 2.0
-"""Seconds."""
+RESPONSE_TIMEOUT: Final = 5.0
+"""Seconds that systemd or the bus may be absent or silent before the connection counts as lost."""
+RECONNECT_DELAY: Final = 2.0
+"""Seconds between attempts to reconnect."""
 PING_PERIOD: Final = 30.0
-"""Seconds between looks whether the bus is there: one that hangs would keep signals from us."""
+"""Seconds between pings of the bus. A hung bus would otherwise withhold signals unnoticed."""
 
 
-class User(Protocol):
-    """Who needs systemd."""
+class Listener(Protocol):
+    """Receives the events of the connection to systemd."""
 
-    def systemd_came(self) -> None:
-        """It can be asked, and may have forgotten what it was asked before."""
+    def on_systemd_available(self) -> None:
+        """Handle systemd becoming reachable. It may have forgotten earlier requests."""
 
-    def systemd_lost(self, why: str) -> None:
-        """It cannot be asked."""
+    def on_systemd_lost(self, why: str) -> None:
+        """Handle the loss of the connection to systemd."""
 
-    def systemd_says(self, signal: Signal) -> None:
-        """See RULES."""
+    def on_systemd_signal(self, signal: Signal) -> None:
+        """Handle a signal from systemd that matches RULES."""
 
 
 class Systemd:
-    """The connection, from when somebody wants it."""
+    """A connection to systemd that is opened on first use and reconnects by itself."""
 
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
         self._bus: Bus | None = None
-        self.users: list[User] = []
-        self.is_there = False
-        self._patience: Timer | None = None
-        """Until it counts as lost."""
-        self.lost_because = "it was not asked yet"
-        self._wanted = False
+        self.listeners: list[Listener] = []
+        self.is_available = False
+        self._response_timer: Timer | None = None
+        """The timer that closes the connection if systemd does not respond."""
+        self._started = False
 
-    def want(self) -> None:
-        """From now on."""
-        if not self._wanted:
-            self._wanted = True
+    def ensure_connected(self) -> None:
+        """Start connecting to systemd, unless that has already been done."""
+        if not self._started:
+            self._started = True
             self._connect()
 
     def _connect(self) -> None:
         try:
-            self._bus = Bus(self._loop, self._connected, self._hear, self._lost)
+            self._bus = Bus(self._loop, self._on_connected, self._on_signal, self._on_lost)
         except OSError as error:
-            self._lost(str(error.strerror))
+            self._on_lost(str(error.strerror))
 
-    def _connected(self) -> None:
+    def _on_connected(self) -> None:
         assert self._bus is not None
         for rule in RULES:
-            self._bus.ask_bus("AddMatch", lambda reply: None, rule)
+            self._bus.call_bus("AddMatch", lambda reply: None, rule)
         self._subscribe()
         self._loop.call_later(PING_PERIOD, lambda bus=self._bus: self._ping(bus))  # type: ignore[misc]
 
     def _subscribe(self) -> None:
-        self._expect("systemd does not answer")
-        self.call("Subscribe", self._subscribed)
+        self._start_response_timer("systemd is not responding")
+        self.call("Subscribe", self._on_subscribed)
 
-    def _subscribed(self, reply: Reply) -> None:
+    def _on_subscribed(self, reply: Reply) -> None:
         if reply.error and not reply.error.endswith("AlreadySubscribed"):
-            return  # it is not there yet, or we are not wanted
-        self._answered()
-        self.is_there = True
-        for user in self.users:
-            user.systemd_came()
+            return  # systemd is not up yet, or denies access
+        self._cancel_response_timer()
+        self.is_available = True
+        for listener in self.listeners:
+            listener.on_systemd_available()
 
-    def _expect(self, otherwise: str) -> None:
-        """An answer."""
-        self._answered()
-        self._patience = self._loop.call_later(ABSENCE_TIME, lambda: self._close(otherwise))
+    def _start_response_timer(self, reason: str) -> None:
+        """Close the connection with the given reason unless systemd responds in time."""
+        self._cancel_response_timer()
+        self._response_timer = self._loop.call_later(RESPONSE_TIMEOUT, lambda: self._close(reason))
 
-    def _answered(self) -> None:
-        if self._patience is not None:
-            self._patience.cancel()
-            self._patience = None
+    def _cancel_response_timer(self) -> None:
+        if self._response_timer is not None:
+            self._response_timer.cancel()
+            self._response_timer = None
 
     def _ping(self, bus: Bus) -> None:
         if bus is self._bus:
-            late = self._loop.call_later(ABSENCE_TIME, lambda: bus.close("the bus does not answer"))
-            bus.ask_bus("GetId", lambda reply: late.cancel())
+            late = self._loop.call_later(RESPONSE_TIMEOUT, lambda: bus.close("D-Bus is not responding"))
+            bus.call_bus("GetId", lambda reply: late.cancel())
             self._loop.call_later(PING_PERIOD, lambda: self._ping(bus))
 
     def _close(self, why: str) -> None:
         if self._bus is not None:
             self._bus.close(why)
 
-    def _lost(self, why: str) -> None:
-        self._answered()
-        self._bus, self.is_there, self.lost_because = None, False, why
-        self._loop.call_later(CONNECT_AGAIN, self._connect)
-        for user in self.users:
-            user.systemd_lost(why)
+    def _on_lost(self, why: str) -> None:
+        self._cancel_response_timer()
+        self._bus, self.is_available = None, False
+        self._loop.call_later(RECONNECT_DELAY, self._connect)
+        for listener in self.listeners:
+            listener.on_systemd_lost(why)
 
-    def _hear(self, signal: Signal) -> None:
+    def _on_signal(self, signal: Signal) -> None:
         if signal.member != "NameOwnerChanged":
-            for user in self.users:
-                user.systemd_says(signal)
+            for listener in self.listeners:
+                listener.on_systemd_signal(signal)
         elif signal.body[2]:
             self._subscribe()
         else:
-            self.is_there = False
-            self._expect("systemd has gone")
+            self.is_available = False
+            self._start_response_timer("systemd has disconnected from D-Bus")
 
-    # What can be asked.
+    # Requests to systemd.
 
     def call(self, member: str, done: Callable[[Reply], object], *body: str) -> None:
-        """Of the manager."""
-        self._ask((NAME, PATH, MANAGER), member, done, *body)
+        """Call a method of systemd's Manager interface."""
+        self._call((NAME, PATH, MANAGER), member, done, *body)
 
     def get(self, path: str, interface: str, member: str, done: Callable[[Any], object]) -> None:
-        """A property, None if there is none."""
+        """Read a property and pass its value to `done`, or None on an error."""
 
         def got(reply: Reply) -> None:
             value = None
@@ -146,16 +145,16 @@ class Systemd:
                     value = reply.body[0][1]
             done(value)
 
-        self._ask((NAME, path, PROPERTIES), "Get", got, interface, member)
+        self._call((NAME, path, PROPERTIES), "Get", got, interface, member)
 
-    def _ask(
-        self, where: tuple[str, str, str], member: str, done: Callable[[Reply], object], *body: str
+    def _call(
+        self, target: tuple[str, str, str], member: str, done: Callable[[Reply], object], *body: str
     ) -> None:
         if self._bus is not None:
-            self._bus.call(where, member, "s" * len(body), body, done)
+            self._bus.call(target, member, "s" * len(body), body, done)
 
-    def explain(self, unit: str, path: str, done: Callable[[str], object]) -> None:
-        """Why a unit does not run, in systemd's words."""
+    def get_result(self, unit: str, path: str, done: Callable[[str], object]) -> None:
+        """Pass a service's Result property, which says why it stopped, to `done`. Other units give ""."""
         if unit.endswith(".service"):
             self.get(path, SERVICE, "Result", lambda result: done(str(result or "")))
         else:

@@ -1,7 +1,7 @@
-"""What `systemctl start`, `stop` and `is-active` do for a unit, without a process for each.
+"""Perform `systemctl start`, `stop` and `is-active` over D-Bus, which saves a process for each call.
 
-systemd says what has become of a job.  When it is away meanwhile, the job is asked for again when it is back,
-which changes nothing if it was done; when it cannot be reached at all, systemctl is run.
+If systemd restarts during a job, the request is repeated, which is harmless. If systemd cannot be reached at
+all, the guard runs systemctl.
 """
 
 from __future__ import annotations
@@ -15,23 +15,23 @@ from aisexec_guard.loop import Loop, Timer
 from aisexec_guard.protocol import Run
 from aisexec_guard.systemd import PATH, UNIT, Systemd
 from aisexec_guard.unit_names import full_name
-from aisexec_guard.unit_watches import WELL
+from aisexec_guard.unit_watches import ACTIVE_STATES
 
 CALLS: Final = {"start": "StartUnit", "stop": "StopUnit"}
 DONE: Final = ("done", "skipped")
-AWAY: Final = ("NoReply", "ServiceUnknown", "NameHasNoOwner", "Disconnected", "ChildExited")
-"""Ends of the names of errors that say nothing of the unit."""
+UNREACHABLE_ERRORS: Final = ("NoReply", "ServiceUnknown", "NameHasNoOwner", "Disconnected", "ChildExited")
+"""Suffixes of the D-Bus error names that mean that systemd is unreachable, not that the unit failed."""
 
 FAILED: Final = 1
-DOES_NOT_RUN: Final = 3
-"""Exit statuses, as systemctl has them."""
+NOT_RUNNING: Final = 3
+"""The exit statuses that systemctl would return."""
 
-Answer = Callable[[int, bool, str], object]
-"""See guard.guard.Completed."""
+ReplyCallback = Callable[[int, bool, str], object]
+"""A callback for a finished operation: exit status, whether it timed out, and its output."""
 
 
 class Owned(Protocol):
-    """What can be ended with its component."""
+    """A job that belongs to a component and is stopped with it."""
 
     @property
     def component(self) -> str: ...
@@ -39,91 +39,99 @@ class Owned(Protocol):
     def leased(self) -> bool: ...
 
 
-class Order(NamedTuple):
-    """What systemctl would do."""
+class UnitCommand(NamedTuple):
+    """A parsed systemctl command."""
 
     verb: str
     unit: str
 
 
-def order_of(request: Run) -> Order | None:
-    """None: systemctl has to do it."""
+def parse_command(request: Run) -> UnitCommand | None:
+    """Parse a request as a systemctl command. Return None if it cannot be performed over D-Bus."""
     program, *words = request.argv or [""]
     if program != "systemctl" or request.user or len(words) < 2:
         return None
     verb, *options, unit = words
     if "/" in unit or options != (["--quiet"] if verb == "is-active" else []):
         return None
-    return Order(verb, full_name(unit)) if verb in (*CALLS, "is-active") else None
+    return UnitCommand(verb, full_name(unit)) if verb in (*CALLS, "is-active") else None
 
 
 class UnitJob:
-    """One that is under way."""
+    """A systemctl command that is in progress over D-Bus."""
 
     def __init__(
-        self, request: Run, order: Order, answer: Answer, otherwise: Callable[[], object], deadline: Timer
+        self,
+        request: Run,
+        command: UnitCommand,
+        answer: ReplyCallback,
+        fallback: Callable[[], object],
+        deadline: Timer,
     ) -> None:
         self.component = request.component
         self.leased = request.leased
-        self.order = order
+        self.command = command
         self.answer = answer
-        self.otherwise = otherwise
+        self.fallback = fallback
         self.deadline = deadline
         self.path = ""
-        """Of the job on the bus, when systemd has accepted it."""
+        """The job's D-Bus object path, once systemd has accepted it."""
 
     @property
     def is_new(self) -> bool:
-        """It is not known yet which of systemd's jobs it is."""
-        return self.order.verb in CALLS and not self.path
+        """True for a start or stop to which systemd has not assigned a job path yet."""
+        return self.command.verb in CALLS and not self.path
 
 
 class UnitJobs:
-    """All of them."""
+    """The systemctl commands that are in progress over D-Bus."""
 
     def __init__(self, loop: Loop, systemd: Systemd) -> None:
         self._loop = loop
         self._systemd = systemd
         self._jobs: dict[UnitJob, None] = {}
         self._removed: dict[str, str] = {}
-        """Results of jobs that were told while we did not know yet which are ours."""
-        systemd.users.append(self)
+        """Job results by path, for JobRemoved signals that may have overtaken the reply with that path."""
+        systemd.listeners.append(self)
 
-    def begin(self, request: Run, answer: Answer, otherwise: Callable[[], object]) -> bool:
-        """False: systemd cannot be asked, or not for that.  otherwise: later it cannot."""
-        order = order_of(request)
-        if order is None:
+    def begin(self, request: Run, answer: ReplyCallback, fallback: Callable[[], object]) -> bool:
+        """Start a request over D-Bus, or return False if that is impossible.
+
+        `fallback` is called instead of `answer` if the connection is lost later.
+        """
+        command = parse_command(request)
+        if command is None:
             return False
-        self._systemd.want()
-        if not self._systemd.is_there:
+        self._systemd.ensure_connected()
+        if not self._systemd.is_available:
             return False
 
-        def late() -> None:
-            self._end(job, -signals.SIGKILL, timed_out=True)
+        def on_timeout() -> None:
+            self._complete(job, -signals.SIGKILL, timed_out=True)
 
-        job = UnitJob(request, order, answer, otherwise, self._loop.call_later(request.timeout, late))
+        job = UnitJob(request, command, answer, fallback, self._loop.call_later(request.timeout, on_timeout))
         self._jobs[job] = None
-        self._ask(job)
+        self._submit(job)
         return True
 
-    def silence(self, which: Callable[[Owned], bool]) -> None:
-        """Nobody is told any more what comes of these.  What has not begun yet does not last."""
+    def mute(self, which: Callable[[Owned], bool]) -> None:
+        """Drop the selected jobs without a reply, and stop a unit whose start is not yet acknowledged."""
         for job in [job for job in self._jobs if which(job)]:
             self._forget(job)
-            if job.order.verb == "start" and job.is_new:
-                self._systemd.call("StopUnit", lambda reply: None, job.order.unit, "replace")
+            if job.command.verb == "start" and job.is_new:
+                self._systemd.call("StopUnit", lambda reply: None, job.command.unit, "replace")
 
     def _forget(self, job: UnitJob) -> None:
         del self._jobs[job]
         job.deadline.cancel()
 
-    def _end(self, job: UnitJob, status: int, text: str = "", *, timed_out: bool = False) -> None:
+    def _complete(self, job: UnitJob, status: int, text: str = "", *, timed_out: bool = False) -> None:
         if job in self._jobs:
             self._forget(job)
             job.answer(status, timed_out, text)
 
-    def _ask(self, job: UnitJob) -> None:
-        verb, unit = job.order
+    def _submit(self, job: UnitJob) -> None:
+        verb, unit = job.command
         if verb == "is-active":
             self._systemd.call("LoadUnit", lambda reply: self._loaded(job, reply), unit)
         else:
@@ -131,8 +139,8 @@ class UnitJobs:
 
     def _loaded(self, job: UnitJob, reply: Reply) -> None:
         def got(state: Any) -> None:
-            if state is not None:  # else it went away, and is asked again
-                self._end(job, 0 if state in WELL else DOES_NOT_RUN, str(state))
+            if state is not None:  # otherwise systemd is away, and is asked again when it returns
+                self._complete(job, 0 if state in ACTIVE_STATES else NOT_RUNNING, str(state))
 
         if not self._has_failed(job, reply):
             self._systemd.get(reply.body[0], UNIT, "ActiveState", got)
@@ -146,40 +154,40 @@ class UnitJobs:
             self._removed.clear()
 
     def _has_failed(self, job: UnitJob, reply: Reply) -> bool:
-        if reply.error and reply.error.rpartition(".")[2] not in AWAY:
-            self._end(job, FAILED, reply.text)
+        if reply.error and reply.error.rpartition(".")[2] not in UNREACHABLE_ERRORS:
+            self._complete(job, FAILED, reply.text)
         return bool(reply.error)
 
     def _finished(self, job: UnitJob, result: str) -> None:
         if result in DONE:
-            self._end(job, 0)
+            self._complete(job, 0)
             return
 
         def explained(why: str) -> None:
             also = f" ({why})" if why not in ("", "success") else ""
-            self._end(job, FAILED, f"{result}{also}; journalctl -u {unit} says more")
+            self._complete(job, FAILED, f"{result}{also}; see journalctl -u {unit}")
 
         def loaded(reply: Reply) -> None:
-            self._systemd.explain(unit, PATH if reply.error else reply.body[0], explained)
+            self._systemd.get_result(unit, PATH if reply.error else reply.body[0], explained)
 
-        unit = job.order.unit
+        unit = job.command.unit
         self._systemd.call("LoadUnit", loaded, unit)
 
-    # See guard.systemd.User.
+    # The systemd.Listener interface.
 
-    def systemd_came(self) -> None:
+    def on_systemd_available(self) -> None:
         for job in self._jobs:
             job.path = ""
-            self._ask(job)
+            self._submit(job)
 
-    def systemd_lost(self, why: str) -> None:
+    def on_systemd_lost(self, why: str) -> None:
         jobs, self._jobs = self._jobs, {}
         self._removed.clear()
         for job in jobs:
             job.deadline.cancel()
-            job.otherwise()
+            job.fallback()
 
-    def systemd_says(self, signal: Signal) -> None:
+    def on_systemd_signal(self, signal: Signal) -> None:
         if signal.member != "JobRemoved":
             return
         _, path, _, result = signal.body

@@ -1,4 +1,4 @@
-"""How systemd names units: systemd.unit(5)."""
+"""The names of systemd units; see systemd.unit(5)."""
 
 from __future__ import annotations
 
@@ -11,5 +11,5 @@ _SUFFIX: Final = re.compile(
 
 
 def full_name(unit: str) -> str:
-    """As systemctl completes it."""
+    """Append .service to a unit name that has no type suffix, as systemctl does."""
     return unit if _SUFFIX.search(unit) else f"{unit}.service"

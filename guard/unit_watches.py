@@ -1,6 +1,6 @@
-"""Units of systemd whose end somebody wants to know of.
+"""Watch systemd units and report when they stop.
 
-One that somebody else restarts has not ended: systemd has a job for it.
+A unit with a pending job, as during `systemctl restart`, does not count as stopped.
 """
 
 from __future__ import annotations
@@ -14,99 +14,96 @@ from aisexec_guard.protocol import UNKNOWN_STATUS, Ended, Report, Unwatch, Watch
 from aisexec_guard.systemd import UNIT, Systemd
 from aisexec_guard.unit_names import full_name
 
-WELL: Final = ("active", "reloading", "refreshing")
-"""States in which it runs, as `systemctl is-active` has them."""
-ENDING: Final = "deactivating"
+ACTIVE_STATES: Final = ("active", "reloading", "refreshing")
+"""The unit states that `systemctl is-active` counts as running."""
+STOPPING: Final = "deactivating"
 
 
 @dataclass(slots=True, eq=False)
 class UnitWatch:
-    """One of them."""
+    """The last known state of a watched unit."""
 
     number: int
     unit: str
     path: str = ""
-    """Its object on the bus."""
+    """The unit's D-Bus object path."""
     state: str = ""
     job: int = 0
-    is_known: bool = False
-    """The executive was told that we look."""
+    is_confirmed: bool = False
+    """True once Watched has been sent to the executive."""
 
 
 class UnitWatches:
-    """By the numbers of their requests."""
+    """The watched units, keyed by request number."""
 
     def __init__(self, systemd: Systemd, send: Callable[[Report], object]) -> None:
         self._systemd = systemd
         self._send = send
         self._watched: dict[int, UnitWatch] = {}
-        systemd.users.append(self)
+        systemd.listeners.append(self)
 
     def add(self, request: WatchUnit) -> None:
-        """From the executive."""
-        one = self._watched[request.number] = UnitWatch(request.number, full_name(request.unit))
-        if self._systemd.is_there:
-            self._ask(one)
-        self._systemd.want()
+        watch = self._watched[request.number] = UnitWatch(request.number, full_name(request.unit))
+        if self._systemd.is_available:
+            self._query(watch)
+        self._systemd.ensure_connected()
 
     def remove(self, request: Unwatch) -> None:
-        """From the executive."""
         self._watched.pop(request.number, None)
 
     def clear(self) -> None:
-        """All of them."""
         self._watched.clear()
 
-    def _has(self, one: UnitWatch) -> bool:
-        return self._watched.get(one.number) is one
+    def _is_watched(self, watch: UnitWatch) -> bool:
+        return self._watched.get(watch.number) is watch
 
-    def _ask(self, one: UnitWatch) -> None:
-        """An alias is told of by the unit's own name: its object says which that is."""
+    def _query(self, watch: UnitWatch) -> None:
+        """Query a unit's state. LoadUnit resolves an alias to the object path that signals use."""
 
         def loaded(reply: Reply) -> None:
             if not reply.error:
-                one.path = reply.body[0]
-                self._systemd.get(one.path, UNIT, "Job", lambda job: self._learn(one, job=job))
-                self._systemd.get(one.path, UNIT, "ActiveState", lambda state: self._learn(one, state=state))
+                watch.path = reply.body[0]
+                self._systemd.get(watch.path, UNIT, "Job", lambda job: self._update(watch, job=job))
+                self._systemd.get(watch.path, UNIT, "ActiveState", lambda new: self._update(watch, state=new))
 
-        self._systemd.call("LoadUnit", loaded, one.unit)
+        self._systemd.call("LoadUnit", loaded, watch.unit)
 
-    def _learn(self, one: UnitWatch, *, state: Any = None, job: Any = None) -> None:
+    def _update(self, watch: UnitWatch, *, state: Any = None, job: Any = None) -> None:
         if job is not None:
-            one.job = job[0]
+            watch.job = job[0]
         if state is not None:
-            one.state = state
-        if not self._has(one) or not one.state:
+            watch.state = state
+        if not self._is_watched(watch) or not watch.state:
             return
-        if not one.is_known:
-            one.is_known = True
-            self._send(Watched(one.number, ""))
-        if one.state not in (*WELL, ENDING) and not one.job:
-            del self._watched[one.number]
-            self._systemd.explain(one.unit, one.path, lambda result: self._ended(one, result))
+        if not watch.is_confirmed:
+            watch.is_confirmed = True
+            self._send(Watched(watch.number, ""))
+        if watch.state not in (*ACTIVE_STATES, STOPPING) and not watch.job:
+            del self._watched[watch.number]
+            self._systemd.get_result(watch.unit, watch.path, lambda result: self._report_stop(watch, result))
 
-    def _ended(self, one: UnitWatch, result: str) -> None:
+    def _report_stop(self, watch: UnitWatch, result: str) -> None:
         why = f": {result}" if result not in ("", "success") else ""
-        self._send(Ended(one.number, UNKNOWN_STATUS, f"has ended{why}"))
+        self._send(Ended(watch.number, UNKNOWN_STATUS, f"has ended{why}"))
 
-    # See guard.systemd.User.
+    # The systemd.Listener interface.
 
-    def systemd_came(self) -> None:
-        for one in self._watched.values():
-            self._ask(one)
+    def on_systemd_available(self) -> None:
+        for watch in self._watched.values():
+            self._query(watch)
 
-    def systemd_lost(self, why: str) -> None:
-        for one in self._watched.values():
-            one.state, one.is_known = "", False
-            self._send(Watched(one.number, why))
+    def on_systemd_lost(self, why: str) -> None:
+        for watch in self._watched.values():
+            watch.state, watch.is_confirmed = "", False
+            self._send(Watched(watch.number, why))
 
-    def systemd_says(self, signal: Signal) -> None:
+    def on_systemd_signal(self, signal: Signal) -> None:
         if signal.member != "PropertiesChanged":
             return
-        for one in [one for one in self._watched.values() if one.path == signal.path]:
-            _, changed, unsaid = signal.body
+        for watch in [watch for watch in self._watched.values() if watch.path == signal.path]:
+            _, changed, invalidated = signal.body
             values = {name: value for name, (_, value) in changed.items()}
-            if "ActiveState" in unsaid or "Job" in unsaid:
-                self._ask(one)
-            elif one.state:  # else the answer is on its way
-                self._learn(one, state=values.get("ActiveState"), job=values.get("Job"))
+            if "ActiveState" in invalidated or "Job" in invalidated:
+                self._query(watch)
+            elif watch.state:  # otherwise the initial query is still in flight
+                self._update(watch, state=values.get("ActiveState"), job=values.get("Job"))

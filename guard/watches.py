@@ -1,4 +1,4 @@
-"""Processes that others have started, and whose end somebody wants to know of."""
+"""Watch processes that the guard did not start, and report when they exit."""
 
 from __future__ import annotations
 
@@ -11,49 +11,48 @@ from typing import Final
 from aisexec_guard.loop import Loop
 from aisexec_guard.protocol import UNKNOWN_STATUS, Ended, Report, Unwatch, Watch
 
-LOOK_AGAIN: Final = 1.0
-"""Seconds between looks for new descendants."""
+POLL_INTERVAL: Final = 1.0
+"""Seconds between scans for new descendants."""
 WATCHED_MAX: Final = 256
-"""Processes for one request."""
+"""The most processes watched for one request."""
 
 
 class Watches:
-    """By the numbers of their requests; each is answered once."""
+    """The active Watch requests. Each produces at most one Ended report."""
 
     def __init__(self, loop: Loop, send: Callable[[Report], object]) -> None:
         self._loop = loop
         self._send = send
         self._watched: dict[int, dict[int, int]] = {}
-        """Descriptors of processes, by their ids."""
+        """For each request number, the pidfd of each watched process id."""
 
     def add(self, request: Watch) -> None:
-        """From the executive."""
+        """Start watching a process and, if requested, its descendants."""
         self._watched[request.number] = {}
         try:
             self._follow(request.number, request.pid)
         except OSError as error:
-            self._ended(request.number, UNKNOWN_STATUS, f"process {request.pid}: {error.strerror}")
+            self._report_exit(request.number, UNKNOWN_STATUS, f"process {request.pid}: {error.strerror}")
             return
         if request.depth != 0:
-            self._look(request)
+            self._scan(request)
 
     def remove(self, request: Unwatch) -> None:
-        """From the executive."""
+        """Cancel a watch and close its pidfds."""
         for fd in self._watched.pop(request.number, {}).values():
             self._loop.forget(fd)
             os.close(fd)
 
     def clear(self) -> None:
-        """All of them."""
         for number in list(self._watched):
             self.remove(Unwatch(number))
 
-    def reaped(self, pid: int, status: int) -> None:
-        """A child or an orphan that we inherited: only its parent learns how it has ended."""
+    def on_reaped(self, pid: int, status: int) -> None:
+        """Report the exit of a watched process that the guard reaped itself, so that its status is known."""
         for number in [number for number, processes in self._watched.items() if pid in processes]:
-            self._ended(number, status, "")
+            self._report_exit(number, status, "")
 
-    def _look(self, request: Watch) -> None:
+    def _scan(self, request: Watch) -> None:
         processes = self._watched.get(request.number)
         if processes is None:
             return
@@ -62,29 +61,29 @@ class Watches:
                 try:
                     self._follow(request.number, pid)
                 except OSError:
-                    continue  # it has ended already
-        self._loop.call_later(LOOK_AGAIN, partial(self._look, request))
+                    continue  # it has already exited
+        self._loop.call_later(POLL_INTERVAL, partial(self._scan, request))
 
     def _follow(self, number: int, pid: int) -> None:
         fd = os.pidfd_open(pid)
         self._watched[number][pid] = fd
-        self._loop.watch(fd, partial(self._readable, number, pid))
+        self._loop.watch(fd, partial(self._on_pidfd_readable, number, pid))
 
-    def _readable(self, number: int, pid: int) -> None:
+    def _on_pidfd_readable(self, number: int, pid: int) -> None:
         try:
             mine = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
         except ChildProcessError:
             mine = False
-        if not mine:  # else it is reaped in a moment, with its status
-            self._ended(number, UNKNOWN_STATUS, f"process {pid} has ended")
+        if not mine:  # the guard's own child is reported with its status when it is reaped
+            self._report_exit(number, UNKNOWN_STATUS, f"process {pid} exited")
 
-    def _ended(self, number: int, status: int, output: str) -> None:
+    def _report_exit(self, number: int, status: int, output: str) -> None:
         self.remove(Unwatch(number))
         self._send(Ended(number, status, output))
 
 
 def descendants(pid: int, depth: int) -> list[int]:
-    """To so many generations; all below 0."""
+    """Return a process's descendants down to `depth` generations, or all of them if `depth` is negative."""
     found: list[int] = []
     generation = [pid]
     while generation and depth != 0 and len(found) < WATCHED_MAX:

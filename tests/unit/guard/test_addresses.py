@@ -1,4 +1,4 @@
-"""Virtual addresses on hosts in network namespaces, as their neighbours see them."""
+"""Tests of virtual IPs on hosts in network namespaces, as their neighbours see them."""
 
 import os
 import re
@@ -11,7 +11,7 @@ from aisexec_guard.addresses import ANNOUNCEMENTS
 from aisexec_guard.protocol import AddAddress, Addressed, Announce, Clean, Ended, Lease, RemoveAddress
 from tests.harness.cluster import prefix
 from tests.harness.wait import wait_until
-from tests.unit.guard.talk import PATIENCE, Talk, soon
+from tests.unit.guard.client import TIMEOUT, GuardClient, soon
 from tools.lab import Network
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to make network namespaces")
@@ -32,13 +32,13 @@ def network():
 
 @pytest.fixture
 def guards(network, tmp_path):
-    talks = [
-        Talk(f"test-{uuid.uuid4()}", tmp_path / f"{number}.json", enter=network.hosts[number].enter([]))
+    clients = [
+        GuardClient(f"test-{uuid.uuid4()}", tmp_path / f"{number}.json", network.hosts[number].enter([]))
         for number in (1, 2)
     ]
-    yield talks
-    for talk in talks:
-        talk.close()
+    yield clients
+    for client in clients:
+        client.close()
     for host in network.hosts.values():
         host.ip("neighbour", "flush", "all")
 
@@ -50,12 +50,12 @@ def family(request):
 
 def add(guard, family, device=""):
     address = f"{VIRTUAL[family]}/{LENGTH[family]}"
-    return guard.ask(AddAddress, "web", address, device, answer=Addressed).problem
+    return guard.call(AddAddress, "web", address, device, answer=Addressed).problem
 
 
 def remove(guard, family):
     address = f"{VIRTUAL[family]}/{LENGTH[family]}"
-    return guard.ask(RemoveAddress, "web", address, answer=Addressed).problem
+    return guard.call(RemoveAddress, "web", address, answer=Addressed).problem
 
 
 def has(host, family):
@@ -67,18 +67,18 @@ def link_address(host):
 
 
 def answers(network, family):
-    """Does a third host reach the address?"""
+    """Return True if a third host can ping the virtual IP."""
     command = ["ping", "-c1", "-W1", VIRTUAL[family]]
     return subprocess.run(network.hosts[3].enter(command), capture_output=True).returncode == 0
 
 
 def known(network, family):
-    """The link address that a third host has for it."""
+    """Return the link address that a third host has cached for the virtual IP."""
     found = re.search(r"lladdr (\S+)", network.hosts[3].ip("neighbour", "show", VIRTUAL[family]))
     return found and found[1]
 
 
-def test_neighbours_follow_an_address_at_once(network, guards, family):
+def test_neighbours_learn_a_moved_address_at_once(network, guards, family):
     first, second = guards
     one, two, _ = network.hosts.values()
     assert add(first, family) == ""
@@ -91,96 +91,96 @@ def test_neighbours_follow_an_address_at_once(network, guards, family):
     assert answers(network, family)
 
 
-def test_an_address_that_somebody_has_is_not_taken(network, guards, family):
+def test_address_in_use_on_another_host_is_refused(network, guards, family):
     first, second = guards
     assert add(first, family) == ""
     error = add(second, family)
-    assert f"is taken: {link_address(network.hosts[1])} answers for it on eth0" in error
+    assert f"is in use: {link_address(network.hosts[1])} answers for it on eth0" in error
     assert not has(network.hosts[2], family)
     assert add(first, family) == "", "it has it already"
 
 
 def both_add(guards, family):
-    """At the same time: who got it."""
+    """Request the address from both guards at once, and return whether each got it."""
     address = f"{VIRTUAL[family]}/{LENGTH[family]}"
     for guard in guards:
-        guard.say(AddAddress, "web", address, "")
-    return [guard.hear(Addressed).problem == "" for guard in guards]
+        guard.request(AddAddress, "web", address, "")
+    return [guard.expect(Addressed).problem == "" for guard in guards]
 
 
-def test_one_gets_what_two_want_at_the_same_time(guards, family):
+def test_exactly_one_of_two_simultaneous_requests_gets_the_address(guards, family):
     for _ in range(5):
         assert sorted(both_add(guards, family)) == [False, True]
         for guard in guards:
             remove(guard, family)
 
 
-def test_who_has_taken_the_same_unheard_finds_out(network, guards, family):
+def test_duplicate_added_during_a_partition_is_detected_and_resolved(network, guards, family):
     network.unplug(2)
     assert both_add(guards, family) == [True, True]
     network.plug_in(2)
     hosts = [network.hosts[1], network.hosts[2]]
-    wait_until(lambda: sum(has(host, family) for host in hosts) == 1, PATIENCE, "one has given it up")
+    wait_until(lambda: sum(has(host, family) for host in hosts) == 1, TIMEOUT, "one has given it up")
     keeps, loses = sorted((0, 1), key=lambda number: link_address(hosts[number]))
     assert has(hosts[keeps], family)
-    assert f"is taken: {link_address(hosts[keeps])} answers for it" in guards[loses].hear(Ended).output
+    assert f"is in use: {link_address(hosts[keeps])} answers for it" in guards[loses].expect(Ended).output
     assert answers(network, family)
 
 
-def test_an_address_that_the_machine_has_anyway_is_not_ours(network, guards, family):
+def test_statically_configured_address_is_refused(network, guards, family):
     own = {4: network.hosts[1].address + "/24", 6: "fd00:77::1/64"}[family]
-    error = guards[0].ask(AddAddress, "web", own, "", answer=Addressed).problem
-    assert "has it on eth0 already" in error
+    error = guards[0].call(AddAddress, "web", own, "", answer=Addressed).problem
+    assert "already has it on eth0" in error
 
 
-def test_neighbours_are_told_several_times_and_when_asked_for(network, guards, family):
+def test_address_is_announced_repeatedly_and_on_request(network, guards, family):
     def mislead():
         network.hosts[3].ip(
             "neighbour", "replace", VIRTUAL[family], "lladdr", WRONG, "dev", "eth0", "nud", "stale"
         )
 
     def learns():
-        wait_until(lambda: known(network, family) != WRONG, PATIENCE, "the neighbour has learnt")
+        wait_until(lambda: known(network, family) != WRONG, TIMEOUT, "the neighbour has learnt")
 
     assert add(guards[0], family) == ""
     for _ in ANNOUNCEMENTS[1:]:
         mislead()
         learns()
     mislead()
-    guards[0].tell(Announce())
+    guards[0].send(Announce())
     learns()
     assert answers(network, family)
 
 
-def test_it_goes_with_the_lease(network, guards, family):
+def test_address_is_removed_when_the_lease_expires(network, guards, family):
     first = guards[0]
-    first.tell(Lease(soon(60)))
+    first.send(Lease(soon(60)))
     assert add(first, family) == ""
-    first.tell(Lease(soon(0.1)))
+    first.send(Lease(soon(0.1)))
     wait_until(lambda: not has(network.hosts[1], family), 1, "it is gone")
-    assert first.hear(Clean) == Clean("the lease has ended")
+    assert first.expect(Clean) == Clean("the lease expired")
 
 
-def test_it_goes_even_if_guard_and_executive_are_killed(network, guards, family):
+def test_kernel_removes_the_address_after_the_guard_is_killed(network, guards, family):
     first = guards[0]
-    first.tell(Lease(soon(1)))
+    first.send(Lease(soon(1)))
     assert add(first, family) == ""
-    first.tell(Lease(soon(2)))
+    first.send(Lease(soon(2)))
     first.kill()
     assert has(network.hosts[1], family)
-    wait_until(lambda: not has(network.hosts[1], family), PATIENCE, "the kernel has removed it")
+    wait_until(lambda: not has(network.hosts[1], family), TIMEOUT, "the kernel has removed it")
 
 
-def test_the_next_guard_removes_it(network, guards, family):
+def test_next_guard_removes_a_leftover_address(network, guards, family):
     first = guards[0]
     assert add(first, family) == ""
     first.kill()
     assert has(network.hosts[1], family)
-    Talk(first.name, first.record, network.hosts[1].enter([])).close()
+    GuardClient(first.name, first.record, network.hosts[1].enter([])).close()
     assert not has(network.hosts[1], family)
 
 
-def test_it_ends_with_the_executive(network, guards, family):
+def test_address_is_removed_when_the_executive_exits(network, guards, family):
     assert add(guards[0], family) == ""
     guards[0].close()
     assert not has(network.hosts[1], family)
@@ -189,19 +189,19 @@ def test_it_ends_with_the_executive(network, guards, family):
 @pytest.mark.parametrize(
     ("address", "device", "why"),
     [
-        ("192.0.2.1/24", "", "no network device has an address in its network"),
+        ("192.0.2.1/24", "", "no network device has an address in this subnet"),
         ("192.0.2.1/24", "eth9", "there is no network device eth9"),
         ("192.0.2.1/33", "", "prefix"),
         ("192.0.2/24", "", "not an IP address"),
         ("10.77.0.100/x", "", "prefix"),
     ],
 )
-def test_what_cannot_be_had_is_said(guards, address, device, why):
-    error = guards[0].ask(AddAddress, "web", address, device, answer=Addressed).problem
+def test_invalid_address_or_device_is_reported(guards, address, device, why):
+    error = guards[0].call(AddAddress, "web", address, device, answer=Addressed).problem
     assert error.startswith(address)
     assert why in error
 
 
-def test_a_device_can_be_named(network, guards):
-    assert guards[0].ask(AddAddress, "web", "192.0.2.1/24", "eth0", answer=Addressed).problem == ""
+def test_address_on_a_named_device_gets_a_subnet_route(network, guards):
+    assert guards[0].call(AddAddress, "web", "192.0.2.1/24", "eth0", answer=Addressed).problem == ""
     assert "192.0.2.0/24" in network.hosts[1].ip("route", "show"), "others there can be reached"

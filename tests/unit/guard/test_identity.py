@@ -1,4 +1,4 @@
-"""Programs that run as somebody else, elsewhere and within limits."""
+"""Tests of running programs with another user, working directory and resource limits."""
 
 import os
 import pwd
@@ -9,41 +9,41 @@ import pytest
 
 from aisexec_guard.protocol import Ran, Run, Start, Started
 from tests.harness.wait import wait_until
-from tests.unit.guard.talk import PATIENCE, Talk, alive
+from tests.unit.guard.client import TIMEOUT, GuardClient, alive
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: it takes on other users")
 
 
 @pytest.fixture
 def guard(tmp_path):
-    talk = Talk(f"test-{uuid.uuid4()}", tmp_path / "record.json")
-    yield talk
-    talk.close()
+    client = GuardClient(f"test-{uuid.uuid4()}", tmp_path / "record.json")
+    yield client
+    client.close()
 
 
 def run(guard, script, *identity, env=()):
     command = ["/bin/sh", "-c", script]
-    return guard.ask(Run, "web", command, dict(env), [], PATIENCE, False, True, *identity, answer=Ran).output
+    return guard.call(Run, "web", command, dict(env), [], TIMEOUT, False, True, *identity, answer=Ran).output
 
 
-def test_a_program_is_its_users_with_what_a_login_sets(guard):
+def test_program_runs_as_its_user_with_the_login_environment(guard):
     nobody = pwd.getpwnam("nobody")
-    said = run(guard, "id -u; id -g; id -G; echo $USER $HOME; pwd", "nobody").splitlines()
-    assert said[:2] == [str(nobody.pw_uid), str(nobody.pw_gid)]
-    assert "0" not in said[2].split()
-    assert said[3:] == [f"nobody {nobody.pw_dir}", "/"]
+    output = run(guard, "id -u; id -g; id -G; echo $USER $HOME; pwd", "nobody").splitlines()
+    assert output[:2] == [str(nobody.pw_uid), str(nobody.pw_gid)]
+    assert "0" not in output[2].split()
+    assert output[3:] == [f"nobody {nobody.pw_dir}", "/"]
     assert run(guard, "echo $HOME", "nobody", env={"HOME": "/srv"}) == "/srv"
     assert run(guard, "id -u; id -g", f"{nobody.pw_uid}:daemon").splitlines()[1] != str(nobody.pw_gid)
 
 
-def test_it_can_open_its_standard_error(guard):
+def test_unprivileged_program_can_open_dev_stderr(guard):
     assert run(guard, "echo here >/dev/stderr", "nobody") == "here"
 
 
-def test_directory_and_limits(guard, tmp_path):
+def test_directory_and_limits_are_applied(guard, tmp_path):
     limits = {"nofile": [64, 128], "core": [-1, -1]}
-    said = run(guard, "pwd; ulimit -Sn; ulimit -Hn; ulimit -c", "", str(tmp_path), limits)
-    assert said.splitlines() == [str(tmp_path), "64", "128", "unlimited"]
+    output = run(guard, "pwd; ulimit -Sn; ulimit -Hn; ulimit -c", "", str(tmp_path), limits)
+    assert output.splitlines() == [str(tmp_path), "64", "128", "unlimited"]
 
 
 @pytest.mark.parametrize(
@@ -52,22 +52,22 @@ def test_directory_and_limits(guard, tmp_path):
         (("no-such-user",), "there is no user no-such-user on this node"),
         (("nobody:no-such-group",), "there is no group no-such-group on this node"),
         (("", "/no/such"), "directory /no/such: No such file or directory"),
-        (("", "/", {"nofile": [2, 1]}), "limit nofile cannot be 2:1: "),
+        (("", "/", {"nofile": [2, 1]}), "cannot set limit nofile to 2:1: "),
     ],
 )
-def test_what_is_not_there_is_named(guard, identity, why):
+def test_invalid_user_directory_or_limit_is_reported(guard, identity, why):
     assert run(guard, "true", *identity).startswith(why)
-    assert guard.ask(Start, "web", ["/bin/true"], {}, [], *identity, answer=Started).problem.startswith(why)
+    assert guard.call(Start, "web", ["/bin/true"], {}, [], *identity, answer=Started).problem.startswith(why)
 
 
-def test_another_users_program_ends_with_a_guard_that_is_killed(guard):
-    told = Path(f"/tmp/aisexec-{uuid.uuid4()}")
+def test_program_of_another_user_dies_when_the_guard_is_killed(guard):
+    marker = Path(f"/tmp/aisexec-{uuid.uuid4()}")
     try:
-        command = ["/bin/sh", "-c", f"echo $$ >{told}; exec sleep 1000"]
-        guard.ask(Start, "web", command, {}, [], "nobody", answer=Started)
-        wait_until(lambda: told.exists() and told.read_text().endswith("\n"), PATIENCE, "it says who it is")
-        pid = int(told.read_text())
+        command = ["/bin/sh", "-c", f"echo $$ >{marker}; exec sleep 1000"]
+        guard.call(Start, "web", command, {}, [], "nobody", answer=Started)
+        wait_until(lambda: marker.exists() and marker.read_text().endswith("\n"), TIMEOUT, "pid written")
+        pid = int(marker.read_text())
         guard.process.kill()
-        wait_until(lambda: not alive(pid), PATIENCE, "it has ended")
+        wait_until(lambda: not alive(pid), TIMEOUT, "it has ended")
     finally:
-        told.unlink(missing_ok=True)
+        marker.unlink(missing_ok=True)

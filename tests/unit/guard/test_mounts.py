@@ -1,4 +1,4 @@
-"""File systems on a disk, which is a file behind a loop device, in a mount namespace."""
+"""Tests of mounts, using a loop device in a private mount namespace."""
 
 import os
 import signal
@@ -13,7 +13,7 @@ import pytest
 from aisexec_guard.protocol import Clean, Heard, Lease, Mount, Mounted, Ran, Run, Start, Started, Unmount
 from tests.harness.disk import can_mount, made_disk
 from tests.harness.wait import wait_until
-from tests.unit.guard.talk import PATIENCE, Talk, alive, soon
+from tests.unit.guard.client import TIMEOUT, GuardClient, alive, soon
 
 pytestmark = pytest.mark.skipif(not can_mount(), reason="needs root and a loop device")
 
@@ -24,25 +24,25 @@ def disk(tmp_path_factory):
         yield device
 
 
-class Scene:
-    """A machine: its mounts are those of a namespace, which outlives guards."""
+class Machine:
+    """A mount namespace that stands for a machine and survives its guards."""
 
     def __init__(self, directory, disk):
         self.disk, self.record = disk, directory / "record.json"
         self.place = directory / "place"
         self.place.mkdir()
-        self.machine = subprocess.Popen(["unshare", "--mount", "sleep", "1000"])
-        wait_until(self._is_apart, PATIENCE, "it has mounts of its own")
-        self.enter = ("nsenter", f"--mount=/proc/{self.machine.pid}/ns/mnt")
+        self.namespace = subprocess.Popen(["unshare", "--mount", "sleep", "1000"])
+        wait_until(self._is_apart, TIMEOUT, "it has mounts of its own")
+        self.enter = ("nsenter", f"--mount=/proc/{self.namespace.pid}/ns/mnt")
         self.name = f"test-{uuid.uuid4()}"
         self.guard = self.start()
 
     def _is_apart(self):
         own = os.readlink("/proc/self/ns/mnt")
-        return os.readlink(f"/proc/{self.machine.pid}/ns/mnt") != own
+        return os.readlink(f"/proc/{self.namespace.pid}/ns/mnt") != own
 
     def start(self):
-        return Talk(self.name, self.record, self.enter)
+        return GuardClient(self.name, self.record, self.enter)
 
     def kill_guard(self):
         self.guard.kill()
@@ -51,183 +51,183 @@ class Scene:
 
     def close(self):
         self.guard.close()
-        self.machine.kill()
-        self.machine.wait()
+        self.namespace.kill()
+        self.namespace.wait()
 
     def run(self, *command):
         return subprocess.Popen([*self.enter, *command])
 
     def mounted(self):
-        """What is."""
-        lines = Path(f"/proc/{self.machine.pid}/mountinfo").read_text().splitlines()
+        """Return the mount points at or below the test directory."""
+        lines = Path(f"/proc/{self.namespace.pid}/mountinfo").read_text().splitlines()
         return [line.split()[4] for line in lines if line.split()[4].startswith(str(self.place))]
 
     def mount(self, device="", directory=""):
         how = str(directory or self.place), "", ""
-        return self.guard.ask(Mount, "disk", device or self.disk, *how, PATIENCE, answer=Mounted).problem
+        return self.guard.call(Mount, "disk", device or self.disk, *how, TIMEOUT, answer=Mounted).problem
 
-    def unmount(self, timeout=PATIENCE):
-        return self.guard.ask(Unmount, "disk", str(self.place), timeout, answer=Mounted).problem
+    def unmount(self, timeout=TIMEOUT):
+        return self.guard.call(Unmount, "disk", str(self.place), timeout, answer=Mounted).problem
 
     def shell_in(self, directory):
-        """Somebody works there, who is no program of ours."""
+        """Start a process outside the guard's control that keeps `directory` busy."""
         shell = self.run("sh", "-c", f"cd {directory} && exec sleep 1000")
-        wait_until(lambda: os.readlink(f"/proc/{shell.pid}/cwd") == str(directory), PATIENCE, "it is there")
+        wait_until(lambda: os.readlink(f"/proc/{shell.pid}/cwd") == str(directory), TIMEOUT, "it is there")
         return shell
 
 
 @pytest.fixture
-def scene(tmp_path, disk):
-    scene = Scene(tmp_path, disk)
-    yield scene
-    scene.close()
+def machine(tmp_path, disk):
+    machine = Machine(tmp_path, disk)
+    yield machine
+    machine.close()
 
 
-def test_mounted_and_unmounted(scene):
-    assert scene.mount() == ""
-    assert scene.mounted() == [str(scene.place)]
-    assert scene.mount() == "", "it is there"
-    assert scene.unmount() == ""
-    assert scene.mounted() == []
-    assert scene.unmount() == ""
+def test_mount_and_unmount_are_idempotent(machine):
+    assert machine.mount() == ""
+    assert machine.mounted() == [str(machine.place)]
+    assert machine.mount() == "", "it is there"
+    assert machine.unmount() == ""
+    assert machine.mounted() == []
+    assert machine.unmount() == ""
 
 
-def test_why_something_cannot_be_mounted(scene):
-    assert "special device /dev/no-such does not exist" in scene.mount("/dev/no-such")
-    assert "mount point does not exist" in scene.mount(directory="/no/such")
-    assert scene.run("mount", scene.disk, str(scene.place)).wait() == 0
-    already = f"{scene.place} is mounted already, from {scene.disk}: unmount it"
-    assert scene.mount() == f"{already}, and write noauto where /etc/fstab has it"
-    assert scene.unmount() == ""
-    assert scene.mounted(), "it is not ours"
-    other = scene.place.with_name("other")
+def test_mount_errors_give_the_reason(machine):
+    assert "special device /dev/no-such does not exist" in machine.mount("/dev/no-such")
+    assert "mount point does not exist" in machine.mount(directory="/no/such")
+    assert machine.run("mount", machine.disk, str(machine.place)).wait() == 0
+    already = f"{machine.place} is already mounted from {machine.disk}: unmount it"
+    assert machine.mount() == f"{already}, and add noauto to its entry in /etc/fstab, if any"
+    assert machine.unmount() == ""
+    assert machine.mounted(), "it is not ours"
+    other = machine.place.with_name("other")
     other.mkdir()
-    assert scene.mount(directory=other).startswith(f"{scene.disk} is mounted already, on {scene.place}")
+    assert machine.mount(directory=other).startswith(f"{machine.disk} is already mounted on {machine.place}")
 
 
-def test_a_disk_that_a_container_has_is_not_mounted_twice(scene):
-    script = f"mount {scene.disk} {scene.place} && exec sleep 1000"
-    container = scene.run("unshare", "--mount", "sh", "-c", script)
-    wait_until(lambda: Path(f"/proc/{container.pid}/comm").read_text() == "sleep\n", PATIENCE, "it runs")
-    assert scene.mount() == f"{scene.disk} is in use: sleep (process {container.pid})"
+def test_disk_mounted_in_a_container_is_not_mounted_twice(machine):
+    script = f"mount {machine.disk} {machine.place} && exec sleep 1000"
+    container = machine.run("unshare", "--mount", "sh", "-c", script)
+    wait_until(lambda: Path(f"/proc/{container.pid}/comm").read_text() == "sleep\n", TIMEOUT, "it runs")
+    assert machine.mount() == f"{machine.disk} is in use: sleep (process {container.pid})"
     container.kill()
     container.wait()
-    wait_until(lambda: scene.mount() == "", PATIENCE, "it is free")
+    wait_until(lambda: machine.mount() == "", TIMEOUT, "it is free")
 
 
-def test_who_uses_it_is_said_and_it_stays(scene):
-    assert scene.mount() == ""
-    shell = scene.shell_in(scene.place)
-    assert scene.unmount() == f"{scene.place} is used by sleep (process {shell.pid})"
-    assert scene.mounted()
+def test_busy_file_system_stays_mounted_and_its_users_are_named(machine):
+    assert machine.mount() == ""
+    shell = machine.shell_in(machine.place)
+    assert machine.unmount() == f"{machine.place} is used by sleep (process {shell.pid})"
+    assert machine.mounted()
     shell.kill()
     shell.wait()
-    assert scene.unmount() == ""
+    assert machine.unmount() == ""
 
 
-def test_what_somebody_has_mounted_for_himself_is_not_free(scene):
-    assert scene.mount() == ""
-    container = scene.run("unshare", "--mount", "sleep", "1000")
-    wait_until(lambda: Path(f"/proc/{container.pid}/comm").read_text() == "sleep\n", PATIENCE, "it runs")
-    assert scene.unmount() == f"{scene.place} is used by sleep (process {container.pid})"
+def test_unmount_fails_while_another_namespace_has_the_mount(machine):
+    assert machine.mount() == ""
+    container = machine.run("unshare", "--mount", "sleep", "1000")
+    wait_until(lambda: Path(f"/proc/{container.pid}/comm").read_text() == "sleep\n", TIMEOUT, "it runs")
+    assert machine.unmount() == f"{machine.place} is used by sleep (process {container.pid})"
     container.kill()
     container.wait()
-    wait_until(lambda: scene.unmount() == "", PATIENCE, "it is free")
+    wait_until(lambda: machine.unmount() == "", TIMEOUT, "it is free")
 
 
-def test_programs_end_before_it_is_unmounted_when_the_lease_is_over(scene):
-    assert scene.mount() == ""
-    command = ["/bin/sh", "-c", f"cd {scene.place}; trap '' TERM; while :; do echo >>file; done"]
-    scene.guard.ask(Start, "web", command, {}, [], answer=Started)
-    scene.guard.tell(Lease(soon(0)))
-    assert scene.guard.hear(Clean).reason == "the lease has ended"
-    assert not scene.mounted()
-    assert not any("shut down" in notice for notice in scene.guard.notices)
+def test_programs_are_killed_before_the_unmount_on_lease_expiry(machine):
+    assert machine.mount() == ""
+    command = ["/bin/sh", "-c", f"cd {machine.place}; trap '' TERM; while :; do echo >>file; done"]
+    machine.guard.call(Start, "web", command, {}, [], answer=Started)
+    machine.guard.send(Lease(soon(0)))
+    assert machine.guard.expect(Clean).reason == "the lease expired"
+    assert not machine.mounted()
+    assert not any("Shut down" in notice for notice in machine.guard.notices)
 
 
-def remember(scene, *, last):
-    """A command to be run at the end, which tells whether the disk is there."""
-    told = scene.place.with_name(f"told-{last}")
-    script = f"mountpoint -q {scene.place}; echo $? >>{told}"
-    how = {}, ["/bin/sh", "-c", script], PATIENCE, False, True, "", "/", {}, "", last
-    assert scene.guard.ask(Run, f"last={last}", ["true"], *how, answer=Ran).status == 0
-    return told
+def register_cleanup(machine, *, last):
+    """Register a cleanup command that records whether the disk is mounted. Return its output file."""
+    marker = machine.place.with_name(f"marker-{last}")
+    script = f"mountpoint -q {machine.place}; echo $? >>{marker}"
+    how = {}, ["/bin/sh", "-c", script], TIMEOUT, False, True, "", "/", {}, "", last
+    assert machine.guard.call(Run, f"last={last}", ["true"], *how, answer=Ran).status == 0
+    return marker
 
 
-def test_the_last_command_comes_when_nothing_is_mounted_any_more(scene):
-    first, last = remember(scene, last=False), remember(scene, last=True)
-    assert scene.mount() == ""
-    scene.guard.tell(Lease(soon(0)))
-    scene.guard.hear(Clean)
+def test_cleanup_command_marked_last_runs_after_the_unmount(machine):
+    first, last = register_cleanup(machine, last=False), register_cleanup(machine, last=True)
+    assert machine.mount() == ""
+    machine.guard.send(Lease(soon(0)))
+    machine.guard.expect(Clean)
     assert (first.read_text(), last.read_text()) == ("0\n", "32\n")
 
 
 @pytest.mark.parametrize("who", ["executive", "guard"])
-def test_nothing_stays_mounted_whoever_is_killed(scene, who):
-    assert scene.mount() == ""
+def test_file_system_is_unmounted_after_executive_or_guard_dies(machine, who):
+    assert machine.mount() == ""
     if who == "executive":
-        scene.guard.close()
-        assert not scene.mounted()
+        machine.guard.close()
+        assert not machine.mounted()
     else:
-        scene.kill_guard()
-        assert scene.mounted()
-    scene.guard = scene.start()
-    assert not scene.mounted()
+        machine.kill_guard()
+        assert machine.mounted()
+    machine.guard = machine.start()
+    assert not machine.mounted()
 
 
-def test_nothing_stays_mounted_when_both_are_killed_and_nobody_comes(scene):
-    """As by a kernel that is short of memory."""
-    scene.guard.close()
+def test_parent_unmounts_when_guard_and_executive_are_both_killed(machine):
+    """The OOM killer can kill both, and then no new guard is started."""
+    machine.guard.close()
     as_executive = ("sh", "-c", '"$@" & wait', "sh")
-    scene.guard = guard = Talk(scene.name, scene.record, (*scene.enter, *as_executive))
-    last = remember(scene, last=True)
-    assert scene.mount() == ""
+    machine.guard = guard = GuardClient(machine.name, machine.record, (*machine.enter, *as_executive))
+    last = register_cleanup(machine, last=True)
+    assert machine.mount() == ""
     parent = guard.pid
     pid = int(Path(f"/proc/{parent}/task/{parent}/children").read_text())
     guard.process.kill()
     guard.process.wait()
     os.kill(pid, signal.SIGKILL)
-    wait_until(lambda: not scene.mounted(), PATIENCE, "it is unmounted")
-    wait_until(lambda: not alive(parent), PATIENCE, "nobody is left")
+    wait_until(lambda: not machine.mounted(), TIMEOUT, "it is unmounted")
+    wait_until(lambda: not alive(parent), TIMEOUT, "nobody is left")
     assert last.read_text() == "32\n"
 
 
-def test_who_stays_in_it_cannot_write_any_more_when_others_may_have_it(scene):
-    """Nobody waits for him, and the disk is as after a loss of power."""
-    assert scene.mount() == ""
+def test_busy_file_system_is_shut_down_after_the_lease_expires(machine):
+    """The guard does not wait for the writer, and leaves the disk as a power failure would."""
+    assert machine.mount() == ""
     script = "while echo $$ >>file; do sleep 0.01; done; exec sleep 1000"
-    writer = scene.run("sh", "-c", f"cd {scene.place}; {script}")
-    wait_until(lambda: (Path(f"/proc/{writer.pid}/cwd/file")).exists(), PATIENCE, "it writes")
+    writer = machine.run("sh", "-c", f"cd {machine.place}; {script}")
+    wait_until(lambda: (Path(f"/proc/{writer.pid}/cwd/file")).exists(), TIMEOUT, "it writes")
     began = time.monotonic()
-    scene.guard.tell(Lease(soon(0.3)))
-    assert scene.guard.hear(Clean).reason == "the lease has ended"
+    machine.guard.send(Lease(soon(0.3)))
+    assert machine.guard.expect(Clean).reason == "the lease expired"
     assert time.monotonic() - began < 1.3
-    assert any("was shut down" in notice for notice in scene.guard.notices)
-    assert not scene.mounted()
+    assert any("Shut down file system" in notice for notice in machine.guard.notices)
+    assert not machine.mounted()
     with pytest.raises(OSError, match="Input/output error"):
         Path(f"/proc/{writer.pid}/cwd/new").write_text("")
-    scene.guard.tell(Heard())
+    machine.guard.send(Heard())
     writer.kill()
     writer.wait()
-    checked = subprocess.run(["e2fsck", "-fp", scene.disk], check=False, capture_output=True)
+    checked = subprocess.run(["e2fsck", "-fp", machine.disk], check=False, capture_output=True)
     assert checked.returncode in (0, 1), checked.stdout
 
 
-def test_a_node_whose_lease_goes_on_keeps_it_until_it_is_free(scene):
-    """As after the death of the guard alone: others wait."""
-    assert scene.mount() == ""
-    shell = scene.shell_in(scene.place)
-    scene.kill_guard()
+def test_next_guard_waits_for_a_busy_file_system_while_the_lease_is_valid(machine):
+    """Only the guard has died, so the other nodes are still waiting for this one."""
+    assert machine.mount() == ""
+    shell = machine.shell_in(machine.place)
+    machine.kill_guard()
     notices = []
 
     def leave_when_asked():
-        users = f"{scene.place} is used by sleep (process {shell.pid})"
-        wait_until(lambda: f"{users}; others wait until it is unmounted here" in notices, PATIENCE, "asked")
+        users = f"{machine.place} is used by sleep (process {shell.pid})"
+        wait_until(lambda: f"{users}; failover waits until it is unmounted" in notices, TIMEOUT, "logged")
         shell.kill()
 
     leaving = threading.Thread(target=leave_when_asked)
     leaving.start()
-    scene.guard = Talk(scene.name, scene.record, scene.enter, notices)
+    machine.guard = GuardClient(machine.name, machine.record, machine.enter, notices)
     leaving.join()
     assert shell.wait() == -signal.SIGKILL
-    assert not scene.mounted()
+    assert not machine.mounted()

@@ -1,10 +1,10 @@
-"""What programs print, as the system log gets it."""
+"""Tests of forwarding program output to the system log."""
 
 import socket
 
 import pytest
 
-from aisexec_guard.system_log import LINE_MAX, LINES_AT_ONCE, SystemLog
+from aisexec_guard.system_log import BURST_LINES, LINE_MAX, SystemLog
 
 
 @pytest.fixture
@@ -24,7 +24,7 @@ def read(daemon):
         return lines
 
 
-def test_lines(log):
+def test_output_is_logged_line_by_line(log):
     daemon, program = log
     program.write(b"one\ntw")
     program.write(b"o\n\nthr")
@@ -32,21 +32,24 @@ def test_lines(log):
     assert read(daemon) == ["<30>web: one", "<30>web: two", "<30>web: thr"]
 
 
-def test_a_flood_is_cut_and_counted(log, monkeypatch):
+def test_excess_lines_are_dropped_and_counted(log, monkeypatch):
     daemon, program = log
-    moment = program._at
+    moment = program._refilled_at
     monkeypatch.setattr("aisexec_guard.system_log.now", lambda: moment)
-    heard = []
-    for _ in range(LINES_AT_ONCE // 5):
+    received = []
+    for _ in range(BURST_LINES // 5):
         program.write(b"flood\n" * 10)
-        heard += read(daemon)
-    assert heard == ["<30>web: flood"] * LINES_AT_ONCE
+        received += read(daemon)
+    assert received == ["<30>web: flood"] * BURST_LINES
     moment += 1
     program.write(b"calm\n" + b"x" * 3 * LINE_MAX)
-    assert read(daemon) == [f"<30>web: ({LINES_AT_ONCE} lines left out)", "<30>web: calm"]
+    dropped = f"<30>web: ({BURST_LINES} lines dropped by the rate limit)"
+    assert read(daemon) == [dropped, "<30>web: calm"]
 
 
-def test_without_a_log_nothing_happens(tmp_path):
+def test_missing_log_socket_is_ignored(tmp_path):
     program = SystemLog("web", str(tmp_path / "none"))
     program.write(b"one\n")
     program.close()
+    assert not (tmp_path / "none").exists()
+    assert program._socket.fileno() == -1

@@ -1,4 +1,4 @@
-"""What is held for each component, as an executive has to know it that takes it up again."""
+"""The inventory of what the guard holds for each component, which a restarted executive needs to adopt it."""
 
 from __future__ import annotations
 
@@ -20,21 +20,21 @@ from aisexec_guard.protocol import (
 )
 
 
-class Holdings:
-    """By what was asked for."""
+class Inventory:
+    """Tracks the resources of each component, based on the requests that the guard executes."""
 
     def __init__(self) -> None:
         self._keys: dict[str, str] = {}
-        """Of those that may go on without an executive."""
+        """The Keep key of each component that may run on without an executive."""
         self._numbers: dict[str, int] = {}
         self._ended: dict[str, Ended] = {}
-        """What has ended by itself: an executive may have heard of it, and gone before it did anything."""
+        """Unexpected exits, to be reported again in case the executive died before acting on them."""
         self.addresses: dict[str, str] = {}
         self.directories: dict[str, str] = {}
-        """By component."""
+        """The mount point of each component that has one."""
 
-    def hear(self, request: Request) -> None:
-        """It is about to be carried out."""
+    def on_request(self, request: Request) -> None:
+        """Update the inventory for a request that is about to be executed."""
         match request:
             case Keep(component, key):
                 if key:
@@ -52,31 +52,30 @@ class Holdings:
             case Stop(_, component) | RemoveAddress(_, component) | Unmount(_, component):
                 self._keys.pop(component, None)
 
-    def ended(self, component: str, report: Ended) -> None:
-        """Its program has, or its address is lost."""
+    def on_exit(self, component: str, report: Ended) -> None:
+        """Remember that a component's process exited or that its address was lost."""
         self._ended[component] = report
 
     def released(self, component: str) -> None:
-        """Nothing of it is left."""
+        """Forget a component whose resources have all been released."""
         for known in (self._keys, self._numbers, self._ended, self.addresses, self.directories):
             known.pop(component, None)
 
     def clear(self) -> None:
-        """Nothing is left at all."""
         for known in (self._keys, self._numbers, self._ended, self.addresses, self.directories):
             known.clear()
 
     @property
     def kept(self) -> set[str]:
-        """Components that may go on."""
+        """The components that may run on without an executive."""
         return {*self._keys}
 
     def all(self, others: Iterable[str]) -> set[str]:
-        """With `others`: components of which there are processes or ending commands."""
+        """Return all components with resources, plus `others`, which have processes or cleanup commands."""
         return {*self._keys, *self.addresses, *self.directories, *others} - {""}
 
     def report(self, others: Iterable[str]) -> Iterator[Held | AllHeld | Ended]:
-        """For an executive that has come anew."""
+        """Yield the reports that tell a restarted executive what the guard holds."""
         for component in sorted(self.all(others)):
             yield Held(component, self._keys.get(component, ""), self._numbers.get(component, 0))
         yield AllHeld(VERSION)

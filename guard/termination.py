@@ -1,4 +1,4 @@
-"""Programs are asked to end, then killed, until nothing is left of them."""
+"""Stop process trees with SIGTERM, and with SIGKILL after a timeout."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from typing import Final
 from aisexec_guard.loop import Loop
 from aisexec_guard.trees import Tree
 
-STUCK_TIME: Final = 10.0
-"""Seconds behind SIGKILL after which processes are reported that are still there."""
+STUCK_TIMEOUT: Final = 10.0
+"""Seconds after SIGKILL at which the surviving processes are reported as stuck."""
 
 
-class Ending:
-    """Of some together."""
+class Termination:
+    """The termination of several process trees, with one timeout and one completion callback."""
 
     def __init__(
         self,
@@ -27,15 +27,16 @@ class Ending:
         *,
         asked: bool = False,
     ) -> None:
-        """done: called once, with what is wrong if they cannot be ended; 0 seconds: killed at once.
+        """Start terminating the trees. A timeout of 0 kills them at once.
 
-        asked: they were asked to end, and only have to be waited for.
+        `done` is called once, with an error text or "". `asked` skips SIGTERM, for processes that have
+        already been asked to stop in another way.
         """
-        self._left = list(trees)
+        self._remaining = list(trees)
         self._loop = loop
         self._done = done
         for tree in trees:
-            tree.when_empty.append(partial(self._emptied, tree))
+            tree.when_empty.append(partial(self._on_empty, tree))
         if not trees:
             done("")
             return
@@ -47,19 +48,19 @@ class Ending:
         self._timer = loop.call_later(timeout, self._kill)
 
     def _kill(self) -> None:
-        self._timer = self._loop.call_later(STUCK_TIME, self._stuck)
-        for tree in list(self._left):
+        self._timer = self._loop.call_later(STUCK_TIMEOUT, self._on_stuck)
+        for tree in list(self._remaining):
             tree.kill()
 
-    def _emptied(self, tree: Tree) -> None:
-        self._left.remove(tree)
-        if not self._left:
+    def _on_empty(self, tree: Tree) -> None:
+        self._remaining.remove(tree)
+        if not self._remaining:
             self._timer.cancel()
             self._finish("")
 
-    def _stuck(self) -> None:
-        processes = [f"{pid} ({_name(pid)})" for tree in self._left for pid in tree.pids()]
-        self._finish(f"killed, but the kernel does not let go of: {' '.join(processes)}")
+    def _on_stuck(self) -> None:
+        processes = [f"{pid} ({_name(pid)})" for tree in self._remaining for pid in tree.pids()]
+        self._finish(f"processes are stuck in the kernel after SIGKILL: {' '.join(processes)}")
 
     def _finish(self, problem: str) -> None:
         done, self._done = self._done, lambda text: None
