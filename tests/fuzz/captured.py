@@ -1,4 +1,4 @@
-"""What a real corosync ring has sent: frames, and the messages in them; the first inputs of every corpus."""
+"""Frames and messages captured from a real corosync ring, used to seed the corpora."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from aisexec.totem.assembly import Assembly, PacketError
 from tests.wire.pcap import CAPTURES, datagrams
 
 PER_TYPE = 12
-"""Frames of a type from a capture: later ones differ in little."""
+"""The most frames of one type and size taken from a capture; further ones add little variety."""
 
 
 @cache
 def frames() -> tuple[bytes, ...]:
-    """A few frames of each type and length from every capture."""
+    """Return a few frames of each type and length from every capture."""
     found: dict[bytes, None] = {}
     for path in sorted(CAPTURES.glob("*.pcap")):
         counts: dict[tuple[int, int], int] = {}
@@ -31,7 +31,7 @@ def frames() -> tuple[bytes, ...]:
 
 @cache
 def packets() -> tuple[tuple[int, bytes], ...]:
-    """(sender, payload) of plain mcast frames, in order, each once."""
+    """Return the sender and payload of each distinct plain multicast frame, in order."""
     found: dict[tuple[int, bytes], None] = {}
     for path in sorted(CAPTURES.glob("*.pcap")):
         for datagram in datagrams(path.stem):
@@ -43,7 +43,7 @@ def packets() -> tuple[tuple[int, bytes], ...]:
 
 @cache
 def messages() -> tuple[tuple[bytes, bytes], ...]:
-    """(group, message) with different heads."""
+    """Return the group and body of each captured message that differs in its header or size."""
     return tuple(_messages())
 
 

@@ -1,7 +1,7 @@
-"""One executive of an imagined ring of three, fed with messages of members and requests of programs.
+"""A fixture with one executive in a mock ring of three, fed with peer messages and client requests.
 
-Totem is replaced by a loop that puts what the executive sends back into the total order, so that an
-input needs no frames to come to every line of the services.
+A loopback replaces Totem and delivers the executive's own messages in order, so inputs can reach all service
+code without building frames.
 """
 
 from __future__ import annotations
@@ -60,14 +60,14 @@ from tests.harness.simulated import FAST
 
 MEMBERS: Final = (1, 2, 3)
 GROUP: Final = b"fuzzed"
-OURS: Final = struct.pack(f"<{len(AISEXEC_MARK)}i", *AISEXEC_MARK)
-"""Tells in a service list that its sender runs this executive: services would wait for what it has to say."""
+AISEXEC_MARK_BYTES: Final = struct.pack(f"<{len(AISEXEC_MARK)}i", *AISEXEC_MARK)
+"""Marks a service list's sender as aisexec. Mock peers omit it, or services would wait for their state."""
 QUEUE_MAX: Final = 512
-"""Messages of ours that may wait to be ordered."""
+"""The most messages that may wait to be ordered."""
 
 
-def rightly_sized(request):
-    """Its header says how long it is."""
+def with_correct_size(request):
+    """Return the request with the size in its header corrected."""
     if len(request) < REQUEST_HEADER.size:
         return request
     number = REQUEST_HEADER.unpack(request).id
@@ -75,22 +75,22 @@ def rightly_sized(request):
 
 
 class LoopedTotem(Totem):
-    """Messages sent wait to be delivered in their order, none is lost; there are no frames."""
+    """A mock Totem that queues sent messages for in-order delivery, without frames or loss."""
 
     def __init__(self, upper: Upper) -> None:
         super().__init__(FAST, 1, 0, upper)
         self._packer = self.core.staging = Packer(FAST.net_mtu, self._enqueue)
-        # Where the intake looks how many there are.
+        # The admission code reads the length of this queue.
         self.waiting = cast("deque[tuple[bytes, bytes]]", self.core.q_new)
         self.current_ring = RingId(1, 0)
         self.room = True
         self.token_wanted = False
-        self._begun = b""
-        """A message whose end the packer has not handed out yet."""
+        self._partial = b""
+        """The start of a fragmented message whose last fragment is still in the packer."""
 
     @property
     def room(self) -> bool:
-        """For more."""
+        """True if the send queue accepts messages."""
         return self.core.queue_slots > 0
 
     @room.setter
@@ -114,11 +114,11 @@ class LoopedTotem(Totem):
         return True
 
     def _enqueue(self, packet: bytes, guarantee: int) -> None:
-        """What was handed to the packer itself (aisexec.services._admission)."""
+        """Queue the messages that aisexec.services._admission gave directly to the packer."""
         fragmented, _, pieces = split(memoryview(packet))
         messages = [bytes(piece) for piece in pieces]
-        messages[0] = self._begun + messages[0]
-        self._begun = messages.pop() if fragmented else b""
+        messages[0] = self._partial + messages[0]
+        self._partial = messages.pop() if fragmented else b""
         for message in messages:
             assert message.startswith(b"\x01\0\x01\0" + GROUP_SERVICES)
             self.waiting.append((GROUP_SERVICES, message[5:]))
@@ -149,16 +149,16 @@ class LoopedTotem(Totem):
 
 
 class LibraryModel:
-    """What libcpg does with the events of one connection, and would not survive.
+    """Asserts that the events of one connection would not make libcpg overflow a buffer.
 
-    lib/cpg.c of corosync 3.1: lists go into arrays of 128 entries, fragments into a buffer of the size
-    that the first one announced, and none of it is checked.
+    lib/cpg.c of corosync 3.1 copies lists into arrays of 128 entries, and fragments into a buffer of the size
+    that the first fragment announced. It checks neither.
     """
 
     def __init__(self) -> None:
         self._open: dict[tuple[int, int], list[int]] = {}
         self._bodies: dict[tuple[int, int], bytes] = {}
-        self.heard: deque[bytes] = deque(maxlen=4)
+        self.received: deque[bytes] = deque(maxlen=4)
 
     def event(self, message: bytes) -> None:
         head = RESPONSE_HEADER.unpack(message)
@@ -173,7 +173,7 @@ class LibraryModel:
                 body = cpg.DELIVER_EVENT.unpack(message)
                 assert body.msglen == len(message) - cpg.DELIVER_EVENT.size
                 assert body.group_length <= cpg.GROUP_NAME_MAX
-                self.heard.append(message[cpg.DELIVER_EVENT.size :])
+                self.received.append(message[cpg.DELIVER_EVENT.size :])
             case cpg.CpgEvent.PARTIAL_DELIVER:
                 self._fragment(message)
             case cpg.CpgEvent.TOTEM_CONFCHG:
@@ -198,11 +198,11 @@ class LibraryModel:
         if part.type == cpg.PartialType.LAST:
             assert opened[1] == opened[0] == part.msglen, "the receiver would hand up memory not written"
             del self._open[sender]
-            self.heard.append(self._bodies.pop(sender))
+            self.received.append(self._bodies.pop(sender))
 
 
 class Stage:
-    """An executive, its ring and its programs."""
+    """An executive with its mock ring and clients."""
 
     def __init__(self, *, votequorum: bool = True, amf: Cluster = NOTHING) -> None:
         self.memory = Memory()
@@ -229,7 +229,7 @@ class Stage:
     # The ring.
 
     def ring(self, members: Sequence[int]) -> None:
-        """A membership change; what was not ordered yet comes between."""
+        """Deliver a transitional and a regular configuration with these members."""
         old = self.executive.sync._members
         came = tuple(n for n in members if n in old or n == 1)
         left = tuple(n for n in old if n not in members)
@@ -247,29 +247,30 @@ class Stage:
         self.carry_out()
 
     def token(self) -> None:
-        """One rotation: what was sent is ordered; the others, who run corosync, say the same in sync."""
+        """Simulate a token rotation: deliver the queued messages, and echo sync messages from corosync peers.
+        """
         for _ in range(len(self.totem.waiting)):
             group, message = self.totem.waiting.popleft()
             self.deliver(group, 1, message)
             if group == GROUP_SYNC:
-                said = message.replace(OURS, bytes(len(OURS)))
+                echo = message.replace(AISEXEC_MARK_BYTES, bytes(len(AISEXEC_MARK_BYTES)))
                 for other in self.executive.sync._members:
                     if other != 1:
-                        self.deliver(group, other, said)
+                        self.deliver(group, other, echo)
         if self.totem.token_wanted:
             self.totem.token_wanted = False
             self.executive.token_passed()
             self.carry_out()
 
     def settle(self) -> None:
-        """Until services are in step."""
+        """Rotate the token until the services are synchronised and the queue is empty."""
         for _ in range(60):
             if not self.executive.sync.running and not self.totem.waiting:
                 return
             self.token()
-        raise AssertionError(f"not in step: {self.executive.sync._state}")
+        raise AssertionError(f"not synchronised: {self.executive.sync._state}")
 
-    # Programs.
+    # Clients.
 
     def connect(self, service: str = "cpg") -> int:
         number, self._next_client = self._next_client, self._next_client + 1
@@ -285,11 +286,11 @@ class Stage:
             self.carry_out()
 
     def request(self, number: int, message: bytes) -> bool:
-        """False when it has to wait for room."""
+        """Submit one request. Return False if it has to wait for queue space."""
         return self.requests(number, [message]) == 1
 
     def requests(self, number: int, messages: list[bytes]) -> int:
-        """As the driver does it: what finds no room stays in the client's ring."""
+        """Submit requests as the driver does, until the queue is full. Return how many were accepted."""
         taken = 0
         self.now += 0.001
         while taken < len(messages):
@@ -348,10 +349,10 @@ class Stage:
             case _:
                 raise AssertionError(f"unexpected {effect}")
 
-    # Promises.
+    # Invariants.
 
     def check(self) -> None:
-        """Nothing has grown, and the executive goes on working."""
+        """Assert that all tables are within their limits and that the executive still delivers messages."""
         service = self.executive.services[Cpg.id]
         assert isinstance(service, Cpg)
         assert len(service.processes) <= 2 * PROCESSES_MAX
@@ -372,11 +373,11 @@ class Stage:
         self.settle()
         self.request(witness, mcast_request(b"still here"))
         self.settle()
-        assert b"still here" in library.heard, "nothing is delivered any more"
+        assert b"still here" in library.received, "nothing is delivered any more"
 
 
 def member_of_group(stage: Stage) -> int:
-    """A program in GROUP, which also has members on the other nodes."""
+    """Connect a client and join it to GROUP, along with one member on each other node."""
     client = stage.connect()
     stage.request(client, join_request(GROUP, 1000 + client))
     stage.settle()
@@ -386,18 +387,18 @@ def member_of_group(stage: Stage) -> int:
 
 
 def remote_pid(nodeid: int) -> int:
-    """The member of GROUP on another node."""
+    """Return the process id of GROUP's member on another node."""
     return nodeid * 1000
 
 
 def process_message(function: int, pid: int) -> bytes:
-    """procjoin or procleave of GROUP."""
+    """Return a procjoin or procleave message for GROUP."""
     header = ExecHeader(exec_id(Cpg.id, function), CPG_PROC.size)
     return CPG_PROC.pack(CpgProc(header, GroupName(len(GROUP), GROUP), pid, cpg.Reason.JOIN))
 
 
 def fragment_message(nodeid: int, total: int, body: bytes, place: int) -> bytes:
-    """A piece of a message of GROUP's member on another node."""
+    """Return a message fragment sent by GROUP's member on another node."""
     size = CPG_PARTIAL_MCAST.size + len(body)
     name, source = GroupName(len(GROUP), GROUP), Source(nodeid, 1)
     header = ExecHeader(exec_id(Cpg.id, PARTIAL_MCAST), size)
@@ -406,5 +407,5 @@ def fragment_message(nodeid: int, total: int, body: bytes, place: int) -> bytes:
 
 
 def header_of(message: bytes) -> Any:
-    """The head of an executive message; zeros for a shorter one."""
+    """Return the header of an executive message, padding a short message with zeros."""
     return EXEC_HEADER.unpack(message.ljust(EXEC_HEADER.size, b"\0"))

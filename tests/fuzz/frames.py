@@ -1,4 +1,4 @@
-"""Totem frames for fuzzing: which layouts lie where in a frame, and frames made of the layouts."""
+"""Locate the fields of Totem frames, and generate frames from their layouts."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FIXED: Final[dict[int, Layout[Any]]] = {
     FrameType.COMMIT_TOKEN: wire.COMMIT_TOKEN,
     FrameType.HOLD_CANCEL: wire.HOLD_CANCEL,
 }
-"""What every frame of a type begins with."""
+"""The layout of the fixed part of each frame type."""
 
 _ENTRIES: Final[dict[int, Layout[Any]]] = {
     FrameType.ORF_TOKEN: wire.RTR_ITEM,
@@ -38,12 +38,12 @@ _INNER_FIELDS: Final = tuple(leaves(wire.MCAST, wire.MCAST_SIZE))
 
 
 def frame_type(frame: bytes) -> int:
-    """Byte 3, or -1."""
+    """Return a frame's type byte, or -1 if the frame is too short."""
     return frame[_TYPE_OFFSET] if len(frame) > _TYPE_OFFSET else -1
 
 
 def fields(frame: bytes) -> Sequence[Leaf]:
-    """The leaves of a frame, the first entries of its lists included."""
+    """Return the fields of a frame, including a few entries of its lists."""
     kind = frame_type(frame)
     found = list(_FIELDS.get(kind, _HEADER_FIELDS))
     if kind == FrameType.MCAST:
@@ -60,7 +60,7 @@ def fields(frame: bytes) -> Sequence[Leaf]:
 
 
 def any_frame() -> SearchStrategy[bytes]:
-    """Frames of every type with hostile fields, lists long enough or not."""
+    """Return a strategy for frames of every type, with boundary values and possibly truncated lists."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, followed, integer, structure

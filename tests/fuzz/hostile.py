@@ -1,7 +1,6 @@
-"""Values that break arithmetic, and where in a declared layout to put them.
+"""Boundary values that break arithmetic, and functions that write them into the fields of a layout.
 
-Nothing here knows a frame or a request: fields and their widths come from the `Layout` objects that
-the programs themselves use, limits from their `limits` modules.
+Fields and widths come from the product's `Layout` objects, and limits from its `limits` modules.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ _ALL: Final = sorted({value + off for value in {*_EDGES, *_named_limits()} for o
 
 
 class Leaf(NamedTuple):
-    """An integer or a run of bytes in a message: offset, struct code ("s" for bytes), size in bytes."""
+    """A primitive field of a message: its offset, struct code ("s" for bytes) and size in bytes."""
 
     offset: int
     code: str
@@ -46,13 +45,13 @@ class Leaf(NamedTuple):
 
 
 def bounds(code: str) -> tuple[int, int]:
-    """Smallest and largest value of an integer code."""
+    """Return the smallest and largest value of an integer struct code."""
     bits = 8 * struct.calcsize("<" + code)
     return (-(1 << bits - 1), (1 << bits - 1) - 1) if code in _SIGNED else (0, (1 << bits) - 1)
 
 
 def hostile(code: str) -> list[int]:
-    """Named limits, powers of two and their neighbours, as far as the width takes them."""
+    """Return the named limits, powers of two and their neighbours that fit an integer struct code."""
     low, high = bounds(code)
     return sorted({value for edge in _ALL for value in (edge, -edge) if low <= value <= high})
 
@@ -61,7 +60,7 @@ HOSTILE: Final = {code: hostile(code) for code in "BbHhIiQq"}
 
 
 def leaves(layout: Layout[Any], base: int = 0) -> Iterator[Leaf]:
-    """All fields of a structure, nested ones taken apart; of long arrays the ends."""
+    """Yield all primitive fields of a layout. For an array, yield the first two elements and the last."""
     for field in layout.fields:
         at, kind = base + field.offset, field.kind
         if isinstance(kind, Nested):
@@ -72,48 +71,48 @@ def leaves(layout: Layout[Any], base: int = 0) -> Iterator[Leaf]:
         elif isinstance(kind, Chars):
             yield Leaf(at, "s", kind.length)
         else:
-            code = str(kind)[0]  # what follows is padding
+            code = str(kind)[0]  # the rest of the code is padding
             yield Leaf(at, code, struct.calcsize("<" + code))
 
 
 def write(data: bytearray, leaf: Leaf, value: int) -> None:
-    """Put a value where it fits; a leaf beyond the end is left alone."""
+    """Write a value, clamped to the field's range. Ignore a field beyond the end of the data."""
     if leaf.offset + leaf.size <= len(data):
         low, high = bounds(leaf.code)
         struct.pack_into("<" + leaf.code, data, leaf.offset, max(low, min(high, value)))
 
 
 def read(data: bytes | bytearray, leaf: Leaf) -> int:
-    """The value there, 0 beyond the end."""
+    """Return a field's value, or 0 if it lies beyond the end of the data."""
     if leaf.offset + leaf.size > len(data):
         return 0
     return int(struct.unpack_from("<" + leaf.code, data, leaf.offset)[0])
 
 
-def spoil(data: bytes, fields: Sequence[Leaf], rng: random.Random) -> bytes:
-    """One to three fields get hostile values, or move a little; sometimes the end is cut or drawn out."""
-    spoilt = bytearray(data)
+def corrupt(data: bytes, fields: Sequence[Leaf], rng: random.Random) -> bytes:
+    """Set one to three fields to boundary or nearby values, and sometimes truncate or extend the data."""
+    corrupted = bytearray(data)
     for _ in range(rng.randint(1, 3)):
         if not fields:
             break
         leaf = rng.choice(fields)
         if leaf.code == "s":
-            _spoil_bytes(spoilt, leaf, rng)
+            _corrupt_bytes(corrupted, leaf, rng)
         elif rng.random() < 0.3:
-            write(spoilt, leaf, read(spoilt, leaf) + rng.choice((-2, -1, 1, 2, 100)))
+            write(corrupted, leaf, read(corrupted, leaf) + rng.choice((-2, -1, 1, 2, 100)))
         else:
-            write(spoilt, leaf, rng.choice(HOSTILE[leaf.code]))
+            write(corrupted, leaf, rng.choice(HOSTILE[leaf.code]))
     match rng.randrange(10):
         case 0:
-            del spoilt[rng.randrange(len(spoilt) + 1) :]
+            del corrupted[rng.randrange(len(corrupted) + 1) :]
         case 1:
-            spoilt += rng.randbytes(rng.randrange(64))
+            corrupted += rng.randbytes(rng.randrange(64))
         case _:
             pass
-    return bytes(spoilt)
+    return bytes(corrupted)
 
 
-def _spoil_bytes(data: bytearray, leaf: Leaf, rng: random.Random) -> None:
+def _corrupt_bytes(data: bytearray, leaf: Leaf, rng: random.Random) -> None:
     end = min(len(data), leaf.offset + leaf.size)
     if leaf.offset >= end:
         return

@@ -1,4 +1,4 @@
-"""A loop for the IPC server that turns only when it is told to."""
+"""A manually stepped event loop for the IPC server."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ ROUNDS_MAX = 50
 
 
 class Watch:
-    """A watcher of descriptor or time; without a descriptor it is a timer."""
+    """A watcher for a descriptor, or a timer if it has no descriptor."""
 
     def __init__(self, loop: ManualLoop, fd: int | None) -> None:
         self._loop = loop
@@ -30,7 +30,7 @@ class Watch:
 
 
 class ManualLoop:
-    """ipc.server.server.Loop, deterministic."""
+    """A deterministic implementation of ipc.server.server.Loop."""
 
     def __init__(self) -> None:
         self.watches: list[Watch] = []
@@ -47,7 +47,7 @@ class ManualLoop:
         return None
 
     def turn(self) -> None:
-        """What is ready, until nothing is or it goes on for long."""
+        """Run ready callbacks until none is left, for at most ROUNDS_MAX rounds."""
         for _ in range(ROUNDS_MAX):
             if not self._once():
                 return
@@ -69,7 +69,7 @@ class ManualLoop:
         return bool(soon or ready)
 
     def expire(self) -> None:
-        """All timers that run now are due."""
+        """Fire all pending timers."""
         for watch in [watch for watch in self.watches if watch.fd is None]:
             watch.stop()
             if watch.callback is not None:

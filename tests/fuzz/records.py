@@ -1,4 +1,4 @@
-"""Several steps in one input: each a small head and its bytes.  Any bytes at all are some steps."""
+"""Encode a sequence of steps as one fuzz input. Every byte string decodes to some sequence."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from aisexec_ipc.layout import U8, U16, Layout
-from tests.fuzz.hostile import Leaf, leaves, spoil
+from tests.fuzz.hostile import Leaf, corrupt, leaves
 
 STEPS_MAX: Final = 48
 
 
 class StepHead(NamedTuple):
-    """What to do (a target's own numbers), a parameter, how many bytes follow."""
+    """The header of a step: a target-specific operation, a parameter and the payload length."""
 
     what: U8
     where: U8
@@ -24,7 +24,7 @@ STEP_HEAD = Layout(StepHead)
 
 
 class Step(NamedTuple):
-    """One step of an input."""
+    """One step of a fuzz input: an operation, a parameter and a payload."""
 
     what: int
     where: int
@@ -32,7 +32,7 @@ class Step(NamedTuple):
 
 
 def steps(data: bytes) -> Iterator[Step]:
-    """What the bytes say; the last step takes what there is."""
+    """Decode an input into steps. The last payload may be truncated."""
     at = 0
     for _ in range(STEPS_MAX):
         if at + STEP_HEAD.size > len(data):
@@ -44,7 +44,7 @@ def steps(data: bytes) -> Iterator[Step]:
 
 
 def join(parts: Iterable[Step]) -> bytes:
-    """The input of these steps."""
+    """Encode steps as one input."""
     return b"".join(
         STEP_HEAD.pack(StepHead(s.what & 0xFF, s.where & 0xFF, len(s.data[:0xFFFF]))) + s.data[:0xFFFF]
         for s in parts
@@ -56,7 +56,7 @@ Mutation = Callable[[bytes, random.Random], bytes]
 
 
 def mutation_of(fields: Callable[[Step], Sequence[Leaf]], seeds: Sequence[bytes]) -> Mutation:
-    """Changes that keep steps whole: spoils one, swaps, repeats or drops some, takes some of a seed."""
+    """Return a mutator that corrupts, swaps, repeats or drops a step, or splices in steps from a seed."""
 
     def mutate(data: bytes, rng: random.Random) -> bytes:
         parts = list(steps(data))
@@ -78,10 +78,10 @@ def mutation_of(fields: Callable[[Step], Sequence[Leaf]], seeds: Sequence[bytes]
                 other_index = rng.randrange(len(parts))
                 parts[index], parts[other_index] = parts[other_index], step
             case 4:
-                head = spoil(bytes((step.what, step.where)), _HEAD_LEAVES, rng).ljust(2, b"\0")
+                head = corrupt(bytes((step.what, step.where)), _HEAD_LEAVES, rng).ljust(2, b"\0")
                 parts[index] = step._replace(what=head[0], where=head[1])
             case _:
-                parts[index] = step._replace(data=spoil(step.data, fields(step), rng))
+                parts[index] = step._replace(data=corrupt(step.data, fields(step), rng))
         return join(parts[:STEPS_MAX])
 
     return mutate

@@ -1,7 +1,7 @@
-"""Frames thrown at three nodes of a virtual network in a given state of the protocol; then peace.
+"""Inject forged frames into three simulated nodes in a given Totem state, then let them recover.
 
-What must hold: nothing is raised, nothing grows beyond its limit, and when the forging has ended the
-three form their ring and deliver.
+No exception may be raised and no structure may exceed its limit. Afterwards the nodes must form a ring and
+deliver messages.
 """
 
 from __future__ import annotations
@@ -35,28 +35,29 @@ if TYPE_CHECKING:
 
 MEMBERS: Final = (1, 2, 3)
 FORGER: Final = "10.0.0.66"
-PEACE: Final = 60.0
-"""Virtual seconds in which the ring must be whole again: dozens of its timeouts."""
-PATIENCE: Final = 3.0
-"""Virtual seconds in which a message must be at all members."""
+RECOVERY_TIMEOUT: Final = 60.0
+"""Virtual seconds within which the ring must recover: dozens of its timeouts."""
+DELIVERY_TIMEOUT: Final = 3.0
+"""Virtual seconds within which a message must reach all members."""
 SETTINGS: Final = replace(FAST, fail_recv_const=30)
-"""A forged token can speak of messages that nobody has.  What ends the vain asking for them is
-fail_recv_const, of which 2500 visits, the default, take minutes on an idle ring."""
+"""A forged token can refer to messages that no node has. fail_recv_const ends the retransmit requests for
+them, and its default of 2500 token visits would take minutes on an idle ring.
+"""
 
 
 class How(IntFlag):
-    """What a step does with its frame; bits of Step.what.  The two lowest are the hearer, 0 all."""
+    """Flags in Step.what that control a step. The two lowest bits select the receiver; 0 means all nodes."""
 
     RING = 4
-    """It is of the hearer's ring."""
+    """Put the receiver's ring id into the frame."""
     NUMBERS = 8
-    """Its sequence numbers are near the hearer's: the frame's own are taken as small differences."""
+    """Treat the frame's sequence numbers as small offsets from the receiver's."""
     MEMBER = 16
-    """It comes from a member, Step.where says which."""
+    """Make the frame come from the member that Step.where selects."""
     SUBMIT = 32
-    """No frame: the hearer has something to say."""
+    """Have the receiver send a message instead of injecting a frame."""
     PASS_TIME = 64
-    """No frame: time goes by, Step.where hundredths of a second."""
+    """Advance time by Step.where hundredths of a second instead of injecting a frame."""
 
 
 def _small(value: int) -> int:
@@ -109,9 +110,9 @@ def _near(data: bytearray, kind: int, core: Core) -> None:
     elif kind == FrameType.MCAST:
         bases = {"seq": core.my_high_seq}
     elif kind == FrameType.JOIN:
-        said = wire.JOIN.unpack(data)
+        parsed = wire.JOIN.unpack(data)
         proc, failed = tuple(core.proc), tuple(core.failed)
-        data[:] = wire.Join(said.header.nodeid, said.system_from, proc, failed, said.ring_seq).pack()
+        data[:] = wire.Join(parsed.header.nodeid, parsed.system_from, proc, failed, parsed.ring_seq).pack()
     elif kind == FrameType.COMMIT_TOKEN:
         _near_commit(data, core)
     for name, base in bases.items():
@@ -121,7 +122,7 @@ def _near(data: bytearray, kind: int, core: Core) -> None:
 
 
 def _near_commit(data: bytearray, core: Core) -> None:
-    """A route through those whom the hearer expects; the members' entries stay as they are."""
+    """Set a commit token's address list to the members that the receiver expects, and keep its entries."""
     alive = tuple(sorted(core.new_memb if core.state is not State.GATHER else core.believed_alive()))
     entries = data[wire.COMMIT_TOKEN.size + 4 * len(alive) :]
     need = wire.COMMIT_ENTRY.size * len(alive)
@@ -134,7 +135,7 @@ def _near_commit(data: bytearray, core: Core) -> None:
     data[:] = wire.COMMIT_TOKEN.pack(fixed) + struct.pack(f"<{len(alive)}I", *alive) + body
 
 
-# The states.
+# Clusters in each Totem state.
 
 
 def started():
@@ -145,13 +146,13 @@ def started():
 
 
 def first_in(net, state):
-    """Until some node is in it."""
-    assert net.wait(lambda: any(net.totem(n).core.state is state for n in MEMBERS), PEACE), state
+    """Run the cluster until some node is in `state`."""
+    assert net.wait(lambda: any(net.totem(n).core.state is state for n in MEMBERS), RECOVERY_TIMEOUT), state
     return net
 
 
 def operational():
-    """A ring that has delivered and is idle."""
+    """Return an idle ring that has delivered some messages."""
     net = formed(MEMBERS, 2, settings=SETTINGS)
     for nodeid in MEMBERS:
         net.say(nodeid, bytes(3000))
@@ -160,7 +161,7 @@ def operational():
 
 
 def gather():
-    """The token was lost: its ring's messages are not all everywhere, and all look for each other."""
+    """Return a cluster in GATHER after a token loss, with messages that only some nodes have."""
     net = operational()
     _scatter(net)
     net.drop = lambda source, target, frame: frame[3] == FrameType.ORF_TOKEN
@@ -170,12 +171,12 @@ def gather():
 
 
 def commit():
-    """The commit token is on its first round."""
+    """Return a cluster whose commit token is on its first rotation."""
     return first_in(gather(), State.COMMIT)
 
 
 def recovery():
-    """Messages of the old ring are being evened out."""
+    """Return a cluster that is recovering the messages of the old ring."""
     return first_in(commit(), State.RECOVERY)
 
 
@@ -184,11 +185,11 @@ def _scatter(net):
     for nodeid in MEMBERS:
         for number in range(6):
             net.say(nodeid, bytes([number]) * 700)
-    net.pass_time(0.005)  # in less visits of the token than fail_recv_const
+    net.pass_time(0.005)  # fewer token visits than fail_recv_const
 
 
 def attack(make, data):
-    """All steps, then the promises."""
+    """Run all steps on a cluster from `make`, then check the limits and delivery."""
     net = make()
     for step in steps(data):
         _take(net, step)
@@ -200,28 +201,28 @@ def attack(make, data):
 
 def _take(net, step):
     if step.what & How.SUBMIT and not step.what & How.PASS_TIME:
-        for nodeid in hearers(step):
+        for nodeid in receivers(step):
             net.say(nodeid, bytes(step.where * 20))
     else:
         disturb(net, step)
 
 
-def hearers(step: Step) -> Sequence[int]:
-    """Nodes that a step concerns."""
+def receivers(step: Step) -> Sequence[int]:
+    """Return the nodes to which a step applies."""
     return [step.what & 3] if step.what & 3 else MEMBERS
 
 
 def disturb(net, step):
-    """A frame is heard, or time goes by."""
+    """Inject a step's frame, or advance time."""
     if step.what & How.PASS_TIME:
         net.pass_time(step.where / 100)
         return
-    for nodeid in hearers(step):
+    for nodeid in receivers(step):
         net.hear(nodeid, adapt(step.data, step, net.totem(nodeid).core), sender=FORGER)
 
 
 def check_bounds(net):
-    """No list, queue or buffer of a ring is longer than its named limit."""
+    """Assert that no list, queue or buffer of any node exceeds its limit."""
     for nodeid in net.nodes:
         totem = net.totem(nodeid)
         core = totem.core
@@ -241,16 +242,18 @@ def check_bounds(net):
 
 
 def _check_delivery(net):
-    """New messages reach everybody, if not at once: what was forged may still split the ring once more."""
-    deadline = net.now + PEACE
+    """Assert that new messages reach all nodes. Retry, because forged frames may split the ring once more."""
+    deadline = net.now + RECOVERY_TIMEOUT
     attempt = 0
     while net.now < deadline:
         attempt += 1
-        net.settle(MEMBERS, within=PEACE)
+        net.settle(MEMBERS, within=RECOVERY_TIMEOUT)
         want = {(n, f"attempt {attempt} of node {n} to be heard".encode()) for n in MEMBERS}
         for nodeid, text in want:
             assert net.say(nodeid, text), f"node {nodeid} has no room to send"
-        if net.wait(lambda want=want: all(want <= set(net.delivered[n][-200:]) for n in MEMBERS), PATIENCE):
+        if net.wait(
+            lambda want=want: all(want <= set(net.delivered[n][-200:]) for n in MEMBERS), DELIVERY_TIMEOUT
+        ):
             return
     raise AssertionError("the ring does not deliver")
 
@@ -259,7 +262,7 @@ def _check_delivery(net):
 
 
 def seeds() -> list[bytes]:
-    """Frames of a real ring, heard as they are and as if they belonged here."""
+    """Return captured frames, both unchanged and adapted to the simulated ring."""
     found = []
     adapted = How.RING | How.NUMBERS | How.MEMBER
     by_type: dict[tuple[int, int], list[bytes]] = {}
@@ -281,7 +284,7 @@ mutate: Mutation = mutation_of(lambda step: fields(step.data), _SEEDS)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Frames from the layouts, adapted to the hearer or not; and spoilt ones of a real ring."""
+    """Return a strategy for generated frames, adapted or not, and for corrupted captured frames."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import damaged, mixed, step, step_lists

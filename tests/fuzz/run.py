@@ -1,10 +1,10 @@
-"""Fuzzing with atheris, guided by coverage of our own code.
+"""Run coverage-guided fuzzing with atheris.
 
     python -m tests.fuzz.run [--seconds N] [targets...]
 
-Each target runs for N seconds in a process of its own, one after the other, on a corpus that begins
-with the target's seeds and is kept in .fuzz/ from run to run.  An input that hurts is put into
-tests/fuzz/regressions/<target>/, where `make test` finds it from then on.
+The targets run in turn, each for N seconds in its own process. A corpus starts with the target's seeds and is
+kept in .fuzz/ between runs. A failing input is saved in tests/fuzz/regressions/<target>/, where `make test`
+replays it.
 """
 
 from __future__ import annotations
@@ -26,21 +26,19 @@ from tests.fuzz.target import REGRESSIONS, load, names
 ROOT: Final = Path(__file__).parents[2]
 KEPT: Final = ROOT / ".fuzz"
 RSS_MB: Final = 1024
-"""Resident memory at which a target has grown too much; libFuzzer's own tables included."""
+"""The limit on a target's resident memory in MB, including libFuzzer's own tables."""
 INPUT_MAX: Final = 8192
-"""Bytes of an input: a few datagrams."""
+"""The size limit of an input in bytes, enough for a few datagrams."""
 CRASHES_MAX: Final = 5
-"""Crashes after which a target is left alone."""
+"""The number of crashes after which fuzzing of a target stops."""
 PACKAGES: Final = ["aisexec", "aisexec_ipc", "libais", "tests.twins"]
-"""Compiled modules cannot be looked into; what is new to their plain twins is new to them."""
+"""The packages to instrument. Compiled modules cannot be, so their Python twins provide the coverage."""
 OWN_MUTATIONS: Final = 0.6
-"""Share of mutations that know the layouts."""
-FOUND: Final = 77
-"""Exit status of libFuzzer when an input has raised."""
+"""The fraction of mutations that use the target's layout-aware mutator."""
 
 
 class Outcome(NamedTuple):
-    """What one process said: executions, crashing input, and libFuzzer's figures."""
+    """The result of one fuzzing process: libFuzzer's statistics and any failing input."""
 
     executions: int
     seconds: float
@@ -49,14 +47,14 @@ class Outcome(NamedTuple):
     rss_first: int
     rss_peak: int
     crash: Path | None
-    trouble: str
+    failure: str
 
 
 def main() -> int:
-    """Exit status: the number of targets that got hurt."""
+    """Fuzz the selected targets, and return the number that failed."""
     parser = argparse.ArgumentParser(prog="python -m tests.fuzz.run", description=__doc__)
-    parser.add_argument("--seconds", type=int, default=60, help="for each target, default 60")
-    parser.add_argument("--keep", type=Path, default=KEPT, help="where corpora are kept, default .fuzz")
+    parser.add_argument("--seconds", type=int, default=60, help="time for each target (default: 60)")
+    parser.add_argument("--keep", type=Path, default=KEPT, help="directory for corpora (default: .fuzz)")
     parser.add_argument("--child", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("targets", nargs="*", metavar="target", help=", ".join(names()))
     options = parser.parse_args()
@@ -65,13 +63,13 @@ def main() -> int:
         parser.error(f"unknown target {', '.join(sorted(unknown))}; known are {', '.join(names())}")
     if options.child:
         _child(targets[0], options.seconds, options.keep)
-    hurt = sum(not _fuzz(name, options.seconds, options.keep) for name in targets)
-    print(f"{len(targets) - hurt} of {len(targets)} targets unhurt", flush=True)
-    return min(hurt, 100)
+    failed = sum(not _fuzz(name, options.seconds, options.keep) for name in targets)
+    print(f"{len(targets) - failed} of {len(targets)} targets passed", flush=True)
+    return min(failed, 100)
 
 
 def _fuzz(name: str, seconds: int, keep: Path) -> bool:
-    """Until the time is over; a crash takes none of the time of what comes after it."""
+    """Fuzz one target for the given time, restarting after a crash. Return True if it never crashed."""
     corpus = keep / name
     corpus.mkdir(parents=True, exist_ok=True)
     end = time.monotonic() + seconds
@@ -81,11 +79,11 @@ def _fuzz(name: str, seconds: int, keep: Path) -> bool:
         outcome = _one_process(name, max(1, left), keep)
         executions += outcome.executions
         elapsed += outcome.seconds
-        if outcome.trouble:
+        if outcome.failure:
             crashes += 1
             kept = _keep(name, outcome.crash)
-            print(f"{name}: {outcome.trouble}\n    input: {kept}", flush=True)
-        if not outcome.trouble or crashes >= CRASHES_MAX or left <= 1:
+            print(f"{name}: {outcome.failure}\n    input: {kept}", flush=True)
+        if not outcome.failure or crashes >= CRASHES_MAX or left <= 1:
             break
     print(
         f"{name:22} {elapsed:6.0f} s {executions:9} executions {executions / max(elapsed, 0.1):7.0f}/s"
@@ -116,19 +114,19 @@ def _one_process(name: str, seconds: int, keep: Path) -> Outcome:
     output = (done.stdout + done.stderr).decode(errors="replace")
     with (keep / f"{name}.log").open("a") as log:
         log.write(output)
-    return _judge(output, done.returncode, time.monotonic() - started)
+    return _parse_output(output, done.returncode, time.monotonic() - started)
 
 
-def _judge(output: str, status: int, seconds: float) -> Outcome:
+def _parse_output(output: str, status: int, seconds: float) -> Outcome:
     def last(pattern: str, index: int = -1) -> int:
         found = re.findall(pattern, output)
         return int(found[index]) if found else 0
 
     executions = last(r"stat::number_of_executed_units:\s*(\d+)") or last(r"^#(\d+)\s")
     crash = re.findall(r"Test unit written to (\S+)", output)
-    trouble = ""
+    failure = ""
     if status != 0:
-        trouble = _cause(output) or f"ended with status {status}"
+        failure = _cause(output) or f"exited with status {status}"
     return Outcome(
         executions,
         seconds,
@@ -137,21 +135,21 @@ def _judge(output: str, status: int, seconds: float) -> Outcome:
         last(r" rss: (\d+)Mb", 0),
         max(last(r"stat::peak_rss_mb:\s*(\d+)"), last(r" rss: (\d+)Mb")),
         Path(crash[-1]) if crash else None,
-        trouble,
+        failure,
     )
 
 
 def _cause(output: str) -> str:
-    """The last line of the exception, or what libFuzzer says of a hang or of growth."""
+    """Return the exception's last line, or libFuzzer's message about a timeout or the memory limit."""
     raised = re.findall(r"^([A-Za-z_.]+(?:Error|Exception|Interrupt|Failure)(?:: .*)?)$", output, re.M)
     if raised:
         return str(raised[-1])[:400]
-    said = re.search(r"ERROR: libFuzzer: .*", output)
-    return said[0] if said else ""
+    match = re.search(r"ERROR: libFuzzer: .*", output)
+    return match[0] if match else ""
 
 
 def _child(name: str, seconds: int, keep: Path) -> None:
-    """Does not return: libFuzzer ends the process."""
+    """Run libFuzzer on a target. This does not return, because libFuzzer exits the process."""
     import atheris
 
     with atheris.instrument_imports(include=PACKAGES, enable_loader_override=False):

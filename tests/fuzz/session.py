@@ -1,4 +1,4 @@
-"""What two programs and other nodes say to one service, step by step."""
+"""Drive one service step by step with the requests of two clients and the messages of other nodes."""
 
 from __future__ import annotations
 
@@ -10,14 +10,13 @@ from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX
 from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts.calls import Call
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
-from tests.fuzz.executive import MEMBERS, LibraryModel, Stage, header_of, rightly_sized
+from tests.fuzz.executive import MEMBERS, LibraryModel, Stage, header_of, with_correct_size
 from tests.fuzz.hostile import Leaf, leaves
 from tests.fuzz.records import Step, steps
 
 REQUEST, PROPER, MESSAGE, RING, TIME, HANG_UP, OTHER = range(7)
-"""Step.what; Step.where is the client, the sender or the ring's members.
-
-A proper request's header says its size.
+"""Values of Step.what. PROPER is a request with a correct size in its header. Step.where selects the client,
+the sender or the ring's members.
 """
 
 CLIENTS: Final = 2
@@ -27,7 +26,7 @@ Layouts = tuple[Layout[Any], ...]
 
 
 class NoticeLibrary(LibraryModel):
-    """What libais does with a notice: one of `kinds`, whose header says its size."""
+    """Asserts what libais expects of a notice: a type from `kinds`, and a correct size in its header."""
 
     def __init__(self, kinds: type) -> None:
         super().__init__()
@@ -40,9 +39,10 @@ class NoticeLibrary(LibraryModel):
 
 
 class Session:
-    """library: makes the model of one program's.  said: what the messages of nodes begin with, by function.
+    """Runs fuzz inputs against one service.
 
-    other: a kind of step that only this service has.
+    `library` creates a client's model, `message_layouts` returns the layouts of a peer message for a function
+    number, and `other` handles a step that is specific to the service.
     """
 
     def __init__(
@@ -50,17 +50,17 @@ class Session:
         socket: str,
         library: Callable[[], LibraryModel],
         calls: Mapping[Any, Call],
-        said: Callable[[int], Layouts],
+        message_layouts: Callable[[int], Layouts],
         other: Callable[[Stage, Step], object] | None = None,
     ) -> None:
         self._socket = socket
         self._library = library
         self._calls = calls
-        self._said = said
+        self._message_layouts = message_layouts
         self._other = other
 
     def play(self, stage: Stage, data: bytes) -> None:
-        """All steps; then the programs go."""
+        """Run all steps of an input, then disconnect the clients."""
         clients = [self._connect(stage) for _ in range(CLIENTS)]
         for step in steps(data):
             self._take(stage, clients, step)
@@ -76,7 +76,7 @@ class Session:
         index = step.where % CLIENTS
         match step.what % (OTHER if self._other is None else OTHER + 1):
             case 0 | 1 as what:
-                message = rightly_sized(step.data) if what == PROPER else step.data
+                message = with_correct_size(step.data) if what == PROPER else step.data
                 stage.request(clients[index], message[:EXECUTIVE_MESSAGE_MAX])
             case 2:
                 stage.deliver(GROUP_SERVICES, SENDERS[step.where % len(SENDERS)], step.data)
@@ -96,10 +96,10 @@ class Session:
                 clients[place] = self._connect(stage)
 
     def fields(self, step: Step) -> Sequence[Leaf]:
-        """Where a request or message can be spoilt."""
+        """Return the fields of a step's request or message that can be corrupted."""
         layouts: Layouts = (REQUEST_HEADER,)
         if step.what % OTHER == MESSAGE:
-            layouts = self._said(header_of(step.data).id & 0xFFFF)
+            layouts = self._message_layouts(header_of(step.data).id & 0xFFFF)
         elif len(step.data) >= REQUEST_HEADER.size:
             call = self._calls.get(REQUEST_HEADER.unpack(step.data).id)
             layouts = (call.request,) if call else layouts

@@ -1,4 +1,4 @@
-"""Hypothesis strategies made from declared layouts: structures with hostile fields, and near misses."""
+"""Hypothesis strategies that build structures with boundary values from declared layouts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.fuzz.records import Mutation, Step, join
 
 
 def integer(code: str) -> SearchStrategy[int]:
-    """Often an edge, sometimes anything, of a field of that width."""
+    """Generate integers for a struct code, favouring boundary values."""
     return st.sampled_from(HOSTILE[code]) | st.integers(*bounds(code)) | st.integers(0, 9)
 
 
@@ -28,7 +28,7 @@ def _leaf(leaf: Leaf) -> SearchStrategy[bytes]:
 
 
 def structure(layout: Layout[Any]) -> SearchStrategy[bytes]:
-    """Bytes of a structure."""
+    """Generate the bytes of a structure with this layout."""
     parts = [(leaf.offset, _leaf(leaf)) for leaf in leaves(layout)]
 
     def place(values: tuple[bytes, ...]) -> bytes:
@@ -41,36 +41,36 @@ def structure(layout: Layout[Any]) -> SearchStrategy[bytes]:
 
 
 def followed(head: SearchStrategy[bytes], tail: SearchStrategy[bytes]) -> SearchStrategy[bytes]:
-    """One after the other."""
+    """Generate the concatenation of a head and a tail."""
     return st.tuples(head, tail).map(b"".join)
 
 
 def damaged(seeds: Sequence[bytes], mutate: Mutation) -> SearchStrategy[bytes]:
-    """Good inputs after a few of a target's own mutations."""
+    """Generate seeds after one to six of a target's mutations."""
 
-    def spoil(seed: bytes, key: int, times: int) -> bytes:
+    def corrupt(seed: bytes, key: int, times: int) -> bytes:
         rng = random.Random(key)
         for _ in range(times):
             seed = mutate(seed, rng)
         return seed
 
-    return st.builds(spoil, st.sampled_from(seeds), st.integers(0, 1 << 30), st.integers(1, 6))
+    return st.builds(corrupt, st.sampled_from(seeds), st.integers(0, 1 << 30), st.integers(1, 6))
 
 
 def step_lists(step: SearchStrategy[Step], most: int = 8) -> SearchStrategy[bytes]:
-    """Inputs of several steps."""
+    """Generate inputs of up to `most` steps."""
     return st.lists(step, max_size=most).map(join)
 
 
 def step(
     what: SearchStrategy[int], data: SearchStrategy[bytes], where: SearchStrategy[int] | None = None
 ) -> SearchStrategy[Step]:
-    """One step."""
+    """Generate a single step."""
     return st.builds(Step, what, where if where is not None else st.integers(0, 255), data)
 
 
 def cut(data: SearchStrategy[bytes]) -> SearchStrategy[bytes]:
-    """Sometimes only the beginning."""
+    """Generate data that is sometimes truncated."""
 
     def shorten(whole: bytes, keep: int) -> bytes:
         return whole[:keep] if keep < len(whole) else whole
@@ -79,7 +79,7 @@ def cut(data: SearchStrategy[bytes]) -> SearchStrategy[bytes]:
 
 
 def requests(calls):
-    """What a program may send to a service that answers these calls; sizes in headers are right."""
+    """Generate requests for these calls or for unknown ones, sometimes truncated."""
 
     def proper(number, body):
         return REQUEST_HEADER.pack(RequestHeader(number, len(body))) + body[REQUEST_HEADER.size :]
@@ -92,6 +92,6 @@ def requests(calls):
 
 
 def mixed(*sorts: SearchStrategy[bytes]) -> SearchStrategy[bytes]:
-    """Any of these, or plain noise."""
+    """Generate data from any of the strategies, or random bytes."""
     return st.one_of(*sorts, st.binary(max_size=300))
 

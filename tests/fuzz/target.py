@@ -1,4 +1,4 @@
-"""What a target is, and finding them: each module of tests.fuzz.targets is one."""
+"""The interface of a fuzz target. Each module in tests.fuzz.targets implements it."""
 
 from __future__ import annotations
 
@@ -18,35 +18,35 @@ REGRESSIONS: Final = Path(__file__).parent / "regressions"
 
 
 class Target(Protocol):
-    """A decoder and what must hold after it has seen any bytes whatever."""
+    """A decoder together with the invariants that must hold after any input."""
 
     SECONDS: float
-    """The longest that one input may take on a slow machine, instrumented."""
+    """The time limit for one input, on a slow machine and with instrumentation."""
 
     def fuzz(self, data: bytes) -> None:
-        """Decode; raises AssertionError, or what the decoder must not raise, when it got hurt."""
+        """Process an input. Any exception counts as a failure."""
 
     def seeds(self) -> Sequence[bytes]:
-        """Good inputs."""
+        """Return the initial corpus."""
 
     def mutate(self, data: bytes, rng: random.Random) -> bytes:
-        """An input that is nearly like `data`, changed where its layout says that it matters."""
+        """Return a variant of `data`, changed in fields that matter according to its layout."""
 
     def inputs(self) -> SearchStrategy[bytes]:
-        """For hypothesis."""
+        """Return a Hypothesis strategy for inputs."""
 
 
 def names() -> list[str]:
-    """All targets."""
+    """Return the names of all targets."""
     return sorted(module.name for module in pkgutil.iter_modules(targets.__path__))
 
 
 def load(name: str) -> Target:
-    """Raises ModuleNotFoundError for a name that is none."""
+    """Import a target. Raises ModuleNotFoundError for an unknown name."""
     return cast("Target", importlib.import_module(f"tests.fuzz.targets.{name}"))
 
 
 def regressions(name: str) -> list[Path]:
-    """Inputs that have hurt this target once."""
+    """Return the files with inputs that once made a target fail."""
     directory = REGRESSIONS / name
     return sorted(directory.iterdir()) if directory.is_dir() else []

@@ -1,6 +1,6 @@
-"""Holes that others had, by their names: the input that went through there does nothing here.
+"""Regression tests with the inputs that triggered known vulnerabilities, mostly in corosync and libqb.
 
-What each is about is taken from the commits that mended it (corosync, libqb) or from the report.
+The descriptions come from the commits that fixed them, or from the reports.
 """
 
 from __future__ import annotations
@@ -44,6 +44,7 @@ from aisexec_ipc.layouts.headers import (
 )
 from aisexec_ipc.layouts.headers import RequestHeader as Head
 from aisexec_ipc.limits import MESSAGE_SIZE_MAX
+from aisexec_ipc.ringset import create_ring
 from tests.fuzz import ring
 from tests.fuzz.executive import Stage, fragment_message, member_of_group
 from tests.fuzz.records import Step, join
@@ -51,11 +52,11 @@ from tests.fuzz.targets import ipc_ring, ipc_server
 from tests.harness.simulated import formed
 from tests.unit.net.crypto_support import Nodes, keys
 
-STRANGER = 77
+NON_MEMBER = 77
 
 
 def refused(frame: bytes, kind: str) -> None:
-    """Counted under `kind` by every node that hears it; the ring does not notice."""
+    """Assert that every node drops the frame, counts it under `kind` and keeps its ring."""
     net = formed(ring.MEMBERS)
     rings = [net.totem(n).ring_id for n in ring.MEMBERS]
     for n in ring.MEMBERS:
@@ -73,13 +74,13 @@ def refused(frame: bytes, kind: str) -> None:
 
 
 def commit_token(entries: int) -> bytes:
-    head = wire.header(FrameType.COMMIT_TOKEN, STRANGER)
-    return wire.COMMIT_TOKEN.pack(wire.CommitTokenFixed(head, 1, RingId(STRANGER, 8), 0, 0, entries))
+    head = wire.header(FrameType.COMMIT_TOKEN, NON_MEMBER)
+    return wire.COMMIT_TOKEN.pack(wire.CommitTokenFixed(head, 1, RingId(NON_MEMBER, 8), 0, 0, entries))
 
 
 @pytest.mark.parametrize("size", range(wire.HEADER.size, wire.COMMIT_TOKEN.size))
 def test_cve_2026_35091_commit_token_shorter_than_its_fixed_part(size: int) -> None:
-    """corosync's check for this said "good" (a16614ac), and fields behind the end were read."""
+    """corosync's length check reported success (a16614ac), so it read fields past the end of the frame."""
     with pytest.raises(FrameError, match="needs"):
         wire.read_commit_token(commit_token(3)[:size])
 
@@ -91,7 +92,7 @@ def test_cve_2026_35091_commit_token_shorter_than_its_fixed_part(size: int) -> N
         (commit_token(3), "truncated"),
         (commit_token(PROCESSOR_COUNT_MAX) + bytes(200), "truncated"),
         (commit_token(0xFFFFFFFF), "limit"),
-        (commit_token(0x24924925), "limit"),  # times 28 bytes an entry it is 12 in 32 bits
+        (commit_token(0x24924925), "limit"),  # at 28 bytes per entry, the size wraps to 12 in 32 bits
     ],
 )
 def test_cve_2026_35091_in_a_ring(frame: bytes, kind: str) -> None:
@@ -112,20 +113,20 @@ def test_cve_2026_35091_in_a_ring(frame: bytes, kind: str) -> None:
     ],
 )
 def test_cve_2026_35092_counts_of_a_join_that_wrap_around(proc: int, failed: int) -> None:
-    """Their sum was taken in 32 bits (4082294f), so a JOIN with huge lists looked long enough."""
-    head = wire.header(FrameType.JOIN, STRANGER)
-    refused(wire.JOIN.pack(wire.JoinFixed(head, STRANGER, proc, failed, 8)) + bytes(64), "limit")
+    """corosync added the counts in 32 bits (4082294f), so a JOIN with huge lists passed its length check."""
+    head = wire.header(FrameType.JOIN, NON_MEMBER)
+    refused(wire.JOIN.pack(wire.JoinFixed(head, NON_MEMBER, proc, failed, 8)) + bytes(64), "limit")
 
 
 def token(entries: int) -> bytes:
     item = wire.RtrItem(RingId(1, 8), 1)
-    head = wire.header(FrameType.ORF_TOKEN, STRANGER)
+    head = wire.header(FrameType.ORF_TOKEN, NON_MEMBER)
     return wire.OrfToken(head, 1, 1, 0, 0, RingId(1, 8), 0, 0, 0, (item,) * entries).pack()
 
 
 @pytest.mark.parametrize("entries", [RETRANSMIT_ENTRIES_MAX + 1, 91, 4000])
 def test_corosync_778_token_with_too_many_retransmit_entries(entries: int) -> None:
-    """Turning the byte order of such a token wrote beyond a buffer of 1,500 bytes on the stack."""
+    """corosync overflowed a 1,500-byte stack buffer when it byte-swapped such a token."""
     refused(token(entries), "limit")
 
 
@@ -149,7 +150,7 @@ def test_corosync_778_entries_that_are_not_there(entries: int) -> None:
     "text", [":", ": value", "\t:\t", ":{", "{", " {", ":}", "}", "totem {\n:\n}", "totem {\n:x", ":\0", "a:"]
 )
 def test_corosync_781_a_line_without_a_key(text: str) -> None:
-    """An empty key made the parser write in front of its buffer."""
+    """An empty key made corosync's parser write before the start of its buffer."""
     root, problems = parse(text.encode(), "corosync.conf")
     assert not any(item.key == "" for item in root.items)
     assert bool(problems.found) == (text != "a:")
@@ -160,7 +161,7 @@ def test_corosync_781_a_line_without_a_key(text: str) -> None:
 
 @pytest.mark.parametrize("algorithm", ["aes256", "chacha20", *(n for n in ALGORITHMS if n.startswith("sha"))])
 def test_cve_2018_1084_sealed_frame_shorter_than_its_overhead(algorithm: str) -> None:
-    """The length less that of the hash became negative, and memory far away was authenticated."""
+    """In corosync, subtracting the hash size gave a negative length and an out-of-bounds read."""
     nodes = Nodes((1, 2), make_keys=lambda _: keys(algorithm=algorithm))
     nodes.meet()
     datagram = nodes[1].seal(b"", nodes.now)
@@ -171,7 +172,7 @@ def test_cve_2018_1084_sealed_frame_shorter_than_its_overhead(algorithm: str) ->
 
 
 def test_cve_2018_1084_sending_what_is_longer_than_a_frame() -> None:
-    """Its second half (08cb2372): a long message was encrypted into a buffer too short for it."""
+    """corosync encrypted a long message into a buffer that was too short (08cb2372)."""
     nodes = Nodes((1, 2))
     nodes.meet()
     frame = bytes(200_000)
@@ -183,7 +184,7 @@ def test_cve_2018_1084_sending_what_is_longer_than_a_frame() -> None:
 
 @pytest.mark.parametrize("size", [0, -1, -(1 << 31), (1 << 31) - 1, 15, 17, 1 << 20, (1 << 20) + 1])
 def test_libqb_size_of_a_request_header(size: int) -> None:
-    """The size was handed on as it came (mended in 2026, eb9e1a67): negative, or of what is not there."""
+    """libqb passed on a negative or excessive size unchecked (fixed in 2026, eb9e1a67)."""
     stage = Stage()
     stage.settle()
     client = stage.connect()
@@ -201,7 +202,7 @@ def test_libqb_request_shorter_than_its_header(length: int) -> None:
 
 @pytest.mark.parametrize("size", [MESSAGE_SIZE_MAX + 1, 0x7FFFFFFF, 0x80000000, 0xFFFFFFF3, 0xFFFFFFFF])
 def test_libqb_set_up_request_for_rings_that_are_too_big(size: int, tmp_path: Path) -> None:
-    """Rounded up to pages in 32 bits these are small; libqb takes any wish, and fills /dev/shm."""
+    """These sizes wrap when rounded up to pages in 32 bits. libqb accepts any size and fills /dev/shm."""
     world = ipc_server.World(str(tmp_path))
     try:
         client = world.connect(0)
@@ -216,7 +217,7 @@ def test_libqb_set_up_request_for_rings_that_are_too_big(size: int, tmp_path: Pa
 
 @pytest.mark.parametrize("size", [0, (1 << 30) + 1, 0x7FFFFFFF, 0x80000000, 0xFFFFFFFF])
 def test_libqb_ring_of_impossible_size(size: int, tmp_path: Path) -> None:
-    for make in (Ring.create, Ring.open):
+    for make in (create_ring, Ring.open):
         with pytest.raises(RingError) as caught:
             make(f"{tmp_path}/ring", size)
         assert caught.value.errno == errno.EINVAL
@@ -224,8 +225,8 @@ def test_libqb_ring_of_impossible_size(size: int, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("size", [0, -1, 12, 23, 25, 1 << 30, -(1 << 31)])
-def test_libqb_set_up_request_that_lies_about_its_own_size(size: int, tmp_path: Path) -> None:
-    """There is one set-up request, and it has 24 bytes, whatever it says."""
+def test_libqb_set_up_request_with_a_wrong_size_field(size: int, tmp_path: Path) -> None:
+    """A set-up request always has 24 bytes, so its size field is ignored."""
     world = ipc_server.World(str(tmp_path))
     try:
         client = world.connect(0)
@@ -237,7 +238,7 @@ def test_libqb_set_up_request_that_lies_about_its_own_size(size: int, tmp_path: 
 
 
 class ShortCredentials(SimpleNamespace):
-    """A socket on which the kernel delivers fewer bytes of credentials than there are."""
+    """A mock socket that delivers truncated credentials."""
 
     def __init__(self, size: int) -> None:
         super().__init__(size=size)
@@ -255,7 +256,7 @@ class ShortCredentials(SimpleNamespace):
 
 @pytest.mark.parametrize("size", range(CREDENTIALS.size))
 def test_libqb_credentials_shorter_than_they_should_be(size: int) -> None:
-    """They were copied without a look at their length (mended in 2026, 6ab8cb63): the rest was chance."""
+    """libqb copied credentials without checking their length (fixed in 2026, 6ab8cb63)."""
     handshake = Handshake(ShortCredentials(size), "cpg", 0.0)  # type: ignore[arg-type]
     with pytest.raises(HandshakeError, match="no credentials"):
         handshake.receive()
@@ -273,7 +274,7 @@ def test_libqb_semaphore_with_futex_flags_of_the_peer(tmp_path: Path) -> None:
 
 
 def test_cve_2023_39976_a_very_long_log_message(tmp_path: Path) -> None:
-    """libqb's black box counted the message without its head."""
+    """libqb's black box left the header out when it calculated a message's size."""
     path = tmp_path / "log"
     to = Destinations(to_logfile=True, logfile=str(path), to_stderr=False, to_syslog=False)
     logger = Logger(Logging(default=to))
@@ -300,7 +301,7 @@ def test_cve_2023_39976_a_very_long_log_message(tmp_path: Path) -> None:
     ],
 )
 def test_libcpg_fragments_of_another_node_that_do_not_fit(pieces: list[tuple[int, int, int]]) -> None:
-    """libcpg copies them into a buffer of the size that the first one announced: see LibraryModel."""
+    """libcpg copies fragments into a buffer of the size that the first one announced; see LibraryModel."""
     stage = Stage()
     stage.settle()
     member_of_group(stage)
@@ -309,11 +310,11 @@ def test_libcpg_fragments_of_another_node_that_do_not_fit(pieces: list[tuple[int
     whole = [(20, 10, cpg.PartialType.FIRST), (20, 10, cpg.PartialType.LAST)]
     for total, size, place in whole:
         stage.deliver(GROUP_SERVICES, 2, fragment_message(2, total, b"." * size, place))
-    assert [list(library.heard) for library in stage.libraries.values()] == [[b"." * 20]]
+    assert [list(library.received) for library in stage.libraries.values()] == [[b"." * 20]]
     stage.check()
 
 
-# Ours, and stock's too: rings that one forged token kept in RECOVERY for ever.
+# Forged tokens that could keep a ring of aisexec or corosync in RECOVERY for ever.
 
 
 FROM_A_MEMBER = ring.How.RING | ring.How.NUMBERS | ring.How.MEMBER
@@ -325,21 +326,21 @@ def forged_token(*, aru: int, aru_addr: int, retrans_flg: int) -> bytes:
 
 
 def first_ring_recovering():
-    """There is no old ring, so nobody has messages of it."""
+    """Return a cluster in RECOVERY for its first ring, so that no node has old messages."""
     net = ring.started()
     return ring.first_in(net, State.RECOVERY)
 
 
 @pytest.mark.parametrize("flag", [1, 2, 0xFFFFFFFF])
-@pytest.mark.parametrize("hearer", [1, 2, 3])
-def test_a_token_that_speaks_of_old_messages_nobody_has(flag: int, hearer: int) -> None:
+@pytest.mark.parametrize("receiver", [1, 2, 3])
+def test_ring_recovers_from_a_token_that_claims_nonexistent_old_messages(flag: int, receiver: int) -> None:
     frame = forged_token(aru=0, aru_addr=0, retrans_flg=flag)
-    steps = [Step(ring.How.PASS_TIME, 0, b""), Step(hearer | FROM_A_MEMBER, 0, frame)]
+    steps = [Step(ring.How.PASS_TIME, 0, b""), Step(receiver | FROM_A_MEMBER, 0, frame)]
     ring.attack(first_ring_recovering, join(steps))
 
 
-def test_old_messages_of_nodes_that_were_no_members() -> None:
-    """A member may send old messages again, but not invent senders: each would open a reassembly buffer."""
+def test_recovered_messages_from_non_members_are_dropped() -> None:
+    """A member may retransmit old messages, but each invented sender would open a reassembly buffer."""
     net = ring.recovery()
     core = net.totem(2).core
     assert net.wait(lambda: core.state is State.RECOVERY, 1.0)
@@ -351,7 +352,7 @@ def test_old_messages_of_nodes_that_were_no_members() -> None:
             wire.Encapsulated.PLAIN, 1000 + number, seq, 0, core.old_ring_id, 0
         )
         core.q_retrans[seq] = head + piece
-    net.settle(ring.MEMBERS, within=ring.PEACE)
+    net.settle(ring.MEMBERS, within=ring.RECOVERY_TIMEOUT)
     ring.check_bounds(net)
     for n in ring.MEMBERS:
         assert {sender for sender, _ in net.delivered[n]} <= set(ring.MEMBERS)
@@ -359,13 +360,13 @@ def test_old_messages_of_nodes_that_were_no_members() -> None:
         assert net.totem(n).stats.dropped["nodeid"] == 500
 
 
-@pytest.mark.parametrize("hearer", [1, 2, 3])
-def test_a_token_whose_aru_a_stranger_holds_down(hearer: int) -> None:
-    frame = forged_token(aru=0xFFFFFFFF, aru_addr=STRANGER, retrans_flg=0)
-    ring.attack(first_ring_recovering, join([Step(hearer | FROM_A_MEMBER, 0, frame)]))
+@pytest.mark.parametrize("receiver", [1, 2, 3])
+def test_ring_recovers_from_a_token_whose_aru_is_held_by_a_non_member(receiver: int) -> None:
+    frame = forged_token(aru=0xFFFFFFFF, aru_addr=NON_MEMBER, retrans_flg=0)
+    ring.attack(first_ring_recovering, join([Step(receiver | FROM_A_MEMBER, 0, frame)]))
 
 
-# Ours: files of legal size that took minutes.
+# Configuration files of legal size that could take minutes to check.
 
 
 @pytest.mark.parametrize(
@@ -377,7 +378,7 @@ def test_a_token_whose_aru_a_stranger_holds_down(hearer: int) -> None:
         "nodelist {{\nnode {{\nnam{0}: x\n}}\n}}\n",
     ],
 )
-def test_a_file_full_of_unknown_names_is_refused_soon(line: str, tmp_path: Path) -> None:
+def test_file_with_many_unknown_names_is_checked_quickly(line: str, tmp_path: Path) -> None:
     path = tmp_path / "corosync.conf"
     path.write_text("".join(line.format(number) for number in range(3000)))
     started = time.process_time()

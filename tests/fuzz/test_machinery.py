@@ -1,4 +1,4 @@
-"""The fuzzer itself: inputs are what their layouts say, and decoders broken on purpose are noticed."""
+"""Tests of the fuzzer itself: inputs follow their layouts, and planted faults are detected."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from aisexec_ipc.layouts.cpg import CALLS, MCAST_REQUEST, McastRequest
 from libais._cpg_events import Decoder
 from tests.conftest import variant
 from tests.fuzz.frames import FIXED
-from tests.fuzz.hostile import HOSTILE, bounds, leaves, spoil
+from tests.fuzz.hostile import HOSTILE, bounds, corrupt, leaves
 from tests.fuzz.records import STEPS_MAX, Step, join, steps
-from tests.fuzz.run import _judge
+from tests.fuzz.run import _parse_output
 from tests.fuzz.target import load, names
 from tests.fuzz.targets import cpg_intake, cpg_multicasts, ipc_event_batch, turn_frames
 from tests.twins import assembly, sort_queue
@@ -32,30 +32,30 @@ TRIES = 3000
 
 
 @pytest.mark.parametrize("code", "BbHhIiQq")
-def test_hostile_values_fit_and_hold_the_edges(code: str) -> None:
+def test_boundary_values_are_in_range_and_include_the_extremes(code: str) -> None:
     low, high = bounds(code)
     assert {low, high, 0, 1} <= set(HOSTILE[code])
     assert all(low <= value <= high for value in HOSTILE[code])
 
 
 @pytest.mark.parametrize("layout", [*FIXED.values(), *(call.request for call in CALLS.values())])
-def test_leaves_lie_inside_and_apart(layout: object) -> None:
+def test_fields_are_in_bounds_and_do_not_overlap(layout: object) -> None:
     found = sorted(leaves(layout))  # type: ignore[arg-type]
     assert found[-1].offset + found[-1].size <= layout.size  # type: ignore[attr-defined]
     assert all(a.offset + a.size <= b.offset for a, b in itertools.pairwise(found))
 
 
-def test_steps_are_what_was_joined() -> None:
+def test_steps_round_trip() -> None:
     parts = [Step(n, 255 - n, bytes(n * 30)) for n in range(STEPS_MAX)]
     assert list(steps(join(parts))) == parts
     assert list(steps(join(parts)[:-1]))[:-1] == parts[:-1]
     assert list(steps(b"\1\2")) == []
 
 
-def test_spoiling_changes_little_and_often() -> None:
+def test_corruption_usually_changes_the_data_and_varies_its_length() -> None:
     rng = random.Random(1)
     data = bytes(wire.JOIN.size)
-    changed = [spoil(data, list(leaves(wire.JOIN)), rng) for _ in range(200)]
+    changed = [corrupt(data, list(leaves(wire.JOIN)), rng) for _ in range(200)]
     assert sum(new != data for new in changed) > 150
     assert len({len(new) for new in changed}) > 5
 
@@ -67,8 +67,8 @@ def test_mutations_are_repeatable() -> None:
         assert target.mutate(seed, random.Random(7)) == target.mutate(seed, random.Random(7)), name
 
 
-def hurt(name: str) -> BaseException | None:
-    """What the target says within some thousand tries."""
+def first_failure(name: str) -> BaseException | None:
+    """Run TRIES mutated inputs, and return the first exception or None."""
     target = load(name)
     seeds = list(target.seeds())
     for number in range(TRIES):
@@ -84,7 +84,7 @@ def hurt(name: str) -> BaseException | None:
 
 
 def no_limit(self: Core, frames: list[bytes]) -> None:
-    """Believes that there is a head."""
+    """A faulty `hand_up` that assumes that every packet has a complete header."""
     for frame in frames:
         payload = frame[wire.MCAST_SIZE :]
         self.user._message(wire.mcast_nodeid(frame), payload[PACKET_HEAD.size + payload[6] :])
@@ -107,7 +107,7 @@ def forgetful_window(floor: int, now: float) -> ReplayWindow:
     return ReplayWindow(0, now)
 
 
-SABOTAGE: dict[str, tuple[str, object, str, object]] = {
+PLANTED_FAULTS: dict[str, tuple[str, object, str, object]] = {
     "counts of a JOIN unchecked": ("totem_frames", wire, "PROCESSOR_COUNT_MAX", 1 << 32),
     "packets believed": ("totem_packets", Core, "hand_up", no_limit),
     "fragments believed": ("executive_messages", Fragments, "take", lambda *args: True),
@@ -128,11 +128,11 @@ SABOTAGE: dict[str, tuple[str, object, str, object]] = {
 LONG = ("frames taken twice", "tokens overlooked")
 
 
-@pytest.mark.parametrize("what", [variant(what) if what in LONG else what for what in SABOTAGE])
-def test_what_is_broken_is_noticed(what: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    name, owner, attribute, broken = SABOTAGE[what]
+@pytest.mark.parametrize("what", [variant(what) if what in LONG else what for what in PLANTED_FAULTS])
+def test_planted_fault_is_detected(what: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    name, owner, attribute, broken = PLANTED_FAULTS[what]
     monkeypatch.setattr(owner, attribute, broken)
-    assert hurt(name) is not None
+    assert first_failure(name) is not None
 
 
 LOG = """
@@ -148,11 +148,11 @@ stat::peak_rss_mb: 44
 """
 
 
-def test_the_driver_understands_what_libfuzzer_says() -> None:
-    outcome = _judge(LOG, 77, 2.0)
+def test_libfuzzer_output_is_parsed() -> None:
+    outcome = _parse_output(LOG, 77, 2.0)
     assert (outcome.executions, outcome.coverage, outcome.features) == (17, 10, 11)
     assert (outcome.rss_first, outcome.rss_peak) == (40, 44)
-    assert outcome.trouble == "ValueError: a number: 5"
+    assert outcome.failure == "ValueError: a number: 5"
     assert str(outcome.crash) == "/nowhere/crash-1"
-    assert _judge("stat::number_of_executed_units: 3", 0, 1.0).trouble == ""
-    assert "timeout" in _judge("==1== ERROR: libFuzzer: timeout after 5 seconds", 70, 1.0).trouble
+    assert _parse_output("stat::number_of_executed_units: 3", 0, 1.0).failure == ""
+    assert "timeout" in _parse_output("==1== ERROR: libFuzzer: timeout after 5 seconds", 70, 1.0).failure

@@ -1,4 +1,4 @@
-"""Every target under hypothesis: a small, fixed sample of what `make fuzz` does for longer."""
+"""Run a small, fixed sample of inputs through every target. `make fuzz` runs them for longer."""
 
 from __future__ import annotations
 
@@ -18,17 +18,16 @@ EXAMPLES = {
     "totem_recovery": 10,
     "turn_frames": 8,
 }
-"""Of those that take long; the others have MANY."""
+"""The number of examples for slow targets. The others get MANY."""
 MANY = 25
 SEEDS = 6
 MUTATIONS = 9
 SLOW = ("config_files", "executive_ring")
-"""They get a third of the seeds and mutations."""
+"""The targets that get only a third of the seeds and mutations."""
 
 
 @pytest.mark.parametrize("name", names())
-def test_good_inputs_and_their_like_do_no_harm(name: str) -> None:
-    """Seeds as they are, and after the mutations that know the layouts."""
+def test_target_survives_seeds_and_their_mutations(name: str) -> None:
     target = load(name)
     rng = random.Random(name)
     seeds = list(target.seeds())
@@ -44,7 +43,7 @@ def test_good_inputs_and_their_like_do_no_harm(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", names())
-def test_no_bytes_do_harm(name: str) -> None:
+def test_target_survives_generated_inputs(name: str) -> None:
     target = load(name)
 
     @settings(
@@ -52,7 +51,7 @@ def test_no_bytes_do_harm(name: str) -> None:
         derandomize=True,
         deadline=None,
         database=None,
-        phases=(Phase.generate,),  # to shrink what fails would take minutes
+        phases=(Phase.generate,),  # shrinking a failure would take minutes
         suppress_health_check=list(HealthCheck),
     )
     @given(target.inputs())
@@ -65,6 +64,6 @@ def test_no_bytes_do_harm(name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "file"), [(name, path.name) for name in names() for path in regressions(name)]
 )
-def test_what_once_did_harm_does_none(name: str, file: str) -> None:
+def test_target_survives_saved_regressions(name: str, file: str) -> None:
     path = next(path for path in regressions(name) if path.name == file)
     load(name).fuzz(path.read_bytes())

@@ -1,1 +1,2 @@
-"""One module for each decoder of bytes from outside."""
+"""Fuzz targets, one for each decoder of external input. tests.fuzz.target.Target describes their functions.
+"""

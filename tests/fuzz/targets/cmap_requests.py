@@ -1,4 +1,4 @@
-"""Requests of programs to cmap, both maps, in any order; they name keys of the executive's own, too."""
+"""Fuzz cmap with client requests to both maps, including requests for the executive's own keys."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from aisexec_ipc.layouts import cmap
 from aisexec_ipc.layouts.cmap import CmapRequest, TrackEvent, ValueType
 from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER
 from aisexec_ipc.limits import MESSAGE_SIZE
-from tests.fuzz.executive import MEMBERS, LibraryModel, Stage, rightly_sized
+from tests.fuzz.executive import MEMBERS, LibraryModel, Stage, with_correct_size
 from tests.fuzz.hostile import Leaf, leaves
 from tests.fuzz.records import Step, join, mutation_of, steps
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 SECONDS = 5.0
 
 REQUEST, PROPER, RING, TIME, HANG_UP = range(5)
-"""Step.what; Step.where is the client, or the ring's members.  A proper one's header says its size."""
+"""Values of Step.what. PROPER has a correct size. Step.where selects the client or the ring's members."""
 
 CLIENTS: Final = 3
 KEYS: Final = (
@@ -43,7 +43,8 @@ KEYS: Final = (
 
 
 class MapLibrary(LibraryModel):
-    """What libcmap does with an event: the lengths inside are believed, both values copied out."""
+    """Asserts that an event's lengths are consistent, because libcmap trusts them when it copies the values.
+    """
 
     def event(self, message: bytes) -> None:
         head = RESPONSE_HEADER.unpack(message)
@@ -54,7 +55,7 @@ class MapLibrary(LibraryModel):
 
 
 def fuzz(data: bytes) -> None:
-    """What Stage promises; and whoever waits for an answer gets it, or is cut off."""
+    """Assert that every request is answered or its client disconnected, and that `Stage.check` passes."""
     stage = Stage()
     stage.settle()
     clients = [_connect(stage) for _ in range(CLIENTS)]
@@ -86,7 +87,7 @@ def _take(stage: Stage, clients: list[int], step: Step) -> None:
     index = step.where % CLIENTS
     match step.what % 5:
         case 0 | 1 as what:
-            message = rightly_sized(step.data) if what == PROPER else step.data
+            message = with_correct_size(step.data) if what == PROPER else step.data
             _request(stage, clients[index], message[:EXECUTIVE_MESSAGE_MAX])
         case 2:
             stage.ring([n for n in MEMBERS if n == 1 or step.where >> n & 1])
@@ -121,7 +122,7 @@ def _set(key: bytes, kind: ValueType, value: bytes) -> bytes:
 
 
 def _of_key(key: bytes) -> list[bytes]:
-    """Everything that can be done with it."""
+    """Return one request of each kind for a key."""
     both = cmap.KEY_REQUEST.size
     all_bits = TrackEvent.ADD | TrackEvent.DELETE | TrackEvent.MODIFY | TrackEvent.PREFIX
     track = cmap.TrackAddRequest(
@@ -147,7 +148,7 @@ def _handled(number: CmapRequest, handle: int) -> bytes:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """What libcmap sends, on keys that somebody looks at."""
+    """Return the request sequences that libcmap would send for tracked keys."""
     size = cmap.SET_CURRENT_MAP_REQUEST.size
     stats = cmap.SET_CURRENT_MAP_REQUEST.pack(
         cmap.SetCurrentMapRequest(CmapRequest.SET_CURRENT_MAP, size, cmap.Map.STATS)
@@ -166,12 +167,10 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """Fields of a request, or the order of calls."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Requests from the layouts, and spoilt sessions."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import damaged, mixed, requests, step, step_lists

@@ -1,4 +1,4 @@
-"""corosync.conf and the files of uidgid.d: parsed, checked, derived from, explained, and run with."""
+"""Fuzz the loading, validation and use of corosync.conf and the files in uidgid.d."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 SECONDS = 10.0
 
 MAIN, ADMITTED = range(2)
-"""Step.what: a piece of the main file, or a file of uidgid.d."""
+"""Values of Step.what: a piece of the main file, or a file in uidgid.d."""
 
 ROOT: Final = Path(__file__).parents[3]
 _NUMBERS: Final = tuple(str(value).encode() for value in (*HOSTILE["q"], *HOSTILE["Q"][-3:]))
@@ -38,7 +38,7 @@ _ODD: Final = (b"", b"on", b"yes", b"no", b"\xff", b"-", b"0x10", b"1e3", b" ", 
 
 
 def fuzz(data: bytes) -> None:
-    """Problems or a configuration; what is accepted makes a ring."""
+    """Assert that the files give either errors or a configuration with which a ring forms."""
     directory = tempfile.mkdtemp(prefix="aisexec-fuzz-config-", dir="/dev/shm")
     try:
         _in_directory(directory, data)
@@ -57,8 +57,8 @@ def _in_directory(directory: str, data: bytes) -> None:
     path = Path(directory, "corosync.conf")
     path.write_bytes(main)
     loaded = load(str(path), {})
-    imagined = replace(machine(), read_key=read_key, directory_problem=directory_problem)
-    config = effective(loaded, imagined)
+    mock_machine = replace(machine(), read_key=read_key, directory_problem=directory_problem)
+    config = effective(loaded, mock_machine)
     assert (config is None) == bool(loaded.errors)
     files = 1 + STEPS_MAX
     lines = main.count(b"\n") + files
@@ -71,22 +71,22 @@ def _in_directory(directory: str, data: bytes) -> None:
 
 
 def _run(config: Effective) -> None:
-    """A node of its own with these timeouts and sizes: it forms a ring and hears itself."""
+    """Assert that a single node with this configuration forms a ring and delivers its own message."""
     assert 1 <= len(config.nodes) <= NODES_MAX
     assert all(0 <= uid < 2**32 - 1 for uid in (*config.uids, *config.gids))
     settings = config.totem
-    patience = 10 * (settings.token + settings.consensus + settings.join + settings.send_join + 1)
-    net = formed([1], settings=settings, within=patience)
+    timeout = 10 * (settings.token + settings.consensus + settings.join + settings.send_join + 1)
+    net = formed([1], settings=settings, within=timeout)
     message = bytes(range(256)) * 20
     assert net.say(1, message)
     visits = 2 * len(message) / settings.net_mtu + 5
-    patience = visits * (settings.hold + settings.token_retransmit + 1)
-    assert net.wait(lambda: net.delivered[1] == [(1, message)], patience), "not delivered"
+    timeout = visits * (settings.hold + settings.token_retransmit + 1)
+    assert net.wait(lambda: net.delivered[1] == [(1, message)], timeout), "not delivered"
 
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Our examples, files of older versions, and one with every key."""
+    """Return the example files, files of older corosync versions, and a file with every key."""
     from tests.unit.config import test_examples as test_config_examples
 
     texts = [path.read_bytes() for path in sorted(ROOT.glob("etc/*.example*"))]
@@ -116,7 +116,7 @@ def _words() -> tuple[bytes, ...]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """A line: its value, its key, its place; or a whole section of another file."""
+    """Change, move or delete a line, or splice in lines from another file."""
     parts = list(steps(data)) or [Step(MAIN, 0, b"")]
     index = rng.randrange(len(parts))
     lines = parts[index].data.split(b"\n")
@@ -144,7 +144,7 @@ def mutate(data: bytes, rng: random.Random) -> bytes:
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Sections and keys of the schema with hostile values; spoilt files."""
+    """Return a strategy for the schema's keys with boundary values, and for corrupted files."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import damaged, mixed
@@ -155,8 +155,8 @@ def inputs() -> SearchStrategy[bytes]:
     def line(info: tuple[str, str, tuple[str, ...]], odd: bytes, option: int | None) -> bytes:
         section, key, options = info
         path = [part.encode() for part in section.split(".") if part]
-        said = options[option % len(options)].encode() if options and option is not None else odd
-        body = b"".join(part + b" {\n" for part in path) + key.encode() + b": " + said + b"\n"
+        text = options[option % len(options)].encode() if options and option is not None else odd
+        body = b"".join(part + b" {\n" for part in path) + key.encode() + b": " + text + b"\n"
         return body + b"}\n" * len(path)
 
     entry = st.builds(line, known, value, st.none() | st.integers(0, 9))

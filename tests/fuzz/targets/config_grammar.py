@@ -1,4 +1,4 @@
-"""The grammar of corosync.conf alone, for speed: any bytes give a tree and a bounded list of errors."""
+"""Fuzz only the parser of corosync.conf, which is faster than the config_files target."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SECONDS = 2.0
 
 
 def fuzz(data: bytes) -> None:
-    """Twice as many errors as lines, and depth, names and values within their limits."""
+    """Assert that the error count, nesting depth, names and values stay within their limits."""
     root, problems = parse(data, "file")
     assert len(problems.found) <= SYNTAX_ERRORS_MAX + SECTION_DEPTH_MAX + data.count(b"{") + 2
     for problem in problems.found:
@@ -38,17 +38,16 @@ def _check(section: Section, depth: int) -> None:
 
 
 def seeds() -> Sequence[bytes]:
-    """The main files of config_files."""
+    """Return the main files among the seeds of config_files."""
     return [next(steps(seed)).data for seed in config_files.seeds()]
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """A line of the file."""
     return b"".join(step.data for step in steps(config_files.mutate(join([Step(0, 0, data)]), rng)))
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Lines of braces, colons and blanks."""
+    """Return a strategy for lines of braces, colons and whitespace."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import damaged

@@ -1,4 +1,4 @@
-"""The compiled way of multicast requests into packets beside the plain one."""
+"""Compare the compiled packing of multicast requests with a Python reference."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 SECONDS = 2.0
 
 REQUEST, TAKE, TOKEN = range(3)
-"""Step.what.  Requests wait until they are taken, from Step.where on."""
+"""Values of Step.what. Requests accumulate until TAKE, which starts at index Step.where."""
 
 GROUP: Final = b"a"
 PREFIX: Final = b"\x01\0\x01\0"
@@ -40,7 +40,7 @@ Packets = list[tuple[bytes, int]]
 
 
 class Core(CoreState):
-    """A token that is held, and what waits for it."""
+    """A mock protocol state in which this node holds the token."""
 
     def __init__(self) -> None:
         self.queue_slots = SLOTS + 2  # of which two are never used
@@ -51,7 +51,7 @@ class Core(CoreState):
 
 
 class Totem:
-    """What the intake sees of the protocol."""
+    """The part of the Totem interface that the admission code uses."""
 
     def __init__(self) -> None:
         self.core = Core()
@@ -69,7 +69,7 @@ class Totem:
 
 
 class Plain:
-    """The same, message by message."""
+    """The reference implementation, which packs one message at a time."""
 
     def __init__(self) -> None:
         self.packets: Packets = []
@@ -93,7 +93,7 @@ class Plain:
 
 
 def ordinary(message: bytes) -> McastRequest | None:
-    """To which nothing can be said."""
+    """Return the parsed request if it is a valid multicast for the fast path, otherwise None."""
     if not MCAST_REQUEST.size <= len(message) < EXECUTIVE_MESSAGE_MAX:
         return None
     request = MCAST_REQUEST.unpack(message)
@@ -104,7 +104,7 @@ def ordinary(message: bytes) -> McastRequest | None:
 
 
 def fuzz(data: bytes) -> None:
-    """Both take as many and make the same packets of them."""
+    """Assert that both implementations accept the same requests and build the same packets."""
     totem, plain = Totem(), Plain()
     intake = MulticastAdmission(GROUP, WAITING_MAX, OVERHEAD)
     head = CPG_MCAST.pack(HEAD)
@@ -115,7 +115,7 @@ def fuzz(data: bytes) -> None:
                 waiting += [step.data] * (1 + step.where % 3)
             case 1:
                 first = min(step.where, len(waiting))
-                # The intake asks for nothing else of it.
+                # The mock has all the attributes that the admission code uses.
                 taken = intake.take(cast(Any, totem), head, waiting, first)
                 assert taken == plain.take(waiting, first)
                 del waiting[: first + taken]
@@ -131,7 +131,7 @@ def fuzz(data: bytes) -> None:
 
 
 def request(body: bytes, guarantee: int = Guarantee.AGREED, **fields: int) -> bytes:
-    """A good one but for `fields`."""
+    """Return a multicast request that is valid except for the overridden `fields`."""
     right = McastRequest(CpgRequest.MCAST, MCAST_REQUEST.size + len(body), 0, guarantee, len(body))
     return MCAST_REQUEST.pack(right._replace(**fields)) + body
 
@@ -142,7 +142,7 @@ def _fields(step: Step) -> Sequence[Leaf]:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Short and long ones, by each guarantee, and such as are not ordinary, in the midst of others."""
+    """Return valid requests of several sizes and both guarantees, mixed with invalid ones."""
     sizes = (0, 1, 40, 260, 290, 900, 3000)
     good = [Step(REQUEST, 2, request(b"x" * size)) for size in sizes]
     safe = [Step(REQUEST, 1, request(b"y" * size, Guarantee.SAFE)) for size in sizes]
@@ -161,12 +161,10 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """A field of a request, or their order."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Requests from their layout, and good ones of any length."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, damaged, followed, mixed, step, step_lists, structure

@@ -1,4 +1,4 @@
-"""The compiled way of multicasts from frames to events beside what the layouts say."""
+"""Compare the compiled conversion of multicast frames into events with a reference based on the layouts."""
 
 from __future__ import annotations
 
@@ -33,8 +33,9 @@ if TYPE_CHECKING:
 
 SECONDS = 2.0
 
-MESSAGE, FORGET, SAID = range(3)
-"""Step.what; Step.where is the sender.  SAID: something else is said to a client, so events go out first."""
+MESSAGE, FORGET, FLUSH = range(3)
+"""Values of Step.what. FLUSH ends the batch, as another message to a client would. Step.where is the sender.
+"""
 
 PREFIX: Final = b"\x01\0\x01\0" + GROUP_SERVICES
 RECEIVERS: Final[tuple[tuple[int, ...], ...]] = ((1,), (1, 2, 3), (), (2,))
@@ -43,14 +44,14 @@ Delivery = tuple[tuple[int, ...], bytes]
 
 
 def receivers_of(nodeid: int, group: bytes) -> tuple[int, ...]:
-    """Any rule will do; the group "?" is an anomaly."""
+    """Return an arbitrary but repeatable set of receivers. The group "?" raises an anomaly."""
     if group == b"?":
         raise AnomalyError("no such node")
     return RECEIVERS[(nodeid + sum(group[:4])) % len(RECEIVERS)]
 
 
 def expected(nodeid: int, message: bytes) -> Delivery | None:
-    """The event and who gets it; None when the message is left to the engine."""
+    """Return the expected receivers and event, or None if the fast path leaves the message to the engine."""
     if not message.startswith(PREFIX) or len(message) < len(PREFIX) + CPG_MCAST.size:
         return None
     mcast = CPG_MCAST.unpack(message, len(PREFIX))
@@ -66,7 +67,7 @@ def expected(nodeid: int, message: bytes) -> Delivery | None:
 
 
 def fuzz(data: bytes) -> None:
-    """What the layouts say is what comes out, in order."""
+    """Assert that the compiled code produces the expected events in order."""
     batches = OpenedBatches()
     left: list[tuple[int, bytes]] = []
 
@@ -93,12 +94,12 @@ def fuzz(data: bytes) -> None:
 
 
 def packet(message: bytes) -> bytes:
-    """With one whole message."""
+    """Return a packet that contains one unfragmented message."""
     return PACKET_HEAD.struct.pack(0, 0, 0, 0, 1) + len(message).to_bytes(2, "little") + message
 
 
 def events(batch: EventBatch) -> list[Delivery]:
-    """One by one."""
+    """Return a batch's events with their receivers."""
     found = [
         (receivers, batch.event(index))
         for receivers, first, last in batch.runs()
@@ -114,17 +115,17 @@ def _fields(step: Step) -> Sequence[Leaf]:
 
 
 def message(group: bytes, body: bytes, msglen: int | None = None) -> bytes:
-    """A good one, unless msglen lies."""
+    """Return a multicast message, which is valid unless `msglen` overrides its length."""
     head = ExecHeader(exec_id(SERVICE, MCAST), CPG_MCAST.size + len(body))
-    said = len(body) if msglen is None else msglen
+    length = len(body) if msglen is None else msglen
     return (
-        PREFIX + CPG_MCAST.pack(CpgMcast(head, GroupName(len(group), group), said, 42, Source(1, 9))) + body
+        PREFIX + CPG_MCAST.pack(CpgMcast(head, GroupName(len(group), group), length, 42, Source(1, 9))) + body
     )
 
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Good ones to several groups, and odd ones in their midst."""
+    """Return valid messages to several groups, mixed with invalid ones."""
     good = [
         Step(MESSAGE, n, message(group, b"body" * n))
         for n in range(5)
@@ -138,25 +139,23 @@ def seeds() -> Sequence[bytes]:
         Step(MESSAGE, 1, message(b"a", b"")[:-1]),
         Step(MESSAGE, 1, b"\x02\0\x01\0a" + message(b"a", b"x")[5:]),
         Step(FORGET, 0, b""),
-        Step(SAID, 0, b""),
+        Step(FLUSH, 0, b""),
     ]
     found = [join(good), join([*good[:6], *odd, *good[6:12]])]
     return found + [join([step]) for step in (*good[::5], *odd)]
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """A field of a message, or their order."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Messages from their layout, and good ones to any group."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, damaged, followed, mixed, step, step_lists, structure
 
     body = st.binary(max_size=60)
     good = st.builds(message, st.binary(max_size=128), body)
-    spoilt = cut(followed(st.just(PREFIX), followed(structure(CPG_MCAST), body)))
-    one = step(st.just(MESSAGE), good | spoilt) | step(st.integers(1, 2), st.just(b""))
+    corrupted = cut(followed(st.just(PREFIX), followed(structure(CPG_MCAST), body)))
+    one = step(st.just(MESSAGE), good | corrupted) | step(st.integers(1, 2), st.just(b""))
     return mixed(step_lists(one, 12), damaged(seeds(), mutate))

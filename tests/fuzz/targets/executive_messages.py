@@ -1,4 +1,4 @@
-"""Messages of other nodes' services: cpg, cmap, cfg, votequorum, in and out of synchronisation."""
+"""Fuzz the peer messages of cpg, cmap, cfg and votequorum, during and after synchronisation."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 SECONDS = 5.0
 
 MESSAGE, MESSAGE_TO_OUR_GROUP, SYNC, SYNC_OF_OUR_RING, TOKEN, RING, FULL, SETTLE = range(8)
-"""Step.what; Step.where is the sender or the ring's members."""
+"""Values of Step.what. Step.where selects the sender or the ring's members."""
 
 LAYOUTS: Final[dict[int, tuple[Layout[Any], ...]]] = {
     exec_id(0, 0): (messages.CMAP_MCAST, messages.CMAP_ITEM, messages.CMAP_ITEM),
@@ -55,7 +55,7 @@ LAYOUTS: Final[dict[int, tuple[Layout[Any], ...]]] = {
     exec_id(16, 0): (messages.RELOAD_CHECK,),
     exec_id(16, 1): (messages.RELOAD_VERDICT,),
 }
-"""By id in the header: what follows what."""
+"""The sequence of layouts in a message, keyed by the id in its header."""
 
 SYNC_LAYOUTS: Final[dict[int, tuple[Layout[Any], ...]]] = {
     messages.SyncMessage.BARRIER: (messages.BARRIER,),
@@ -74,7 +74,7 @@ _SENDERS: Final = (2, 3, 1, 77)
 
 
 def fuzz(data: bytes) -> None:
-    """What Stage promises."""
+    """Assert that `Stage.check` passes after the messages."""
     stage = Stage()
     stage.settle()
     member_of_group(stage)
@@ -129,7 +129,7 @@ def _fields(step: Step) -> Sequence[Leaf]:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Messages of a real ring, before and after synchronisation."""
+    """Return captured messages, delivered during and after synchronisation."""
     found = []
     of_services = [body for group, body in captured.messages() if group == GROUP_SERVICES]
     of_sync = [body for group, body in captured.messages() if group == GROUP_SYNC]
@@ -156,12 +156,10 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """Fields of a message, or the order of events."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Messages from the layouts under their proper ids; spoilt ones of a real ring."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, damaged, followed, mixed, step, step_lists, structure

@@ -1,4 +1,4 @@
-"""Frames heard by whole executives with programs: what is forged goes up through all layers at once."""
+"""Fuzz complete executives with clients, so that forged frames pass through all layers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.fuzz import captured
 from tests.fuzz.frames import fields
 from tests.fuzz.hostile import Leaf
 from tests.fuzz.records import Step, join, mutation_of, steps
-from tests.fuzz.ring import MEMBERS, PEACE, SETTINGS, How, check_bounds, disturb, hearers
+from tests.fuzz.ring import MEMBERS, RECOVERY_TIMEOUT, SETTINGS, How, check_bounds, disturb, receivers
 from tests.fuzz.targets import executive_messages
 from tests.harness.simulated import formed
 
@@ -33,9 +33,10 @@ _ADAPTED: Final = How.RING | How.NUMBERS | How.MEMBER
 
 
 def fuzz(data: bytes) -> None:
-    """After the next change of the membership all are in step again, and new programs hear each other.
+    """Assert that the nodes synchronise after the next membership change and serve new clients.
 
-    Those that were there before may have lost a message of theirs to a forged one of the same number.
+    Earlier clients are not checked: a forged frame may have replaced their message with the same sequence
+    number.
     """
     net = formed(MEMBERS, settings=SETTINGS, options=_OPTIONS)
     programs = [net.connect(n, 1000 + n) for n in MEMBERS]
@@ -44,13 +45,13 @@ def fuzz(data: bytes) -> None:
     net.pass_time(0.2)
     for step in steps(data):
         if step.what & How.SUBMIT and not step.what & How.PASS_TIME:
-            for nodeid in hearers(step):
+            for nodeid in receivers(step):
                 programs[nodeid - 1].mcast(bytes(step.where * 20))
         else:
             disturb(net, step)
     check_bounds(net)
     if any(mark.text.startswith("shut down") for _, mark in net.history.marks):
-        return  # an order to end that came by the rules
+        return  # the input contained a valid shutdown command
     net.partition([1], [2, 3])
     net.pass_time(3.0)
     net.heal()
@@ -59,26 +60,26 @@ def fuzz(data: bytes) -> None:
 
 
 def _check_service(net):
-    net.settle(MEMBERS, within=PEACE)
+    net.settle(MEMBERS, within=RECOVERY_TIMEOUT)
     programs = [net.connect(n, 2000 + n) for n in MEMBERS]
     for program in programs:
         program.join(b"witnesses")
-    deadline = net.now + PEACE
+    deadline = net.now + RECOVERY_TIMEOUT
     attempt = 0
     while net.now < deadline:
         attempt += 1
-        net.settle(MEMBERS, within=PEACE)
+        net.settle(MEMBERS, within=RECOVERY_TIMEOUT)
         for program in programs:
             assert not program.closed, program.closed
             program.mcast(b"attempt %d of %d" % (attempt, program.pid))
         want = {b"attempt %d of %d" % (attempt, program.pid) for program in programs}
         if net.wait(lambda want=want: all(want <= set(p.messages[-30:]) for p in programs), 3.0):
             return
-    raise AssertionError("the programs do not hear each other")
+    raise AssertionError("the clients do not receive each other's messages")
 
 
 def carrying(group: bytes, message: bytes) -> bytes:
-    """A frame of the ring with one message; its numbers are small differences, see How.NUMBERS."""
+    """Return a frame with one message. Its sequence numbers are offsets; see How.NUMBERS."""
     body = struct.pack("<HH", 1, len(group)) + group + message
     packet = PACKET_HEAD.struct.pack(0, 0, 0, 0, 1) + struct.pack("<H", len(body)) + body
     return wire.pack_mcast_header(wire.Encapsulated.PLAIN, 1, 1, 0, RingId(1, 1), 0) + packet
@@ -86,7 +87,7 @@ def carrying(group: bytes, message: bytes) -> bytes:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Messages of a real ring's services in frames of this one."""
+    """Return captured service messages wrapped in frames of the simulated ring."""
     found = []
     for number, (group, message) in enumerate(captured.messages()):
         frame = carrying(group, message[:1200])
@@ -102,19 +103,17 @@ def seeds() -> Sequence[bytes]:
 
 
 def _fields(step: Step) -> Sequence[Leaf]:
-    """Of the frame and, behind it, of the message."""
+    """Return the fields of a frame and of the message inside it."""
     base = len(carrying(GROUP_SERVICES, b""))
     inner = executive_messages._fields(Step(executive_messages.MESSAGE, 0, step.data[base:]))
     return [*fields(step.data), *(leaf._replace(offset=leaf.offset + base) for leaf in inner)]
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """A field of frame or message, or the order of things."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Frames from the layouts; messages of services in proper frames."""
     from hypothesis import strategies as st
 
     from tests.fuzz.frames import any_frame

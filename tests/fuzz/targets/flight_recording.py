@@ -1,4 +1,4 @@
-"""A flight recording from a file: corosync-blackbox must read whatever a crash or a disk has left."""
+"""Fuzz the reader of flight recordings, since corosync-blackbox must cope with any damaged file."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from aisexec_ipc.blackbox import (
     file_size,
     read_recording,
 )
-from tests.fuzz.hostile import Leaf, leaves, spoil
+from tests.fuzz.hostile import Leaf, corrupt, leaves
 from tools.corosync.blackbox import as_json, as_text
 
 if TYPE_CHECKING:
@@ -39,12 +39,12 @@ NOW = 1_700_000_000_000_000_000
 
 
 def fuzz(data: bytes) -> None:
-    """Records that can be printed in both forms, or the error declared."""
+    """Assert that reading raises BlackboxError or gives records that print as text and as JSON."""
     try:
         recording = read_recording(data)
     except BlackboxError:
         return
-    # Every record takes a word of the file at least.
+    # Every record occupies at least one word of the file.
     assert len(recording.records) <= len(data) // WORD
     for line in as_text(recording):
         assert line.isprintable()
@@ -64,7 +64,7 @@ def _recording(*texts: str, crash: bytes = b"", new: bool = True) -> bytes:
 
 
 def seeds() -> Sequence[bytes]:
-    """Empty, short, gone round many times, crashed, of the old format."""
+    """Return empty, short, wrapped-around, crashed and old-format recordings."""
     return [
         _recording(),
         _recording("one", "two %s", "x" * 2000),
@@ -77,7 +77,7 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """Headers, and the first record's fields."""
+    """Corrupt the headers or the fields of the first record."""
     record = RING_OFFSET + CHUNK_HEAD.size
     places: list[Leaf] = [
         *leaves(FILE_HEADER),
@@ -87,9 +87,9 @@ def mutate(data: bytes, rng: random.Random) -> bytes:
         *leaves(RECORD_TAIL, record + RECORD_HEAD.size + len(b"TOTEM\0")),
         Leaf(record + RECORD_HEAD.size + len(b"TOTEM\0") + RECORD_TAIL.size, "s", 8),
     ]
-    data = spoil(data, places, rng)
+    data = corrupt(data, places, rng)
     if rng.random() < 0.5 and len(data) >= RING_OFFSET:
-        # A sum that is right lets the rest be looked at.
+        # Fix the checksum, so that the reader gets past the header.
         header = RING_HEADER.unpack(data, FILE_HEADER.size)
         total = sum(header[:4]) & 0xFFFFFFFF
         at = FILE_HEADER.size + RING_HEADER.offset_of("hash")
@@ -98,7 +98,6 @@ def mutate(data: bytes, rng: random.Random) -> bytes:
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Damaged recordings."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import damaged, mixed

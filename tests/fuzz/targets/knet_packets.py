@@ -1,4 +1,4 @@
-"""Packets of transport knet from somebody who has the key, or needs none: pings, probes, pieces of frames."""
+"""Fuzz the knet transport with unencrypted pings, probes and frame fragments."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ if TYPE_CHECKING:
 SECONDS = 2.0
 
 PACKET, TIME, HONEST = range(3)
-"""Step.what; Step.where is the link that a packet comes in on."""
+"""Values of Step.what. Step.where selects the link on which a packet arrives."""
 
 TIME_STEP: Final = 0.1
 ANSWERS_MAX: Final = 2
-"""Packets that one packet of somebody else's may cost us."""
+"""The most packets that a node may send in response to one received packet."""
 
 
 def fuzz(data: bytes) -> None:
-    """Nothing grows without bound, and an honest node that starts anew is heard."""
+    """Assert that memory stays bounded and that frames from a restarted peer still arrive."""
     wires = Wires(links=2, crypto=None)
     wires.run(1.0)
     core = wires.cores[1]
@@ -48,10 +48,10 @@ def fuzz(data: bytes) -> None:
         assert 0 < core.topology.payload <= FRAME_BYTES_MAX
         assert len(core.notes) < 100
         core.notes.clear()
-    _start_anew(wires)
+    _restart_peer(wires)
 
 
-def _start_anew(wires: Wires) -> None:
+def _restart_peer(wires: Wires) -> None:
     fresh = Wires(links=2, crypto=None)
     fresh.now = wires.now
     wires.cores[2] = fresh.cores[2]
@@ -70,32 +70,30 @@ def _fields(step: Step) -> Sequence[Leaf]:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """What two nodes say to each other when they meet, and frames of one and of many pieces."""
-    said: list[bytes] = []
+    """Return the packets that two nodes exchange on connecting, and fragmented and unfragmented frames."""
+    captured: list[bytes] = []
     wires = Wires(links=2, crypto=None)
     core = wires.cores[1]
     receive = core.receive
 
     def recorded(number: int, datagrams: list[tuple[bytes, str]], now: float) -> list[tuple[bytes, str]]:
-        said.extend(datagram for datagram, _ in datagrams)
+        captured.extend(datagram for datagram, _ in datagrams)
         return receive(number, datagrams, now)
 
     core.receive = recorded  # type: ignore[method-assign, assignment]
     wires.run(1.0)
     wires.send(2, [frame(b"short"), frame(bytes(3000))])
-    packets = [Step(PACKET, 0, datagram) for datagram in said]
+    packets = [Step(PACKET, 0, datagram) for datagram in captured]
     found = [packets[start : start + 16] for start in range(0, len(packets), 16)]
     found += [[Step(HONEST, 0, bytes(4000)), Step(TIME, 15, b""), *packets[-4:]], packets[-1:] * 20]
     return [join(parts) for parts in found]
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """A field of a packet, or the order of things."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Packets from their layouts, in all steps."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, damaged, followed, mixed, step, step_lists, structure

@@ -1,4 +1,4 @@
-"""Encrypted and authenticated frames: altered, replayed, misdirected, across restarts and silences."""
+"""Fuzz encrypted frames by altering, replaying and misdirecting them, across restarts and idle periods."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ if TYPE_CHECKING:
 SECONDS = 5.0
 
 RAW, SEAL, REPLAY, ALTER, TIME, RESTART, PASS, HONEST = range(8)
-"""Step.what; Step.where is the node in its two low bits, the rest a choice."""
+"""Values of Step.what. The two low bits of Step.where select the node, and the rest is a parameter."""
 
 NODES: Final = (1, 2, 3)
 KEPT: Final = 64
-"""Datagrams that an eavesdropper remembers."""
+"""The number of datagrams that the eavesdropper keeps."""
 _SETTINGS: Final = NetworkSettings("udpu", 1, "192.0.2.1", members={n: f"192.0.2.{n}" for n in NODES})
 _SECURITY: Final = Security("sha256", SECRET, "a test")
 
 
 class Wire:
-    """Three nodes, and somebody who hears, alters and repeats everything."""
+    """Three nodes, and an eavesdropper that can alter and replay their datagrams."""
 
     def __init__(self, seed: int = 1) -> None:
         self.nodes = Nodes(NODES, seed, make_keys=lambda nodeid: keys(algorithm="sha256"))
@@ -43,10 +43,10 @@ class Wire:
         for nodeid in NODES:
             self._record(nodeid)
         self.nodes.meet()
-        self.heard: list[bytes] = [datagram for _, datagram in self.nodes.wire[-KEPT:]]
+        self.captured: list[bytes] = [datagram for _, datagram in self.nodes.wire[-KEPT:]]
 
     def _record(self, nodeid: int) -> None:
-        """Whatever the node seals from here on."""
+        """Record the plaintext of everything that a node encrypts from now on."""
         sealer = self.nodes[nodeid]
         seal = sealer._seal
 
@@ -63,15 +63,15 @@ class Wire:
 
     def seal(self, nodeid: int, frame: bytes, target: int) -> None:
         datagram = self.nodes[nodeid].seal(frame, self.nodes.now, target)
-        self.heard = [*self.heard, datagram][-KEPT:]
+        self.captured = [*self.captured, datagram][-KEPT:]
 
     def give(self, nodeid: int, datagram: bytes) -> None:
-        """What comes out was sealed by another node, is unaltered, and comes out once in a life."""
+        """Deliver a datagram. Assert that a node accepts only authentic frames, and each once per session."""
         sealer = self.nodes[nodeid]
         open_one = partial(self._open_one, sealer)
         batches = BatchSealer(sealer, lambda: self.nodes.now, open_one, lambda now: now)
         for frame, _ in batches.open(datagram * 2, max(1, len(datagram)), ""):
-            assert self.contents.get(datagram) == frame, "taken though nobody has sealed it"
+            assert self.contents.get(datagram) == frame, "accepted a frame that no node has sealed"
             assert HEADER.unpack(datagram).sender != nodeid
             once = nodeid, sealer.session, datagram
             assert once not in self.taken, "taken twice"
@@ -87,12 +87,12 @@ class Wire:
         return None
 
     def carry(self) -> None:
-        """Handshakes reach those they are for; each is heard."""
+        """Deliver pending handshakes, and let the eavesdropper record them."""
         for nodeid in NODES:
             replies, self.nodes[nodeid].replies = self.nodes[nodeid].replies, []
             assert len(replies) <= 2 * len(NODES)
             for target, datagram in replies:
-                self.heard = [*self.heard, datagram][-KEPT:]
+                self.captured = [*self.captured, datagram][-KEPT:]
                 self.nodes[target].open(datagram, self.nodes.now)
 
     def check(self) -> None:
@@ -106,23 +106,23 @@ class Wire:
 
 
 def fuzz(data: bytes) -> None:
-    """Nothing forged or repeated passes, and afterwards the three still hear each other."""
+    """Assert that no forged or replayed frame is accepted and that the nodes still communicate."""
     wire = Wire()
     for step in steps(data):
         _take(wire, step)
     wire.check()
     wire.nodes.now += 0.1
-    for _ in range(4):  # a session that was started anew, or was silent, proves itself first
+    for _ in range(4):  # a restarted or idle session needs a handshake first
         results = [wire.nodes.send(*pair) for pair in permutations(NODES, 2)]
         if all(result == b"frame" for result in results):
             return
         wire.nodes.now += 0.1
-    raise AssertionError(f"they do not hear each other: {results}")
+    raise AssertionError(f"the nodes cannot communicate: {results}")
 
 
 def _take(wire: Wire, step: Step) -> None:
     nodeid = NODES[(step.where & 3) % len(NODES)]
-    chosen = wire.heard[(step.where >> 2) % len(wire.heard)] if wire.heard else b""
+    chosen = wire.captured[(step.where >> 2) % len(wire.captured)] if wire.captured else b""
     match step.what % 8:
         case 0:
             wire.give(nodeid, step.data)
@@ -148,7 +148,7 @@ def _take(wire: Wire, step: Step) -> None:
             wire.seal(nodeid, step.data, 0)
             for other in NODES:
                 if other != nodeid:
-                    wire.give(other, wire.heard[-1])
+                    wire.give(other, wire.captured[-1])
 
 
 def _fields(step: Step) -> Sequence[Leaf]:
@@ -157,11 +157,11 @@ def _fields(step: Step) -> Sequence[Leaf]:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Frames of an eavesdropped ring, at once and later; an xor of one bit in every field."""
-    wire = Wire(seed=2)  # its frames are of other sessions, none that the fuzzed nodes will seal
+    """Return immediate and delayed replays, and frames with one bit flipped in each header field."""
+    wire = Wire(seed=2)  # a different seed gives sessions that the fuzzed nodes never use
     wire.seal(1, b"a frame", 0)
     honest = [Step(HONEST, n, b"a frame") for n in range(3)]
-    found = [[Step(RAW, n, datagram) for datagram in wire.heard[-4:]] for n in range(3)]
+    found = [[Step(RAW, n, datagram) for datagram in wire.captured[-4:]] for n in range(3)]
     found.append(honest)
     found.append([*honest, *(Step(REPLAY, n | m << 2, b"") for n in range(3) for m in range(4))])
     replays = [Step(REPLAY, m << 2 | 1, b"") for m in range(8)]
@@ -174,12 +174,10 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """A field of a datagram, or the order of things."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Headers and handshakes from their layouts, in all steps."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import cut, damaged, followed, mixed, step, step_lists, structure

@@ -1,4 +1,4 @@
-"""Small files that are trusted too easily: the stored ring id, and the shared key."""
+"""Fuzz the readers of the stored ring id and of the key file."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from aisexec.config.keyfile import KeyFileError, read_key
 from aisexec.config.limits import KEY_SIZE_MAX, KEY_SIZE_MIN
 from aisexec.host.state import RING_SEQ_MAX, RingIdFile, StateError
 from aisexec.node.executive import Executive, ExecutiveOptions
-from tests.fuzz.hostile import Leaf, spoil
+from tests.fuzz.hostile import Leaf, corrupt
 from tests.harness.requests import Memory
 from tests.harness.simulated import FAST
 
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 
 SECONDS = 2.0
 
-REGULAR, DIRECTORY, LINK, PIPE, NOBODY = range(5)
-"""First byte: what stands in the file's place."""
+REGULAR, DIRECTORY, LINK, PIPE, MISSING = range(5)
+"""Values of an input's first byte, which selects the type of file."""
 
 
 def fuzz(data: bytes) -> None:
-    """A number from which a ring can be counted on, a key of proper length, or the error declared."""
+    """Assert that each reader returns a usable value or raises its documented error."""
     directory = tempfile.mkdtemp(prefix="aisexec-fuzz-state-", dir="/dev/shm")
     try:
         file = RingIdFile(directory, 1)
@@ -79,7 +79,7 @@ def _key(path: str, data: bytes) -> None:
 
 
 def seeds() -> Sequence[bytes]:
-    """Good files and what may stand in their place."""
+    """Return files with boundary values and sizes, and the other file types."""
     numbers = (0, 4, 1 << 32, RING_SEQ_MAX - 4, RING_SEQ_MAX, RING_SEQ_MAX + 1, (1 << 64) - 1)
     found = [b"\0" + number.to_bytes(8, "little") for number in numbers]
     sizes = (KEY_SIZE_MIN - 1, KEY_SIZE_MIN, KEY_SIZE_MAX, KEY_SIZE_MAX + 1)
@@ -88,12 +88,10 @@ def seeds() -> Sequence[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """The number or the length."""
-    return spoil(data, [Leaf(1, "Q", 8), Leaf(0, "B", 1)], rng)
+    return corrupt(data, [Leaf(1, "Q", 8), Leaf(0, "B", 1)], rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Numbers at their edges, contents of any length."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import damaged, integer, mixed

@@ -1,4 +1,4 @@
-"""Compiled reassembly beside its plain twin: the same packets, the same messages and complaints."""
+"""Compare compiled message reassembly with its Python twin."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from tests.twins import assembly as twin
 SECONDS = totem_packets.SECONDS
 
 AS_PACKET = 4
-"""Bit of Step.what: not within a frame."""
+"""A flag in Step.what: deliver a bare packet instead of a frame."""
 
 
 def fuzz(data: bytes) -> None:
-    """Whatever comes, both say the same of it and keep the same."""
+    """Assert that both implementations give the same messages, errors and partial state."""
     ours: list[tuple[int, bytes | str]] = []
     theirs: list[tuple[int, bytes | str]] = []
-    compiled = Assembly(lambda *message: ours.append(message), lambda *complaint: ours.append(complaint))
+    compiled = Assembly(lambda *message: ours.append(message), lambda *error: ours.append(error))
     plain = twin.Assembly(lambda nodeid, message: theirs.append((nodeid, bytes(message))))
     for step in steps(data):
         sender = step.where % SENDERS + 1
@@ -55,19 +55,18 @@ def _packet(fragmented: int, continuation: int, *pieces: bytes) -> bytes:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """A real ring's, and messages that end, or do not because their sender has left."""
+    """Return captured packets, and fragmented messages that complete or whose sender leaves."""
     begin, middle, end = (
         _packet(1, 0, b"whole", b"beg"),
         _packet(2, 1, b"inn"),
         _packet(0, 2, b"ing", b"next"),
     )
-    told = [Step(0, 0, begin), Step(AS_PACKET, 1, begin), Step(0, 0, middle), Step(AS_PACKET, 0, end)]
+    complete = [Step(0, 0, begin), Step(AS_PACKET, 1, begin), Step(0, 0, middle), Step(AS_PACKET, 0, end)]
     left = [Step(0, 0, begin), Step(0, 0, middle), Step(LEFT, 0, b""), Step(0, 0, end)]
-    return [join(told), join(left), join([*left, *told]), *totem_packets.seeds()]
+    return [join(complete), join(left), join([*left, *complete]), *totem_packets.seeds()]
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """A field of a packet, or the order of packets."""
     return mutation_of(totem_packets._fields, seeds())(data, rng)
 
 

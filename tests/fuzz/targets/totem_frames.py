@@ -1,4 +1,4 @@
-"""Decoders of Totem frames: `FrameError` or a value within the limits that packs to the same bytes."""
+"""Fuzz the Totem frame decoders: each must raise `FrameError` or return a bounded value that round-trips."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from aisexec.totem.types import RingId
 from aisexec.totem.wire import FrameError, FrameType
 from tests.fuzz.captured import frames
 from tests.fuzz.frames import any_frame, fields
-from tests.fuzz.hostile import spoil
+from tests.fuzz.hostile import corrupt
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
@@ -23,7 +23,7 @@ SECONDS = 1.0
 
 
 def fuzz(data: bytes) -> None:
-    """Every reader sees the bytes, whatever type they say they are."""
+    """Pass the input to every decoder, regardless of its type byte."""
     assert name_format(data).text
     refusals: list[FrameError] = []
     try:
@@ -83,7 +83,7 @@ def _others(data: bytes, kind: FrameType) -> None:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Frames of a real ring, and the longest there can be, and such as are one entry longer."""
+    """Return captured frames, and frames with lists at and just over their limits."""
     return (*frames(), *_longest())
 
 
@@ -101,12 +101,10 @@ def _longest() -> Iterator[bytes]:
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """A field or two."""
-    return spoil(data, fields(data), rng)
+    return corrupt(data, fields(data), rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Frames from the layouts, and spoilt ones of a real ring."""
     from tests.fuzz.strategies import damaged, mixed
 
     return mixed(any_frame(), damaged(seeds(), mutate))

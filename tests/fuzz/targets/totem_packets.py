@@ -1,4 +1,4 @@
-"""Packing and assembly: packets of several senders, cut and put together in any order."""
+"""Fuzz message reassembly with packets from several senders in any order."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ SECONDS = 2.0
 
 SENDERS: Final = 3
 LEFT: Final = 128
-"""Bit of Step.what: the sender leaves the ring; otherwise Step.what times the packet is delivered."""
+"""A flag in Step.what: the sender leaves the ring. Without it, the two low bits give the repeat count."""
 
 
 class Collector:
-    """Above the protocol: keeps what comes."""
+    """A mock upper layer that counts the delivered messages and bytes."""
 
     def __init__(self) -> None:
         self.size = 0
@@ -47,7 +47,7 @@ class Collector:
 
 
 def fuzz(data: bytes) -> None:
-    """Nothing is raised, nothing comes out that did not come in, an open message stays within its limit."""
+    """Assert that the delivered bytes are bounded by the input, and partial messages by their limit."""
     upper = Collector()
     totem = Totem(Settings(), 1, 0, upper)
     given = 0
@@ -81,19 +81,17 @@ def _fields(step: Step) -> Sequence[Leaf]:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """Runs of packets of a real ring."""
+    """Return sequences of captured packets."""
     run = packets()
     every = [join([Step(0, nodeid, packet)]) for nodeid, packet in run[::7]]
     return every + [join(Step(0, n, p) for n, p in run[at : at + 12]) for at in range(0, len(run), 40)]
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """A field of a packet, or the order of packets."""
     return mutation_of(_fields, seeds())(data, rng)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Packets from their layout, with lengths that fit or not; spoilt ones of a real ring."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import damaged, followed, integer, mixed, step, step_lists, structure

@@ -1,4 +1,4 @@
-"""The compiled queue of received frames beside its plain twin, round the end of the numbers, too."""
+"""Compare the compiled sort queue with its Python twin, including sequence number wrap-around."""
 
 from __future__ import annotations
 
@@ -22,17 +22,17 @@ if TYPE_CHECKING:
 SECONDS = 5.0
 
 FRAME, RUN, MISS, RELEASE, ORDERED, LONE = range(6)
-"""Step.what.  Frames wait until a run is taken; Step.where is a distance from the window's begin."""
+"""Values of Step.what. Frames accumulate until RUN. Step.where is an offset from the window's start."""
 
 HEADS: Final = (0, 1, 5000, HALF - 3, HALF, MASK - 0xFFFF, MASK - 300, MASK)
-"""Where the window begins, by the first byte of an input."""
+"""The possible starts of the window. An input's first byte selects one."""
 RING: Final = RingId(1, 8)
 MEMBERS: Final = frozenset((1, 2, 3))
 SIZE_MAX: Final = 1500
 
 
 class Both:
-    """The two queues and what waits."""
+    """The compiled queue, its twin, and the frames that are waiting for both."""
 
     def __init__(self, head: int) -> None:
         self.compiled, self.plain = SortQueue(), twin.SortQueue()
@@ -59,7 +59,7 @@ class Both:
 
 
 def plain_run(queue: twin.SortQueue, frames: list[tuple[bytes, str]], high: int) -> tuple[int, int]:
-    """What SortQueue.take_run says that it does."""
+    """Return the expected result of `SortQueue.take_run`."""
     for index, (frame, _) in enumerate(frames):
         if not wire.MCAST_SIZE <= len(frame) <= SIZE_MAX:
             return index, high
@@ -80,7 +80,7 @@ def plain_run(queue: twin.SortQueue, frames: list[tuple[bytes, str]], high: int)
 
 
 def plain_ordered(queue: twin.SortQueue, after: int, to: int, safe: int | None) -> list[bytes]:
-    """What SortQueue.ordered says that it does."""
+    """Return the expected result of `SortQueue.ordered`."""
     found = []
     seq = after
     while seq != to:
@@ -96,7 +96,7 @@ def plain_ordered(queue: twin.SortQueue, after: int, to: int, safe: int | None) 
 
 
 def fuzz(data: bytes) -> None:
-    """Both keep the same."""
+    """Assert that both queues have the same contents after every step."""
     both = Both(HEADS[data[0] % len(HEADS)] if data else 0)
     for step in steps(data[1:]):
         _take(both, step)
@@ -137,7 +137,7 @@ def _frame(sender: int, seq: int, guarantee: int = 0) -> bytes:
 
 @cache
 def seeds() -> Sequence[bytes]:
-    """In order, with holes, doubled, foreign, from each beginning."""
+    """Return ordered, missing, duplicate and foreign frames for each window start."""
     found = []
     for kind, head in enumerate(HEADS):
         run = [Step(FRAME, 0, _frame(n % 3 + 1, head + n, n % 2)) for n in range(8)]
@@ -145,20 +145,18 @@ def seeds() -> Sequence[bytes]:
         alien = Step(FRAME, 0, _frame(9, head + 20))
         ask = [Step(ORDERED, 10, b""), Step(ORDERED, 10, b"\x03")]
         take = Step(RUN, 0, b"")
-        story = [*holes, take, Step(MISS, 2, b""), Step(MISS, 2, b""), *ask, *run, take, *ask]
-        story += [Step(RELEASE, 4, b""), *ask, run[0], alien, run[1], take, Step(RELEASE, 200, b"")]
-        found += [bytes([kind]) + join(story), bytes([kind]) + join([*run, take, *ask])]
+        sequence = [*holes, take, Step(MISS, 2, b""), Step(MISS, 2, b""), *ask, *run, take, *ask]
+        sequence += [Step(RELEASE, 4, b""), *ask, run[0], alien, run[1], take, Step(RELEASE, 200, b"")]
+        found += [bytes([kind]) + join(sequence), bytes([kind]) + join([*run, take, *ask])]
     return found
 
 
 def mutate(data: bytes, rng: random.Random) -> bytes:
-    """The order, or a field."""
     rest = mutation_of(_fields, [seed[1:] for seed in seeds()])(data[1:], rng)
     return (data[:1] or b"\0") + rest
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Ours, foreign and spoilt frames at any place."""
     from hypothesis import strategies as st
 
     from tests.fuzz.frames import any_frame
@@ -170,7 +168,7 @@ def inputs() -> SearchStrategy[bytes]:
         st.integers(1, 4), st.sampled_from(HEADS), near, st.integers(0, 2),
     )  # fmt: skip
     one = step(st.just(FRAME), ours | ours | any_frame()) | step(st.integers(0, 5), st.binary(max_size=3))
-    stories = st.builds(
+    sequences = st.builds(
         lambda kind, rest: bytes([kind]) + rest, st.integers(0, len(HEADS) - 1), step_lists(one, 24)
     )
-    return mixed(stories, damaged(seeds(), mutate))
+    return mixed(sequences, damaged(seeds(), mutate))

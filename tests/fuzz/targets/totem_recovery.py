@@ -1,4 +1,4 @@
-"""Frames heard by nodes in state RECOVERY."""
+"""Fuzz nodes in the RECOVERY state with forged frames; see tests.fuzz.ring."""
 
 from __future__ import annotations
 
@@ -11,5 +11,4 @@ SECONDS = 10.0
 
 
 def fuzz(data: bytes) -> None:
-    """See tests.fuzz.ring."""
     ring.attack(ring.recovery, data)

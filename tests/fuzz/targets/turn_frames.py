@@ -1,4 +1,4 @@
-"""The loop's turn on datagrams of a socket, and on the same frames in lists."""
+"""Compare the event loop's handling of frames from a real socket with the same frames passed in lists."""
 
 from __future__ import annotations
 
@@ -38,23 +38,23 @@ if TYPE_CHECKING:
 SECONDS = 10.0
 
 ME: Final = 2
-"""Not the one who holds the token of an idle ring."""
+"""The node under test. It is not the one that holds the token of an idle ring."""
 PEERS: Final = tuple(n for n in MEMBERS if n != ME)
 CLIENT: Final = 1
 ARRIVE: Final = 1
-"""Bit of Step.what: the frames that have been sent so far are received now."""
+"""A flag in Step.what: receive all frames that have been fed so far."""
 WAITING_MAX: Final = 8
-"""Frames that wait in the socket, so that neither they nor what they bring about overflow it."""
+"""The most frames left in the socket, so that neither they nor the responses overflow a buffer."""
 FRAME_MAX: Final = 9000
 RING: Final = RingId(1, 8)
-"""In seeds; the hearer's is put in its place."""
-PATIENCE: Final = 10.0
+"""A placeholder ring id for seeds. It is replaced by the receiver's."""
+TIMEOUT: Final = 10.0
 SO_MEMINFO: Final = 55
-"""Of which the first word is what waits in the socket."""
+"""A socket option whose first word is the number of bytes in the receive queue."""
 
 
 class Sockets:
-    """Where frames come from, and where those go to that are sent to each of the others."""
+    """Loopback sockets for the node under test, for feeding it frames, and for each peer."""
 
     def __init__(self) -> None:
         self.own = self._bound()
@@ -64,7 +64,7 @@ class Sockets:
     @staticmethod
     def _bound() -> socket.socket:
         made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        # A turn that waits in its socket finds it empty at once.
+        # Non-blocking, so that a turn never waits on an empty socket.
         made.setblocking(False)
         made.bind(("127.0.0.1", 0))
         set_receive_buffer(made, 1 << 22, "own", lambda priority, text: None)
@@ -77,10 +77,10 @@ class Sockets:
                     each.recv(1)
 
     def feed(self, frame: bytes) -> None:
-        """Returns when it has arrived, for the kernel may take its time."""
+        """Send a frame to the node and wait until the kernel has queued it."""
         before = self._waiting()
         self.feeder.sendto(frame, self.own.getsockname())
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while self._waiting() == before:
             assert time.monotonic() < deadline, "a frame is lost"
 
@@ -89,18 +89,18 @@ class Sockets:
         waiting: int = struct.unpack_from("=I", words)[0]
         return waiting
 
-    def holds_some(self) -> bool:
+    def has_frames(self) -> bool:
         return bool(select.select([self.own], [], [], 0)[0])
 
 
 @cache
 def sockets() -> Sockets:
-    """The same for all inputs."""
+    """Return the sockets, which all inputs share."""
     return Sockets()
 
 
 class Wire(Transport):
-    """What both transports do."""
+    """The common base of the two test transports."""
 
     def __init__(self) -> None:
         self.stats = NetStats()
@@ -122,15 +122,15 @@ class Wire(Transport):
     def feed(self, frame: bytes) -> None:
         raise NotImplementedError
 
-    def holds_some(self) -> bool:
+    def has_frames(self) -> bool:
         raise NotImplementedError
 
     def collect(self) -> None:
-        """What has been sent so far; all of it arrives."""
+        """Wait until all sent frames have been recorded in `sent`."""
 
 
 class Listed(Wire):
-    """Frames in lists."""
+    """A transport that passes frames in lists."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -139,11 +139,11 @@ class Listed(Wire):
     def feed(self, frame: bytes) -> None:
         self.waiting.append(frame)
 
-    def holds_some(self) -> bool:
+    def has_frames(self) -> bool:
         return bool(self.waiting)
 
     def receive(self, until_token: bool = False, wait: bool = False) -> list[Received]:
-        """Up to a token, or all."""
+        """Return the waiting frames, up to the first token if `until_token` is set."""
         found: list[Received] = []
         while self.waiting:
             frame = self.waiting.popleft()
@@ -168,12 +168,12 @@ class Listed(Wire):
 
 
 def is_token(frame: bytes) -> bool:
-    """By its head, as the transports see it."""
+    """Return True if the header marks a token, by the same test as in the transports."""
     return len(frame) >= wire.ORF_TOKEN.size and frame[2:4] == bytes([wire.VERSION, FrameType.ORF_TOKEN])
 
 
 class Socketed(Datagrams, Wire):
-    """Frames in datagrams."""
+    """A transport that passes frames through UDP sockets."""
 
     def __init__(self) -> None:
         Wire.__init__(self)
@@ -187,11 +187,11 @@ class Socketed(Datagrams, Wire):
     def feed(self, frame: bytes) -> None:
         self.sockets.feed(frame)
 
-    def holds_some(self) -> bool:
-        return self.sockets.holds_some()
+    def has_frames(self) -> bool:
+        return self.sockets.has_frames()
 
     def send_with_care(self, datagrams: Sequence[bytes], address: bytes) -> None:
-        """A kernel that does not cut runs."""
+        """Send datagrams one by one, as on a kernel without UDP segmentation offload."""
         for datagram in datagrams:
             self.send_to_one(datagram, address)
 
@@ -203,48 +203,49 @@ class Socketed(Datagrams, Wire):
     def collect(self) -> None:
         peers = self.sockets.peers
         while sum(map(len, self.sent.values())) < self.stats.sent_frames:
-            ready = select.select(list(peers.values()), [], [], PATIENCE)[0]
+            ready = select.select(list(peers.values()), [], [], TIMEOUT)[0]
             assert ready, "a frame that was sent is lost"
             for nodeid, peer in peers.items():
                 if peer in ready:
                     self.sent[nodeid].append(peer.recv(RECEIVE_SIZE_MAX))
 
 
-class Ear:
-    """A connection whose ring is always full, so that everything goes through its hands."""
+class RecordingClient:
+    """A mock client connection that records all events. Its ring appears full, which disables the fast path.
+    """
 
     doomed = None
     service = "cpg"
     event_queue = (b"the first",)
 
     def __init__(self) -> None:
-        self.heard: list[object] = []
+        self.received: list[object] = []
 
     def events(self, batch: EventBatch, first: int, last: int) -> None:
-        self.heard += [batch.event(index) for index in range(first, last)]
+        self.received += [batch.event(index) for index in range(first, last)]
 
     def event(self, *parts: Any) -> None:
-        self.heard.append(b"".join(parts))
+        self.received.append(b"".join(parts))
 
     def respond(self, message: bytes) -> None:
-        self.heard.append(("answer", message))
+        self.received.append(("answer", message))
 
     def close(self, reason: str) -> None:
-        self.heard.append(("closed", reason))
+        self.received.append(("closed", reason))
 
     def set_flow_level(self, level: int) -> None:
-        self.heard.append(("level", level))
+        self.received.append(("level", level))
 
 
 class Disk:
-    """Of unlimited life."""
+    """A mock ring id store that never fails."""
 
     def store(self, seq: int) -> str | None:
         return None
 
 
 def prepared() -> tuple[Executive, float]:
-    """A member of a ring of three with a program, and the time."""
+    """Return an executive with one client in a ring of three, and the current virtual time."""
     net = formed(MEMBERS, settings=SETTINGS)
     program = net.connect(ME, 1000)
     assert program.client == CLIENT
@@ -254,13 +255,13 @@ def prepared() -> tuple[Executive, float]:
 
 
 class Side:
-    """A driver at a standing clock, with an ear."""
+    """One side of the comparison: a driver with a manual clock and a recording client."""
 
     def __init__(self, transport: Wire) -> None:
         self.executive, self.now = prepared()
         self.transport = transport
         self.log: list[tuple[str, int, str]] = []
-        self.ear = Ear()
+        self.client = RecordingClient()
         self.driver = Driver(
             lambda buffers: self.executive,
             transport,
@@ -270,8 +271,8 @@ class Side:
         )
         self.timing = self.driver._timing
         server = self.driver._server
-        server.connections[CLIENT] = cast(Any, self.ear)
-        # Not started: it listens to nobody, but may be told to wait.
+        server.connections[CLIENT] = cast(Any, self.client)
+        # The server is not started, but the driver may still pause its watcher.
         server._clients_watcher = ManualLoop().io(-1, 0)
         server._clients_watcher.start(lambda: None)
 
@@ -279,8 +280,8 @@ class Side:
         return self.now
 
     def arrive(self) -> None:
-        """Everything that has been fed is received."""
-        while self.transport.holds_some() or self.transport.own_frames:
+        """Let the driver receive all frames that have been fed."""
+        while self.transport.has_frames() or self.transport.own_frames:
             self.driver.runner.network_ready()
             self.transport.collect()
 
@@ -312,7 +313,7 @@ class Side:
             "queue": [list(core.q_new), list(core.q_trans)],
             "stats": core.stats,
             "timer": self.executive.next_timer(),
-            "heard": self.ear.heard,
+            "heard": self.client.received,
             "log": self.log,
             "holds": self.timing.token.token_hold_us.counts,
             "frames": self.timing.loop.frames_per_receive.counts,
@@ -323,7 +324,7 @@ class Side:
 
 
 def fuzz(data: bytes) -> None:
-    """Both have sent, told and become the same."""
+    """Assert that both sides send the same frames, deliver the same events and reach the same state."""
     datagrams, lists = Side(Socketed()), Side(Listed())
     try:
         fed = 0
@@ -338,7 +339,7 @@ def fuzz(data: bytes) -> None:
 
 
 def _take(sides: tuple[Side, Side], step: Step, fed: int) -> int:
-    """How many frames wait afterwards."""
+    """Apply a step to both sides, and return the number of frames that are still waiting."""
     frame: bytes | None = None
     arrives = bool(step.what & How.PASS_TIME)
     if not step.what & (How.PASS_TIME | How.SUBMIT):
@@ -364,20 +365,20 @@ def _compare(datagrams: Side, lists: Side) -> None:
 
 
 def token(seq: int, token_seq: int, aru: int) -> bytes:
-    """From the one before us, its numbers differences to ours."""
+    """Return a token from the previous node. Its numbers are offsets from the receiver's."""
     header = wire.header(FrameType.ORF_TOKEN, 1)
     numbers = seq & 0xFF, token_seq & 0xFF, aru & 0xFF
     return wire.OrfToken(header, *numbers, 0, RING, 0, 0, 0, ()).pack()
 
 
 def message(seq: int, size: int) -> bytes:
-    """Of a member, likewise."""
+    """Return a multicast frame from a member. Its sequence number is an offset from the receiver's."""
     head = wire.pack_mcast_header(wire.Encapsulated.PLAIN, 1, seq & 0xFF, 0, RING, 0)
     return head + bytes(PACKET_HEAD.size) + bytes(size)
 
 
 def seeds() -> Sequence[bytes]:
-    """Tokens that go round, with messages before and behind them, super-packets, with ours to be sent."""
+    """Return token rotations mixed with received messages and with messages to send."""
     ours, now = How.RING | How.NUMBERS | How.MEMBER, ARRIVE
     again = Step(ours | now, 0, token(0, 1, 0))
     later = Step(How.PASS_TIME, 1, b"")
@@ -406,7 +407,6 @@ mutate: Mutation = mutation_of(lambda step: fields(step.data), _SEEDS)
 
 
 def inputs() -> SearchStrategy[bytes]:
-    """Frames from the layouts, and spoilt good ones."""
     from hypothesis import strategies as st
 
     from tests.fuzz.strategies import damaged, mixed, step, step_lists
