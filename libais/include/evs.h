@@ -19,9 +19,8 @@ extern "C" {
 
 typedef uint64_t evs_handle_t;
 
-/*
- * The first three all give total order. A safe message is delivered only after every member has received it.
- */
+/* The first three all give total order. A safe message is delivered only after every member has received
+ * it. */
 typedef enum { EVS_TYPE_UNORDERED, EVS_TYPE_FIFO, EVS_TYPE_AGREED, EVS_TYPE_SAFE } evs_guarantee_t;
 
 #define TOTEMIP_ADDRLEN (sizeof(struct in6_addr))
@@ -39,11 +38,9 @@ struct evs_ring_id {
 /* `msg` is valid only until the callback returns. */
 typedef void (*evs_deliver_fn_t)(hdb_handle_t handle, unsigned int nodeid, const void *msg, size_t msg_len);
 
-/*
- * Each membership change causes two calls with the same ring id. The first reports the transitional
+/* Each membership change causes two calls with the same ring id. The first reports the transitional
  * configuration (the members that come from this node's old ring), the second the regular configuration (all
- * members of the new ring).
- */
+ * members of the new ring). */
 typedef void (*evs_confchg_fn_t)(hdb_handle_t handle, const unsigned int *member_list,
                                  size_t member_list_entries, const unsigned int *left_list,
                                  size_t left_list_entries, const unsigned int *joined_list,
@@ -76,9 +73,7 @@ cs_error_t evs_mcast_joined(evs_handle_t handle, evs_guarantee_t guarantee, cons
 cs_error_t evs_mcast_groups(evs_handle_t handle, evs_guarantee_t guarantee, const struct evs_group *groups,
                             size_t group_cnt, const struct iovec *iovec, unsigned int iov_len);
 
-/*
- * *member_list_entries is the capacity of member_list on input, and the number of entries stored on output.
- */
+/* *member_list_entries is the capacity of member_list on input, and the number of entries stored on output. */
 cs_error_t evs_membership_get(evs_handle_t handle, unsigned int *local_nodeid, unsigned int *member_list,
                               size_t *member_list_entries);
 

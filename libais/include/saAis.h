@@ -45,15 +45,12 @@ typedef struct {
     SaUint8T value[SA_MAX_NAME_LENGTH];
 } SaNameT;
 
-/*
- * Conversions between SaNameT and C strings, as in OpenSAF. Extended (longer) names are not supported: every
- * call rejects a name that saAisNameLend() made from a longer string.
- */
+/* Conversions between SaNameT and C strings, as in OpenSAF. Extended (longer) names are not supported: every
+ * call rejects a name that saAisNameLend() made from a longer string. */
 #define SA_MAX_UNEXTENDED_NAME_LENGTH SA_MAX_NAME_LENGTH
 void saAisNameLend(SaConstStringT value, SaNameT *name);
-/*
- * Return the name as a string. An unterminated name is copied; the copy lasts until the thread's next call.
- */
+/* Return the name as a string. An unterminated name is copied; the copy lasts until the thread's next
+ * call. */
 SaConstStringT saAisNameBorrow(const SaNameT *name);
 
 typedef struct {

@@ -221,11 +221,9 @@ typedef SaAmfRedundancyModelT saAmfRedundancyModelT;
 typedef SaAmfCompCapabilityModelT saAmfCompCapabilityModelT;
 #endif
 
-/*
- * ------------------------------------------------------------------ callbacks
+/* ------------------------------------------------------------------ callbacks
  *
- * Answer a callback that has an invocation with saAmfResponse(), inside the callback or later.
- */
+ * Answer a callback that has an invocation with saAmfResponse(), inside the callback or later. */
 
 typedef void (*SaAmfHealthcheckCallbackT)(SaInvocationT invocation, const SaNameT *compName,
                                           SaAmfHealthcheckKeyT *healthcheckKey);
@@ -304,11 +302,9 @@ SaAisErrorT saAmfHAStateGet(SaAmfHandleT amfHandle, const SaNameT *compName, con
 SaAisErrorT saAmfCSIQuiescingComplete(SaAmfHandleT amfHandle, SaInvocationT invocation, SaAisErrorT error);
 SaAisErrorT saAmfResponse(SaAmfHandleT amfHandle, SaInvocationT invocation, SaAisErrorT error);
 
-/*
- * With SA_TRACK_CURRENT the members are stored in notificationBuffer, or passed to the callback if it is
+/* With SA_TRACK_CURRENT the members are stored in notificationBuffer, or passed to the callback if it is
  * NULL. If its `notification` is NULL, the library allocates the array; release that with
- * saAmfProtectionGroupNotificationFree().
- */
+ * saAmfProtectionGroupNotificationFree(). */
 SaAisErrorT saAmfProtectionGroupTrack(SaAmfHandleT amfHandle, const SaNameT *csiName, SaUint8T trackFlags,
                                       SaAmfProtectionGroupNotificationBufferT *notificationBuffer);
 SaAisErrorT saAmfProtectionGroupTrackStop(SaAmfHandleT amfHandle, const SaNameT *csiName);
@@ -321,12 +317,10 @@ SaAisErrorT saAmfComponentErrorReport(SaAmfHandleT amfHandle, const SaNameT *com
 SaAisErrorT saAmfComponentErrorClear(SaAmfHandleT amfHandle, const SaNameT *compName,
                                      SaNtfIdentifierT ntfIdentifier);
 
-/*
- * ------------------------------------------------------------------ B.03 and B.04
+/* ------------------------------------------------------------------ B.03 and B.04
  *
  * These functions behave like those of B.02. Containers and notifications are not supported, and every member
- * of a protection group is reported as ready for assignment.
- */
+ * of a protection group is reported as ready for assignment. */
 
 #ifndef LIBAIS_AMF_OPENAIS
 

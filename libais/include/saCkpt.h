@@ -24,11 +24,9 @@ typedef SaUint64T SaCkptSectionIterationHandleT; /* an iteration over sections *
 
 /* ------------------------------------------------------------------ checkpoints */
 
-/*
- * Choose one WR flag. A write returns when all replicas have the data (ALL_REPLICAS), or when the active
+/* Choose one WR flag. A write returns when all replicas have the data (ALL_REPLICAS), or when the active
  * replica has it (ACTIVE_REPLICA); WEAK also permits partial writes. Add COLLOCATED to let programs choose
- * the active replica.
- */
+ * the active replica. */
 #define SA_CKPT_WR_ALL_REPLICAS 0x1
 #define SA_CKPT_WR_ACTIVE_REPLICA 0x2
 #define SA_CKPT_WR_ACTIVE_REPLICA_WEAK 0x4
@@ -96,10 +94,8 @@ typedef enum {
 
 typedef SaUint64T SaOffsetT;
 
-/*
- * One element of a read or write. If dataBuffer is NULL in a read, the library allocates it; the caller frees
- * it.
- */
+/* One element of a read or write. If dataBuffer is NULL in a read, the library allocates it; the caller frees
+ * it. */
 typedef struct {
     SaCkptSectionIdT sectionId;
     void *dataBuffer;
@@ -179,10 +175,8 @@ SaAisErrorT saCkptCheckpointSynchronizeAsync(SaCkptCheckpointHandleT checkpointH
 
 /* ------------------------------------------------------------------ freeing library memory */
 
-/*
- * Free a generated section id. Programs that requested version B.02 must also free the ids that an iteration
- * returns. With B.01, those ids belong to the library and stay valid until the iteration is finalized.
- */
+/* Free a generated section id. Programs that requested version B.02 must also free the ids that an iteration
+ * returns. With B.01, those ids belong to the library and stay valid until the iteration is finalized. */
 SaAisErrorT saCkptSectionIdFree(SaCkptCheckpointHandleT checkpointHandle, SaUint8T *id);
 
 /* Free a dataBuffer that saCkptCheckpointRead() allocated. */

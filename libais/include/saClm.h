@@ -73,10 +73,8 @@ SaAisErrorT saClmSelectionObjectGet(SaClmHandleT clmHandle, SaSelectionObjectT *
 SaAisErrorT saClmDispatch(SaClmHandleT clmHandle, SaDispatchFlagsT dispatchFlags);
 SaAisErrorT saClmFinalize(SaClmHandleT clmHandle);
 
-/*
- * With SA_TRACK_CURRENT all members are stored in notificationBuffer, or passed to the callback if it is
- * NULL. If its `notification` is NULL, the library allocates the array; release that with free().
- */
+/* With SA_TRACK_CURRENT all members are stored in notificationBuffer, or passed to the callback if it is
+ * NULL. If its `notification` is NULL, the library allocates the array; release that with free(). */
 SaAisErrorT saClmClusterTrack(SaClmHandleT clmHandle, SaUint8T trackFlags,
                               SaClmClusterNotificationBufferT *notificationBuffer);
 SaAisErrorT saClmClusterTrackStop(SaClmHandleT clmHandle);

@@ -104,10 +104,8 @@ SaAisErrorT saLckResourceUnlock(SaLckLockIdT lockId, SaTimeT timeout);
 SaAisErrorT saLckResourceUnlockAsync(SaInvocationT invocation, SaLckLockIdT lockId);
 SaAisErrorT saLckLockPurge(SaLckResourceHandleT lockResourceHandle);
 
-/*
- * Get the lock's fencing token (an aisexec extension): a number higher than that of every lock granted
- * earlier. An external resource that rejects lower tokens is safe from writes by former holders.
- */
+/* Get the lock's fencing token (an aisexec extension): a number higher than that of every lock granted
+ * earlier. An external resource that rejects lower tokens is safe from writes by former holders. */
 SaAisErrorT aisLckNumberGet(SaLckLockIdT lockId, SaUint64T *number);
 
 #ifdef __cplusplus

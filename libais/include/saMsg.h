@@ -36,9 +36,7 @@ typedef SaUint32T SaMsgQueueOpenFlagsT;
 
 typedef struct {
     SaMsgQueueCreationFlagsT creationFlags;
-    /*
-     * capacity in bytes per priority; 0 accepts no messages
-     */
+    /* capacity in bytes per priority; 0 accepts no messages */
     SaSizeT size[SA_MSG_MESSAGE_LOWEST_PRIORITY + 1];
     SaTimeT retentionTime;                            /* how long a closed, non-persistent queue is kept */
 } SaMsgQueueCreationAttributesT;
@@ -168,10 +166,8 @@ SaAisErrorT saMsgQueueGroupInsert(SaMsgHandleT msgHandle, const SaNameT *queueGr
 SaAisErrorT saMsgQueueGroupRemove(SaMsgHandleT msgHandle, const SaNameT *queueGroupName, const SaNameT *queueName);
 SaAisErrorT saMsgQueueGroupDelete(SaMsgHandleT msgHandle, const SaNameT *queueGroupName);
 
-/*
- * With SA_TRACK_CURRENT the members are stored in notificationBuffer, if given. If its `notification` is
- * NULL, the library allocates the array; release that with saMsgQueueGroupNotificationFree().
- */
+/* With SA_TRACK_CURRENT the members are stored in notificationBuffer, if given. If its `notification` is
+ * NULL, the library allocates the array; release that with saMsgQueueGroupNotificationFree(). */
 SaAisErrorT saMsgQueueGroupTrack(SaMsgHandleT msgHandle, const SaNameT *queueGroupName, SaUint8T trackFlags,
                                  SaMsgQueueGroupNotificationBufferT *notificationBuffer);
 SaAisErrorT saMsgQueueGroupTrackStop(SaMsgHandleT msgHandle, const SaNameT *queueGroupName);
@@ -182,10 +178,8 @@ SaAisErrorT saMsgMessageSend(SaMsgHandleT msgHandle, const SaNameT *destination,
 SaAisErrorT saMsgMessageSendAsync(SaMsgHandleT msgHandle, SaInvocationT invocation, const SaNameT *destination,
                                   const SaMsgMessageT *message, SaMsgAckFlagsT ackFlags);
 
-/*
- * Receive into message->data, a buffer of message->size bytes. If it is NULL, the library allocates one;
- * release that with saMsgMessageDataFree(). message->senderName and sendTime are filled unless NULL.
- */
+/* Receive into message->data, a buffer of message->size bytes. If it is NULL, the library allocates one;
+ * release that with saMsgMessageDataFree(). message->senderName and sendTime are filled unless NULL. */
 SaAisErrorT saMsgMessageGet(SaMsgQueueHandleT queueHandle, SaMsgMessageT *message, SaTimeT *sendTime,
                             SaMsgSenderIdT *senderId, SaTimeT timeout);
 SaAisErrorT saMsgMessageDataFree(SaMsgHandleT msgHandle, void *data);

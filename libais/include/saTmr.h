@@ -28,10 +28,8 @@ typedef struct {
     SaTimeT timerPeriodDuration; /* 0: a one-shot timer, deleted when its callback returns */
 } SaTmrTimerAttributesT;
 
-/*
- * expirationCount is the number of expirations since the timer was started or rescheduled. Expirations that
- * were not dispatched in time are merged into one callback.
- */
+/* expirationCount is the number of expirations since the timer was started or rescheduled. Expirations that
+ * were not dispatched in time are merged into one callback. */
 typedef void (*SaTmrTimerExpiredCallbackT)(SaTmrTimerIdT timerId, const void *timerData,
                                            SaUint64T expirationCount);
 

@@ -96,9 +96,7 @@ static char **parse_option(const struct syntax *known, char **words, const char 
         if (word[0] != '-' || word[1] == 0)
             exec_python();
         one = find_letter(known, word[1]);
-        /*
-         * combined short options
-         */
+        /* combined short options */
         if (word[2] != 0 && !has_value(one->option) && one->option != PROMOTION) {
             word[1] = '-';
             *--words = word + 1;
@@ -169,9 +167,8 @@ static const char *call_attribute(enum keep what, enum scope scope, const char *
 
 /* ------------------------------------------------------------------ crm_attribute, crm_master, attrd_updater */
 
-/*
- * Set, delete or print an attribute. The value is printed between `shown` and `end` unless --quiet is given.
- */
+/* Set, delete or print an attribute. The value is printed between `shown` and `end` unless --quiet is
+ * given. */
 static int run_attribute(const char **found, enum scope scope, const char *name, const char *shown, const char *end)
 {
     const char *node = found[NODE] != NULL ? found[NODE] : "", *value;

@@ -215,9 +215,8 @@ SaAisErrorT amf_initialize_with(amf_group_adapter *adapter, SaAmfHandleT *handle
     return result;
 }
 
-/*
- * Programs linked against OpenAIS bind to its version of saAmfInitialize; newly linked ones get this default.
- */
+/* Programs linked against OpenAIS bind to its version of saAmfInitialize; newly linked ones get this
+ * default. */
 SaAisErrorT amf_initialize(SaAmfHandleT *amfHandle, const SaAmfCallbacksT *amfCallbacks, SaVersionT *version);
 __asm__(".symver amf_initialize, saAmfInitialize@@SA_AMF_B.02.01");
 

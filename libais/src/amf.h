@@ -33,10 +33,8 @@ SaAisErrorT amf_track_stop(uint64_t handle, const SaNameT *csi);
 /* Read the component name from the environment. Return NOT_EXIST if it is unset, empty or too long. */
 SaAisErrorT amf_own_name(SaNameT *name);
 
-/*
- * Copy `listed` protection group members out of a notice or response into a new array with one spare entry,
- * which the caller frees. Return NULL if the input is too short or memory is exhausted.
- */
+/* Copy `listed` protection group members out of a notice or response into a new array with one spare entry,
+ * which the caller frees. Return NULL if the input is too short or memory is exhausted. */
 struct amf_member *amf_members(const void *from, size_t size, uint32_t listed);
 
 #endif

@@ -7,8 +7,6 @@
 
 typedef SaAmfProtectionGroupNotificationT_4 notification_4;
 
-/* ------------------------------------------------------------------ protection groups */
-
 static void widen(notification_4 *to, const SaAmfProtectionGroupNotificationBufferT *from)
 {
     for (SaUint32T i = 0; i < from->numberOfItems; i++) {
@@ -79,12 +77,8 @@ SaAisErrorT saAmfProtectionGroupNotificationFree_4(SaAmfHandleT amfHandle,
     return saAmfProtectionGroupNotificationFree(amfHandle, (void *)notification);
 }
 
-/* ------------------------------------------------------------------ library life cycle */
-
-/*
- * Convert a later callback table to B.02's. The container and attribute-change callbacks are dropped:
- * containers are not supported, and attributes change only with an assignment.
- */
+/* Convert a later callback table to B.02's. The container and attribute-change callbacks are dropped:
+ * containers are not supported, and attributes change only with an assignment. */
 #define CALLBACKS_OF(later)                                                                                            \
     ((later) == NULL ? NULL                                                                                            \
                      : &(SaAmfCallbacksT){                                                                             \
@@ -112,8 +106,6 @@ SaAisErrorT saAmfInitialize_o4(SaAmfHandleT *amfHandle, const SaAmfCallbacksT_o4
 {
     return amf_initialize_with(adapt_group_callback, amfHandle, CALLBACKS_OF(amfCallbacks), version);
 }
-
-/* ------------------------------------------------------------------ calls with notification ids */
 
 static SaAisErrorT clear_notification_id(SaAisErrorT result, SaNtfCorrelationIdsT *ids)
 {

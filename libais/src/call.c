@@ -43,9 +43,8 @@ static SaAisErrorT may_send(struct ais_connection *c, enum ais_limit limit)
     return level > 0 && level <= (int32_t)limit ? SA_AIS_ERR_TRY_AGAIN : SA_AIS_OK;
 }
 
-/*
- * Write a request to the ring. *ticket gets its response's sequence number; pass NULL if it has no response.
- */
+/* Write a request to the ring. *ticket gets its response's sequence number; pass NULL if it has no
+ * response. */
 static SaAisErrorT post(struct ais_connection *c, const struct iovec *parts, int count,
                         enum ais_limit limit, unsigned *ticket)
 {

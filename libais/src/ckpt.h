@@ -15,10 +15,8 @@ struct ckpt_service {
     SaCkptCallbacksT callbacks;
 };
 
-/*
- * The object behind a SaCkptCheckpointHandleT, owned by the service. During an asynchronous open the program
- * does not have the handle yet.
- */
+/* The object behind a SaCkptCheckpointHandleT, owned by the service. During an asynchronous open the program
+ * does not have the handle yet. */
 struct ckpt_checkpoint {
     struct ais_object object;
     uint32_t number; /* identifies the checkpoint in requests to the daemon */

@@ -13,9 +13,8 @@ static void invalidate(struct ckpt_checkpoint *checkpoint)
 
 /* ------------------------------------------------------------------ open */
 
-/*
- * Create a checkpoint object with a reference for the caller. Consumes the caller's reference to the service.
- */
+/* Create a checkpoint object with a reference for the caller. Consumes the caller's reference to the
+ * service. */
 static struct ckpt_checkpoint *new_checkpoint(struct ckpt_service *service, SaAisErrorT *result)
 {
     struct ckpt_checkpoint *checkpoint =

@@ -1,7 +1,5 @@
-/*
- * Iteration over sections. Sections are fetched in batches, which stay in memory until the iteration is
- * finalized because programs keep pointers to the section ids.
- */
+/* Iteration over sections. Sections are fetched in batches, which stay in memory until the iteration is
+ * finalized because programs keep pointers to the section ids. */
 #include <stdlib.h>
 #include <string.h>
 

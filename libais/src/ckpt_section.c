@@ -145,8 +145,6 @@ SaAisErrorT saCkptSectionExpirationTimeSet(SaCkptCheckpointHandleT checkpointHan
     return call_section(checkpointHandle, CKPT_REQUEST_EXPIRATION_TIME_SET, sectionId, expirationTime);
 }
 
-/* ------------------------------------------------------------------ freeing library memory */
-
 static SaAisErrorT free_allocated(SaCkptCheckpointHandleT handle, void *memory)
 {
     struct ckpt_checkpoint *checkpoint;

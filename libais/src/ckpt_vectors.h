@@ -22,10 +22,8 @@ SaAisErrorT ckpt_check_ids(const SaCkptIOVectorElementT *elements, uint32_t coun
 SaAisErrorT ckpt_transfer_begin(struct ckpt_transfer *transfer, enum ckpt_request what);
 void ckpt_transfer_end(struct ckpt_transfer *transfer);
 
-/*
- * Build the next request from unfinished elements, with at most `room` bytes of data, and return its number
- * of parts. An element is split only if it does not fit into a request by itself.
- */
+/* Build the next request from unfinished elements, with at most `room` bytes of data, and return its number
+ * of parts. An element is split only if it does not fit into a request by itself. */
 int ckpt_transfer_next(struct ckpt_transfer *transfer, SaSizeT room);
 
 struct ckpt_vector *ckpt_transfer_vectors(const struct ckpt_transfer *transfer);

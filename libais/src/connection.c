@@ -21,8 +21,6 @@
 static pthread_mutex_t all_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct ais_connection *all;
 
-/* ------------------------------------------------------------------ time */
-
 SaTimeT ais_now(void)
 {
     struct timespec now;
@@ -50,8 +48,6 @@ int ais_ms_left(SaTimeT deadline, int at_most)
     left = (deadline - ais_now() + 999999) / 1000000;
     return left <= 0 ? 0 : left < at_most ? (int)left : at_most;
 }
-
-/* ------------------------------------------------------------------ state */
 
 SaAisErrorT ais_usable(const struct ais_connection *c)
 {
@@ -93,8 +89,6 @@ size_t ais_message_max(const struct ais_connection *c)
 {
     return c->message_max;
 }
-
-/* ------------------------------------------------------------------ disconnecting */
 
 void ais_shut(struct ais_connection *c)
 {
@@ -162,8 +156,6 @@ void ais_disconnect(struct ais_connection *c)
     close_rings(c);
     free(c);
 }
-
-/* ------------------------------------------------------------------ fork */
 
 void ais_connections_lock(void)
 {

@@ -1,8 +1,7 @@
-/*
- * Event dispatch. The daemon writes each event to the event ring and then one notification byte to the
+/* Event dispatch. The daemon writes each event to the event ring and then one notification byte to the
  * socket. An event is consumed only after its byte has arrived, and the byte is read before the callback runs
- * unless more events are pending. So the descriptor is readable exactly while there are events to dispatch.
- */
+ * unless more events are pending. So the descriptor is readable exactly while there are events to
+ * dispatch. */
 #define _GNU_SOURCE
 #include "connection.h"
 
@@ -133,9 +132,8 @@ enum mode {
     ONE_BLOCKING, /* wait for one event */
 };
 
-/*
- * Dispatch events. Return TRY_AGAIN if there was none, and BAD_HANDLE if the connection was shut meanwhile.
- */
+/* Dispatch events. Return TRY_AGAIN if there was none, and BAD_HANDLE if the connection was shut
+ * meanwhile. */
 static SaAisErrorT dispatch(struct ais_connection *c, enum mode mode, ais_event_fn *handle, void *context,
                             int *handled)
 {

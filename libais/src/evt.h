@@ -22,10 +22,8 @@ struct evt_service {
     struct evt_fetched *fetched; /* events whose callbacks are still to run */
 };
 
-/*
- * The object behind a SaEvtChannelHandleT, owned by the service. The daemon identifies the channel by the
- * same handle. During an asynchronous open the program does not have the handle yet.
- */
+/* The object behind a SaEvtChannelHandleT, owned by the service. The daemon identifies the channel by the
+ * same handle. During an asynchronous open the program does not have the handle yet. */
 struct evt_channel {
     struct ais_object object;
     SaInvocationT invocation;

@@ -9,8 +9,6 @@ static void invalidate(struct evt_channel *channel)
     ais_owned_remove(channel);
 }
 
-/* ------------------------------------------------------------------ open */
-
 /* Create a channel object with a reference for the caller. Consumes the caller's reference to the service. */
 static struct evt_channel *new_channel(struct evt_service *service, SaEvtChannelOpenFlagsT flags, SaAisErrorT *result)
 {
@@ -128,8 +126,6 @@ int evt_on_opened(struct evt_service *service, const struct evt_opened_notice *n
     ais_handle_put(channel);
     return 1;
 }
-
-/* ------------------------------------------------------------------ close and unlink */
 
 SaAisErrorT saEvtChannelClose(SaEvtChannelHandleT channelHandle)
 {

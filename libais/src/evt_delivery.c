@@ -4,10 +4,8 @@
 
 #include "evt.h"
 
-/*
- * The limit in bytes for events sent without a response. They share the request ring with other threads'
- * requests.
- */
+/* The limit in bytes for events sent without a response. They share the request ring with other threads'
+ * requests. */
 #define UNANSWERED_MAX (256 * 1024)
 
 /* The limit in bytes for one batch of fetched events. A larger event is fetched alone. */
@@ -32,11 +30,9 @@ static SaAisErrorT publish(struct evt_service *service, struct iovec *parts, int
     return SA_AIS_OK;
 }
 
-/*
- * Publish an event, with `publishing` held. While reserved ids remain, the library assigns the id and needs
+/* Publish an event, with `publishing` held. While reserved ids remain, the library assigns the id and needs
  * no response. It still waits for one after UNANSWERED_MAX bytes, so that the daemon keeps up, and for every
- * retained event, because the daemon may have no room to retain it.
- */
+ * retained event, because the daemon may have no room to retain it. */
 static SaAisErrorT publish_locked(struct evt_service *service, struct iovec *parts, int count, size_t size)
 {
     struct evt_publish_request *request = parts[0].iov_base;

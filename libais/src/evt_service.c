@@ -36,10 +36,8 @@ static int on_notice(void *context, const void *notice, size_t size)
     return handle_notice(context, notice, size, 1);
 }
 
-/*
- * Fetch events in batches only if this is the sole dispatching thread. Otherwise a slow callback would delay
- * events that other threads could handle.
- */
+/* Fetch events in batches only if this is the sole dispatching thread. Otherwise a slow callback would delay
+ * events that other threads could handle. */
 static int on_notice_batched(void *context, const void *notice, size_t size)
 {
     struct evt_service *service = context;

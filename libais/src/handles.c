@@ -142,8 +142,6 @@ int ais_handle_remove(void *object)
     return found;
 }
 
-/* ------------------------------------------------------------------ owned objects */
-
 static void destroy_owned(struct ais_object *object)
 {
     if (object->clean != NULL)

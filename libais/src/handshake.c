@@ -1,6 +1,5 @@
-/*
- * Connecting to the daemon: open its abstract socket, exchange one request and response, and map three rings.
- */
+/* Connecting to the daemon: open its abstract socket, exchange one request and response, and map three
+ * rings. */
 #define _GNU_SOURCE
 #include "connection.h"
 

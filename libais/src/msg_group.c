@@ -4,8 +4,6 @@
 
 #include "msg.h"
 
-/* ------------------------------------------------------------------ groups */
-
 SaAisErrorT saMsgQueueGroupCreate(SaMsgHandleT msgHandle, const SaNameT *queueGroupName,
                                   SaMsgQueueGroupPolicyT queueGroupPolicy)
 {
@@ -47,8 +45,6 @@ SaAisErrorT saMsgQueueGroupDelete(SaMsgHandleT msgHandle, const SaNameT *queueGr
 
     return msg_call_named(msgHandle, MSG_REQUEST_GROUP_DELETE, queueGroupName, &response, sizeof response);
 }
-
-/* ------------------------------------------------------------------ tracking */
 
 /* Items are copied with memcpy() because data in a ring is not aligned. */
 static void copy_notifications(SaMsgQueueGroupNotificationT *to, const void *from, uint32_t count)

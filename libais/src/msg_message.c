@@ -17,9 +17,8 @@ static SaAisErrorT check_message(const SaMsgMessageT *message)
     return message->size > MSG_DATA_MAX ? SA_AIS_ERR_TOO_BIG : SA_AIS_OK;
 }
 
-/*
- * Fill `parts` with the request, sender name and data. `head` points to the message header inside `request`.
- */
+/* Fill `parts` with the request, sender name and data. `head` points to the message header inside
+ * `request`. */
 static void pack(struct iovec parts[PARTS], void *request, size_t size, struct msg_message *head,
                  const SaMsgMessageT *message)
 {
@@ -189,10 +188,9 @@ static SaAisErrorT parse_response(const struct receiver *to, SaAisErrorT result,
     return fill(to, &head, (const char *)response + sizeof head);
 }
 
-/*
- * Send a request whose response is a message, and wait on a separate connection if none is available yet.
- * Only the daemon enforces the timeout: if the library gave up first, a late response would lose the message.
- */
+/* Send a request whose response is a message, and wait on a separate connection if none is available yet.
+ * Only the daemon enforces the timeout: if the library gave up first, a late response would lose the
+ * message. */
 static SaAisErrorT receive(struct msg_service *service, const struct iovec *parts, int count,
                            const struct receiver *to)
 {

@@ -5,8 +5,6 @@
 
 #define OPEN_FLAGS (SA_MSG_QUEUE_CREATE | SA_MSG_QUEUE_RECEIVE_CALLBACK | SA_MSG_QUEUE_EMPTY)
 
-/* ------------------------------------------------------------------ open */
-
 static SaAisErrorT check_open(const SaNameT *name, const SaMsgQueueCreationAttributesT *attributes,
                               SaMsgQueueOpenFlagsT flags)
 {
@@ -114,8 +112,6 @@ int msg_on_opened(struct msg_service *service, const struct msg_opened_notice *n
     return 1;
 }
 
-/* ------------------------------------------------------------------ by handle */
-
 SaAisErrorT saMsgQueueClose(SaMsgQueueHandleT queueHandle)
 {
     struct msg_queue_request request = {.id = MSG_REQUEST_QUEUE_CLOSE, .queue = queueHandle};
@@ -169,8 +165,6 @@ SaAisErrorT saMsgQueueCapacityThresholdsGet(SaMsgQueueHandleT queueHandle, SaMsg
     memcpy(thresholds->capacityAvailable, response.thresholds.available, sizeof thresholds->capacityAvailable);
     return result;
 }
-
-/* ------------------------------------------------------------------ by name */
 
 SaAisErrorT saMsgQueueUnlink(SaMsgHandleT msgHandle, const SaNameT *queueName)
 {

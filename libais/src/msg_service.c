@@ -101,8 +101,6 @@ SaAisErrorT saMsgFinalize(SaMsgHandleT msgHandle)
     return ais_service_finalize(&TYPE, msgHandle);
 }
 
-/* ------------------------------------------------------------------ calls */
-
 static SaAisErrorT call(const struct msg_service *service, void *request, size_t size, void *response,
                         size_t response_size)
 {
@@ -146,8 +144,6 @@ SaAisErrorT msg_call_named(SaMsgHandleT handle, enum msg_request id, const SaNam
     ais_set_name(&request.name, name);
     return msg_call(handle, &request, sizeof request, response, response_size);
 }
-
-/* ------------------------------------------------------------------ limits and memory */
 
 SaAisErrorT saMsgLimitGet(SaMsgHandleT msgHandle, SaMsgLimitIdT limitId, SaLimitValueT *limitValue)
 {

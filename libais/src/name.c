@@ -7,10 +7,8 @@ void saAisNameLend(SaConstStringT value, SaNameT *name)
 {
     size_t length = strnlen(value, SA_MAX_NAME_LENGTH + 1);
 
-    /*
-     * An overlong name keeps an invalid length, which all calls reject: truncated, it could equal another
-     * name.
-     */
+    /* An overlong name keeps an invalid length, which all calls reject: truncated, it could equal another
+     * name. */
     name->length = (SaUint16T)length;
     if (length > SA_MAX_NAME_LENGTH)
         length = SA_MAX_NAME_LENGTH;

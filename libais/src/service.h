@@ -40,10 +40,8 @@ SaAisErrorT ais_service_selection_object(const struct ais_service_type *type, ui
 SaAisErrorT ais_service_dispatch(const struct ais_service_type *type, uint64_t handle, SaDispatchFlagsT flags);
 SaAisErrorT ais_service_finalize(const struct ais_service_type *type, uint64_t handle);
 
-/*
- * Return the timeout to use for a response from the daemon: 10 s if `timeout` is below 1 ms. OpenAIS ignored
- * these timeouts, so its programs pass 0 (LVM's clvmd passes 10 ns) and expect to wait.
- */
+/* Return the timeout to use for a response from the daemon: 10 s if `timeout` is below 1 ms. OpenAIS ignored
+ * these timeouts, so its programs pass 0 (LVM's clvmd passes 10 ns) and expect to wait. */
 SaTimeT ais_effective_timeout(SaTimeT timeout);
 
 /* Send a single-buffer request whose response is only a header. The timeout is ais_effective_timeout(). */
@@ -54,10 +52,8 @@ int ais_is_name(const SaNameT *name);
 /* Copy a valid name into zeroed memory. */
 void ais_set_name(SaNameT *to, const SaNameT *from);
 
-/*
- * Validate the arguments of saXxxTrack(): return OK, BAD_FLAGS, INVALID_PARAM or INIT. `buffer` is the
- * program's notification buffer or NULL; `list` is that buffer's array of `items` entries, or NULL.
- */
+/* Validate the arguments of saXxxTrack(): return OK, BAD_FLAGS, INVALID_PARAM or INIT. `buffer` is the
+ * program's notification buffer or NULL; `list` is that buffer's array of `items` entries, or NULL. */
 SaAisErrorT ais_check_track(SaUint8T flags, int has_callback, const void *buffer, const void *list, SaUint32T items);
 
 #endif

@@ -53,10 +53,8 @@ static struct tmr_now clocks(void)
     return now;
 }
 
-/*
- * Arm the timerfd for the next expiration. It also becomes readable when the system clock is set, because the
- * deadline must then be recomputed.
- */
+/* Arm the timerfd for the next expiration. It also becomes readable when the system clock is set, because the
+ * deadline must then be recomputed. */
 static void wake_for_next(struct tmr_service *service)
 {
     const int flags = TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET;
@@ -114,9 +112,8 @@ SaAisErrorT saTmrInitialize(SaTmrHandleT *tmrHandle, const SaTmrCallbacksT *time
     return result;
 }
 
-/*
- * Return the service with a new reference, or NULL if the handle is invalid or belongs to a parent process.
- */
+/* Return the service with a new reference, or NULL if the handle is invalid or belongs to a parent
+ * process. */
 static struct tmr_service *get(SaTmrHandleT handle)
 {
     struct tmr_service *service = ais_handle_get(handle, AIS_KIND_TMR);
@@ -220,10 +217,8 @@ static void call_back(struct tmr_service *service, struct tmr_timer *timer)
     ais_handle_put(timer);
 }
 
-/*
- * Run the callbacks of expired timers and return how many ran. Timers that expire meanwhile wait for the next
- * call, so that the loop ends.
- */
+/* Run the callbacks of expired timers and return how many ran. Timers that expire meanwhile wait for the next
+ * call, so that the loop ends. */
 static int dispatch_expired(struct tmr_service *service, int at_most)
 {
     struct tmr_now now = clocks();

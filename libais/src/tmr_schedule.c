@@ -11,8 +11,6 @@ static SaTimeT sum(SaTimeT a, SaTimeT b)
     return __builtin_add_overflow(a, b, &result) ? SA_TIME_MAX : result;
 }
 
-/* ------------------------------------------------------------------ heaps */
-
 int tmr_reserve(struct tmr_schedule *schedule, uint32_t entries)
 {
     uint32_t room = schedule->room > 0 ? schedule->room : ROOM_FIRST;
@@ -81,8 +79,6 @@ void tmr_disarm(struct tmr_schedule *schedule, struct tmr_entry *entry)
         sift(heap, place, heap->entries[heap->count + 1]);
 }
 
-/* ------------------------------------------------------------------ times */
-
 int tmr_are_valid(const SaTmrTimerAttributesT *attributes, const struct tmr_now *now)
 {
     SaTimeT first = attributes->initialExpirationTime, last;
@@ -122,9 +118,8 @@ static SaUint64T uncounted(const struct tmr_entry *entry, const struct tmr_now *
     return entry->attributes.timerPeriodDuration == 0 ? 1 : 1 + late / entry->attributes.timerPeriodDuration;
 }
 
-/*
- * Count the due expirations and set the next. Periods use the monotonic clock, even after an absolute start.
- */
+/* Count the due expirations and set the next. Periods use the monotonic clock, even after an absolute
+ * start. */
 static void advance(struct tmr_entry *entry, const struct tmr_now *now)
 {
     SaTimeT period = entry->attributes.timerPeriodDuration;

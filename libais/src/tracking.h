@@ -24,10 +24,8 @@ void ais_tracking_destroy(struct ais_tracking *tracking);
 /* Return whether a notice should be delivered. Call this for every notice, in order. */
 int ais_tracking_wants(struct ais_tracking *tracking, const SaNameT *name, uint64_t number);
 
-/*
- * Allocate a stop record, or return NULL. Call this before the stop request, while NO_MEMORY can still be
- * reported.
- */
+/* Allocate a stop record, or return NULL. Call this before the stop request, while NO_MEMORY can still be
+ * reported. */
 struct ais_stopped *ais_stopped_make(const SaNameT *name);
 
 /* Drop the notices for this name up to number `last`. Takes ownership of `stopped`. */

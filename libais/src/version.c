@@ -1,9 +1,7 @@
 #include "client.h"
 
-/*
- * Releases are incompatible with each other, but versions within a release are backward compatible. The
- * requested minor version is ignored.
- */
+/* Releases are incompatible with each other, but versions within a release are backward compatible. The
+ * requested minor version is ignored. */
 SaAisErrorT ais_version(SaVersionT *version, char release, unsigned char major, unsigned char minor)
 {
     int supported;

@@ -8,10 +8,10 @@
  * Libraries: cmap
  *
  * Handles, process ids and addresses vary between runs and are not printed. Three cases are omitted:
- * * reading a key that was deleted while an iterator points to it (corosync keeps it until the iterator
+ * - reading a key that was deleted while an iterator points to it (corosync keeps it until the iterator
  *   advances)
- * * unknown types (corosync stores an empty value of any type)
- * * deleting totem.config_version (corosync still reads the old value and sends it to the ring)
+ * - unknown types (corosync stores an empty value of any type)
+ * - deleting totem.config_version (corosync still reads the old value and sends it to the ring)
  */
 #include <ctype.h>
 #include <errno.h>
