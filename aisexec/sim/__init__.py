@@ -1,1 +1,1 @@
-"""A whole cluster in one process, on a virtual clock and a faulty virtual network, from a seed."""
+"""The deterministic simulator: a whole cluster in one process, on a virtual clock and a faulty network."""

@@ -1,4 +1,4 @@
-"""python -m aisexec.sim"""
+"""Run `aisexec-sim` as `python -m aisexec.sim`."""
 
 import sys
 

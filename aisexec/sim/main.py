@@ -1,7 +1,7 @@
-"""The command `aisexec-sim`: simulated clusters from seeds, judged, traced, drawn and repeated.
+"""The command `aisexec-sim`: it runs, checks, traces and shrinks simulations.
 
-The only file of the simulator that reads a clock, files or signals: for progress, speed, and to put
-a bound on a run that hangs.  Nothing of it reaches the simulated cluster.
+Real time, files and signals are used only for progress, output and the timeout of a hanging run. They never
+affect the simulated cluster.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ from typing import TextIO
 from aisexec.sim.cluster.history import History
 from aisexec.sim.cluster.run import Result, Simulation, run
 from aisexec.sim.options import (
+    CPU_TIME_LIMIT,
     FAILED,
     INTERRUPTED,
     OK,
-    PATIENCE,
     USAGE,
     USUAL_PROFILE,
     UsageError,
@@ -43,7 +43,7 @@ from aisexec.sim.outcome import Job, Outcome, Totals
 from aisexec.sim.plans.faults import PROFILES
 from aisexec.sim.plans.mutations import MUTATIONS
 from aisexec.sim.plans.plan import VERBS, Plan, parse
-from aisexec.sim.plans.shrink import TRIES_MAX, Shrinker, failure, told
+from aisexec.sim.plans.shrink import TRIES_MAX, Shrinker, failure, summary
 from aisexec.sim.services.registry import SERVICES
 from aisexec.sim.views.picture import svg
 from aisexec.sim.views.picture_page import html
@@ -51,27 +51,26 @@ from aisexec.sim.views.trace import trace
 from aisexec.version import VERSION
 
 CHUNK = 4
-"""The most seeds that a process is given at a time."""
+"""The largest number of seeds that a worker process gets at a time."""
 
 PROGRESS_TERMINAL, PROGRESS_LOG = 0.5, 30.0
-"""Seconds between two lines of progress."""
+"""Seconds between two progress lines."""
 
 GARBAGE = 100_000, 10, 10
-"""When it is collected: the records of a run stay until it is judged, and need not be looked at before."""
+"""High garbage collection thresholds: a run's records stay alive until it has been checked."""
 
 SHRUNKEN_MAX = 3
-"""Failing seeds whose plans are shrunken."""
+"""The number of failing seeds whose plans are shrunk."""
 
 SHRINK_SECONDS = 300.0
-"""Real time after which a plan is not made smaller any more."""
+"""The real-time limit for shrinking one plan."""
 
 
 class OverdueError(RuntimeError):
-    """A run took too much processor time."""
+    """A run exceeded its CPU time limit."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """The command `aisexec-sim`."""
     arguments = build_parser().parse_args(argv)
     before, garbage = signal.signal(signal.SIGTERM, _interrupt), gc.get_threshold()
     gc.set_threshold(*GARBAGE)
@@ -84,7 +83,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         print("aisexec-sim: interrupted", file=sys.stderr)
         return INTERRUPTED
     except BrokenPipeError:
-        # Whoever read the output has seen enough; what is left in the buffer has nowhere to go.
+        # The reader has closed the pipe, so discard the buffered output.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return FAILED
     finally:
@@ -99,26 +98,28 @@ def _interrupt(number: int, frame: FrameType | None) -> None:
 # Runs.
 
 
-def judged(plan: Plan, mutation: str, *, traced: bool = False, patience: float = PATIENCE) -> Result:
-    """Run a plan; whatever goes wrong is in the result."""
+def run_checked(
+    plan: Plan, mutation: str, *, traced: bool = False, patience: float = CPU_TIME_LIMIT
+) -> Result:
+    """Run and check a plan under a CPU time limit. Exceptions are returned in the result."""
 
     def overdue(number: int, frame: FrameType | None) -> None:
-        raise OverdueError(f"more than {patience:g} s of processor time")
+        raise OverdueError(f"more than {patience:g} s of CPU time (--patience)")
 
     signal.signal(signal.SIGPROF, overdue)
     signal.setitimer(signal.ITIMER_PROF, patience)
     try:
         return run(plan, trace=traced, mutation=mutation)
-    except Exception:  # in a checker, or overdue outside the judged code
+    except Exception:  # from a checker, or a timeout outside the code under test
         return Result(plan, History(), crash=traceback.format_exc())
     finally:
         signal.setitimer(signal.ITIMER_PROF, 0)
 
 
 def outcome_of(job: Job, plan: Plan, patience: float, *, traced: bool = False) -> tuple[Outcome, Result]:
-    """Run and measure."""
+    """Run a job and measure its CPU time."""
     begin = time.process_time()
-    result = judged(plan, job.mutation, traced=traced, patience=patience)
+    result = run_checked(plan, job.mutation, traced=traced, patience=patience)
     seconds = time.process_time() - begin
     outcome = Outcome(
         job, result.what, failure(result), len(plan.nodes), result.events, result.virtual, seconds
@@ -127,12 +128,12 @@ def outcome_of(job: Job, plan: Plan, patience: float, *, traced: bool = False) -
 
 
 def work(jobs: Sequence[Job], patience: float) -> list[Outcome]:
-    """What a process is given at a time."""
+    """Run a batch of jobs in a worker process."""
     return [outcome_of(job, job.plan(), patience)[0] for job in jobs]
 
 
 def begin_worker() -> None:
-    """Without a parent there is nobody to work for."""
+    """Initialise a worker process, and make it exit when its parent does."""
     gc.set_threshold(*GARBAGE)
     parent = parent_process()
 
@@ -145,8 +146,8 @@ def begin_worker() -> None:
 
 
 @contextmanager
-def interrupts_put_off() -> Iterator[None]:
-    """Ctrl-C is ours alone: processes begun meanwhile inherit that they do not hear it."""
+def interrupts_blocked() -> Iterator[None]:
+    """Block SIGINT, so that workers started meanwhile inherit the mask and only the parent sees Ctrl-C."""
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     try:
         yield
@@ -157,18 +158,18 @@ def interrupts_put_off() -> Iterator[None]:
 def spread(
     jobs: Iterator[Job], processes: int, patience: float, chunk: int = CHUNK
 ) -> Generator[Outcome, None, None]:
-    """Run jobs, in one process or many; what is under way when the iterator is closed is still ended."""
+    """Run jobs in one or more processes. Closing the iterator waits for the jobs that are running."""
     if processes == 1:
         for job in jobs:
             yield from work([job], patience)
         return
-    # A fresh interpreter, so that nothing of this one is inherited half-done.
+    # Spawn fresh interpreters, so that workers inherit no inconsistent state.
     pool = ProcessPoolExecutor(processes, get_context("spawn"), begin_worker)
     waiting: set[Future[list[Outcome]]] = set()
     try:
         while True:
             while len(waiting) < processes + 1 and (some := list(islice(jobs, chunk))):
-                with interrupts_put_off():
+                with interrupts_blocked():
                     waiting.add(pool.submit(work, some, patience))
             if not waiting:
                 return
@@ -176,13 +177,13 @@ def spread(
             for future in done:
                 yield from future.result()
     except BrokenProcessPool:
-        raise UsageError("a process was killed from outside; out of memory?") from None
+        raise UsageError("a worker process was killed (out of memory?)") from None
     finally:
         pool.shutdown(cancel_futures=True)
 
 
 class Progress:
-    """One line on a terminal, or one every now and then in a log."""
+    """A progress display: one updating line on a terminal, or an occasional line in a log."""
 
     def __init__(self, totals: Totals, stream: TextIO) -> None:
         self._totals = totals
@@ -192,7 +193,7 @@ class Progress:
         self._next = self._begin + (0 if self._terminal else PROGRESS_LOG)
 
     def step(self) -> None:
-        """Called after each run."""
+        """Update the display after a run."""
         now = time.monotonic()
         self._totals.elapsed = now - self._begin
         if now < self._next:
@@ -203,7 +204,7 @@ class Progress:
         self._stream.flush()
 
     def end(self) -> None:
-        """No more."""
+        """Record the elapsed time and clear the display."""
         self._totals.elapsed = time.monotonic() - self._begin
         if self._terminal:
             self._stream.write("\r\033[K")
@@ -211,7 +212,7 @@ class Progress:
 
 
 class Command:
-    """One call of the command."""
+    """One invocation of `aisexec-sim`."""
 
     def __init__(self, arguments: argparse.Namespace) -> None:
         self.arguments = arguments
@@ -220,24 +221,24 @@ class Command:
         self._check()
 
     def _check(self) -> None:
-        """What can be wrong is found before the work begins."""
+        """Validate the arguments before any run starts."""
         a = self.arguments
         if a.profile not in (known := ("all", "services", *PROFILES)):
-            raise UsageError(f"there is no profile {a.profile}; there are {', '.join(known)}")
+            raise UsageError(f"unknown profile {a.profile}; choose from {', '.join(known)}")
         if a.plan is not None and (a.nodes or a.profile != USUAL_PROFILE):
-            raise UsageError("--plan says all that --nodes and --profile would; leave them out")
+            raise UsageError("--plan cannot be combined with --nodes or --profile")
         if a.mutation and a.mutation not in MUTATIONS:
-            raise UsageError(f"there is no mutation {a.mutation}; see --list-mutations")
+            raise UsageError(f"unknown mutation {a.mutation}; see --list-mutations")
         if a.picture and Path(a.picture).suffix not in (".svg", ".html"):
-            raise UsageError(f"--picture {a.picture}: the name has to end in .svg or .html")
+            raise UsageError(f"--picture {a.picture}: the name must end in .svg or .html")
         for file in (a.trace, a.picture):
             if file and file != "-" and not Path(file).absolute().parent.is_dir():
-                raise UsageError(f"{file}: there is no such directory")
+                raise UsageError(f"{file}: no such directory")
         if not Path(a.output).is_dir():
-            raise UsageError(f"--output {a.output}: there is no such directory")
+            raise UsageError(f"--output {a.output}: no such directory")
 
     def run(self) -> int:
-        """Returns the exit status."""
+        """Execute the command and return its exit status."""
         a = self.arguments
         if a.list_profiles:
             self._list(PROFILES)
@@ -259,7 +260,7 @@ class Command:
         for name, text in entries.items():
             print(f"{name:<{width}}  {text}")
 
-    # What to run.
+    # Choosing the runs.
 
     def _jobs(self) -> Iterator[Job]:
         a = self.arguments
@@ -271,7 +272,7 @@ class Command:
         name: str = self.arguments.profile
         if name == "all":
             return list(PROFILES)[seed % len(PROFILES)]
-        if name == "services":  # configurations of services differ by seed % 4
+        if name == "services":  # the services' configuration varies with seed % 4
             return list(SERVICES)[seed // 4 % len(SERVICES)]
         return name
 
@@ -281,7 +282,7 @@ class Command:
             plan = self._plan_from_file()
             yield Job(plan.seed, a.profile, a.nodes, a.mutation, a.plan), plan
         elif a.seed is None and a.seeds is None:
-            raise UsageError("say what to run: --seed, --seeds or --plan; --help tells more")
+            raise UsageError("one of --seed, --seeds or --plan is required; see --help")
         else:
             yield from ((job, job.plan()) for job in self._jobs())
 
@@ -289,8 +290,8 @@ class Command:
         name = self.arguments.plan
         try:
             text = sys.stdin.read() if name == "-" else Path(name).read_text(encoding="utf-8")
-            plan = parse(parse(text).text())  # times as they would be written down
-            Simulation(plan, trace=False)  # to see whether all of it can be meant
+            plan = parse(parse(text).text())  # round the times as a written plan does
+            Simulation(plan, trace=False)  # validates all steps
         except OSError as error:
             raise UsageError(f"{name}: {error.strerror}") from None
         except ValueError as error:
@@ -307,12 +308,12 @@ class Command:
         outcome, result = outcome_of(job, plan, a.patience, traced=bool(a.trace or a.picture))
         totals.elapsed = time.monotonic() - begin
         totals.add(outcome)
-        self._look(result)
+        self._write_views(result)
         speed = outcome.virtual / max(totals.elapsed, 1e-6)
-        self._say(
+        self._print(
             f"seed {job.seed}, {len(plan.nodes)} nodes, {len(plan.steps)} steps: {outcome.events} events, "
             f"{outcome.virtual:.2f} virtual seconds in {totals.elapsed:.2f} s ({speed:.0f} times real time): "
-            + ("FAILED" if outcome.what else "nothing wrong was found")
+            + ("FAILED" if outcome.what else "no violation found")
         )
         if outcome.what:
             self._report(outcome, plan, shrink=a.shrink)
@@ -330,11 +331,11 @@ class Command:
             for number, outcome in enumerate(totals.failed):
                 plan = outcome.job.plan()
                 if number == 0 and (a.trace or a.picture):
-                    self._look(judged(plan, a.mutation, traced=True, patience=a.patience))
+                    self._write_views(run_checked(plan, a.mutation, traced=True, patience=a.patience))
                 self._report(outcome, plan, shrink=a.shrink and number < SHRUNKEN_MAX)
         except KeyboardInterrupt:
             totals.interrupted = True
-        self._say(("interrupted: " if totals.interrupted else "") + totals.text())
+        self._print(("interrupted: " if totals.interrupted else "") + totals.text())
         self._json()
         return totals.exit_code
 
@@ -362,10 +363,10 @@ class Command:
                 return
             yield job
 
-    # What is shown.
+    # Output.
 
-    def _say(self, text: str) -> None:
-        """For people; in the way of nobody who reads JSON or a trace from standard output."""
+    def _print(self, text: str) -> None:
+        """Print a line for the user, on standard error if standard output carries JSON or a trace."""
         quiet = self.arguments.json or self.arguments.trace == "-"
         print(text, file=sys.stderr if quiet else sys.stdout, flush=True)
 
@@ -375,7 +376,7 @@ class Command:
         summary = {"version": VERSION, **self.totals.summary(), "failures": self.reports}
         print(json.dumps(summary, indent=2))
 
-    def _look(self, result: Result) -> None:
+    def _write_views(self, result: Result) -> None:
         a = self.arguments
         if a.trace:
             _write(a.trace, trace(result, width=a.width))
@@ -393,16 +394,16 @@ class Command:
             "command": repeat,
         }
         self.reports.append(report)
-        self._say(f"seed {outcome.job.seed} FAILED: {outcome.what}\n  repeat it: {repeat}")
+        self._print(f"seed {outcome.job.seed} FAILED: {outcome.what}\n  repeat it: {repeat}")
         if shrink:
             file, text = self._shrunken(outcome, plan)
             again = outcome.job._replace(file=str(file))
-            look = _shell([*again.command(), "--trace", "-"])
-            report.update(plan=str(file), shrunken=text, look=look)
-            self._say(f"  shrunken {text}: {file}\n  look at it: {look}")
+            view_command = _shell([*again.command(), "--trace", "-"])
+            report.update(plan=str(file), shrunken=text, look=view_command)
+            self._print(f"  shrunk {text}: {file}\n  view it: {view_command}")
 
     def _shrunken(self, outcome: Outcome, plan: Plan) -> tuple[Path, str]:
-        """Where the plan is, and how much smaller it became."""
+        """Shrink a failing plan and write it. Return the file and a summary of the reduction."""
         a = self.arguments
         deadline = time.monotonic() + SHRINK_SECONDS
         interrupted = False
@@ -410,7 +411,7 @@ class Command:
         def still_fails(smaller: Plan) -> bool:
             if time.monotonic() > deadline:
                 raise TimeoutError
-            return failure(judged(smaller, a.mutation, patience=a.patience)) == outcome.failure
+            return failure(run_checked(smaller, a.mutation, patience=a.patience)) == outcome.failure
 
         shrinker = Shrinker(plan, still_fails, tries_max=TRIES_MAX)
         try:
@@ -420,22 +421,22 @@ class Command:
         except KeyboardInterrupt:
             interrupted = True
         file = Path(a.output, outcome.job.plan_name())
-        told_by = (f"aisexec {VERSION}: {outcome.what}", _shell(outcome.job.command()))
-        head = "".join(f"# {' '.join(line.split())}\n" for line in told_by)
+        origin = (f"aisexec {VERSION}: {outcome.what}", _shell(outcome.job.command()))
+        head = "".join(f"# {' '.join(line.split())}\n" for line in origin)
         _write(str(file), head + shrinker.plan.text())
         if interrupted:
             raise KeyboardInterrupt
-        return file, told(plan, shrinker)
+        return file, summary(plan, shrinker)
 
 
 def _shell(words: Sequence[str]) -> str:
-    """A command line that calls this command as it was called."""
+    """Return a shell command line that invokes this command in the same way, with the given arguments."""
     module = Path(sys.argv[0]).name == "__main__.py"
     return shlex.join([*(["python", "-m", "aisexec.sim"] if module else ["aisexec-sim"]), *words])
 
 
 def _write(name: str, text: str) -> None:
-    """UTF-8 whatever the locale says, so that files are alike everywhere. Raises UsageError."""
+    """Write text as UTF-8, regardless of the locale. Raises UsageError."""
     data = text.encode("utf-8", "backslashreplace")
     if name == "-":
         sys.stdout.flush()

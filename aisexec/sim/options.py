@@ -1,4 +1,4 @@
-"""The options of the command `aisexec-sim`, and what it says of itself."""
+"""The options and help texts of `aisexec-sim`."""
 
 from __future__ import annotations
 
@@ -14,40 +14,39 @@ OK, FAILED, USAGE, INTERRUPTED = 0, 1, 2, 130
 
 USUAL_PROFILE = "mixed"
 
-PATIENCE = 600.0
-"""Seconds of processor time after which a run is ended."""
+CPU_TIME_LIMIT = 600.0
+"""The default CPU time limit of one run, in seconds."""
 
 FAILURES_MAX = 10
-"""Failing seeds after which no more are tried, unless --failures says otherwise."""
+"""The default number of failing seeds after which the command stops."""
 
 DESCRIPTION = """\
-Runs a whole cluster in this process: N real executives on a virtual clock and a faulty virtual network,
-all of it drawn from one seed. First faults, then all is healed; after that the cluster has to come
-together, and what happened is compared with what Totem and closed process groups promise."""
+Simulates a whole cluster in one process: the real daemon code on a virtual clock and a faulty virtual
+network, driven by one random seed. Faults are injected and then removed. The cluster must then recover,
+and checkers verify the run against the guarantees of Totem and the services."""
 
 EPILOG = f"""\
 examples:
   aisexec-sim --seed 17                        one run
-  aisexec-sim --seeds 10000 --jobs 2           many: seeds 1 to 10000 on two processors
-  aisexec-sim --seed 17 --trace - | less -S    what happened, one column per node
-  aisexec-sim --seed 17 --picture run.html     the same to look at in a browser
-  aisexec-sim --plan aisexec-sim-17.plan       once more, exactly, from a (shrunken) plan
-  aisexec-sim --seeds 200 --mutation NAME      does a checker notice this deliberate fault?
+  aisexec-sim --seeds 10000 --jobs 2           seeds 1 to 10000 on two CPUs
+  aisexec-sim --seed 17 --trace - | less -S    a timeline with one column per node
+  aisexec-sim --seed 17 --picture run.html     the timeline as a web page
+  aisexec-sim --plan aisexec-sim-17.plan       repeat a run exactly from its plan
+  aisexec-sim --seeds 200 --mutation NAME      test that a checker detects a planted bug
 
 The same seed or plan and the same version give the same run and the same trace on every machine.
-A run that does not come to rest ends after {EVENTS_MAX} events, one that hangs in a single event after
---patience seconds of processor time; both count as failed. Ctrl-C ends with what was done so far.
+A run fails if it exceeds {EVENTS_MAX} events or --patience seconds of CPU time.
+Ctrl-C stops the command and prints the results so far.
 
-exit status: 0 all runs passed; 1 a run failed; 2 wrong command line, or a file cannot be read or written;
-130 ended by Ctrl-C or SIGTERM and none had failed."""
+exit status: 0 all runs passed; 1 a run failed; 2 invalid arguments, or a file cannot be read or written;
+130 interrupted by Ctrl-C or SIGTERM before any run failed."""
 
 
 class UsageError(Exception):
-    """The command cannot be carried out; the text says why."""
+    """The command cannot run; the message says why."""
 
 
 def build_parser() -> argparse.ArgumentParser:
-    """All options."""
     parser = argparse.ArgumentParser(
         "aisexec-sim",
         description=DESCRIPTION,
@@ -56,40 +55,57 @@ def build_parser() -> argparse.ArgumentParser:
     )
     what = parser.add_argument_group("what to run")
     which = what.add_mutually_exclusive_group()
-    which.add_argument("--seed", type=int, metavar="N", help="one run")
-    which.add_argument("--seeds", metavar="A-B|N", help="the runs A to B, or 1 to N")
-    which.add_argument("--plan", metavar="FILE", help="the run that a file describes; - reads standard input")
-    what.add_argument("--nodes", type=_node_count, metavar="N", help=f"1 to {NODES_MAX}; else 1 to 8")
+    which.add_argument("--seed", type=int, metavar="N", help="run one seed")
+    which.add_argument("--seeds", metavar="A-B|N", help="run the seeds A to B, or 1 to N")
+    which.add_argument("--plan", metavar="FILE", help="run a plan file; - reads standard input")
     what.add_argument(
-        "--profile", default=USUAL_PROFILE, metavar="NAME", help="kind of faults; all, services: each in turn"
+        "--nodes", type=_node_count, metavar="N", help=f"cluster size, 1 to {NODES_MAX} (default: 1 to 8)"
     )
-    what.add_argument("--mutation", default="", metavar="NAME", help="put a deliberate fault into the code")
-    look = parser.add_argument_group("what to see (of many runs: of the first one that fails)")
-    look.add_argument("--trace", metavar="FILE", help="write the timeline; - is standard output")
-    look.add_argument("--width", type=int, default=WIDTH, metavar="N", help="of the timeline, characters")
-    look.add_argument("--picture", metavar="FILE", help="draw it, as FILE.svg or FILE.html")
-    look.add_argument("--print-plan", action="store_true", help="print the plan and do not run it")
-    look.add_argument("--json", action="store_true", help="print the outcome as JSON")
-    how = parser.add_argument_group("how")
-    how.add_argument("--jobs", type=_positive, default=1, metavar="J", help="processes for many runs")
-    how.add_argument(
-        "--failures", type=int, default=FAILURES_MAX, metavar="N", help="end after N failed (10); 0: never"
+    what.add_argument(
+        "--profile",
+        default=USUAL_PROFILE,
+        metavar="NAME",
+        help="fault profile (default: mixed); 'all' and 'services' cycle through several",
     )
-    how.add_argument("--seconds", type=float, metavar="S", help="begin no more runs after S seconds")
-    how.add_argument(
-        "--patience", type=float, default=PATIENCE, metavar="S", help="processor time of one run (600 s)"
+    what.add_argument("--mutation", default="", metavar="NAME", help="plant a bug, to test the checkers")
+    output = parser.add_argument_group("output (with --seeds, the first failing run is traced and drawn)")
+    output.add_argument("--trace", metavar="FILE", help="write the timeline; - is standard output")
+    output.add_argument("--width", type=int, default=WIDTH, metavar="N", help="timeline width (default: 150)")
+    output.add_argument("--picture", metavar="FILE", help="draw the run to FILE.svg or FILE.html")
+    output.add_argument("--print-plan", action="store_true", help="print the plan and do not run it")
+    output.add_argument("--json", action="store_true", help="print the outcome as JSON")
+    execution = parser.add_argument_group("execution")
+    execution.add_argument(
+        "--jobs", type=_positive, default=1, metavar="J", help="worker processes (default: 1)"
     )
-    how.add_argument(
+    execution.add_argument(
+        "--failures",
+        type=int,
+        default=FAILURES_MAX,
+        metavar="N",
+        help="stop after N failed runs (default: 10); 0 means no limit",
+    )
+    execution.add_argument("--seconds", type=float, metavar="S", help="start no new run after S seconds")
+    execution.add_argument(
+        "--patience",
+        type=float,
+        default=CPU_TIME_LIMIT,
+        metavar="S",
+        help="CPU time limit per run (default: 600)",
+    )
+    execution.add_argument(
         "--shrink",
         action=argparse.BooleanOptionalAction,
         default=True,
-        help="make the plan of a failed run smaller (the default)",
+        help="shrink the plans of failed runs",
     )
-    how.add_argument("--output", default=".", metavar="DIR", help="for shrunken plans (.)")
+    execution.add_argument(
+        "--output", default=".", metavar="DIR", help="directory for shrunk plans (default: .)"
+    )
     lists = parser.add_argument_group("lists")
-    lists.add_argument("--list-profiles", action="store_true", help="kinds of faults")
-    lists.add_argument("--list-mutations", action="store_true", help="deliberate faults")
-    lists.add_argument("--list-steps", action="store_true", help="what a plan can do")
+    lists.add_argument("--list-profiles", action="store_true", help="list the fault profiles")
+    lists.add_argument("--list-mutations", action="store_true", help="list the bugs that can be planted")
+    lists.add_argument("--list-steps", action="store_true", help="list the steps of plan files")
     lists.add_argument("--version", action="version", version=f"aisexec-sim {VERSION}")
     return parser
 
@@ -109,7 +125,7 @@ def _node_count(text: str) -> int:
 
 
 def seed_range(text: str) -> range:
-    """"A-B" or "N" for 1 to N. Raises UsageError."""
+    """Parse "A-B", or "N" for 1 to N. Raises UsageError."""
     first, dash, last = text.partition("-")
     try:
         seeds = range(int(first), int(last) + 1) if dash else range(1, int(first) + 1)

@@ -1,4 +1,4 @@
-"""What is to be run, what came of it, and all of that added up."""
+"""The jobs of `aisexec-sim`, their outcomes and the totals."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from aisexec.sim.plans.plan import Plan
 
 
 class Job(NamedTuple):
-    """What a run is made from."""
+    """The parameters of one run."""
 
     seed: int
     profile: str
     nodes: int | None
     mutation: str
     file: str = ""
-    """Of its plan; empty when the seed says it all."""
+    """The plan file, or "" if the plan is generated from the seed."""
 
     def plan(self) -> Plan:
-        """The plan of the seed."""
+        """Generate the plan from the seed."""
         return make_plan(self.seed, nodes=self.nodes, profile=self.profile)
 
     def command(self) -> list[str]:
-        """The words that repeat it."""
+        """Return the command-line arguments that repeat the run."""
         words = ["--plan", self.file] if self.file else ["--seed", str(self.seed)]
         if self.profile != USUAL_PROFILE and not self.file:
             words += ["--profile", self.profile]
@@ -34,11 +34,11 @@ class Job(NamedTuple):
         return words + self.with_mutation()
 
     def with_mutation(self) -> list[str]:
-        """The words that put its deliberate fault in."""
+        """Return the command-line arguments that select the job's mutation."""
         return ["--mutation", self.mutation] if self.mutation else []
 
     def plan_name(self) -> str:
-        """Of a file for its shrunken plan."""
+        """Return the file name for the shrunk plan."""
         if self.file and self.file != "-":
             return self.file.rpartition("/")[2].removesuffix(".plan") + ".shrunken.plan"
         profile = self.profile if self.profile != USUAL_PROFILE else ""
@@ -46,23 +46,23 @@ class Job(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """What came of one run."""
+    """The summary of one run."""
 
     job: Job
     what: str
-    """Empty when nothing is wrong."""
+    """A description of the failure, or "" if the run passed."""
     failure: str
-    """The property that is violated, or the kind of crash."""
+    """The violated property, or the kind of crash."""
     nodes: int
     events: int
     virtual: float
     seconds: float
-    """Processor time, judging included."""
+    """The CPU time, including the checkers."""
 
 
 @dataclass
 class Totals:
-    """What was done so far."""
+    """The totals of the runs completed so far."""
 
     wanted: int = 0
     done: int = 0
@@ -73,7 +73,6 @@ class Totals:
     interrupted: bool = False
 
     def add(self, outcome: Outcome) -> None:
-        """One more."""
         self.done += 1
         self.events += outcome.events
         self.virtual += outcome.virtual
@@ -82,7 +81,6 @@ class Totals:
 
     @property
     def exit_code(self) -> int:
-        """See `aisexec-sim --help`."""
         return FAILED if self.failed else INTERRUPTED if self.interrupted else OK
 
     @property
@@ -90,7 +88,7 @@ class Totals:
         return max(self.elapsed, 1e-6)
 
     def text(self) -> str:
-        """In one line."""
+        """Return the totals as one line of text."""
         seconds = self._seconds
         return (
             f"{self.done} of {self.wanted} runs, {len(self.failed)} failed, {self.elapsed:.1f} s, "
@@ -98,7 +96,7 @@ class Totals:
         )
 
     def summary(self) -> dict[str, object]:
-        """The same for machines."""
+        """Return the totals for the JSON output."""
         seconds = self._seconds
         return {
             "wanted": self.wanted,

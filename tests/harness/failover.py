@@ -1,4 +1,4 @@
-"""A simulated cluster with services of amf.conf, and an operator who asks and orders."""
+"""A simulated cluster that runs the services of an amf.conf, with helpers for admin commands and queries."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from aisexec.icmap import u32
 from aisexec.node.executive import ExecutiveOptions
 from aisexec.services.amf.engine import Amf
 from aisexec.services.votequorum.options import QuorumOptions
-from aisexec.sim.cluster.history import Heard
+from aisexec.sim.cluster.history import Notified
 from aisexec.sim.programs.program import Pending
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import amf
@@ -25,7 +25,7 @@ NAMES = ("alpha", "beta", "gamma", "delta", "epsilon", "zeta", "eta", "theta")
 
 
 def described(text, count, without=""):
-    """amf.conf of a cluster with so many nodes."""
+    """Parse an amf.conf for a cluster of `count` nodes."""
     problems = Problems()
     listed = [Node(n, f"192.0.2.{n}", name) for n, name in enumerate(NAMES[:count], start=1)]
     listed = [node for node in listed if node.name != without]
@@ -38,10 +38,10 @@ NEEDED = Callbacks.TERMINATE | Callbacks.CSI_SET | Callbacks.CSI_REMOVE
 
 
 class Failover(Cluster):
-    """Nodes are called by their names, alpha is node 1."""
+    """A cluster whose nodes are addressed by name; alpha is node 1."""
 
     def __init__(self, text, nodes=3, keys=(), settings=FAST, quorum=QuorumOptions()):  # noqa: B008
-        """keys: further ones of the map.  quorum: None without a provider."""
+        """Create the cluster. `keys` are extra cmap keys; `quorum` is None for no quorum provider."""
         times = {
             f"runtime.config.totem.{name}": u32(round(getattr(settings, name) * 1000))
             for name in ("token", "consensus")
@@ -69,27 +69,27 @@ class Failover(Cluster):
         return self.node(name).executive.services[Amf.id]
 
     def running(self, service, component="program"):
-        """Where it runs, as the guards know."""
+        """Return the nodes on which the guards report the component as running."""
         found = {}
         for record in self.history.records:
-            if isinstance(record, Heard) and record.event in ("runs", "ended"):
+            if isinstance(record, Notified) and record.event in ("runs", "ended"):
                 name = record.content[0]
                 if name.startswith(f"safComp={component},") and name.endswith(f"safApp={service}"):
                     found[NAMES[record.life[0] - 1]] = record.event == "runs"
         return [name for name, runs in found.items() if runs]
 
     def runs(self, service, *names, within=20.0):
-        """Does it come to run there, and nowhere else?"""
+        """Wait until the service runs on exactly these nodes. Return False on timeout."""
         return self.wait(lambda: sorted(self.running(service)) == sorted(names), within)
 
     def conf(self, text, *names):
-        """What all nodes, or these, read next."""
+        """Set the amf.conf that the given nodes, by default all, read next."""
         for name in names or NAMES[: self.count]:
             node = self.node(name)
             node.options = replace(node.options, amf=described(text, self.count))
 
     def reload(self, text, *names, at="alpha"):
-        """All nodes, or these, read another file, all in one place of the order of messages."""
+        """Give the named nodes, by default all, a new amf.conf and reload the cluster."""
         self.conf(text, *names)
         node = self.node(at)
         done = []
@@ -98,7 +98,7 @@ class Failover(Cluster):
         assert self.wait(lambda: done, 10.0)
         assert done == [CsError.OK]
 
-    # An operator.
+    # Admin commands and queries.
 
     def ask(self, request, name="alpha"):
         node = self.node(name)
@@ -108,7 +108,7 @@ class Failover(Cluster):
         return answer
 
     def order(self, operation, entity, node="", *, at="alpha"):
-        """OK, or why not."""
+        """Send an admin command. Return "OK" or the reason for its refusal."""
         layout, names = amf.AMF_ENTITY_REQUEST, [pack_name(name.encode()) for name in (entity, node)]
         request = amf.AmfEntityRequest(AmfRequest.ADMIN, layout.size, operation, *names)
         answer = self.ask(layout.pack(request), at)
@@ -139,7 +139,7 @@ class Failover(Cluster):
     # Components.
 
     def component(self, name, node, *, callbacks=NEEDED):
-        """A program that registers as one, and does as it is told."""
+        """Connect a client that registers as the named component."""
         node = self.node(node)
         self._pids = getattr(self, "_pids", 5000) + 1
         program = self.let_in(node, self._pids, amf.SERVICE_NAME, Component)
@@ -149,7 +149,7 @@ class Failover(Cluster):
 
 
 class Component(Client):
-    """Keeps what it is told in `told`, and answers unless it hangs."""
+    """An SA-aware component that records its callbacks and responds unless `hangs` is set."""
 
     def __init__(self, *arguments):
         super().__init__(*arguments)
@@ -172,13 +172,13 @@ class Component(Client):
         return self.error_of(self.call(layout.pack(asked)))
 
     def finish(self):
-        """What it was to do before it stops."""
+        """Report that quiescing is complete."""
         layout = amf.AMF_RESPONSE_REQUEST
         values = AmfRequest.QUIESCING_COMPLETE, layout.size, self.last.invocation, CsError.OK
         return self.error_of(self.call(layout.pack(amf.AmfResponseRequest(*values))))
 
     def state(self):
-        """As saAmfHAStateGet tells it, of what it was told last."""
+        """Return saAmfHAStateGet's result for the CSI that was assigned last."""
         layout, name = amf.AMF_STATE_REQUEST, pack_name(self.name.encode())
         asked = amf.AmfStateRequest(AmfRequest.HA_STATE_GET, layout.size, name, self.last.csi)
         answer = amf.AMF_STATE_RESPONSE.unpack(self.call(layout.pack(asked)))
@@ -241,7 +241,7 @@ class Component(Client):
             super().exit()
 
     def finish_answer(self):
-        """It answers what it was told until now."""
+        """Respond to all callbacks received so far."""
         while self.owed:
             self.want(self.owed.pop(0))
 
@@ -251,7 +251,7 @@ class Component(Client):
 
 
 def members(message, layout):
-    """What a list of a protection group says: name, role, change."""
+    """Decode a protection group list into (name, role, change) tuples."""
     found, at = [], layout.size
     while at < len(message):
         member = amf.AMF_MEMBER.unpack(message, at)

@@ -1,7 +1,7 @@
-"""What a member of a group saw, and what the histories of several members have to agree on.
+"""Parses and compares the histories of the members of a CPG group on real nodes.
 
-The rules are those of extended virtual synchrony, as far as programs can see them: two members that
-went through the same configuration and on into the same next one have seen the same between.
+The rule is extended virtual synchrony as clients see it: two members that move from the same configuration to
+the same next one have seen the same events in between.
 """
 
 from __future__ import annotations
@@ -14,20 +14,20 @@ from typing import NamedTuple
 
 
 class Event(NamedTuple):
-    """One line of a history: seconds, then `D ...`, `C ...`, `T ...` or `E ...` without the time."""
+    """One line of a history: a time, and a text that starts with D, C, T or E."""
 
     time: float
     text: str
 
     @property
     def kind(self) -> str:
-        """D message, C members of the group, T configuration of totem, E error."""
+        """D for a delivery, C for a group change, T for a Totem configuration, E for an error."""
         return self.text[0]
 
 
 @dataclass
 class Segment:
-    """What was seen in one configuration of totem: from its T line up to the next."""
+    """The events of one Totem configuration, from its T line to the next."""
 
     ring: str
     """The T line; empty when there was none."""
@@ -36,46 +36,44 @@ class Segment:
 
 @dataclass
 class History:
-    """All a program saw, in order."""
+    """The events that one client received, in order."""
 
     name: str
     events: list[Event]
     complete: bool = False
-    """All that was sent has arrived (see `scenarios.Group.histories`): the last configuration counts, too."""
+    """True if all messages have arrived, so that the last configuration is compared too."""
     may_miss: int = 1
-    """Messages of each sender that it may miss in a configuration which it entered from another one.
+    """The number of messages per sender that the client may miss after a merge.
 
-    A message is cut into frames.  When the ring changes between two of them, the rest follows in the new
-    ring, and only who has the beginning can deliver it.  corosync also drops all complete messages of
-    that sender up to the next frame that ends with one.
+    If the ring changes between two fragments of a message, only nodes that have the first fragments can
+    deliver it. corosync also drops that sender's complete messages up to the next frame that ends with one.
     """
 
-    def may_miss_of_strangers(self, apart: bool) -> int:
-        """What it may miss beside a program that came from another configuration (`apart`) or along with it.
+    def may_miss_beside(self, apart: bool) -> int:
+        """Return how many messages the client may miss compared with a peer. `apart` is True after a merge.
 
-        Ours treat a sender that joins them alike. Stock beside ours does not: it drops whole messages
-        that ours deliver.
+        aisexec nodes treat a joining sender alike. A corosync node beside them drops messages that they
+        deliver.
         """
         return self.may_miss if apart or self.may_miss > 1 else 0
 
     @property
     def errors(self) -> list[str]:
-        """What the program itself found wrong."""
+        """The errors that the client itself reported."""
         return [event.text for event in self.events if event.kind == "E"]
 
     @property
     def deliveries(self) -> list[Event]:
-        """Messages only."""
         return [event for event in self.events if event.kind == "D"]
 
     def sequence(self) -> list[str]:
-        """The messages, without times."""
+        """Return the deliveries without their times."""
         return [event.text for event in self.deliveries]
 
     def segments(self) -> list[Segment]:
-        """Cut at every configuration of totem; the first segment begins with the program's own join.
+        """Split the history at each Totem configuration. The first segment begins with the client's join.
 
-        A program may be told its first configuration twice: because it is new, and because it asked.
+        A client may receive its first configuration twice: once as a change and once on request.
         """
         result = [Segment("")]
         for event in self.events:
@@ -88,13 +86,13 @@ class History:
         return result
 
     def longest_gap(self, since: float, until: float) -> float:
-        """Longest time without a message, in seconds, between two points in time."""
+        """Return the longest time without a delivery in the given interval, in seconds."""
         times = [since, *(e.time for e in self.deliveries if since <= e.time <= until), until]
         return max((later - earlier for earlier, later in itertools.pairwise(times)), default=0.0)
 
 
 def parse(text: str, name: str) -> History:
-    """Reads what cpg_history writes; a last line that is not complete is left out."""
+    """Parse the output of cpg_history, ignoring an incomplete last line."""
     whole_lines, _, _ = text.rpartition("\n")
     events = []
     for line in whole_lines.splitlines():
@@ -104,7 +102,7 @@ def parse(text: str, name: str) -> History:
 
 
 def disagreements(histories: Sequence[History]) -> list[str]:
-    """Everything wrong in and between histories of one group, as text; empty when all is well."""
+    """Return a description of each error in, or disagreement between, the histories of one group."""
     problems = [f"{history.name}: {error}" for history in histories for error in history.errors]
     for one, other in itertools.combinations(histories, 2):
         problems += _disagreements_of_two(one, other)
@@ -112,16 +110,16 @@ def disagreements(histories: Sequence[History]) -> list[str]:
 
 
 class View(NamedTuple):
-    """One configuration as one program lived through it."""
+    """One client's events in one configuration."""
 
     history: History
     events: Sequence[str]
     first: bool
-    """The program joined in it."""
+    """True if the client joined in this configuration."""
     came_from: str
-    """T line of the configuration before."""
+    """The T line of the previous configuration."""
     went_to: str
-    """And of the one after."""
+    """The T line of the next configuration."""
 
 
 def _views(history: History) -> dict[str, View]:
@@ -149,7 +147,7 @@ def _disagreements_of_two(one: History, other: History) -> list[str]:
 
 
 def _compare_whole(mine: View, theirs: View) -> str:
-    """They went through the configuration together, from the later one's join on."""
+    """Compare two clients that moved on to the same configuration, starting at the later join."""
     ones, others = mine.events, theirs.events
     if mine.first and ones and ones[0] in others:
         others = others[others.index(ones[0]) :]
@@ -159,8 +157,8 @@ def _compare_whole(mine: View, theirs: View) -> str:
         return "none of them saw the other join"
     apart = mine.came_from != theirs.came_from
     ones, others = (
-        _without_missed(ones, others, theirs.history.may_miss_of_strangers(apart)),
-        _without_missed(others, ones, mine.history.may_miss_of_strangers(apart)),
+        _without_missed(ones, others, theirs.history.may_miss_beside(apart)),
+        _without_missed(others, ones, mine.history.may_miss_beside(apart)),
     )
     for number, (left, right) in enumerate(itertools.zip_longest(ones, others)):
         if left != right:
@@ -169,7 +167,7 @@ def _compare_whole(mine: View, theirs: View) -> str:
 
 
 def _without_missed(ones: Sequence[str], others: Sequence[str], may_miss: int) -> Sequence[str]:
-    """Leaves out what the other may miss: some messages of each sender, before all that it has."""
+    """Remove the messages that the other client may miss: a short prefix of each sender's."""
     theirs = _by_sender(others)
     left_out: Counter[str] = Counter()
     for sender, messages in _by_sender(ones).items():
@@ -196,7 +194,7 @@ def _by_sender(events: Sequence[str]) -> dict[tuple[str, str], list[str]]:
 
 
 def _compare_order(ones: Sequence[str], others: Sequence[str]) -> str:
-    """They parted: what both got, they got in the same order."""
+    """Check that two clients that were partitioned received their common messages in the same order."""
     mine, theirs = set(ones), set(others)
     common_ones = [text for text in ones if text in theirs and _unique(text)]
     common_others = [text for text in others if text in mine and _unique(text)]
@@ -207,5 +205,5 @@ def _compare_order(ones: Sequence[str], others: Sequence[str]) -> str:
 
 
 def _unique(text: str) -> bool:
-    """A message whose number makes its line the only one of its kind."""
+    """Return True for a delivery that carries a message number, which makes its line unique."""
     return text.startswith("D") and text.split(" ")[3] != "-"

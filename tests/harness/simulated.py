@@ -1,4 +1,4 @@
-"""A simulated cluster that a test leads by the hand, where a plan (aisexec.sim.plans) cannot say it."""
+"""A simulated cluster that a test drives directly, for cases that a plan cannot express."""
 
 from collections import defaultdict, deque
 
@@ -24,17 +24,17 @@ class Cluster(Network):
         profile = NetworkProfile(latency=0.00005, spread=0.00035)
         super().__init__(tuple(nodeids), seed, settings, profile, options or ExecutiveOptions(), traced=True)
         self.drop = None
-        """Told source, target and frame: does it get lost?"""
+        """An optional filter that gets (source, target, frame) and returns True to drop the frame."""
         self.delivered = defaultdict(list)
-        """Sender and text of what say() has said, by nodeid."""
+        """For each nodeid, the (sender, text) of the delivered test messages."""
         self.record = self._note
-        self._said = set()
+        self._sent = set()
 
     def _note(self, record):
         self.history.records.append(record)
         if isinstance(record, Delivered):
             text = self.history.messages[record.message]
-            if text in self._said:
+            if text in self._sent:
                 self.delivered[record.life[0]].append((record.sender, text))
 
     def _transmit(self, source, target, frame):
@@ -42,14 +42,14 @@ class Cluster(Network):
             super()._transmit(source, target, frame)
 
     def say(self, nodeid, text, *, safe=False):
-        """To all, through Totem alone; False when there is no room."""
-        self._said.add(text)
+        """Multicast directly through Totem. Return False if the send queue is full."""
+        self._sent.add(text)
         taken = self.totem(nodeid).submit(GROUP_SIMULATION, [text], safe=safe)
         self.nodes[nodeid].carry_out()
         return taken
 
     def hear(self, nodeid, *frames, sender="10.0.0.66"):
-        """Frames that somebody has sent."""
+        """Inject frames into a node's sockets."""
         process = self.nodes[nodeid].process
         process.frames += [(frame, sender) for frame in frames]
         process.go_on()
@@ -61,11 +61,11 @@ class Cluster(Network):
         return [mark.text for _, mark in self.history.marks if mark.kind == "log" and mark.life[0] == nodeid]
 
     def connect(self, nodeid, pid):
-        """A program that uses cpg."""
+        """Connect a CPG client."""
         return self.let_in(self.nodes[nodeid], pid, cpg.SERVICE_NAME, Client)
 
     def let_in(self, node, pid, service, kind):
-        """A program of this kind, as soon as it has its connection."""
+        """Connect a client of class `kind` and return it once it is admitted."""
         known = set(node.clients.programs)
         node.clients.connect(pid, service)
         assert self.wait(lambda: node.clients.programs.keys() - known, 10.0), "it is not let in"
@@ -94,11 +94,11 @@ class Cluster(Network):
         self.run(self.now + seconds, EVENTS_MAX)
 
     def wait(self, condition, within):
-        """Virtual seconds; False when it does not come true in time."""
+        """Run until the condition holds. Return False after `within` virtual seconds."""
         return condition() or self.run(self.now + within, EVENTS_MAX, condition)
 
     def in_step(self, members):
-        """These are in one ring of their own and have delivered the same."""
+        """Return True if these nodes form one synchronised ring and have delivered the same messages."""
         members = tuple(sorted(members))
         nodes = [self.nodes[n] for n in members]
         return all(node.in_step(members) for node in nodes) and len({n.position() for n in nodes}) == 1
@@ -110,7 +110,7 @@ class Cluster(Network):
 
 
 class Client(Program):
-    """Calls cpg as a test wants it, rightly or wrongly, and keeps what it gets."""
+    """A CPG client that sends arbitrary requests, valid or not, and records what it receives."""
 
     service = cpg.SERVICE_NAME
 
@@ -163,7 +163,7 @@ class Client(Program):
     def members(self):
         return list(self.views[-1][0]) if self.views else []
 
-    # What the node tells it.
+    # Callbacks from the node.
 
     def answer(self, message):
         self.answers.append(message)
@@ -189,7 +189,7 @@ class Client(Program):
 
 
 def formed(nodeids, seed=0, *, within=30.0, **more):
-    """All are started and in one ring."""
+    """Return a cluster whose nodes are all started and in one ring."""
     cluster = Cluster(nodeids, seed, **more)
     for node in cluster.nodes.values():
         node.start()

@@ -1,4 +1,4 @@
-"""Components whose programs print what they are told, a line for each thing."""
+"""Runs AMF test components that print one line for each callback."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PATIENCE = 20.0
 
 
 class Told:
-    """Such a program on a node."""
+    """A test component's process on a real node."""
 
     def __init__(self, node: Node, directory: Path, program: str, *arguments: str) -> None:
         self.node = node
@@ -29,21 +29,20 @@ class Told:
             )
 
     def command(self, text: str) -> None:
-        """One line of input."""
+        """Send one line to the component's standard input."""
         assert self._process.stdin is not None
         self._process.stdin.write(text + "\n")
         self._process.stdin.flush()
 
     def signal(self, number: signal.Signals) -> None:
-        """Send it one."""
         os.kill(self._process.pid, number)
 
     def new(self) -> list[str]:
-        """What it was told since the last time that somebody waited."""
+        """Return the lines printed since the last expectation was met."""
         return self._output.read_text().splitlines()[self._seen :]
 
     def hears(self, *lines: str) -> None:
-        """Wait for the next things that it is told: these."""
+        """Wait for new lines and assert that they are exactly these."""
         wait_until(
             lambda: len(self.new()) >= len(lines),
             PATIENCE,

@@ -1,4 +1,4 @@
-"""Random broken networks: does every node's ring settle, how large is the largest, does all come together?
+"""Measures ring stability, ring size and recovery time on random partially connected networks.
 
 `python -m tests.sim.connectivity_study [graphs] [first seed]` prints the distributions.
 """
@@ -17,7 +17,7 @@ from aisexec.sim.cluster.history import Regular
 from tests.harness.simulated import FAST, Cluster
 
 Edge = tuple[int, int]
-"""A direction that does not work: who speaks, who does not hear."""
+"""A broken link direction: (sender, receiver)."""
 
 KINDS = (
     "one-way cuts",
@@ -28,22 +28,22 @@ KINDS = (
     "bridge",
     "mute node",
     "deaf node",
-    "two sick nodes",
+    "two faulty nodes",
     "one pair",
     "one way of one pair",
 )
 
 
 def random_cut(rng: random.Random, nodes: int, kind: str) -> set[Edge]:
-    """The directions that do not work."""
-    everybody = list(range(1, nodes + 1))
-    rng.shuffle(everybody)
-    ways = list(permutations(everybody, 2))
-    pairs = list(combinations(everybody, 2))
+    """Draw the broken link directions for a kind of topology."""
+    nodeids = list(range(1, nodes + 1))
+    rng.shuffle(nodeids)
+    ways = list(permutations(nodeids, 2))
+    pairs = list(combinations(nodeids, 2))
     share = rng.choice([0.05, 0.15, 0.3, 0.6])
     one_way = {way for way in ways if rng.random() < share}
     both_ways = {pair for pair in pairs if rng.random() < share}
-    first, second = everybody[0], everybody[1]
+    first, second = nodeids[0], nodeids[1]
     middle = rng.randrange(1, nodes)
     match kind:
         case "one-way cuts":
@@ -53,19 +53,19 @@ def random_cut(rng: random.Random, nodes: int, kind: str) -> set[Edge]:
         case "mixed cuts":
             return both(pair for pair in both_ways if rng.random() < 0.5) | one_way
         case "chain":
-            return both((a, b) for a, b in pairs if abs(everybody.index(a) - everybody.index(b)) > 1)
+            return both((a, b) for a, b in pairs if abs(nodeids.index(a) - nodeids.index(b)) > 1)
         case "star":
             return both(pair for pair in pairs if first not in pair)
         case "bridge":  # two cliques that share one node
-            left, right = everybody[:middle], everybody[middle + 1 :]
+            left, right = nodeids[:middle], nodeids[middle + 1 :]
             return both((a, b) for a in left for b in right)
         case "mute node":
-            return {(first, n) for n in everybody if n != first}
+            return {(first, n) for n in nodeids if n != first}
         case "deaf node":
-            return {(n, first) for n in everybody if n != first}
-        case "two sick nodes":
-            return {(first, n) for n in everybody if n != first} | {
-                (n, second) for n in everybody if n != second
+            return {(n, first) for n in nodeids if n != first}
+        case "two faulty nodes":
+            return {(first, n) for n in nodeids if n != first} | {
+                (n, second) for n in nodeids if n != second
             }
         case "one pair":
             return {(first, second), (second, first)}
@@ -78,7 +78,7 @@ def both(pairs: Iterable[Edge]) -> set[Edge]:
 
 
 def largest_clique(nodes: int, cut: set[Edge]) -> int:
-    """Brute force: the largest set of nodes that all hear each other."""
+    """Return the size of the largest fully connected set of nodes, by brute force."""
     conflicts = [0] * nodes
     for a, b in cut:
         conflicts[a - 1] |= 1 << (b - 1)
@@ -94,7 +94,7 @@ def largest_clique(nodes: int, cut: set[Edge]) -> int:
 
 @dataclass
 class Outcome:
-    """One graph."""
+    """The measurements for one graph."""
 
     seed: int
     kind: str
@@ -102,11 +102,11 @@ class Outcome:
     cut: set[Edge]
     best: int
     largest: int = 0
-    """Members of the largest ring at the end of the broken time."""
+    """The size of the largest ring just before healing."""
     clique: bool = True
-    """All rings at the end were of nodes that all hear each other."""
+    """True if every ring just before healing was fully connected."""
     changes: list[int] = field(default_factory=list)
-    """Configuration changes of the node that had most, by slice of time."""
+    """For each time slice, the highest number of configuration changes on any node."""
     healed_after: float = float("inf")
     """Seconds from healing until all were in one ring."""
     rings: list[tuple[int, ...]] = field(default_factory=list)
@@ -114,10 +114,10 @@ class Outcome:
 
 
 SETTINGS = replace(FAST, seqno_unchanged_const=4, hold=0.6, token_retransmit=0.7)
-"""An idle ring that costs little to simulate: what is looked at here is membership."""
+"""Settings that make an idle ring cheap to simulate, since only membership matters here."""
 
 SLICES = (15.0, 30.0, 60.0)
-"""Seconds, one after the other."""
+"""The lengths of the consecutive observation periods, in seconds."""
 
 
 def regulars(net):
@@ -125,16 +125,16 @@ def regulars(net):
 
 
 def study(seed, slices=SLICES, nodes_max=10, heal_within=400.0):
-    """Cut a network as the seed says, watch, heal it, watch."""
+    """Break a network as the seed determines, observe it, heal it and observe it again."""
     rng = random.Random(seed)
     kind = KINDS[seed % len(KINDS)]
-    nodes = rng.randint(3 if kind in ("chain", "star", "bridge", "two sick nodes") else 2, nodes_max)
+    nodes = rng.randint(3 if kind in ("chain", "star", "bridge", "two faulty nodes") else 2, nodes_max)
     cut = random_cut(rng, nodes, kind)
     outcome = Outcome(seed, kind, nodes, cut, largest_clique(nodes, cut))
     net = Cluster(range(1, nodes + 1), seed, SETTINGS)
     for node in net.nodes.values():
         node.start()
-    if rng.random() < 0.5:  # else they have never seen each other
+    if rng.random() < 0.5:  # otherwise the nodes start with the links already broken
         net.settle(range(1, nodes + 1), within=60)
         net.pass_time(rng.uniform(0, 3))
     net.drop = lambda source, target, frame: (source, target) in cut

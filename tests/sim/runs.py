@@ -1,4 +1,4 @@
-"""Small runs and hand-made results for tests of what people see of a simulation."""
+"""Hand-written run results for the tests of traces and pictures."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ PLAN = Plan(
 
 
 def log(at: float, node: int, text: str) -> Mark:
-    """As nodes of a traced run leave them behind."""
+    """Return a log mark like those of a traced run."""
     return Mark(at, (node, 0), "log", text)
 
 
 def hand_made(*, violated: bool = False) -> Result:
-    """Two nodes: a ring, five messages, a link that is cut, a pause, a crash, a ring of one."""
+    """Return a two-node run with five messages, a cut link, a pause, a crash and a final one-node ring."""
     messages = [b"message %d " % i for i in range(1, 6)]
     records: list[Record] = [Started(0.0, (1, 0), 0), Started(0.0, (2, 0), 4)]
     for node in (1, 2):

@@ -1,4 +1,4 @@
-"""Each checker lets a good history pass and finds what is wrong in bad ones, made by hand."""
+"""Each Totem and CPG checker accepts a correct hand-written history and rejects corrupted ones."""
 
 from __future__ import annotations
 
@@ -32,26 +32,26 @@ from aisexec.sim.checkers.registry import ALL
 from aisexec.sim.cluster.history import (
     Delivered,
     Ended,
-    Heard,
     History,
+    Notified,
     ProgramDelivered,
     ProgramEnded,
     ProgramJoined,
     ProgramSent,
     ProgramView,
-    PutBehind,
+    QuorumState,
     Reached,
     Record,
     Regular,
+    RequestDelayed,
+    SendStarved,
     Sizes,
     Started,
     Stored,
     Submitted,
     Synchronised,
-    TokenInVain,
-    TokenKept,
+    TokenHeld,
     Transitional,
-    Verdict,
     Violation,
 )
 from aisexec.totem.types import RingId
@@ -69,7 +69,7 @@ SIZES = dict.fromkeys(
 def install(
     life: tuple[int, int], ring: RingId, members: tuple[int, ...], came: tuple[int, ...]
 ) -> list[Record]:
-    """Both configurations, and what programs notice of them."""
+    """Return the records of a node's installing and synchronising a ring."""
     joined = tuple(n for n in members if n not in came)
     return [
         Stored(0.5, life, ring.seq),
@@ -77,13 +77,13 @@ def install(
         Regular(1.0, life, ring, members, (), joined),
         Reached(1.0, life, ring, False),
         Synchronised(1.1, life, ring),
-        Verdict(1.1, life, ring, members, len(members) >= 2),
+        QuorumState(1.1, life, ring, members, len(members) >= 2),
         Reached(1.1, life, ring, True),
     ]
 
 
 def good() -> History:
-    """Three nodes form a ring and send; then node 3 dies, and the others go on."""
+    """Return a history in which three nodes form a ring and send, and then node 3 crashes."""
     records: list[Record] = []
     for life in (A, B, C):
         records.append(Started(0.0, life, 0))
@@ -111,11 +111,11 @@ def good() -> History:
             Regular(5.0, life, PAIR, (1, 2), (), ()),
             Reached(5.0, life, PAIR, False),
             Synchronised(5.1, life, PAIR),
-            Verdict(5.1, life, PAIR, (1, 2), True),
+            QuorumState(5.1, life, PAIR, (1, 2), True),
             Reached(5.1, life, PAIR, True),
         ]
     records += [Submitted(6.0, B, 3, False), Delivered(6.1, A, 2, 3), Delivered(6.1, B, 2, 3)]
-    records.append(TokenKept(6.1, A, 0.01))
+    records.append(TokenHeld(6.1, A, 0.01))
     records += [Sizes(9.0, life, SIZES) for life in (A, B)]
     return History(
         records=records,
@@ -191,21 +191,21 @@ BAD: list[tuple[str, Callable[[History], None], Callable[[History], None]]] = [
     ("before it was sent", delivered_once.check, moved(FIRST, Submitted(6.0, B, 3, False))),
     ("an own message is lost", self_delivery.check, without(Delivered(6.1, B, 2, 3))),
     (
-        "an own message is lost at everybody",
+        "an own message is lost everywhere",
         self_delivery.check,
         both(without(Delivered(5.0, A, 1, 2)), without(Delivered(5.0, B, 1, 2))),
     ),
     ("a gap", self_delivery.check, without(Delivered(3.1, A, 1, 0))),
     ("a hole", agreed_order.check, without(Delivered(3.1, B, 1, 0))),
     ("another order", agreed_order.check, moved(Delivered(3.3, A, 2, 1), Delivered(3.1, A, 1, 0))),
-    ("less than mates", virtual_synchrony.check, without(Delivered(5.0, B, 1, 2))),
+    ("fewer messages than a peer", virtual_synchrony.check, without(Delivered(5.0, B, 1, 2))),
     ("T elsewhere", virtual_synchrony.check, moved(LAST, Delivered(5.0, B, 1, 2))),
     ("less in the last ring", virtual_synchrony.check, without(Delivered(6.1, A, 2, 3))),
     ("safe at one only", safe_delivery.check, without(Delivered(3.3, A, 2, 1))),
     ("no T", transitional_configuration.check, without(LAST)),
     ("T of another ring", transitional_configuration.check, instead(LAST, LAST._replace(ring=ALL3))),
     ("T too small", transitional_configuration.check, instead(LAST, LAST._replace(members=(2,)))),
-    ("T with a stranger", transitional_configuration.check, instead(LAST, LAST._replace(members=(1, 2, 3)))),
+    ("T too large", transitional_configuration.check, instead(LAST, LAST._replace(members=(1, 2, 3)))),
     ("two Ts", transitional_configuration.check, before(LAST, LAST)),
     ("other members", configuration_agreement.check, instead(PAIRED, PAIRED._replace(members=(1, 2, 3)))),
     ("not a member", configuration_agreement.check, instead(PAIRED, PAIRED._replace(life=C))),
@@ -227,29 +227,29 @@ BAD: list[tuple[str, Callable[[History], None], Callable[[History], None]]] = [
         6.0, A, 10, ((1, 10),), ((2, 20, Reason.PROCDOWN),), ()))),
     ("node down that is up", group_views.check, before(FIRST, ProgramView(
         6.0, A, 10, ((1, 10),), ((2, 20, Reason.NODEDOWN),), ()))),
-    ("a message of a stranger", group_views.check, before(FIRST, ProgramDelivered(6.0, A, 10, (3, 30), 5))),
+    ("a message of a non-member", group_views.check, before(FIRST, ProgramDelivered(6.0, A, 10, (3, 30), 5))),
     ("a ghost at the end", group_views.check, before(FIRST, ProgramEnded(6.0, B, 20, "exit"))),
     ("less than another member", group_agreement.check, without(ProgramDelivered(3.1, B, 20, (1, 10), 5))),
     ("own message lost", group_delivery.check, without(ProgramDelivered(3.1, A, 10, (1, 10), 5))),
     ("own message twice", group_delivery.check, before(FIRST, ProgramDelivered(6.0, A, 10, (1, 10), 5))),
     ("never sent", group_delivery.check, before(FIRST, ProgramDelivered(6.0, A, 10, (1, 10), 4))),
-    ("a ring not in step", one_moment.check, before(FIRST, Heard(6.0, A, 10, "quorum", (True, 0x99)))),
-    ("the token kept", pacing.check, before(FIRST, TokenKept(6.0, A, 0.02))),
+    ("event before sync", one_moment.check, before(FIRST, Notified(6.0, A, 10, "quorum", (True, 0x99)))),
+    ("the token kept", pacing.check, before(FIRST, TokenHeld(6.0, A, 0.02))),
     ("cut off while it reads", readers.check, before(
         FIRST, ProgramEnded(3.2, B, 20, "does not read events: 70 events, 70000000 bytes wait"))),
-    ("never its turn", fairness.check, before(FIRST, TokenInVain(6.0, A, 5))),
-    ("others first", fairness.check, before(FIRST, PutBehind(6.0, A, 10, 401, 2))),
+    ("never its turn", fairness.check, before(FIRST, SendStarved(6.0, A, 5))),
+    ("others first", fairness.check, before(FIRST, RequestDelayed(6.0, A, 10, 401, 2))),
     ("never together", liveness.check, never_settled),
     ("too late", liveness.check, settled_late),
-    ("in step elsewhere", synchronisation.check, moved(Synchronised(5.1, A, PAIR), Sizes(9.0, A, SIZES))),
-    ("in step twice", synchronisation.check, before(FIRST, Synchronised(6.0, A, PAIR))),
-    ("not in step", liveness.check, without(Synchronised(5.1, B, PAIR))),
+    ("sync too late", synchronisation.check, moved(Synchronised(5.1, A, PAIR), Sizes(9.0, A, SIZES))),
+    ("sync twice", synchronisation.check, before(FIRST, Synchronised(6.0, A, PAIR))),
+    ("never synchronised", liveness.check, without(Synchronised(5.1, B, PAIR))),
     ("quorum alone", quorum.check, instead(
-        Verdict(1.1, C, LONE[C], (3,), False), Verdict(1.1, C, LONE[C], (3,), True))),
+        QuorumState(1.1, C, LONE[C], (3,), False), QuorumState(1.1, C, LONE[C], (3,), True))),
     ("counts the dead", quorum.check, instead(
-        Verdict(1.1, C, LONE[C], (3,), False), Verdict(1.1, C, LONE[C], (1, 3), False))),
+        QuorumState(1.1, C, LONE[C], (3,), False), QuorumState(1.1, C, LONE[C], (1, 3), False))),
     ("another opinion", quorum.check, instead(
-        Verdict(1.1, C, ALL3, (1, 2, 3), True), Verdict(1.1, C, ALL3, (1, 2, 3), False))),
+        QuorumState(1.1, C, ALL3, (1, 2, 3), True), QuorumState(1.1, C, ALL3, (1, 2, 3), False))),
     ("a ring of some", liveness.check, lambda history: setattr(history, "alive", (1, 2, 3))),
     ("beyond a limit", boundedness.check, before(FIRST, FULL)),
     ("not empty at rest", boundedness.check, instead(Sizes(9.0, B, SIZES), NOT_EMPTY)),
@@ -258,14 +258,16 @@ BAD: list[tuple[str, Callable[[History], None], Callable[[History], None]]] = [
 
 
 @pytest.mark.parametrize("check", ALL, ids=lambda check: check.__module__.rsplit(".", 1)[1])
-def test_a_good_history_passes(check: Callable[[History], None]) -> None:
+def test_correct_history_passes(check: Callable[[History], None]) -> None:
     check(good())
 
 
-@pytest.mark.parametrize(("check", "spoil"), [b[1:] for b in BAD], ids=[b[0] for b in BAD])
-def test_a_bad_one_does_not(check: Callable[[History], None], spoil: Callable[[History], None]) -> None:
+@pytest.mark.parametrize(("check", "corrupt"), [b[1:] for b in BAD], ids=[b[0] for b in BAD])
+def test_corrupted_history_is_rejected(
+    check: Callable[[History], None], corrupt: Callable[[History], None]
+) -> None:
     history = good()
-    spoil(history)
+    corrupt(history)
     with pytest.raises(Violation):
         check(history)
 
@@ -274,7 +276,7 @@ def test_each_checker_has_bad_histories() -> None:
     assert {bad[1] for bad in BAD} | {bad[1] for bad in OF_SERVICES} == set(ALL)
 
 
-def test_with_changed_frames_only_limits_are_judged() -> None:
+def test_only_limits_are_checked_after_corrupted_frames() -> None:
     history = good()
     never_settled(history)
     history.records.remove(LAST)

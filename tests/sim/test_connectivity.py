@@ -1,6 +1,7 @@
-"""Not everybody hears everybody: rings settle, are as large as can be, and merge when all is healed.
+"""With partial connectivity, rings stabilise at the largest possible size and merge after healing.
 
-AISEXEC_CONNECTIVITY_GRAPHS is how many graphs are tried; `python -m tests.sim.connectivity_study` shows more.
+AISEXEC_CONNECTIVITY_GRAPHS sets the number of graphs. `python -m tests.sim.connectivity_study` prints
+statistics.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from tests.sim.connectivity_study import both, study
 
 GRAPHS = int(os.environ.get("AISEXEC_CONNECTIVITY_GRAPHS", "22"))
 BATCHES = 11
-"""One for each kind of graph: the kind goes by the seed."""
+"""One batch for each kind of graph, which the seed determines."""
 
 
 @pytest.mark.parametrize("batch", range(BATCHES))
@@ -48,7 +49,7 @@ def check(net):
         promise.check(net.history)
 
 
-def test_link_between_two_of_three_in_one_direction():
+def test_one_way_link_excludes_one_of_three_nodes():
     """corosync#750: 3 hears 1, and 1 does not hear 3."""
     net = broken(3, [(3, 1)])
     net.pass_time(40)
@@ -69,8 +70,8 @@ def test_link_between_two_of_three_in_one_direction():
     check(net)
 
 
-def test_ten_nodes_with_a_sick_one():
-    """corosync#760: nine nodes are not held up by one that half of them do not hear."""
+def test_half_connected_node_does_not_block_nine_others():
+    """corosync#760: five of the nine other nodes cannot reach node 4."""
     net = broken(10, both((4, n) for n in (1, 3, 6, 7, 9)))
     net.pass_time(60)
     assert set(rings(net).values()) == {(1, 2, 3, 5, 6, 7, 8, 9, 10), (4,)}
@@ -79,7 +80,7 @@ def test_ten_nodes_with_a_sick_one():
     check(net)
 
 
-def test_work_goes_on_in_the_ring_that_was_chosen():
+def test_chosen_ring_keeps_delivering_messages():
     net = broken(4, both([(1, 4)]))
     net.pass_time(40)
     assert rings(net)[2] == (1, 2, 3)
@@ -109,8 +110,8 @@ def test_a_new_node_joins_while_others_are_excluded():
     net.settle([1, 2, 4], within=15)
 
 
-def test_forged_lists_do_harm_for_a_short_time_only():
-    """Somebody says in the name of 3, for a minute, that it hears nobody and has given up all."""
+def test_ring_recovers_soon_after_forged_joins():
+    """For a minute, forged JOINs claim that nodes are unreachable or have failed."""
     net = broken(3, [])
     lies = [
         wire.Join(3, 3, (3,), (), 1000),
@@ -131,13 +132,13 @@ def test_forged_lists_do_harm_for_a_short_time_only():
 
 
 @pytest.mark.parametrize("seed", range(16))
-def test_whole_networks_see_no_difference(seed, monkeypatch):
-    """With loss, crashes, restarts and partitions not a frame, not a moment differs: nobody is suspected."""
+def test_probing_changes_no_frame_on_fully_connected_networks(seed, monkeypatch):
+    """Packet loss, crashes, restarts and partitions must not trigger connectivity probing."""
 
     def trace():
         net = Cluster(range(1, 6), seed)
         sent = []
-        net.drop = lambda *frame: sent.append((net.now, *frame))  # and None: it arrives
+        net.drop = lambda *frame: sent.append((net.now, *frame))  # returns None, so the frame is delivered
         for node in net.nodes.values():
             node.start()
         ordinary_faults(net, random.Random(seed))
@@ -170,12 +171,12 @@ def ordinary_faults(net, rng):
 
 
 SLOW = replace(FAST, token=3.05, token_retransmit=0.7262, consensus=3.66)
-"""A commit token comes again later than JOINs of its sender are waited for."""
+"""Timeouts with which a commit token is retransmitted only after the wait for its sender's JOIN."""
 
 
 @pytest.mark.parametrize(("settings", "seed"), [(FAST, 0), (SLOW, 0), (SLOW, 1), (SLOW, 2), (SLOW, 3)])
-def test_a_node_that_does_not_survey_is_met_halfway(settings, seed):
-    """One node behaves as stock does: links are whole, and the others suspect them for a while."""
+def test_ring_forms_with_a_node_that_does_not_probe(settings, seed):
+    """Node 1 behaves like corosync. All links work, but the other nodes suspect them for a while."""
     net = formed([1, 2, 3], seed, settings=settings)
     for n in (2, 3):
         net.totem(n).core.connectivity.suspected = True

@@ -1,4 +1,4 @@
-"""Programs in process groups where the order of things matters, or what they ask for makes no sense."""
+"""CPG on simulated clusters: ordering races and invalid requests."""
 
 import pytest
 
@@ -17,7 +17,7 @@ from tests.harness.simulated import Cluster, formed
 
 
 def joined(net, *places):
-    """Programs (nodeid, pid) in a group, each having seen all that joined."""
+    """Connect a client for each (nodeid, pid), and wait until all see each other in one group."""
     programs = [net.connect(*place) for place in places]
     for program in programs:
         assert program.join(b"g") is CsError.OK
@@ -63,8 +63,8 @@ def test_a_view_interrupts_fragments():
     until(net, lambda: sum(event[0] == "P" for event in b.history) == 3)
 
 
-def test_who_joins_again_gets_no_fragment_without_those_before_it():
-    """Its library would put it behind the beginning of the message before."""
+def test_rejoining_client_gets_no_fragment_without_the_first():
+    """Its library would append the fragment to the start of the previous message."""
     net = formed([1, 2])
     b, a, c = joined(net, (1, 10), (1, 11), (2, 20))
     assert a.fragment(PartialType.FIRST, b"1" * 10, 20) is CsError.OK
@@ -88,7 +88,7 @@ def test_who_joins_again_gets_no_fragment_without_those_before_it():
     ],
 )
 def test_fragments_that_would_overrun_receivers_close_the_sender(fragments):
-    """libcpg copies fragments behind each other into a buffer of the announced size, unchecked."""
+    """libcpg appends fragments to a buffer of the announced size without checking the bounds."""
     net = formed([1])
     a, b = joined(net, (1, 10), (1, 11))
     for place, size, total in fragments:
@@ -106,13 +106,13 @@ def test_two_clients_of_one_process():
     assert a2.join(b"g") is CsError.EXIST
     assert a2.join(b"other") is CsError.OK
     until(net, lambda: a1.members == [(1, 10)] and a2.members == [(1, 10)])
-    assert a1.join(b"third") is CsError.EXIST  # one group a connection
+    assert a1.join(b"third") is CsError.EXIST  # one group per connection
     a2.exit()
     until(net, lambda: not service(net, 2, Cpg).processes.members(b"other"))
     assert len(a1.views) == 1
 
 
-def test_join_and_leave_while_another_is_under_way():
+def test_join_or_leave_is_refused_while_another_is_in_flight():
     net = formed([1, 2])
     a = net.connect(1, 10)
     a.send(join_request(b"g", 10))
@@ -122,7 +122,7 @@ def test_join_and_leave_while_another_is_under_way():
     b = net.connect(1, 10)
     a.send(leave_request(b"g", 10))
     a.send(join_request(b"h", 10))
-    # The same process from another connection, while its leave has not come round.
+    # The same process joins on another connection before its leave is delivered.
     b.send(join_request(b"g", 10))
     until(net, lambda: len(a.answers) == 2 and b.answers)
     assert errors(a) == [CsError.OK, CsError.BUSY]
@@ -158,12 +158,12 @@ def test_initial_totem_configuration_is_sent_when_asked_for():
     net.nodes[2].end("crash")
     net.settle([1])
     now = ("T", tuple(net.totem(1).ring_id), (1,))
-    assert [event for event in plain.history if event[0] == "T"] == [now]  # from then on everybody is told
+    assert [event for event in plain.history if event[0] == "T"] == [now]  # later changes go to all clients
     assert now in asking.history[-2:]
 
 
 def test_quick_restart_is_a_node_going_down():
-    """The node is back before anybody has noticed: its processes are gone all the same."""
+    """The node restarts before the others notice, but its processes must still be reported as gone."""
     net = formed([1, 2, 3])
     a, _, _ = joined(net, (1, 10), (2, 20), (3, 30))
     net.nodes[3].end("crash")
@@ -174,8 +174,8 @@ def test_quick_restart_is_a_node_going_down():
     assert {process.reason for process in a.views[-1][1]} == {Reason.NODEDOWN}
 
 
-def test_process_that_dies_while_services_are_synchronised_is_not_brought_back():
-    """Its node's join list still names it, and the other side must not add it for good."""
+def test_process_that_dies_during_sync_is_not_resurrected():
+    """Its node's join list still names it, but the other partition must not keep it as a member."""
     net = formed([1, 2, 3])
     a, b, c = joined(net, (1, 10), (2, 20), (3, 30))
     net.partition([1], [2, 3])
@@ -204,8 +204,8 @@ def test_process_that_dies_while_services_are_synchronised_is_not_brought_back()
     assert {process.reason for process in a.views[-1][1]} == {Reason.PROCDOWN}
 
 
-def test_node_that_was_away_while_synchronisation_failed_has_left():
-    """What a node delivered on its own must not be hidden by a synchronisation that was cut short."""
+def test_node_absent_during_an_interrupted_sync_counts_as_left():
+    """An interrupted synchronisation must not hide that a node was in another ring meanwhile."""
     net = formed([1, 2, 3])
     a, *_ = joined(net, (1, 10), (2, 20), (3, 30))
     executive = net.nodes[1].executive
@@ -219,12 +219,13 @@ def test_node_that_was_away_while_synchronisation_failed_has_left():
     assert len(a.views) == first
 
 
-# Nodes that are not configured alike.
+# Nodes with different configurations.
 
 
 @pytest.mark.parametrize("voting", [1, 2, 3])
-def test_services_that_some_nodes_lack(voting):
-    """One side lists (0,2,3), the other (0,2,3,5): both get through, and votes count where they can."""
+def test_sync_completes_when_only_one_node_has_votequorum(voting):
+    """The nodes list different services, (0,2,3) and (0,2,3,5). Votes count only on the node with votequorum.
+    """
     net = Cluster([1, 2, 3])
     net.nodes[voting].options = ExecutiveOptions(votequorum=True, quorum=QuorumOptions(expected_votes=3))
     for node in net.nodes.values():
@@ -236,7 +237,7 @@ def test_services_that_some_nodes_lack(voting):
     assert [service(net, n, Quorum).quorate for n in (1, 2, 3)] == [n != voting for n in (1, 2, 3)]
 
 
-def test_node_with_an_old_configuration_ends():
+def test_node_with_an_older_config_version_shuts_down():
     net = Cluster([1, 2])
     for n, node in net.nodes.items():
         node.options = ExecutiveOptions(config_version=8 - n)

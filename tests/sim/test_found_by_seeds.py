@@ -1,4 +1,4 @@
-"""Faults that real nodes once showed are found in plans that nobody has written."""
+"""Generated plans detect bugs that once occurred on real nodes."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.plans.mutations import MUTATIONS
 
 SEEDS = 1000
-"""Within which each has to show; the one that did last is tried first."""
+"""Each mutation must be detected within this many seeds. The last known detecting seed is tried first."""
 
 FOUND = [
     ("short-ones-first", "load", 9),
@@ -34,7 +34,7 @@ FOUND = [
 
 
 @pytest.mark.parametrize(("name", "profile", "last"), FOUND)
-def test_a_seed_shows_it(name, profile, last):
+def test_generated_plan_detects_the_mutation(name, profile, last):
     for seed in (last, *range(SEEDS)):
         plan = make_plan(seed, profile=profile)
         violation = run(plan, mutation=name).violation

@@ -1,4 +1,4 @@
-"""Frames that nobody should send: the ring stays up, every fault is counted, the log stays quiet."""
+"""Malformed and forged frames are counted and do not break the ring."""
 
 import pytest
 
@@ -28,7 +28,7 @@ NO_ENTRY = wire.CommitEntry(RingId(0, 0), 0, 0, 0)
         (wire.CommitToken(9, 0, RingId(9, 5), 0, 0, (3, 2), (NO_ENTRY, NO_ENTRY)).pack(), "nodeid"),
     ],
 )
-def test_each_kind_has_its_counter(frame, kind):
+def test_invalid_frame_is_dropped_and_counted(frame, kind):
     net = formed([1])
     net.hear(1, frame)
     assert net.totem(1).stats.dropped[kind] == 1
@@ -36,7 +36,7 @@ def test_each_kind_has_its_counter(frame, kind):
 
 
 def test_a_forged_ring_number_does_not_stop_the_cluster():
-    """Near the end of the range nobody could form a ring any more, not even after a restart."""
+    """A number near the end of the range would prevent any new ring, even after a restart."""
     net = formed([1, 2, 3])
     before = net.totem(1).ring_id.seq
     for n in (1, 2, 3):
@@ -75,16 +75,16 @@ def test_forged_lists_of_failed_nodes_stay_bounded():
     net.settle([1, 2, 3])
 
 
-def test_forged_lists_and_strangers_together_stay_bounded():
-    """Whoever is only known as failed counts as well: in the end all the others fail, too."""
+def test_forged_lists_and_foreign_nodes_together_stay_bounded():
+    """Nodes that are known only as failed count towards the limit, since the others eventually fail too."""
     net = formed([1, 2, 3])
     core = net.totem(1).core
     net.hear(1, wire.Join(2, 2, (1, 2, 3), tuple(range(1000, 1380)), core.ring_id.seq + 4).pack())
-    strangers = range(5000, 5400)
-    for nodeid in strangers:
+    foreign_nodes = range(5000, 5400)
+    for nodeid in foreign_nodes:
         head = wire.header(wire.FrameType.MERGE_DETECT, nodeid)
         net.hear(1, wire.MERGE_DETECT.pack(wire.MergeDetectFrame(head, nodeid, RingId(nodeid, 8))))
-    net.hear(1, wire.Join(2, 2, (1, 2, 3, *strangers[:370]), (), core.ring_id.seq + 4).pack())
+    net.hear(1, wire.Join(2, 2, (1, 2, 3, *foreign_nodes[:370]), (), core.ring_id.seq + 4).pack())
     longest = 0
 
     def settled() -> bool:
@@ -97,8 +97,8 @@ def test_forged_lists_and_strangers_together_stay_bounded():
     assert longest <= 384
 
 
-def test_long_frames_take_no_more_memory_than_a_window_of_ours():
-    """In the name of a member, with numbers that are to come: kept, but not sixteen thousand of them."""
+def test_buffered_oversized_frames_are_bounded():
+    """Forged frames with a member's id and future sequence numbers are buffered only up to a limit."""
     net = formed([1, 2])
     core = net.totem(1).core
     first = core.my_high_seq + 2
@@ -114,7 +114,7 @@ def test_long_frames_take_no_more_memory_than_a_window_of_ours():
     net.settle([1, 2])
 
 
-def test_a_flood_of_hold_cancels_finds_no_echo():
+def test_flood_of_hold_cancels_is_not_amplified():
     net = formed([1, 2, 3])
     core = net.totem(1).core
     cancel = wire.HoldCancelFrame(wire.header(wire.FrameType.HOLD_CANCEL, 77), core.ring_id)
@@ -126,7 +126,7 @@ def test_a_flood_of_hold_cancels_finds_no_echo():
     net.settle([1, 2, 3])
 
 
-def test_messages_of_strangers_are_not_kept():
+def test_messages_of_non_members_are_dropped():
     net = formed([1, 2])
     core = net.totem(1).core
     head = wire.pack_mcast_header(wire.Encapsulated.PLAIN, 77, core.my_high_seq + 1, 0, core.ring_id, 0)

@@ -1,4 +1,4 @@
-"""Two links between any two nodes: no failure of one changes the ring, and no fault breaks a promise."""
+"""With two knet links, the failure of one does not change the ring, and all properties hold under faults."""
 
 from dataclasses import replace
 
@@ -24,7 +24,7 @@ heal 100
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_links_alone_change_no_ring(seed):
+def test_single_link_failures_do_not_change_the_ring(seed):
     simulation = Simulation(parse(QUIET.format(seed=seed)), trace=False)
     result = simulation.run()
     assert not result.failed, result.what
@@ -63,8 +63,8 @@ heal 50
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_keys_change_between_restarts(seed):
-    """Each restart is a ring less and a ring more; no change of a key is."""
+def test_key_changes_do_not_change_the_ring(seed):
+    """Each of the three restarts forms one new full ring; the key changes form none."""
     simulation = Simulation(parse(ROLLING.format(seed=seed)), trace=False)
     result = simulation.run()
     assert not result.failed, result.what
@@ -81,8 +81,7 @@ def test_keys_change_between_restarts(seed):
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_any_faults(seed):
-    """Nodes that die, pause and part, while links fail, too."""
+def test_properties_hold_under_mixed_faults_with_knet(seed):
     plan = make_plan(seed, profile="mixed")
     result = run(replace(plan, network=replace(plan.network, knet=1.0)))
     assert not result.failed, result.what

@@ -1,4 +1,4 @@
-"""Deliberate faults in the core are noticed: the checkers can fail, each for the right reason."""
+"""Each planted mutation is detected by a checker of the expected property."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.faults import PROFILES, make_plan
 from aisexec.sim.plans.mutations import MUTATIONS
 from tests.conftest import variant
-from tests.sim.shows import EVENTS_MAX, SEEDS, SHOWS, plans, property_of, small_plan
+from tests.sim.mutation_plans import EVENTS_MAX, SEEDS, SHOWS, plans, property_of, small_plan
 
 
 @pytest.mark.parametrize("name", [name if small_plan(name) else variant(name) for name in MUTATIONS])
-def test_is_caught(name: str) -> None:
+def test_mutation_is_detected(name: str) -> None:
     mutation = MUTATIONS[name]
     others: list[str] = []
     for plan in plans(name):
@@ -27,7 +27,7 @@ def test_is_caught(name: str) -> None:
 
 
 @pytest.mark.parametrize("shown", [name for name in SHOWS if "," in name])
-def test_is_caught_in_another_plan(shown: str) -> None:
+def test_mutation_is_detected_in_its_further_plan(shown: str) -> None:
     name = shown.partition(",")[0]
     violation = run(SHOWS[shown], mutation=name).violation
     assert violation is not None
@@ -36,7 +36,7 @@ def test_is_caught_in_another_plan(shown: str) -> None:
 
 @pytest.mark.more
 @pytest.mark.parametrize("check", ALL, ids=lambda check: check.__module__.rsplit(".", 1)[1])
-def test_each_checker_notices_something_without_the_others(check: Checker) -> None:
+def test_each_checker_detects_a_mutation_on_its_own(check: Checker) -> None:
     named = property_of(check)
     faults = {name: plans(name) for name, mutation in MUTATIONS.items() if named in mutation.caught_by}
     for _ in range(SEEDS):
@@ -48,7 +48,7 @@ def test_each_checker_notices_something_without_the_others(check: Checker) -> No
     pytest.fail(f"{named}: no mutation is noticed")
 
 
-def test_each_says_what_is_wrong_and_who_should_notice() -> None:
+def test_each_mutation_has_a_description_and_known_properties() -> None:
     properties = {property_of(check) for check in ALL}
     assert len(properties) == len(ALL)
     for name, mutation in MUTATIONS.items():
@@ -57,7 +57,7 @@ def test_each_says_what_is_wrong_and_who_should_notice() -> None:
         assert mutation.text
 
 
-def test_nothing_is_left_behind() -> None:
+def test_mutations_are_fully_reverted() -> None:
     plan = make_plan(0)
     before = run(plan).history.records
     for mutation in MUTATIONS.values():
@@ -68,6 +68,6 @@ def test_nothing_is_left_behind() -> None:
 
 
 @pytest.mark.parametrize("service", SHOWS)
-def test_plans_that_show_faults_are_good_without(service: str) -> None:
+def test_small_plans_pass_without_mutations(service: str) -> None:
     result = run(SHOWS[service])
     assert not result.failed, result.what

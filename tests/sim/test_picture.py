@@ -1,4 +1,4 @@
-"""The picture of a run: well-formed, self-contained, and what is in it."""
+"""The picture of a run is well-formed, self-contained and shows the run's events."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ def tooltips(root: ElementTree.Element) -> list[str]:
 
 
 def plot_part(root: ElementTree.Element, cls: str) -> list[ElementTree.Element]:
-    """Elements of the stretched group; the legend shows the same classes."""
+    """Return the plot's elements of a class, excluding those of the legend."""
     (stretch,) = [e for e in root.iter(f"{SVG}g") if e.get("id") == "stretch"]
     return of_class(stretch, cls)
 
 
-def test_a_picture_is_well_formed_and_needs_nothing_else() -> None:
+def test_picture_is_well_formed_and_self_contained() -> None:
     for result in (hand_made(), hand_made(violated=True), run(make_plan(4), trace=True, checkers=())):
         text = svg(result)
         parsed(text)
@@ -63,7 +63,7 @@ def test_text_is_escaped() -> None:
     assert element("a", "x", stroke_width=1.50, cls="b") == '<a stroke-width="1.5" class="b">x</a>'
 
 
-def test_lanes_states_and_faults_are_where_they_belong() -> None:
+def test_lanes_states_and_faults_are_positioned_correctly() -> None:
     root = parsed(svg(hand_made()))
     assert {"node 1", "node 2"} <= {e.text for e in root.iter(f"{SVG}text")}
     # 0 to 1 s of 10 s, and 6.5 to 7 s.
@@ -86,11 +86,11 @@ def test_lanes_states_and_faults_are_where_they_belong() -> None:
     assert first == second == rings[0] != alone
 
 
-def test_marks_of_lives_configurations_warnings_and_phases() -> None:
+def test_starts_configurations_warnings_and_phases_are_marked() -> None:
     root = parsed(svg(hand_made()))
     tips = tooltips(root)
     for wanted in (
-        "node 2 starts, life 1, ring seq 4 on disk, 0.0000 s",
+        "node 2 starts, incarnation 1, ring seq 4 on disk, 0.0000 s",
         "node 2 CRASHES, 6.0000 s",
         "node 1: ring 1.9: 1; left 2; 7.0000 s",
         "healed at 8.0000 s",
@@ -134,14 +134,14 @@ def test_lanes_do_not_overlap(nodes: int) -> None:
     parsed(picture.svg())
 
 
-def test_marks_are_bounded_and_the_picture_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_marks_are_bounded_and_omissions_are_stated(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(picture_module, "MARKS_MAX", 20)
     result = hand_made(violated=True)
     for i in range(100):
         result.history.records.append(ProgramView(8 + i / 100, (1, 0), 7, (), (), ()))
         result.history.records.append(Regular(9.0, (1, 0), RingId(1, 100 + i), (1,), (), ()))
     root = parsed(svg(result))
-    assert any("marks are left out" in (e.text or "") for e in root.iter(f"{SVG}text"))
+    assert any("marks omitted" in (e.text or "") for e in root.iter(f"{SVG}text"))
     assert of_class(root, "guilt")
 
 
@@ -164,14 +164,14 @@ def test_a_page_has_the_picture_the_plan_and_the_timeline() -> None:
         assert f'data-layer="{cls}"' in text
 
 
-def test_layers_name_what_is_drawn() -> None:
+def test_each_layer_matches_drawn_elements() -> None:
     result = run(make_plan(4), trace=True, checkers=())
     text = Picture(result).svg() + svg(hand_made())
     for cls, name in LAYERS:
         assert re.search(rf'class="[^"]*\b{cls}\b', text), name
 
 
-def test_the_script_is_javascript(tmp_path: Path) -> None:
+def test_page_script_has_valid_syntax(tmp_path: Path) -> None:
     node = shutil.which("node")
     if node is None:
         pytest.skip("no node to check the syntax with")

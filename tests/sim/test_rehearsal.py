@@ -1,4 +1,4 @@
-"""What administrators are told of their own files, and that the lines named there do help."""
+"""A rehearsal finds the weaknesses of a configuration, and the changes that it suggests fix them."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from textwrap import indent
 import pytest
 
 from aisexec.config import check_report
-from aisexec.sim.rehearsal.asked import habits, switches
+from aisexec.sim.rehearsal.arguments import durations, switches
 from aisexec.sim.rehearsal.edits import edited
 from aisexec.sim.rehearsal.failures import Failure, single
-from aisexec.sim.rehearsal.files import MADE_UP, File, Files
-from aisexec.sim.rehearsal.play import Play, Run, Setting, perform
-from aisexec.sim.rehearsal.reading import read
+from aisexec.sim.rehearsal.files import DUMMY_AMF, File, Files
+from aisexec.sim.rehearsal.model import read
 from aisexec.sim.rehearsal.rehearsal import Rehearsal
 from aisexec.sim.rehearsal.report import data, report
+from aisexec.sim.rehearsal.scenario import Run, Scenario, Setting, perform
 from aisexec.sim.views.picture import svg
 from aisexec.sim.views.trace import trace
 
@@ -58,24 +58,24 @@ quorum {{
 
 
 def rehearse(files, *wanted, together=(), takes=()):
-    """Only with these failures, since all take their time; those with + between them come together."""
-    loaded, subject = read(files)
-    assert subject is not None, check_report(loaded)
+    """Rehearse only the wanted scenarios, to save time. " + " joins the failures of one scenario."""
+    loaded, model = read(files)
+    assert model is not None, check_report(loaded)
 
     def some(tasks, word):
-        told = {
-            task: " + ".join(one.text(subject.names) for one in task[1].failures) or "start"
+        actual = {
+            task: " + ".join(one.text(model.names) for one in task[1].failures) or "start"
             for task in tasks
             if task[1].seed == 1 and not task[1].gap
         }
-        return {task: perform(*task) for task, text in told.items() if text in ("start", *wanted)}
+        return {task: perform(*task) for task, text in actual.items() if text in ("start", *wanted)}
 
-    setting = Setting(files, habits(takes, subject))
-    return Rehearsal(setting, loaded, subject, some, switches(together, subject)).answer()
+    setting = Setting(files, durations(takes, model))
+    return Rehearsal(setting, loaded, model, some, switches(together, model)).results()
 
 
 def without_times(text):
-    """Seconds change a little with the protocol."""
+    """Mask durations, which vary slightly with protocol changes."""
     return re.sub(r"\b\d+(\.\d+)? s\b", "some seconds", text)
 
 
@@ -83,45 +83,47 @@ def lines(finding):
     return [line.strip() for edit in finding.tried[0].remedy.edits for line in edit.text.split("\n")]
 
 
-def mended(files, answer):
-    """With the first remedy of each finding."""
-    return edited(files, [edit for one in answer.findings if one.tried for edit in one.tried[0].remedy.edits])
+def with_remedies(files, results):
+    """Return the files with the first remedy of each finding applied."""
+    return edited(
+        files, [edit for one in results.findings if one.tried for edit in one.tried[0].remedy.edits]
+    )
 
 
 CASES = {
     "two nodes without fence or third vote": (
         cluster("alpha beta", quorum="two_node: 1"),
-        ("alpha dies", "alpha is cut off"),
+        ("alpha dies", "alpha is disconnected"),
         {},
-        "db does not come back\n  when alpha dies, or alpha is cut off: the other node cannot know",
+        "db does not recover\n  when alpha dies, or alpha is disconnected: the other node",
         "fence: ip=ADDRESS",
     ),
     "two of three behind one switch": (
         cluster("alpha beta gamma"),
         ("the switch of beta and gamma fails",),
         {"together": ["beta gamma"]},
-        "db does not come back\n  when the switch of beta and gamma fails",
+        "db does not recover\n  when the switch of beta and gamma fails",
         "ring1_addr: alpha-ring1",
     ),
     "a ring that takes longer than the watchdog waits": (
         cluster("alpha beta gamma", totem="token: 30000"),
         ("alpha dies",),
         {},
-        "All nodes reset themselves",
+        "Watchdogs reset all nodes",
         "token: 3000",
     ),
     "two nodes with such a ring": (
         cluster("alpha beta", quorum="two_node: 1", totem="token: 30000\n    consensus: 36000"),
         ("alpha dies",),
         {},
-        "All nodes reset themselves",
+        "Watchdogs reset all nodes",
         "token: 3000",
     ),
     "a start with less time than it takes": (
         cluster("alpha beta gamma", DB.replace("every = 2s", "start = 5s")),
         ("db dies, and takes 20 s to start",),
         {},
-        "db does not come back\n  when db dies, and takes 20 s to start",
+        "db does not recover\n  when db dies, and takes 20 s to start",
         "start = 60s",
     ),
     "a stop that takes longer than the lease leaves": (
@@ -131,12 +133,12 @@ CASES = {
                 "    run", "    agent = ocf:heartbeat:Filesystem device=/dev/sdb directory=/srv\n    run"
             ),
         ),
-        ("db takes 20 s to stop + alpha is cut off", "alpha is cut off"),
+        ("db takes 20 s to stop + alpha is disconnected", "alpha is disconnected"),
         {},
         "db runs twice",
         "mount = /dev/sdb /srv",
     ),
-    "services that part": (
+    "services that get separated": (
         cluster(
             "alpha beta gamma",
             "service disk {\n    mount = /dev/sdb /srv\n    nodes = alpha beta\n}\n"
@@ -144,69 +146,76 @@ CASES = {
         ),
         ("alpha dies",),
         {},
-        "web parts from what it needs\n  when alpha dies",
+        "web is separated from a service it needs\n  when alpha dies",
         "with = disk",
     ),
     "the only other node is full of failures": (
         cluster("alpha beta gamma", DB.replace("}", "    nodes = alpha beta\n}")),
         ("db cannot start on beta + alpha dies",),
         {},
-        "db does not come back\n  when db cannot start on beta and alpha dies",
+        "db does not recover\n  when db cannot start on beta and alpha dies",
         "nodes = alpha beta gamma",
     ),
 }
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_what_ends_a_service_is_found_with_the_line_that_mends_it(case):
-    files, failures, asked, told, line = CASES[case]
-    answer = rehearse(files, *failures, **asked)
-    text = report(answer, files)
-    assert told in text
-    shown = next(block for block in text.split("\n\n") if block.startswith(told))
-    if "two nodes with" not in case:
+def test_outage_is_found_and_the_suggested_change_fixes_it(case):
+    files, failures, options, expected, line = CASES[case]
+    results = rehearse(files, *failures, **options)
+    text = report(results, files)
+    assert expected in text
+    shown = next(block for block in text.split("\n\n") if block.startswith(expected))
+    if case != "two nodes with such a ring":
         assert without_times(indent(shown.strip(), "    ")) in without_times(PAGE)
-    finding = next(one for one in answer.findings if one.tried and line in lines(one))
+    finding = next(one for one in results.findings if one.tried and line in lines(one))
     assert re.search(rf"\.conf:\d+  \+ {re.escape(line)}\n", text)
-    failing = [play.failures for play in finding.plays if len(play.failures) == finding.size]
-    again = rehearse(mended(files, answer), *failures, **asked)
-    left = [play.failures for one in again.findings if one.trouble is finding.trouble for play in one.plays]
+    failing = [scenario.failures for scenario in finding.scenarios if len(scenario.failures) == finding.size]
+    again = rehearse(with_remedies(files, results), *failures, **options)
+    left = [
+        scenario.failures
+        for one in again.findings
+        if one.problem is finding.problem
+        for scenario in one.scenarios
+    ]
     assert not set(failing) & set(left)
 
 
-def test_a_good_cluster_is_told_so():
+def test_sound_cluster_has_no_single_point_of_failure():
     files = cluster("alpha beta gamma")
-    answer = rehearse(files, "alpha dies", "beta dies", "the program of db dies", "alpha dies + beta dies")
-    assert [one.size for one in answer.findings] == [2]
-    text = report(answer, files)
-    assert "None of the failures that were played ends a service alone." in text
-    (times,) = answer.times
-    # token 1650 ms for three nodes, consensus 1.2 times that, a second each for lease, end and start
+    results = rehearse(files, "alpha dies", "beta dies", "the program of db dies", "alpha dies + beta dies")
+    assert [one.size for one in results.findings] == [2]
+    text = report(results, files)
+    assert "None of the simulated single failures causes a permanent outage." in text
+    (times,) = results.times
+    # A token timeout of 1650 ms, consensus of 1.2 times that, and a second each for lease, stop and start.
     assert 6.5 < times.worst < 7.0
-    everything = report(answer, files, everything=True)
+    everything = report(results, files, everything=True)
     assert re.search(
-        r"^db is away\n  6\.\d s     when alpha dies\n  1\.\d s     when the program of db", everything, re.M
+        r"^Downtime of db\n  6\.\d s     when alpha dies\n  1\.\d s     when the program of db",
+        everything,
+        re.M,
     )
     assert re.search(r"^db +3\.\d s +6\.\d s, when alpha dies +when alpha and beta die$", text, re.M)
 
 
-def test_the_answer_is_data_too():
+def test_results_are_available_as_json():
     files = cluster("alpha beta", quorum="two_node: 1")
-    told = json.loads(json.dumps(data(rehearse(files, "alpha dies"), files)))
-    assert told["nodes"] == ["alpha", "beta"]
-    (finding,) = told["findings"]
+    actual = json.loads(json.dumps(data(rehearse(files, "alpha dies"), files)))
+    assert actual["nodes"] == ["alpha", "beta"]
+    (finding,) = actual["findings"]
     assert (finding["what"], finding["failures"]) == ("does not come back", [["alpha dies"]])
     assert finding["remedies"][0]["lines"][0]["file"] == "corosync.conf"
 
 
-def test_without_amf_conf_a_service_is_made_up():
-    files = cluster("alpha beta gamma")._replace(amf=MADE_UP, made_up=True)
+def test_dummy_service_is_used_without_amf_conf():
+    files = cluster("alpha beta gamma")._replace(amf=DUMMY_AMF, is_dummy=True)
     text = report(rehearse(files, "the program of app dies"), files)
     assert "There is no amf.conf" in text
     assert re.search("^app  ", text, re.M)
 
 
-def test_names_of_nodes_are_looked_up_nowhere():
+def test_host_names_are_not_resolved():
     files = cluster("alpha beta gamma")
     text = files.corosync.text.replace(b"192.0.2.", b"no-such-host-")
     files = files._replace(corosync=File("corosync.conf", text))
@@ -222,71 +231,71 @@ def test_names_of_nodes_are_looked_up_nowhere():
     ],
 )
 def test_files_with_errors_are_refused_with_their_lines(text, why):
-    loaded, subject = read(Files(File("corosync.conf", text.encode()), MADE_UP))
-    assert subject is None
+    loaded, model = read(Files(File("corosync.conf", text.encode()), DUMMY_AMF))
+    assert model is None
     assert why in check_report(loaded)
 
 
 @pytest.mark.parametrize(
     ("words", "why"),
-    [("delta beta", "there is no node delta"), ("beta", "at least two"), ("alpha beta ring3", "ring3_addr")],
+    [("delta beta", "unknown node delta"), ("beta", "at least two"), ("alpha beta ring3", "ring3_addr")],
 )
-def test_switches_are_said_rightly_or_refused(words, why):
-    subject = read(cluster("alpha beta gamma"))[1]
+def test_invalid_together_option_is_refused(words, why):
+    model = read(cluster("alpha beta gamma"))[1]
     with pytest.raises(ValueError, match=why):
-        switches([words], subject)
+        switches([words], model)
 
 
 @pytest.mark.parametrize("words", ["web start=5s", "db", "db start=soon", "db begin=5s", ""])
-def test_times_are_said_rightly_or_refused(words):
-    subject = read(cluster("alpha beta gamma"))[1]
+def test_invalid_takes_option_is_refused(words):
+    model = read(cluster("alpha beta gamma"))[1]
     with pytest.raises(ValueError, match="--takes"):
-        habits([words], subject)
+        durations([words], model)
 
 
-def test_programs_take_as_long_as_they_are_said_to():
-    answer = rehearse(cluster("alpha beta gamma"), "the program of db dies", takes=["db start=12s stop=3s"])
-    assert 12 <= answer.times[0].worst < 13
+def test_takes_option_sets_the_start_time():
+    results = rehearse(cluster("alpha beta gamma"), "the program of db dies", takes=["db start=12s stop=3s"])
+    assert 12 <= results.times[0].worst < 13
 
 
-def test_every_failure_can_be_played_and_shown():
+def test_every_failure_can_be_simulated_and_traced():
     files = cluster(
         "alpha beta", rest="amf {\n    fence: fence_ipmilan ip=192.0.2.9\n}\n", quorum="two_node: 1"
     )
-    subject = read(files)[1]
+    model = read(files)[1]
     failures = {
-        one.kind: one for one in single(subject, [Failure("switch", (1, 2)), Failure("uplink", (1,))])
+        one.kind: one for one in single(model, [Failure("switch", (1, 2)), Failure("uplink", (1,))])
     }
     for failure in failures.values():
         if failure.kind in ("upgrade", "busy"):
-            continue  # as all others, and long
-        run = Run(Setting(files), Play((failure,)), traced=True)
+            continue  # slow, and no different from the others
+        run = Run(Setting(files), Scenario((failure,)), traced=True)
         assert run.outcome().effects[0].before == (1,)
-        assert failure.text(subject.names) in trace(run.result())
+        assert failure.text(model.names) in trace(run.result())
         assert svg(run.result()).startswith("<?xml")
 
 
-def test_the_same_play_has_the_same_outcome():
+def test_same_scenario_has_the_same_outcome():
     setting = Setting(cluster("alpha beta gamma"))
-    play = Play((Failure("cable", (1,)), Failure("node", (2,))), 7, 3.5)
-    assert perform(setting, play) == perform(setting, play)
+    scenario = Scenario((Failure("cable", (1,)), Failure("node", (2,))), 7, 3.5)
+    assert perform(setting, scenario) == perform(setting, scenario)
 
 
-def test_a_quorum_device_takes_a_dead_node_for_lost_after_a_while():
-    """Until then its vote is missing: corosync-qnetd waits for 1.5 heartbeats, which are 0.8 of `timeout`."""
+def test_quorum_device_moves_its_vote_only_after_its_timeout():
+    """corosync-qnetd waits for 1.5 heartbeats, each of which is 0.8 times `timeout`."""
     device = "device {\n        model: net\n        votes: 1\n        timeout: 10000\n    }"
-    answer = rehearse(cluster("alpha beta", quorum=device), "alpha dies")
-    assert answer.findings == []
-    assert 12 < answer.times[0].worst < 20
+    results = rehearse(cluster("alpha beta", quorum=device), "alpha dies")
+    assert results.findings == []
+    assert 12 < results.times[0].worst < 20
 
 
-def test_services_whose_programs_decide_themselves_are_left_out():
+def test_replicated_services_and_their_dependants_are_skipped():
     replicas = "service pg {\n    agent = ocf:heartbeat:pgsqlms pgdata=/srv\n    standby = all\n}\n"
     users = "service entry {\n    address = 192.0.2.99/24\n    with = pg\n}\n"
     files = cluster("alpha beta gamma", DB + replicas + users)
-    answer = rehearse(files, "alpha dies")
-    assert [times.service for times in answer.times] == ["db"]
-    assert "do: pg.\nLeft out, since they need these: entry.\n" in report(answer, files)
+    results = rehearse(files, "alpha dies")
+    assert [times.service for times in results.times] == ["db"]
+    assert "roles: pg.\nNot simulated, because they depend on those: entry.\n" in report(results, files)
 
 
 FORMS = {
@@ -316,23 +325,23 @@ safAmfCluster = demo {
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_services_in_all_their_forms_come_back(form):
+def test_every_kind_of_service_recovers(form):
     files = cluster("alpha beta gamma", FORMS[form])
-    away = {}
+    downtime = {}
     for failure in (Failure("node", (1,)), Failure("crash", service="db"), Failure("move", service="db")):
-        (effect,) = perform(Setting(files), Play((failure,))).effects
+        (effect,) = perform(Setting(files), Scenario((failure,))).effects
         assert (effect.before, effect.dead, effect.twice) == ((1,), False, 0)
         assert effect.after == ((1,) if failure.kind == "crash" else (2,))
-        away[failure.kind] = effect.away
-    assert 5.5 < away["node"] < 7
-    assert 1 <= away["crash"] < 4
-    assert 0 < away["move"] < 2.5
+        downtime[failure.kind] = effect.downtime
+    assert 5.5 < downtime["node"] < 7
+    assert 1 <= downtime["crash"] < 4
+    assert 0 < downtime["move"] < 2.5
 
 
 def test_a_unit_that_hangs_needs_a_check():
-    """systemd knows that it runs, and no more."""
+    """systemd knows only that the process is running."""
     files = cluster("alpha beta gamma", FORMS["unit"])
-    answer = rehearse(files, "the program of db hangs")
-    (finding,) = answer.findings
+    results = rehearse(files, "the program of db hangs")
+    (finding,) = results.findings
     assert lines(finding) == ["check = COMMAND"]
-    assert "nobody asks whether it answers" in report(answer, files)
+    assert "it has no health check" in report(results, files)

@@ -1,4 +1,4 @@
-"""Timeouts that change at run time, on simulated clusters: every checker stays happy."""
+"""Reloading timeouts on a simulated cluster violates no property."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def configured(at: float, factor: float, nodes: tuple[int, ...] = NODES) -> tupl
 
 
 def changes(result: Result) -> dict[int, list[float]]:
-    """Token timeouts that came into force, by node."""
+    """Return the token timeouts that each node applied."""
     found: dict[int, list[float]] = {node: [] for node in result.plan.nodes}
     for record in result.history.records:
         if isinstance(record, Reconfigured):
@@ -40,7 +40,7 @@ def changes(result: Result) -> dict[int, list[float]]:
 
 
 def places(records: list[Record]) -> set[int]:
-    """The message that had been delivered last when a node went over to other timeouts."""
+    """Return the last message that each node had delivered when it applied new timeouts."""
     last: dict[object, int] = {}
     found = set()
     for record in records:
@@ -51,7 +51,7 @@ def places(records: list[Record]) -> set[int]:
     return found
 
 
-def test_all_nodes_go_over_at_the_same_place_in_the_order_of_messages() -> None:
+def test_all_nodes_apply_the_reload_at_the_same_position() -> None:
     result = carried_out(*configured(4.4, 0.5), Step(4.41, "reload", ("2",)))
     assert changes(result) == {1: [0.5], 2: [0.5], 3: [0.5]}
     assert len(places(result.history.records)) == 1
@@ -65,22 +65,21 @@ def test_each_node_takes_its_own_file() -> None:
 
 
 @pytest.mark.parametrize("broken", NODES)
-def test_one_broken_file_and_nothing_changes(broken: int) -> None:
+def test_one_invalid_file_cancels_the_reload_everywhere(broken: int) -> None:
     result = carried_out(
         *configured(4.4, 0.5), Step(4.4, "configure", (str(broken), "0")), Step(4.41, "reload", ("1",))
     )
     assert changes(result) == {1: [], 2: [], 3: []}
 
 
-def test_orders_on_several_nodes_at_once_are_carried_out_one_after_the_other() -> None:
+def test_concurrent_reloads_are_serialised() -> None:
     result = carried_out(
         *configured(4.4, 0.5), *(Step(4.41, "reload", (str(node),)) for node in NODES for _ in range(2))
     )
     assert {tuple(tokens) for tokens in changes(result).values()} == {(0.5,) * 6}
 
 
-def test_the_node_that_was_asked_dies() -> None:
-    """Before the order nothing has happened anywhere, behind it all have gone over."""
+def test_reload_is_atomic_if_the_initiator_crashes() -> None:
     for delay in (0.005, 0.015, 0.021, 0.024, 0.03, 0.045, 0.06, 0.1):
         result = carried_out(
             *configured(4.4, 0.5), Step(4.41, "reload", ("1",)), Step(4.41 + delay, "crash", ("1",))
@@ -95,18 +94,18 @@ def test_a_node_that_dies_during_the_check_does_not_hold_up_the_others() -> None
     assert changes(result) == {1: [0.5], 2: [0.5], 3: []}
 
 
-def test_a_dead_node_is_missed_after_the_new_time_not_the_old_one() -> None:
+def test_dead_node_is_detected_with_the_new_timeouts() -> None:
     result = carried_out(*configured(4.4, 0.2), Step(4.41, "reload", ("1",)), Step(6.0, "crash", ("3",)))
     regular = [r for r in result.history.records if type(r).__name__ == "Regular" and r.at > 6.0]
     assert regular[0].at < 6.0 + 0.2 * (TOKEN + 1.2) + 0.1
 
 
-def test_a_plan_cannot_ask_for_longer_timeouts_than_it_is_judged_by() -> None:
+def test_plan_cannot_lengthen_its_timeouts() -> None:
     with pytest.raises(PlanError):
         carried_out(*configured(4.4, 3.0))
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_among_faults(seed: int) -> None:
+def test_properties_hold_when_reloading_under_faults(seed: int) -> None:
     result = run(make_plan(seed, profile="reload"))
     assert not result.failed, f"aisexec-sim --seed {seed} --profile reload\n{result.what}\n{result.crash}"

@@ -1,4 +1,4 @@
-"""Users who may do some things and nothing else: section rights{} of corosync.conf."""
+"""The rights section of corosync.conf restricts what users may do."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def executive():
         (DORA, 1, {"amf", "cmap", "lck", "quorum", "cpg", "ckpt"}),
     ],
 )
-def test_who_may_connect_to_what(executive, uid, gid, services):
+def test_rights_determine_the_accessible_services(executive, uid, gid, services):
     asked = {"amf", "cmap", "lck", "quorum", "cpg", "ckpt"}
     answers = {service: executive.client_admit(service, 1, uid, gid) for service in asked}
     assert {service for service, answer in answers.items() if answer == 0} == services
@@ -55,7 +55,7 @@ def test_who_may_connect_to_what(executive, uid, gid, services):
 
 
 def answer_to(executive, uid, gid, service, request):
-    """The error of its answer."""
+    """Send a request as the given user and return the error code of the response."""
     client = 900 + uid
     executive.client_opened(client, service, 1, uid, gid)
     executive.take_effects()
@@ -68,7 +68,7 @@ def answer_to(executive, uid, gid, service, request):
 @pytest.mark.parametrize(
     ("uid", "gid", "may_order"), [(ANNA, 1, False), (CARL, OPS, True), (DORA, 1, True)]
 )
-def test_who_may_give_orders(executive, uid, gid, may_order):
+def test_admin_commands_need_the_order_right(executive, uid, gid, may_order):
     names = pack_name(b"web"), pack_name(b"")
     layout = amf.AMF_ENTITY_REQUEST
     why = layout.pack(amf.AmfEntityRequest(AmfRequest.WHY, layout.size, 0, *names))
@@ -77,7 +77,7 @@ def test_who_may_give_orders(executive, uid, gid, may_order):
     assert answer_to(executive, uid, gid, "amf", lock) is (CsError.OK if may_order else CsError.ACCESS)
 
 
-def test_who_looks_may_reach_a_limit(executive):
+def test_read_only_client_is_subject_to_the_iterator_limit(executive):
     size = KEY_REQUEST.size
     begin = KEY_REQUEST.pack(KeyRequest(CmapRequest.ITER_INIT, size, 0, b""))
     executive.client_opened(1, "cmap", 1, ANNA, 1)
@@ -87,7 +87,7 @@ def test_who_looks_may_reach_a_limit(executive):
     assert RESPONSE_HEADER.unpack(answers[-1].message).error == CsError.NO_RESOURCES
 
 
-def test_who_looks_changes_no_key(executive):
+def test_read_only_client_cannot_delete_a_key(executive):
     size = 4096
     request = REQUEST_HEADER.pack(RequestHeader(CmapRequest.DELETE, size)).ljust(size, b"\0")
     assert answer_to(executive, ANNA, 1, "cmap", request) is CsError.ACCESS

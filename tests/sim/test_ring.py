@@ -1,9 +1,9 @@
-"""How quick a ring is; that it keeps its promises is what seeds and checkers show."""
+"""The timing of a ring. Its safety properties are covered by the seeded runs."""
 
 import pytest
 
-from aisexec.sim.cluster.history import TokenKept
-from aisexec.sim.cluster.token_watch import KEPT_NOTED
+from aisexec.sim.cluster.history import TokenHeld
+from aisexec.sim.cluster.token_watch import HOLD_THRESHOLD
 from aisexec.totem._reception import holds_token
 from tests.harness.simulated import formed
 
@@ -22,7 +22,7 @@ def test_idle_ring_holds_the_token_and_wakes_at_once(speaker):
     assert cluster.wait(lambda: cluster.delivered[2], 0.01)
 
 
-def test_a_dead_node_is_left_behind_after_its_timeouts():
+def test_dead_node_is_removed_after_the_timeouts():
     cluster = formed(ALL)
     settings = cluster.totem(1).core.settings
     cluster.nodes[3].end("crash")
@@ -37,8 +37,8 @@ def test_a_node_that_leaves_is_not_waited_for():
     cluster.settle([1, 2], within=0.5)
 
 
-def test_a_token_of_the_ring_before_is_not_kept():
-    """Nobody waits for a node that is alone, however long it listens to its programs."""
+def test_token_of_a_previous_ring_does_not_count_as_held():
+    """A single-node ring delays no other node, however long it waits for its clients."""
     cluster = formed([1, 2])
     program = cluster.connect(1, 10)
     tokens = []
@@ -56,7 +56,7 @@ def test_a_token_of_the_ring_before_is_not_kept():
         program.mcast(b"alone")
         assert cluster.wait(lambda: len(program.messages) > count, 1.0)  # noqa: B023
         cluster.pass_time(0.001)
-    assert cluster.nodes[1].process.waited > KEPT_NOTED
+    assert cluster.nodes[1].process.waited > HOLD_THRESHOLD
     cluster.heal()
     cluster.settle([1, 2])
-    assert not [record for record in cluster.history.records if isinstance(record, TokenKept)]
+    assert not [record for record in cluster.history.records if isinstance(record, TokenHeld)]

@@ -1,4 +1,4 @@
-"""An attacker without the key who has recorded everything: what he sends again changes nothing."""
+"""With authentication, replayed and corrupted frames have no effect."""
 
 from collections import Counter
 from dataclasses import replace
@@ -27,8 +27,8 @@ REPLAYED = "".join(f"{10 + n / 100} replay 200 {n % 3 + 1}\n" for n in range(300
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_any_faults(seed):
-    """Changed frames arrive, too."""
+def test_properties_hold_under_faults_with_authentication(seed):
+    """The checksum is off, so corrupted frames reach the nodes."""
     plan = make_plan(seed, profile="hostile" if seed % 2 else "mixed")
     result = run(replace(plan, network=replace(plan.network, sealed=1.0, checksum=0.0)))
     assert not result.failed, result.what
@@ -46,8 +46,8 @@ def as_open(text):
     return text.replace("sealed=1", "sealed=0")
 
 
-def test_recorded_frames_change_nothing():
-    """Not even a new ring of the same nodes; the replay of a life before a restart is among them."""
+def test_replayed_frames_change_nothing():
+    """The replayed frames include some from before a restart. They must not even cause a new ring."""
     undisturbed = PLAN + "10 replay 0 1\n"
     assert outcome(PLAN + REPLAYED) == outcome(undisturbed)
     assert outcome(as_open(PLAN + REPLAYED)) != outcome(as_open(undisturbed))

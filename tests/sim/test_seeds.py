@@ -1,4 +1,4 @@
-"""A hundred simulated clusters; `make sim` runs ten thousand."""
+"""A sample of seeds of each profile passes all checkers. `make sim` runs many more."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ CHUNK = 5
 MIXED = 30
 OTHERS = 3
 OF_SERVICES = 2
-"""Those of the services besides cpg: longer runs, and the mixed ones have some of their work, too."""
+"""Seeds for each service profile. These runs are longer, and the mixed profile covers the services too."""
 
 FOUND = sorted(Path(__file__).with_name("found").glob("*.plan"))
-"""Plans that once failed, each with a line about why."""
+"""Regression plans, each with a comment that describes the bug."""
 
 
 def check(seed: int, profile: str) -> None:

@@ -1,4 +1,4 @@
-"""The checkers of the services besides cpg: a good history passes, spoilt ones do not."""
+"""Each checker of the services other than CPG accepts a correct history and rejects corrupted ones."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ from aisexec.sim.cluster.history import (
     Connected,
     Delivered,
     Ended,
-    Heard,
-    Held,
     History,
-    Life,
+    Incarnation,
+    Notified,
     ProgramEnded,
     ProgramView,
+    QuorumState,
     Record,
     Regular,
+    Snapshot,
     Started,
     Submitted,
     Synchronised,
     Transitional,
-    Verdict,
     Violation,
 )
 from aisexec.sim.cluster.programs import IN_MAINTENANCE
@@ -64,17 +64,17 @@ OK = CsError.OK
 
 
 def call(
-    at: float, life: Life, pid: int, number: int, what: str, *about: Any, result: tuple[Any, ...] = ()
+    at: float, life: Incarnation, pid: int, number: int, what: str, *about: Any, result: tuple[Any, ...] = ()
 ) -> list[Record]:
-    """A call and its answer."""
+    """Return the records of a successful call."""
     return [
         Called(at, life, pid, number, what, about),
         Answered(at + 0.01, life, pid, number, OK, result),
     ]
 
 
-def sent(at: float, life: Life, message: int, *, safe: bool = False) -> list[Record]:
-    """A message of Totem from its sending to its delivery on both nodes."""
+def sent(at: float, life: Incarnation, message: int, *, safe: bool = False) -> list[Record]:
+    """Return the records of a Totem message that is sent and delivered on both nodes."""
     delivered: list[Record] = [Delivered(at + 0.001, to, life[0], message) for to in (A, B)]
     return [Submitted(at, life, message, safe), *delivered]
 
@@ -82,19 +82,19 @@ def sent(at: float, life: Life, message: int, *, safe: bool = False) -> list[Rec
 def checkpoints(
     data: int, opens: dict[int, int], handles: dict[tuple[int, int], tuple[int, int] | None], clock: int = 0
 ) -> CheckpointsHeld:
-    """One of them, with one section that holds a message."""
+    """Return a snapshot with one checkpoint, whose only section holds a workload message."""
     section = SectionHeld(MESSAGES[data], TIME_END)
     held = CheckpointHeld("db", False, ATTRIBUTES, opens, True, {b"a": section})
     return CheckpointsHeld({CHECKPOINT: held}, handles, clock)
 
 
 def events(handles: dict[tuple[int, int], tuple[str, int]], *, users: tuple[int, ...]) -> EventsHeld:
-    """One channel with one retained event."""
+    """Return a snapshot with one channel and one retained event."""
     return EventsHeld({CHANNEL: ChannelHeld(True, frozenset(users))}, {EVENT: CHANNEL}, handles, 0, 0)
 
 
 def view(number: int, *members: int) -> ViewHeld:
-    """As the cluster membership service has it."""
+    """Return a snapshot of the cluster membership service."""
     return ViewHeld(
         number,
         {n: NO_NODE._replace(nodeid=n, boot_timestamp=1, name=pack_name(b"host%d" % n)) for n in members},
@@ -102,7 +102,7 @@ def view(number: int, *members: int) -> ViewHeld:
 
 
 def known(active: int = 1, unit: int = 0, standby: int = 1) -> AmfHeld:
-    """Service `one` on this unit, and on so many."""
+    """Return an AMF snapshot in which service `one` is assigned to `unit` and has `active` active units."""
     given = Entry(Fact.GIVEN, unit, 0, 1, 3, 7)
     actives, failed = {"one": active, "two": 1, "three": 1}, {"one": 0, "two": 0}
     return AmfHeld(
@@ -111,12 +111,12 @@ def known(active: int = 1, unit: int = 0, standby: int = 1) -> AmfHeld:
 
 
 RUNS, ENDS, RUNS_NEXT = (
-    Heard(at, life, 0, what, (f"safComp=cleanup,safSu=node{life[0]},safSg=one,safApp=one",))
+    Notified(at, life, 0, what, (f"safComp=cleanup,safSu=node{life[0]},safSg=one,safApp=one",))
     for at, life, what in ((5.0, A, "runs"), (5.2, A, "ended"), (5.3, B, "runs"))
 )
 
 TOLD_ACTIVE, HAS_STOPPED, TOLD_NEXT = (
-    Heard(at, life, 97, event, (*role, f"safComp=member,safSu=node{life[0]},safSg=three,safApp=three"))
+    Notified(at, life, 97, event, (*role, f"safComp=member,safSu=node{life[0]},safSg=three,safApp=three"))
     for at, life, event, *role in (
         (5.0, A, "role", "active"),
         (5.2, A, "stopped"),
@@ -129,7 +129,7 @@ SCORES = {
     for life, score in ((A, 9), (B, 5))
 }
 PROMOTED, DEMOTED, REPLICA_ENDS, PROMOTED_NEXT = (
-    Heard(at, life, 0, what, (f"safComp=replica,safSu=node{life[0]},safSg=db,safApp=db",))
+    Notified(at, life, 0, what, (f"safComp=replica,safSu=node{life[0]},safSg=db,safApp=db",))
     for at, life, what in (
         (5.0, A, "promoted"),
         (5.2, A, "demoted"),
@@ -148,12 +148,12 @@ NOTHING_LEFT = {
     "msg": QueuesHeld({}, {}, frozenset(), {}, ()),
 }
 
-LEFT_BY_B = Held(0.9, B, "ckpt", "leaving", LONE[B], CheckpointsHeld({}, {}, 0))
-LEFT_BY_A = Held(0.9, A, "ckpt", "leaving", LONE[A], checkpoints(1, {}, {}))
+LEFT_BY_B = Snapshot(0.9, B, "ckpt", "leaving", LONE[B], CheckpointsHeld({}, {}, 0))
+LEFT_BY_A = Snapshot(0.9, A, "ckpt", "leaving", LONE[A], checkpoints(1, {}, {}))
 SAFE = Called(2.2, A, 50, 2, "evs.send", ("safe", 6))
 WENT_SAFE = Submitted(2.2, A, 6, True)
-HEARD = Heard(2.2, A, 50, "message", (1, 6))
-TOLD = Heard(
+HEARD = Notified(2.2, A, 50, "message", (1, 6))
+TOLD = Notified(
     2.0,
     A,
     60,
@@ -163,26 +163,26 @@ TOLD = Heard(
 WRITTEN = Answered(3.11, A, 70, 2, OK, ())
 READ = Answered(3.21, A, 70, 3, OK, (MESSAGES[2],))
 TAKEN = Answered(4.41, B, 81, 3, OK, ((1, 1, EVENT, 1, 3),))
-IN_STEP = {life: Held(1.1, life, "ckpt", "in step", PAIR, checkpoints(1, {1: 1}, {})) for life in (A, B)}
+IN_STEP = {life: Snapshot(1.1, life, "ckpt", "in step", PAIR, checkpoints(1, {1: 1}, {})) for life in (A, B)}
 CKPT_END = {
-    A: Held(6.0, A, "ckpt", "end", PAIR, checkpoints(2, {1: 1}, {(70, 1): CHECKPOINT})),
-    B: Held(6.0, B, "ckpt", "end", PAIR, checkpoints(2, {1: 1}, {})),
+    A: Snapshot(6.0, A, "ckpt", "end", PAIR, checkpoints(2, {1: 1}, {(70, 1): CHECKPOINT})),
+    B: Snapshot(6.0, B, "ckpt", "end", PAIR, checkpoints(2, {1: 1}, {})),
 }
 EVT_END = {
-    A: Held(6.0, A, "evt", "end", PAIR, events({(80, 1): CHANNEL}, users=(1, 2))),
-    B: Held(6.0, B, "evt", "end", PAIR, events({(81, 1): CHANNEL}, users=(1, 2))),
+    A: Snapshot(6.0, A, "evt", "end", PAIR, events({(80, 1): CHANNEL}, users=(1, 2))),
+    B: Snapshot(6.0, B, "evt", "end", PAIR, events({(81, 1): CHANNEL}, users=(1, 2))),
 }
 LOCK = (1, "job", 1, "exclusive")
 USED = Called(4.6, A, 90, 3, "lck.use", LOCK[:3])
 HANDED_OVER = Answered(4.8, B, 91, 2, OK, (1, 11))
-LCK_END = Held(
+LCK_END = Snapshot(
     6.0, B, "lck", "end", PAIR,
     LocksHeld({"job": ResourceHeld(frozenset({(1, 5), (2, 6)}), {(2, 8): 11})}, {(91, 1): "job"}),
 )  # fmt: skip
 
 
 def queues(*messages: int, **more: Any) -> QueuesHeld:
-    """One that node 2 has open, with messages of the workload."""
+    """Return a snapshot with one queue, which node 2 has open and which holds the given messages."""
     queue = QueueHeld("jobs", True, True, (2, 9), messages, (0, 0, 0, 0))
     return QueuesHeld({(2, 9): queue}, {}, frozenset(), **{"handles": {}, "read": ()} | more)
 
@@ -190,14 +190,14 @@ def queues(*messages: int, **more: Any) -> QueuesHeld:
 GOT = Answered(4.92, B, 96, 2, OK, (1, 1, 0))
 GOT_NEXT = Answered(4.93, B, 96, 3, OK, (2, 1, 0))
 REPLIED = Answered(4.99, A, 95, 5, OK, (4, 2, 0))
-MSG_END = Held(
+MSG_END = Snapshot(
     6.0, B, "msg", "end", PAIR, queues(4, handles={(96, 1): "jobs"}, read=("jobs",))
 )
-VIEW_OF_B = Held(1.1, B, "clm", "in step", PAIR, view(9, 1, 2))
+VIEW_OF_B = Snapshot(1.1, B, "clm", "in step", PAIR, view(9, 1, 2))
 
 
 def good() -> History:
-    """Two nodes meet; programs use each service; then they go."""
+    """Return a history in which two nodes merge, and clients use each service and exit."""
     records: list[Record] = []
     for life in (A, B):
         lone = LONE[life]
@@ -206,7 +206,7 @@ def good() -> History:
             Transitional(0.1, life, lone, ()),
             Regular(0.1, life, lone, (life[0],), (), (life[0],)),
             Synchronised(0.2, life, lone),
-            Held(0.2, life, "clm", "in step", lone, view(5, life[0])),
+            Snapshot(0.2, life, "clm", "in step", lone, view(5, life[0])),
         ]
     records += [LEFT_BY_A, LEFT_BY_B]
     for life in (A, B):
@@ -216,9 +216,9 @@ def good() -> History:
             Synchronised(1.1, life, PAIR),
             VIEW_OF_B._replace(life=life),
             IN_STEP[life],
-            Held(1.1, life, "evt", "in step", PAIR, NOTHING_LEFT["evt"]),
+            Snapshot(1.1, life, "evt", "in step", PAIR, NOTHING_LEFT["evt"]),
         ]
-    records += [Connected(2.0, A, 50, "evs"), Heard(2.0, A, 50, "configuration", (False, PAIR, (1, 2)))]
+    records += [Connected(2.0, A, 50, "evs"), Notified(2.0, A, 50, "configuration", (False, PAIR, (1, 2)))]
     records += [
         *call(2.1, A, 50, 1, "evs.join", "g"),
         SAFE,
@@ -254,12 +254,14 @@ def good() -> History:
     records += [RUNS, ENDS, RUNS_NEXT, TOLD_ACTIVE, HAS_STOPPED, TOLD_NEXT]
     records += [*SCORES.values(), PROMOTED, DEMOTED, REPLICA_ENDS, PROMOTED_NEXT]
     for life in (A, B):
-        records += [Held(6.0, life, "clm", "end", PAIR, view(9, 1, 2)), CKPT_END[life], EVT_END[life]]
-        records.append(Held(6.0, life, "evs", "end", PAIR, GroupsHeld(1, 1)))
+        records += [Snapshot(6.0, life, "clm", "end", PAIR, view(9, 1, 2)), CKPT_END[life], EVT_END[life]]
+        records.append(Snapshot(6.0, life, "evs", "end", PAIR, GroupsHeld(1, 1)))
     users = ((A, 50), (A, 60), (A, 70), (A, 80), (B, 81), (A, 90), (B, 91), (A, 95), (B, 96))
     records += [ProgramEnded(6.1, life, pid, "exit") for life, pid in users]
     records += [
-        Held(8.0, life, name, "rest", PAIR, left) for life in (A, B) for name, left in NOTHING_LEFT.items()
+        Snapshot(8.0, life, name, "rest", PAIR, left)
+        for life in (A, B)
+        for name, left in NOTHING_LEFT.items()
     ]
     return History(
         records=records, messages=MESSAGES, healed_at=4.5, settled_at=5.0, must_settle_by=20.0, ended_at=9.0,
@@ -267,11 +269,11 @@ def good() -> History:
     )  # fmt: skip
 
 
-Spoil = Callable[[History], None]
+Corruption = Callable[[History], None]
 
 
-def instead(record: Record, *others: Record) -> Spoil:
-    """Other records in the place of one."""
+def instead(record: Record, *others: Record) -> Corruption:
+    """Return a change that replaces one record with others."""
 
     def change(history: History) -> None:
         place = history.records.index(record)
@@ -280,18 +282,18 @@ def instead(record: Record, *others: Record) -> Spoil:
     return change
 
 
-def holding(record: Held, content: Any) -> Spoil:
-    """A node holds something else."""
+def holding(record: Snapshot, content: Any) -> Corruption:
+    """Return a change that replaces the content of a snapshot."""
     return instead(record, record._replace(content=content))
 
 
-def refused_and(*, goes_on: bool) -> Spoil:
-    """A change of a durable checkpoint was refused, and is in it.  goes_on: for good."""
+def refused_and(*, goes_on: bool) -> Corruption:
+    """Return a change after which a durable checkpoint contains a write that was refused."""
 
     def change(history: History) -> None:
         instead(WRITTEN, WRITTEN._replace(error=CsError.NOT_EXIST))(history)
         for place, record in enumerate(history.records):
-            if isinstance(record, Held) and record.service == "ckpt":
+            if isinstance(record, Snapshot) and record.service == "ckpt":
                 content = record.content
                 durable = {ident: one._replace(durable=True) for ident, one in content.checkpoints.items()}
                 content = content._replace(checkpoints=durable, goes_on=goes_on)
@@ -302,32 +304,32 @@ def refused_and(*, goes_on: bool) -> Spoil:
     return change
 
 
-def left(name: str, content: Any) -> Spoil:
-    """A node still has something when all programs have gone."""
-    return holding(Held(8.0, B, name, "rest", PAIR, NOTHING_LEFT[name]), content)
+def left(name: str, content: Any) -> Corruption:
+    """Return a change after which a node retains state when all clients have exited."""
+    return holding(Snapshot(8.0, B, name, "rest", PAIR, NOTHING_LEFT[name]), content)
 
 
 def left_on_purpose(history: History) -> None:
-    """The first lock is to stay, all nodes know of it, and its program does not give it back."""
+    """Make the first lock an orphan lock that all nodes know of and that is never released."""
     asked = Called(4.55, A, 90, 2, "lck.lock", LOCK)
     instead(asked, asked._replace(about=(*LOCK[:3], "orphan")))(history)
     instead(Called(4.7, A, 90, 4, "lck.unlock", LOCK[:3]), *sent(4.65, A, 1))(history)
 
 
 def later_first(history: History) -> None:
-    """A program gets two messages the wrong way round."""
+    """Swap two messages that a client receives."""
     instead(GOT, GOT._replace(result=GOT_NEXT.result))(history)
     instead(GOT_NEXT, GOT_NEXT._replace(result=GOT.result))(history)
 
 
-def failed_over(message: int) -> Spoil:
-    """Node 1 ends when its write was answered, and node 2 goes on with a message in the section."""
+def failed_over(message: int) -> Corruption:
+    """Return a change in which node 1 crashes after its acknowledged write, and node 2 keeps `message`."""
 
     def change(history: History) -> None:
         history.records[history.records.index(WRITTEN) + 1 :] = [
             ProgramEnded(3.3, A, 70, "node"),
             Ended(3.3, A, "crash"),
-            Held(5.0, B, "ckpt", "leaving", PAIR, checkpoints(message, {1: 1}, {})),
+            Snapshot(5.0, B, "ckpt", "leaving", PAIR, checkpoints(message, {1: 1}, {})),
             Transitional(5.0, B, LAST, (2,)),
             Regular(5.0, B, LAST, (2,), (), ()),
         ]
@@ -336,20 +338,20 @@ def failed_over(message: int) -> Spoil:
     return change
 
 
-def under_quorum(message: int) -> Spoil:
-    """The ring has quorum when node 1 writes, and in the end there is this message."""
+def under_quorum(message: int) -> Corruption:
+    """Return a change in which node 1 writes with quorum, and the section finally holds `message`."""
 
     def change(history: History) -> None:
         place = history.records.index(IN_STEP[A])
-        history.records.insert(place, Verdict(1.1, A, PAIR, (1, 2), True, False))
+        history.records.insert(place, QuorumState(1.1, A, PAIR, (1, 2), True, False))
         holding(CKPT_END[A], checkpoints(message, {1: 1}, {(70, 1): CHECKPOINT}))(history)
         history.keys = failover.guarantee(0)
 
     return change
 
 
-def after_a_power_cut(message: int) -> Spoil:
-    """Checkpoints are durable, and in the end there is this message."""
+def after_a_power_cut(message: int) -> Corruption:
+    """Return a change in which checkpoints are durable, and the section finally holds `message`."""
 
     def change(history: History) -> None:
         held = checkpoints(message, {1: 1}, {(70, 1): CHECKPOINT})
@@ -361,38 +363,38 @@ def after_a_power_cut(message: int) -> Spoil:
 
 
 def emptied_by_a_power_cut(history: History) -> None:
-    """Queues are durable, and in the end node 2 has no messages."""
+    """Make queues durable, and leave node 2 without messages at the end."""
     holding(MSG_END, queues(goes_on=True))(history)
     history.keys = {msg.power.DURABLE: text("*")}
 
 
 def queues_without_quorum(history: History) -> None:
-    """Node 2 knows that it has none when its program reads."""
-    instead(VIEW_OF_B, VIEW_OF_B, Verdict(1.1, B, PAIR, (1, 2), False, False))(history)
+    """Make node 2 inquorate while its client reads."""
+    instead(VIEW_OF_B, VIEW_OF_B, QuorumState(1.1, B, PAIR, (1, 2), False, False))(history)
     history.keys = {PARTITION: text("wait")}
 
 
 def cut_off(history: History) -> None:
-    """Node 2 is alone before it starts what node 1 has run, and there is a fence."""
+    """Configure fencing, and isolate node 2 before it starts the service that node 1 ran."""
     history.records.insert(history.records.index(RUNS_NEXT), Regular(5.25, B, LAST, (2,), (1,), ()))
     history.keys = amf.fenced.keys(0)
 
 
 def left_alone(history: History) -> None:
-    """Node 1 dies for good while node 2 runs a service, which is not there in the end."""
+    """Crash node 1 while node 2 runs a service, and leave that service inactive at the end."""
     history.votes, history.alive = Votes(two_node=1.0), (2,)
     history.records.insert(history.records.index(RUNS_NEXT) + 1, Ended(5.4, A, "crash"))
     left("amf", known(active=0))(history)
 
 
 def lost_for_nobody(history: History) -> None:
-    """Of two nodes the one that is there until the end takes a lock from its program."""
+    """Make the surviving node of a two-node cluster revoke its client's lock."""
     history.votes = Votes(provider=1.0, two_node=1.0)
-    history.records.insert(history.records.index(USED), Heard(4.57, A, 90, "lost", LOCK[:2]))
+    history.records.insert(history.records.index(USED), Notified(4.57, A, 90, "lost", LOCK[:2]))
 
 
 def unknown_to_a_newcomer(history: History) -> None:
-    """Node 1 has a queue; node 2 tells a program that there is none, as it has not found node 1 yet."""
+    """Make newly started node 2 return NOT_EXIST for a queue that node 1 has."""
     history.records = [
         Started(0.0, A, 0, 1.0),
         Regular(0.1, A, LONE[A], (1,), (), (1,)),
@@ -423,7 +425,7 @@ TWICE = CheckpointsHeld(
     0,
 )
 
-BAD: list[tuple[str, Checker, Spoil]] = [
+BAD: list[tuple[str, Checker, Corruption]] = [
     ("no answer", answers.check, instead(WRITTEN)),
     ("two answers", answers.check, instead(WRITTEN, WRITTEN, WRITTEN._replace(call=0))),
     ("not safe", evs.sending.check, instead(WENT_SAFE, WENT_SAFE._replace(safe=False))),
@@ -468,7 +470,7 @@ BAD: list[tuple[str, Checker, Spoil]] = [
     ("taken though nobody may have it", lck.keeps.check, lost_for_nobody),
     ("left behind, and given away", lck.orphans.check, left_on_purpose),
     ("a job twice", lck.jobs_once.check,
-     instead(USED, Heard(4.6, A, 90, "job", (1,)), Heard(4.6, B, 91, "job", (1,)))),
+     instead(USED, Notified(4.6, A, 90, "job", (1,)), Notified(4.6, B, 91, "job", (1,)))),
     ("free, and waited for", lck.progress.check,
      holding(LCK_END, LocksHeld({"job": ResourceHeld(frozenset({(2, 6)}), {(2, 8): 0})}, {}))),
     ("other locks", lck.progress.check, holding(LCK_END, LocksHeld({}, {}))),
@@ -482,7 +484,7 @@ BAD: list[tuple[str, Checker, Spoil]] = [
     ("nobody is active", amf.repaired.check, left("amf", known(active=0))),
     ("nobody is standby", amf.repaired.check, left("amf", known(standby=0))),
     ("ended without need", amf.kept.check, left_alone),
-    ("nobody was switched off", amf.fenced.check, cut_off),
+    ("no node was fenced", amf.fenced.check, cut_off),
     ("two are active", amf.roles.check, instead(HAS_STOPPED)),
     ("two are promoted", amf.promoted.check, instead(DEMOTED)),
     ("not the best", amf.promoted.check, instead(SCORES[A], SCORES[A]._replace(about=(1, "")))),
@@ -511,36 +513,36 @@ BAD: list[tuple[str, Checker, Spoil]] = [
 ]  # fmt: skip
 
 
-def test_a_good_history_passes() -> None:
+def test_correct_history_passes() -> None:
     for check in ALL:
         if check in {bad[1] for bad in BAD}:
             check(good())
 
 
 def come_late(moment: str) -> History:
-    """Node 2 has no change yet that was answered a moment ago on node 1."""
+    """Return a history in which node 2's snapshot lacks a write that node 1 has just acknowledged."""
     history = good()
     after_a_power_cut(2)(history)
     before = checkpoints(1, {1: 1}, {})._replace(goes_on=True)
-    instead(WRITTEN, WRITTEN, Held(3.15, B, "ckpt", moment, PAIR, before))(history)
+    instead(WRITTEN, WRITTEN, Snapshot(3.15, B, "ckpt", moment, PAIR, before))(history)
     return history
 
 
-def test_a_node_may_come_in_step_when_others_have_gone_on() -> None:
+def test_sync_snapshot_may_lag_behind_other_nodes() -> None:
     ckpt.power.check(come_late("in step"))
     with pytest.raises(Violation):
         ckpt.power.check(come_late("end"))
 
 
-@pytest.mark.parametrize(("check", "spoil"), [bad[1:] for bad in BAD], ids=[bad[0] for bad in BAD])
-def test_a_bad_one_does_not(check: Checker, spoil: Spoil) -> None:
+@pytest.mark.parametrize(("check", "corrupt"), [bad[1:] for bad in BAD], ids=[bad[0] for bad in BAD])
+def test_corrupted_history_is_rejected(check: Checker, corrupt: Corruption) -> None:
     history = good()
-    spoil(history)
+    corrupt(history)
     with pytest.raises(Violation):
         check(history)
 
 
-def test_a_cluster_that_starts_without_a_node_does_not_know_what_that_has_run() -> None:
+def test_freshly_started_node_need_not_fence_an_unknown_node() -> None:
     history = good()
     cut_off(history)
     alone = next(at for at, one in enumerate(history.records) if one.at == 5.25)
@@ -548,21 +550,21 @@ def test_a_cluster_that_starts_without_a_node_does_not_know_what_that_has_run() 
     amf.fenced.check(history)
 
 
-def test_what_a_node_has_run_is_over_when_it_was_off_also_if_it_is_back() -> None:
+def test_fenced_node_counts_as_stopped_even_after_it_restarts() -> None:
     history = good()
     cut_off(history)
     alone = next(at for at, one in enumerate(history.records) if one.at == 5.25)
-    history.records[alone:alone] = [Heard(5.2, A, 0, "off", ()), Regular(5.21, A, LONE[A], (1,), (), (1,))]
+    history.records[alone:alone] = [Notified(5.2, A, 0, "off", ()), Regular(5.21, A, LONE[A], (1,), (), (1,))]
     amf.fenced.check(history)
 
 
-def test_the_guard_may_have_been_told_to_start_what_needs_a_program_that_dies() -> None:
+def test_dependant_may_start_just_after_its_dependency_has_died() -> None:
     program, user = (f"safComp={name},safSu=node1,safSg=two,safApp=two" for name in ("program", "user"))
     history = History()
     history.records += [
-        Heard(1.0, A, 0, "runs", (program,)),
-        Heard(2.0, A, 0, "ended", (program, "by itself")),
-        Heard(2.002, A, 0, "runs", (user,)),
+        Notified(1.0, A, 0, "runs", (program,)),
+        Notified(2.0, A, 0, "ended", (program, "by itself")),
+        Notified(2.002, A, 0, "runs", (user,)),
     ]
     amf.in_order.check(history)
     history.records[-1] = history.records[-1]._replace(at=2.1)
@@ -570,46 +572,46 @@ def test_the_guard_may_have_been_told_to_start_what_needs_a_program_that_dies() 
         amf.in_order.check(history)
 
 
-def test_a_write_that_another_node_has() -> None:
+def test_write_that_survives_on_another_node_passes() -> None:
     history = good()
     failed_over(2)(history)
     failover.check(history)
 
 
-def test_a_write_under_quorum_that_is_there() -> None:
+def test_surviving_quorate_write_passes() -> None:
     history = good()
     under_quorum(2)(history)
     ckpt.quorum.check(history)
 
 
-def test_a_durable_write_that_is_there() -> None:
+def test_surviving_durable_write_passes() -> None:
     history = good()
     after_a_power_cut(2)(history)
     ckpt.power.check(history)
 
 
-def test_a_section_that_is_overdue_by_every_clock() -> None:
+def test_section_is_a_leak_only_when_expired_on_every_clock() -> None:
     history = good()
     for record in [
-        r for r in history.records if isinstance(r, Held) and (r.service, r.moment) == ("ckpt", "rest")
+        r for r in history.records if isinstance(r, Snapshot) and (r.service, r.moment) == ("ckpt", "rest")
     ]:
         holding(record, CheckpointsHeld({CHECKPOINT: OVERDUE}, {}, 2 * SECOND))(history)
     left_behind.check(history)
     history.index = None
     for record in [
-        r for r in history.records if isinstance(r, Held) and (r.service, r.moment) == ("ckpt", "rest")
+        r for r in history.records if isinstance(r, Snapshot) and (r.service, r.moment) == ("ckpt", "rest")
     ]:
         holding(record, record.content._replace(clock=3 * SECOND))(history)
     with pytest.raises(Violation, match="after it should have ended"):
         left_behind.check(history)
 
 
-def test_what_waited_while_a_ring_broke_may_be_told_in_the_next() -> None:
-    """Services never came in step with the other node, and a program hears of it when they are without."""
+def test_event_queued_in_a_broken_ring_may_be_delivered_in_the_next() -> None:
+    """The ring with node 2 is never synchronised, so its view may arrive once the next ring is."""
     history = History()
     came = ProgramView(3.0, A, 1001, ((1, 1001), (2, 1002)), (), ((2, 1002, 1),))
     history.records += [Regular(1.0, A, PAIR, (1, 2), (), (2,)), Regular(2.0, A, LAST, (1,), (2,), ()), came]
-    with pytest.raises(Violation, match="while services are not in step"):
+    with pytest.raises(Violation, match="before the services are synchronised"):
         one_moment.check(history)
     history.records.insert(2, Synchronised(2.5, A, LAST))
     one_moment.check(history)

@@ -1,4 +1,4 @@
-"""Failing plans become small, and still fail in the same way."""
+"""The shrinker reduces failing plans while preserving their failure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from aisexec.sim.cluster.history import Ended, History, Violation
 from aisexec.sim.cluster.run import Result, run
 from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.plans.plan import NetworkProfile, Plan, Step, parse
-from aisexec.sim.plans.shrink import Shrinker, failure, told
+from aisexec.sim.plans.shrink import Shrinker, failure, summary
 
 NOISE = tuple(Step(float(i), "send", ("1", "1001", "10", "100")) for i in range(40))
 PLAN = Plan(
@@ -31,11 +31,11 @@ def verbs(plan: Plan) -> list[str]:
 
 
 def needs_both(plan: Plan) -> bool:
-    """A crash, and a partition later."""
+    """Return True if the plan has a crash followed by a partition."""
     return "crash" in verbs(plan) and "partition" in verbs(plan)[verbs(plan).index("crash") :]
 
 
-def test_only_what_is_needed_remains() -> None:
+def test_irrelevant_steps_and_nodes_are_removed() -> None:
     shrinker = Shrinker(PLAN, needs_both)
     small = shrinker.shrink()
     assert verbs(small) == ["crash", "partition"]
@@ -49,10 +49,10 @@ def test_only_what_is_needed_remains() -> None:
     assert float(small.steps[1].arguments[1]) < 0.1
     assert not shrinker.exhausted
     assert parse(small.text()) == small
-    assert told(PLAN, shrinker).startswith("from 42 steps and 4 nodes to 2 steps and 2 nodes in ")
+    assert summary(PLAN, shrinker).startswith("from 42 steps and 4 nodes to 2 steps and 2 nodes in ")
 
 
-def test_what_matters_is_kept() -> None:
+def test_relevant_steps_and_settings_are_kept() -> None:
     def fails(plan: Plan) -> bool:
         sends = [step for step in plan.steps if step.verb == "send"]
         return len(sends) >= 3 and plan.network.loss > 0 and all(int(s.arguments[2]) >= 7 for s in sends)
@@ -63,7 +63,7 @@ def test_what_matters_is_kept() -> None:
     assert {step.arguments for step in small.steps} == {("1", "1001", "7", "1")}
 
 
-def test_nodes_go_from_partitions_and_links() -> None:
+def test_nodes_are_removed_from_partitions_and_links() -> None:
     steps = (
         Step(1.0, "partition", ("1/2/3,4", "1.0")),
         Step(2.0, "cut", ("3", "1", "1.0")),
@@ -91,10 +91,10 @@ def test_tries_are_bounded_and_never_repeated() -> None:
     assert shrinker.exhausted
     assert needs_both(shrinker.plan)
     assert len(set(asked)) == len(asked)
-    assert told(PLAN, shrinker).endswith("in 25 runs, all that are allowed")
+    assert summary(PLAN, shrinker).endswith("in 25 runs (run limit reached)")
 
 
-def test_when_interrupted_the_smallest_so_far_is_there() -> None:
+def test_interrupted_shrinker_keeps_the_smallest_plan() -> None:
     tries = 0
 
     def fails(plan: Plan) -> bool:
@@ -111,7 +111,7 @@ def test_when_interrupted_the_smallest_so_far_is_there() -> None:
     assert needs_both(shrinker.plan)
 
 
-def test_the_way_a_run_fails() -> None:
+def test_failure_is_identified_by_property_or_exception_type() -> None:
     result = Result(PLAN, History())
     assert failure(result) == ""
     result.violation = Violation("self-delivery", "node 1 never got its message 7")

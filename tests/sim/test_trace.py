@@ -1,4 +1,4 @@
-"""The timeline of a run: what it says, where, and that it is the same everywhere."""
+"""The trace of a run: its content, its layout and its determinism."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from aisexec.sim.plans.faults import make_plan
 from aisexec.sim.views import moments as moments_module
 from aisexec.sim.views.moments import moments
 from aisexec.sim.views.names import Names
-from aisexec.sim.views.spans import IN_STEP, SYNCHRONISING, fault_spans, paused, state_spans
+from aisexec.sim.views.spans import SYNCHRONISED, SYNCHRONISING, fault_spans, paused, state_spans
 from aisexec.sim.views.trace import COLUMN_MAX, trace
 from tests.sim.runs import LATER, PLAN, RING, hand_made, log
 
@@ -37,37 +37,37 @@ def test_each_node_has_a_column() -> None:
     assert second - first == COLUMN_MAX + 1
 
 
-def test_moments_are_told_in_words() -> None:
+def test_events_are_described() -> None:
     text = trace(hand_made())
     for wanted in (
         "GATHER: interface change",
         "T 1.5: 1",
         "R 1.5: 1 2; joined 2",
-        "in step in 1.5",
+        "synchronised in 1.5",
         "5 delivered: 1.1..1.5",
         "--- cut 1 2 1.5 ---",
-        "--- no longer cut 1 2 ---",
+        "--- end of cut 1 2 ---",
         "PAUSES for 1.0 s",
-        "goes on",
+        "resumes",
         "CRASHES",
         "GATHER: The token was lost in the OPERATIONAL state.",
         "[TOTEM] <something> & odd",
         "R 1.9: 1; left 2",
-        "nothing wrong was found",
+        "no violation found",
     ):
         assert wanted in text, wanted
     assert "of no interest" not in text
     assert "VIOLATION" not in text
 
 
-def test_times_grow_and_stand_at_the_left() -> None:
+def test_times_increase_in_the_left_column() -> None:
     text = trace(hand_made())
     times = [float(line[:10]) for line in text.splitlines() if line[:10].strip().replace(".", "").isdigit()]
     assert times == sorted(times)
     assert {0.0, 1.0, 3.0, 4.5, 5.0, 6.0, 7.0} <= set(times)
 
 
-def test_signs_of_the_states() -> None:
+def test_columns_show_state_symbols() -> None:
     text = trace(hand_made())
     (head,) = lines_with(text, "node 1 ")
     second = head.index("node 2")
@@ -80,7 +80,7 @@ def test_signs_of_the_states() -> None:
     assert paused_line.strip().startswith("4.000000 |")
     assert sign("GATHER: interface change") == ":"
     assert sign("4 delivered: 1.1..1.4") == "|"
-    # The node is down: nothing stands at its place.
+    # The node is down, so its column is blank.
     assert sign("[TOTEM] <something>") == ""
 
 
@@ -93,7 +93,7 @@ def test_the_violation_is_marked_where_it_shows() -> None:
     assert "Delivered(at=7.0, life=(1, 0), sender=1, message=4)" in text
 
 
-def test_a_crash_is_told_with_its_traceback() -> None:
+def test_crash_is_shown_with_its_traceback() -> None:
     result = hand_made()
     result.crash = 'Traceback:\n  File "x.py"\nKeyError: 5\n'
     text = trace(result)
@@ -101,12 +101,12 @@ def test_a_crash_is_told_with_its_traceback() -> None:
     assert '    File "x.py"' in text
 
 
-def test_many_nodes_have_signs_and_a_note() -> None:
+def test_many_nodes_get_narrow_columns() -> None:
     plan = replace(PLAN, nodes=tuple(range(1, 65)))
     result = hand_made()
     result.plan = plan
     text = trace(result)
-    # Their numbers are written downwards.
+    # The node ids are written vertically.
     tens = next(line for line in text.splitlines() if line.lstrip().startswith("node "))
     ones = text.splitlines()[text.splitlines().index(tens) + 1]
     assert ones.split() == [str(n % 10) for n in plan.nodes]
@@ -115,18 +115,18 @@ def test_many_nodes_have_signs_and_a_note() -> None:
     assert max(map(len, text.splitlines())) <= 11 + 2 * 64 + 160
 
 
-def test_long_deliveries_are_told_apart_in_time() -> None:
+def test_long_delivery_runs_are_split_by_time() -> None:
     result = hand_made()
     records = result.history.records
     records += [Submitted(8.0, (1, 0), 5 + i, False) for i in range(40)]
     records += [Delivered(8.0 + i * 0.04, (1, 0), 1, 5 + i) for i in range(40)]
     result.history.messages += [b"message %d " % i for i in range(6, 46)]
-    told = [m for m in moments(result) if m.kind == "delivery" and m.at >= 8.0]
-    assert 5 < len(told) < 40
-    assert told[-1].text.endswith("1.45")
+    described = [m for m in moments(result) if m.kind == "delivery" and m.at >= 8.0]
+    assert 5 < len(described) < 40
+    assert described[-1].text.endswith("1.45")
 
 
-def test_states_entered_again_and_again_are_told_once() -> None:
+def test_repeated_states_are_collapsed() -> None:
     result = hand_made()
     place = len(result.history.records)
     for at in (8.0, 8.1, 8.2):
@@ -135,9 +135,9 @@ def test_states_entered_again_and_again_are_told_once() -> None:
             result.history.marks.append((place, log(at, node, text)))
     result.history.marks.append((place, log(8.3, 1, "4 [TOTEM] in between")))
     result.history.marks.append((place, log(8.4, 1, "7 [TOTEM] entering GATHER state from 8(foreign).")))
-    told = [(m.at, m.node, m.text) for m in moments(result) if m.at >= 8.0 and m.node]
+    described = [(m.at, m.node, m.text) for m in moments(result) if m.at >= 8.0 and m.node]
     text = "GATHER: foreign message in gather state; 3 times until 8.200000"
-    assert told == [
+    assert described == [
         (8.0, 1, text),
         (8.0, 2, text),
         (8.3, 1, "[TOTEM] in between"),
@@ -145,11 +145,11 @@ def test_states_entered_again_and_again_are_told_once() -> None:
     ]
 
 
-def test_of_a_long_run_the_middle_is_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_middle_of_a_long_run_is_omitted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(moments_module, "MOMENTS_MAX", 10)
     found = moments(hand_made())
     assert len(found) == 11
-    assert "moments are left out here" in found[5].text
+    assert "entries omitted" in found[5].text
     assert found[0].text.startswith("starts")
 
 
@@ -162,9 +162,9 @@ def test_messages_of_programs_and_services_have_names() -> None:
     history.records.append(ProgramDelivered(8.1, (1, 0), 7, (2, 1004), 9))
     names = Names(history)
     assert names.totem([(2, 5), (2, 6), (1, 0), (1, 2), (2, 99)]) == (
-        "4 delivered: 2.?99, 2.1, 1.1, 1.3; 1 of services"
+        "4 delivered: 2.?99, 2.1, 1.1, 1.3; 1 internal"
     )
-    assert names.totem([(2, 6)]) == "1 of services delivered"
+    assert names.totem([(2, 6)]) == "1 internal delivered"
     assert names.program([(1004, 9)]) == "1004#1"
     assert "7 got 1: 1004#1" in trace(result)
 
@@ -175,7 +175,7 @@ def test_spans_of_states_faults_and_pauses() -> None:
     assert one == [
         (0.0, 1.0, "GATHER", None),
         (1.0, 1.5, SYNCHRONISING, RING),
-        (1.5, 6.5, IN_STEP, RING),
+        (1.5, 6.5, SYNCHRONISED, RING),
         (6.5, 7.0, "GATHER", None),
         (7.0, 10.0, SYNCHRONISING, LATER),
     ]
@@ -186,8 +186,8 @@ def test_spans_of_states_faults_and_pauses() -> None:
     assert paused(PLAN, result.history) == {2: [(4.0, 5.0)]}
 
 
-def test_log_lines_of_one_instant_come_behind_its_records() -> None:
-    """A batch of effects may end recovery and name the state afterwards."""
+def test_log_lines_follow_the_records_of_the_same_instant() -> None:
+    """A batch of effects may finish recovery and log the state change afterwards."""
     result = hand_made()
     place = len(result.history.records)
     for text in ("entering RECOVERY state.", "entering OPERATIONAL state."):
@@ -196,11 +196,11 @@ def test_log_lines_of_one_instant_come_behind_its_records() -> None:
 
 
 @pytest.mark.parametrize("seed", [4, 11])
-def test_real_runs_have_a_timeline_that_ends_in_step(seed: int) -> None:
+def test_real_runs_have_a_repeatable_trace_that_ends_settled(seed: int) -> None:
     result = run(make_plan(seed), trace=True, checkers=())
     text = trace(result)
-    assert "settled: all that are up are in step" in text
-    assert "--- all healed ---" in text
+    assert "settled: all nodes are synchronised" in text
+    assert "--- all faults removed ---" in text
     for node in result.history.alive:
         assert f"node {node}" in text
     assert text == trace(run(make_plan(seed), trace=True, checkers=()))

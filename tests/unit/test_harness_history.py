@@ -1,4 +1,4 @@
-"""The judge of histories finds what is wrong, and only that."""
+"""The comparison of CPG histories reports real disagreements, and only those."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ def history(name: str, *lines: str, complete: bool = True, may_miss: int = 1) ->
 
 
 def message(member: str, number: int | str, size: int = 100) -> str:
-    """The line of a delivery."""
+    """Return the line of a delivery."""
     return f"D {member.replace(':', ' ')} {number} {size} {hash((member, number)) & 0xFFFF:016x}"
 
 
 def joined(*members: str) -> str:
-    """The line of the last one's join."""
+    """Return the line that announces the last member's join."""
     return f"C {','.join(members)} - {members[-1]}:1"
 
 
@@ -61,13 +61,13 @@ def test_difference_in_members_is_found() -> None:
     assert disagreements([one, other])
 
 
-def test_last_configuration_counts_only_when_all_has_arrived() -> None:
+def test_last_configuration_is_compared_only_for_complete_histories() -> None:
     one = history("one", *start_a(), *messages(1, 2))
     assert disagreements([one, history("other", *start_b(), *messages(1))])
     assert disagreements([one, history("other", *start_b(), *messages(1), complete=False)]) == []
 
 
-def test_order_counts_also_for_those_who_part() -> None:
+def test_order_is_compared_across_a_partition() -> None:
     one = history("one", *start_a(), *messages(1, 2, 3), NEXT)
     other = history("other", *start_b(), *messages(1, 3, 2), "T 2.9 2")
     fewer = history("other", *start_b(), *messages(1, 3), "T 2.9 2")
@@ -75,7 +75,7 @@ def test_order_counts_also_for_those_who_part() -> None:
     assert disagreements([one, fewer]) == []
 
 
-def test_who_came_from_elsewhere_may_miss_the_message_that_was_under_way() -> None:
+def test_merged_member_may_miss_the_message_in_flight() -> None:
     here = [*start_a(), "T 1.7 1", *messages(1), NEXT, *messages(2, 3, 4)]
     there = [*start_b(), "T 2.7 2", NEXT, *messages(3, 4)]
     assert disagreements([history("one", *here), history("other", *there)]) == []
@@ -86,7 +86,7 @@ def test_who_came_from_elsewhere_may_miss_the_message_that_was_under_way() -> No
     assert disagreements([history("one", *here), history("other", *hole, may_miss=9)])
 
 
-def test_nobody_who_came_along_may_miss_anything() -> None:
+def test_member_of_the_same_ring_may_miss_nothing() -> None:
     one = history("one", *start_a(), NEXT, *messages(2, 3))
     other = history("other", *start_b(), NEXT, *messages(3))
     assert disagreements([one, other])
@@ -100,13 +100,13 @@ def test_late_joiner_is_compared_from_its_join_on() -> None:
     assert disagreements([one, history("other", joined(B), RING, *messages(3, 4))])
 
 
-def test_what_the_program_found_wrong_is_reported() -> None:
+def test_errors_of_the_client_are_reported() -> None:
     assert disagreements([history("one", *start_a(), "E content of message 3 is wrong")]) == [
         "one: E content of message 3 is wrong"
     ]
 
 
-def test_line_that_is_still_being_written_is_left_out() -> None:
+def test_incomplete_last_line_is_ignored() -> None:
     assert len(parse("1.0 C 1:1 - 1:1:1\n2.0 T 1.5", "x").events) == 1
 
 

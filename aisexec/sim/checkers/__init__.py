@@ -1,5 +1,5 @@
-"""What Totem and the services promise, one property a file, judged from a run's history alone.
+"""Checkers verify the guarantees of Totem and the services against a run's history, one property per file.
 
-The properties are those of Moser, Amir, Melliar-Smith and Agarwal, "Extended Virtual Synchrony"
-(ICDCS 1994), and of cpg_overview(3).  A checker knows records, nothing of the code that it judges.
+The properties come from Moser, Amir, Melliar-Smith and Agarwal, "Extended Virtual Synchrony" (EVS, ICDCS
+1994), and from cpg_overview(3). A checker reads only history records, never the state of the code under test.
 """

@@ -1,22 +1,20 @@
-"""Agreed delivery: one total order in each configuration, without holes (EVS, specification 6).
+"""Check agreed delivery: each configuration has one total order without gaps (EVS, specification 6).
 
-In the regular configuration what one member has delivered is the beginning of what any other has.  In
-the transitional configurations behind it messages of those who did not come along may be missing; the
-order is the same, and of those who did come along, nothing is left out.
+In a regular configuration, each member's deliveries are a prefix of the longest member's. In the following
+transitional configuration the order is the same, and only messages from non-members may be missing.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 
-from aisexec.sim.checkers.index import Index, Message, Passage, index, name, sequences, show, when
-from aisexec.sim.cluster.history import History, Life, Violation
+from aisexec.sim.checkers.index import Index, Message, Tenure, index, name, sequences, show, when
+from aisexec.sim.cluster.history import History, Incarnation, Violation
 
 PROPERTY = "agreed order"
 
 
 def check(history: History) -> None:
-    """Ring by ring."""
     if history.corrupted:
         return
     indexed = index(history)
@@ -27,7 +25,7 @@ def check(history: History) -> None:
     _check_holes(history, indexed)
 
 
-def _check_prefix(history: History, passages: list[Passage]) -> None:
+def _check_prefix(history: History, passages: list[Tenure]) -> None:
     longest = max(passages, key=lambda passage: len(passage.regular))
     for passage in passages:
         mine = passage.regular
@@ -43,7 +41,7 @@ def _check_prefix(history: History, passages: list[Passage]) -> None:
             )
 
 
-def _check_order(history: History, passages: list[Passage]) -> None:
+def _check_order(history: History, passages: list[Tenure]) -> None:
     different = {tuple(passage.delivered): passage for passage in passages}
     sequences = list(different)
     for number, one in enumerate(sequences):
@@ -52,13 +50,13 @@ def _check_order(history: History, passages: list[Passage]) -> None:
 
 
 def _once(sequence: tuple[Message, ...]) -> list[Message]:
-    """Messages whose bytes came once: others cannot be told apart."""
+    """Return the messages whose bytes occur only once; duplicates cannot be told apart."""
     counts = Counter(sequence)
     return [message for message in sequence if counts[message] == 1]
 
 
 def _compare(
-    history: History, one: Passage, two: Passage, left: list[Message], right: list[Message]
+    history: History, one: Tenure, two: Tenure, left: list[Message], right: list[Message]
 ) -> None:
     place = {message: i for i, message in enumerate(right)}
     last, last_message = -1, None
@@ -71,7 +69,7 @@ def _compare(
             raise Violation(
                 PROPERTY,
                 f"in ring {one.ring} {name(one.life)} delivers {show(history, last_message)} before"
-                f" {show(history, message)}, {name(two.life)} the other way round",
+                f" {show(history, message)}, {name(two.life)} in the opposite order",
                 tuple(
                     record
                     for passage in (one, two)
@@ -83,8 +81,8 @@ def _compare(
 
 
 def _check_holes(history: History, indexed: Index) -> None:
-    """What one sender has sent is delivered in that order and without gaps, within one configuration."""
-    place: dict[int, tuple[Life, int, int]] = {}
+    """Check that each sender's messages are delivered in FIFO order, without gaps, within a configuration."""
+    place: dict[int, tuple[Incarnation, int, int]] = {}
     for life, passages in indexed.passages.items():
         for number, sequence in enumerate(sequences(passages)):
             unique = (sent.message for sent in sequence if sent.message in indexed.unique)
@@ -95,11 +93,11 @@ def _check_holes(history: History, indexed: Index) -> None:
 
 
 def _check_senders(
-    history: History, indexed: Index, passage: Passage, place: dict[int, tuple[Life, int, int]]
+    history: History, indexed: Index, passage: Tenure, place: dict[int, tuple[Incarnation, int, int]]
 ) -> None:
     announced = passage.transitional
-    along = () if announced is None else announced.members
-    last: dict[tuple[Life, int], int] = {}
+    survivors = () if announced is None else announced.members
+    last: dict[tuple[Incarnation, int], int] = {}
     for number, (sender, message) in enumerate(passage.delivered):
         known = place.get(message)
         if known is None:
@@ -107,13 +105,13 @@ def _check_senders(
         life, sequence, at = known
         before = last.get((life, sequence))
         if before is not None:
-            gap_is_wrong = number < len(passage.regular) or sender in along
+            gap_is_wrong = number < len(passage.regular) or sender in survivors
             if at <= before or (gap_is_wrong and at != before + 1):
                 _, record = when(passage, number)
                 raise Violation(
                     PROPERTY,
                     f"{name(passage.life)} delivers {show(history, (sender, message))} in ring"
-                    f" {passage.ring} at {passage.records[number].at:.6f}; it is number {at + 1} that"
+                    f" {passage.ring} at {passage.records[number].at:.6f}; it is message {at + 1} that"
                     f" {name(life)} sent, and the last one delivered was number {before + 1}",
                     (indexed.unique[message], *record),
                 )

@@ -1,8 +1,8 @@
-"""Each call that waits for an answer gets one, and none comes that nobody waits for (all AIS services)."""
+"""Check that every blocking AIS call gets a response, and that no client gets an unsolicited one."""
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.calls import Call, UsingProgram, programs
+from aisexec.sim.checkers.calls import Call, ClientHistory, programs
 from aisexec.sim.cluster.history import History, Violation
 from aisexec.sim.services.registry import SERVICES
 
@@ -11,21 +11,20 @@ PROPERTY = "answers"
 UNANSWERED = frozenset(
     f"{name}.{verb}" for name, service in SERVICES.items() for verb in service.program.unanswered
 )
-"""Requests that the library does not wait for."""
+"""Requests for which the client library expects no response."""
 
 LATE = 1.1
-"""Of the time that a call may wait: the clocks of nodes are slow, too."""
+"""Factor by which a call may exceed its timeout, to allow for slow node clocks."""
 
 
 def check(history: History) -> None:
-    """Of programs that are there when all is healed and settled."""
     if history.corrupted:
         return
     waiting = {name for name, service in SERVICES.items() if service.waits_in_the_end(history)}
     for program in programs(history):
         if program.stray:
             record = program.stray[0]
-            raise Violation(PROPERTY, f"{program} gets an answer it does not wait for", (record,))
+            raise Violation(PROPERTY, f"{program} gets an unsolicited response", (record,))
         for call in program.calls.values():
             if call.answer is None and program.service not in waiting and _had_time(history, program, call):
                 raise Violation(
@@ -35,8 +34,8 @@ def check(history: History) -> None:
                 )
 
 
-def _had_time(history: History, program: UsingProgram, call: Call) -> bool:
-    """All were in step, and its time had run out, before it was over."""
+def _had_time(history: History, program: ClientHistory, call: Call) -> bool:
+    """Return True if the client lived until the cluster had settled and the call's timeout had expired."""
     if history.settled_at is None or call.request in UNANSWERED or program.life[0] not in history.alive:
         return False
     end = history.ended_at if program.ended is None else program.ended.at

@@ -1,10 +1,10 @@
-"""Nothing grows beyond its named limit, and a cluster at rest keeps nothing (the limits modules)."""
+"""Check that no queue or table exceeds its limit, and that an idle cluster retains nothing."""
 
 from __future__ import annotations
 
 from aisexec.sim.checkers.groups import memberships
 from aisexec.sim.checkers.index import index, name
-from aisexec.sim.cluster.history import History, Life, Sizes, Violation
+from aisexec.sim.cluster.history import History, Incarnation, Sizes, Violation
 
 PROPERTY = "boundedness"
 
@@ -17,15 +17,15 @@ EMPTY_AT_REST = (
     "assemblies",
     "failed",
 )
-"""What has to be empty when everything sent was delivered."""
+"""Queues and tables that must be empty once all messages are delivered."""
 
 KEPT_AT_REST = 64
-"""Messages that an idle ring may keep because the token has not yet shown them to be everywhere."""
+"""Messages that an idle ring may retain until the token shows that all members have them."""
 
 
 def check(history: History) -> None:
-    """All looks at all nodes, and the last one more closely: what is left after a cycle would add up."""
-    last: dict[Life, Sizes] = {}
+    """Check every sample against the limits, and each node's last sample for leaks."""
+    last: dict[Incarnation, Sizes] = {}
     for record in index(history).sizes:
         last[record.life] = record
         for what, size in record.sizes.items():

@@ -1,4 +1,4 @@
-"""What each program of the services besides cpg did and heard: shared by their checkers."""
+"""The calls and events of each client of the services other than CPG, extracted for the checkers."""
 
 from __future__ import annotations
 
@@ -8,67 +8,78 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from aisexec.sim.checkers.index import index
-from aisexec.sim.cluster.history import Answered, Called, Connected, Heard, Held, History, Life, ProgramEnded
+from aisexec.sim.cluster.history import (
+    Answered,
+    Called,
+    Connected,
+    History,
+    Incarnation,
+    Notified,
+    ProgramEnded,
+    Snapshot,
+)
 
 _SERIAL = re.compile(rb"message (\d+) ")
 
 
 @dataclass(slots=True)
 class Call:
-    """A request and what came of it."""
+    """A client's request and its response, if there was one."""
 
     called: Called
     answer: Answered | None = None
 
     @property
     def request(self) -> str:
-        """See Called."""
+        """The plan verb of the request, such as "ckpt.open"."""
         return self.called.request
 
     @property
     def about(self) -> tuple[Any, ...]:
-        """See Called."""
+        """The arguments of the request."""
         return self.called.about
 
     @property
     def done(self) -> bool:
-        """It was answered with OK."""
+        """True if the call returned OK."""
         return self.answer is not None and self.answer.error == 1
 
     @property
     def until(self) -> float:
-        """When it was answered; infinity if it never was."""
+        """The time of the response, or infinity if there was none."""
         return float("inf") if self.answer is None else self.answer.at
 
 
 @dataclass(slots=True)
-class UsingProgram:
-    """A program with a connection to a service."""
+class ClientHistory:
+    """The history of one client connection to a service."""
 
     connected: Connected
     calls: dict[int, Call] = field(default_factory=dict)
-    heard: list[Heard] = field(default_factory=list)
+    heard: list[Notified] = field(default_factory=list)
     ended: ProgramEnded | None = None
     stray: list[Answered] = field(default_factory=list)
-    """Answers that it did not wait for."""
+    """Responses that the client was not waiting for."""
 
     @property
     def service(self) -> str:
-        """The name of its socket."""
+        """The socket name of the service."""
         return self.connected.service
 
     @property
-    def life(self) -> Life:
-        """Of its node."""
+    def life(self) -> Incarnation:
+        """The incarnation of the client's node."""
         return self.connected.life
 
     def __str__(self) -> str:
         nodeid, life = self.life
-        return f"program {self.connected.pid} of node {nodeid}" + (f" (life {life + 1})" if life else "")
+        return f"program {self.connected.pid} of node {nodeid}" + (
+            f" (incarnation {life + 1})" if life else ""
+        )
 
 
-def programs(history: History, service: str = "") -> list[UsingProgram]:
-    """All of them, or those of one service, in the order in which they came."""
+def programs(history: History, service: str = "") -> list[ClientHistory]:
+    """Return the clients of one service, or of all services, in order of connection."""
     indexed = index(history)
     if indexed.programs is None:
         indexed.programs = _read(history)
@@ -76,45 +87,45 @@ def programs(history: History, service: str = "") -> list[UsingProgram]:
 
 
 def serial(history: History, number: int) -> int:
-    """What tells a message of the workload from all others, also inside of one of Totem's; 0: it is none."""
+    """Return the serial number of the workload message inside a message, or 0 if it contains none."""
     found = _SERIAL.search(history.messages[number], 0, 4096)
     return int(found[1]) if found else 0
 
 
-def held(history: History, service: str, *moments: str) -> list[Held]:
-    """What nodes held of a service, at moments of these kinds."""
+def held(history: History, service: str, *moments: str) -> list[Snapshot]:
+    """Return the nodes' snapshots of a service that were taken at the given kinds of moment."""
     return [
         record
         for record in index(history).for_services
-        if isinstance(record, Held) and record.service == service and record.moment in moments
+        if isinstance(record, Snapshot) and record.service == service and record.moment in moments
     ]
 
 
-def held_since(history: History, service: str) -> Iterator[tuple[Held, float]]:
-    """What nodes held when they came in step and in the end, and since when others may have gone further.
+def snapshots_since(history: History, service: str) -> Iterator[tuple[Snapshot, float]]:
+    """Yield each post-sync and final snapshot, with the time from which other nodes may be ahead of it.
 
-    Of a ring the first may be in step, and their programs answered, while the last one has not heard of it.
+    The first member of a ring may be synchronised, and serving clients, before the last one is.
     """
     first: dict[object, float] = {}
     for record in held(history, service, "in step", "end"):
-        in_step = record.moment == "in step"
-        yield record, first.setdefault(record.ring, record.at) if in_step else record.at
+        synchronised = record.moment == "in step"
+        yield record, first.setdefault(record.ring, record.at) if synchronised else record.at
 
 
-def _read(history: History) -> dict[tuple[Life, int], UsingProgram]:
-    latest: dict[tuple[Life, int], UsingProgram] = {}
+def _read(history: History) -> dict[tuple[Incarnation, int], ClientHistory]:
+    latest: dict[tuple[Incarnation, int], ClientHistory] = {}
     for record in index(history).for_services:
-        if isinstance(record, Held):
+        if isinstance(record, Snapshot):
             continue
         if isinstance(record, Connected):
-            latest[record.life, record.pid] = UsingProgram(record)
+            latest[record.life, record.pid] = ClientHistory(record)
             continue
         program = latest.get((record.life, record.pid))  # type: ignore[union-attr]
         if program is None:
-            continue  # it uses cpg
+            continue  # a CPG client
         if isinstance(record, Called):
             program.calls[record.call] = Call(record)
-        elif isinstance(record, Heard):
+        elif isinstance(record, Notified):
             program.heard.append(record)
         elif isinstance(record, ProgramEnded):
             program.ended = record
@@ -125,3 +136,7 @@ def _read(history: History) -> dict[tuple[Life, int], UsingProgram]:
             else:
                 call.answer = record
     return latest
+
+
+UsingProgram = ClientHistory  # HANDOFF
+held_since = snapshots_since  # HANDOFF

@@ -1,25 +1,25 @@
-"""Causal delivery: what a sender had delivered before it sent is delivered before (EVS, specification 5).
+"""Check causal delivery (EVS, specification 5).
 
-If one message was sent by somebody who had delivered another, whoever delivers both, delivers that other
-one first.  The last delivery before a sending stands for all earlier ones: these are in order already.
+If a node sends B after delivering A, every node that delivers both delivers A first. Only the last delivery
+before each send is checked, because the earlier ones are already ordered.
 """
 
 from __future__ import annotations
 
 from aisexec.sim.checkers.index import index, name, show
-from aisexec.sim.cluster.history import Delivered, History, Life, Submitted, Violation
+from aisexec.sim.cluster.history import Delivered, History, Incarnation, Submitted, Violation
 
 PROPERTY = "causal order"
 
 
 def check(history: History) -> None:
-    """Only messages that can be told apart."""
+    """Check the messages whose bytes are unique in the run."""
     if history.corrupted:
         return
     indexed = index(history)
     unique = indexed.unique
     cause: dict[int, int] = {}
-    last: dict[Life, int] = {}
+    last: dict[Incarnation, int] = {}
     for record in history.records:
         if isinstance(record, Delivered):
             if record.message in unique:
@@ -39,7 +39,7 @@ def check(history: History) -> None:
                 raise Violation(
                     PROPERTY,
                     f"{name(life)} delivers {show(history, (sender, message))} before"
-                    f" {show(history, (other, before))}, which its sender had seen when it sent it at"
+                    f" {show(history, (other, before))}, which its sender had delivered before sending at"
                     f" {unique[message].at:.6f}",
                     tuple(r for p in passages for r in p.records if r.message in (message, before)),
                 )

@@ -1,21 +1,20 @@
-"""A ring id stands for one membership, and only members install it (EVS, configuration changes).
+"""Check that a ring id denotes one membership, and that only members install it (EVS).
 
-All who install a ring agree on its members.  Who joined is, for each of them, who did not come along
-with it from its last ring; nobody leaves in a regular configuration.
+A regular configuration lists as joined exactly the members that were not in the preceding transitional
+configuration, and lists no node as left.
 """
 
 from __future__ import annotations
 
 import itertools
 
-from aisexec.sim.checkers.index import Passage, index, name
+from aisexec.sim.checkers.index import Tenure, index, name
 from aisexec.sim.cluster.history import History, Violation
 
 PROPERTY = "configuration agreement"
 
 
 def check(history: History) -> None:
-    """Members, and what is said of who joined."""
     if history.corrupted:
         return
     indexed = index(history)
@@ -27,7 +26,7 @@ def check(history: History) -> None:
             _check_joined(passage, follower)
 
 
-def _check_members(first: Passage, passage: Passage) -> None:
+def _check_members(first: Tenure, passage: Tenure) -> None:
     ring, members = passage.ring, passage.members
     assert ring is not None
     assert first.installed is not None
@@ -48,7 +47,7 @@ def _check_members(first: Passage, passage: Passage) -> None:
         raise Violation(PROPERTY, f"ring {ring} has members {members}", evidence)
 
 
-def _check_joined(passage: Passage, follower: Passage) -> None:
+def _check_joined(passage: Tenure, follower: Tenure) -> None:
     announced, installed = passage.transitional, follower.installed
     if announced is None or installed is None:
         return
@@ -57,7 +56,7 @@ def _check_joined(passage: Passage, follower: Passage) -> None:
         raise Violation(
             PROPERTY,
             f"{name(follower.life)} installs ring {installed.ring} of {installed.members} at"
-            f" {installed.at:.6f}, {announced.members} came along: joined {installed.joined}, left"
-            f" {installed.left}",
+            f" {installed.at:.6f} with transitional members {announced.members}:"
+            f" joined {installed.joined}, left {installed.left}",
             (announced, installed),
         )

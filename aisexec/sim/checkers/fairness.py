@@ -1,28 +1,30 @@
-"""Everybody comes to speak: a member when it has the token, a program beside those that say much."""
+"""Check that no member is starved by other members, and no client by busy clients on its node."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from aisexec.sim.checkers.index import name
-from aisexec.sim.cluster.history import History, PutBehind, TokenInVain, Violation
+from aisexec.sim.cluster.history import History, RequestDelayed, SendStarved, Violation
 from aisexec_ipc.limits import REQUESTS_PER_TURN
 
 PROPERTY = "fairness"
 
-IN_VAIN_MAX: Final = 4
-"""Visits of the token in which a member says nothing though it could: others fill the window sometimes."""
+STARVED_VISITS_MAX: Final = 4
+"""Consecutive token visits in which a member may fail to send, because others have filled the window."""
 
 TURNS_MAX: Final = 4
-"""So often each other program of a node may have its whole turn before one that waits."""
+"""Full turns that each other client of a node may take while one client waits."""
 
 
 def check(history: History) -> None:
-    """What took long is written down."""
     for record in history.records:
-        if isinstance(record, TokenInVain) and record.visits > IN_VAIN_MAX:
-            text = f"{name(record.life)} could not say what waits in {record.visits} visits of the token"
+        if isinstance(record, SendStarved) and record.visits > STARVED_VISITS_MAX:
+            text = f"{name(record.life)} could not send anything in {record.visits} token visits"
             raise Violation(PROPERTY, text, (record,))
-        if isinstance(record, PutBehind) and record.others > TURNS_MAX * REQUESTS_PER_TURN * record.programs:
-            text = f"program {record.pid} on {name(record.life)} waited for {record.others} of others"
+        if (
+            isinstance(record, RequestDelayed)
+            and record.others > TURNS_MAX * REQUESTS_PER_TURN * record.programs
+        ):
+            text = f"program {record.pid} on {name(record.life)} waited behind {record.others} other requests"
             raise Violation(PROPERTY, text, (record,))

@@ -1,12 +1,10 @@
-"""Closed process groups: members see the same messages and changes in the same order (cpg_overview(3)).
+"""Check that members of a CPG group see the same messages and views in the same order (cpg_overview(3)).
 
-Programs of one group whose nodes go through the same configurations.  Where their nodes come from
-different sides of a partition, what they see before the services are in step again differs; a program
-that joins sees the same as the others from its joining on, one that ends, up to its end.
+Clients are compared if their nodes go through the same configurations. After a partition heals, their events
+may differ until the services are synchronised. A client is compared only between its join and its exit.
 
-Who joins in the middle of a message that is multicast in pieces has not seen the first of them: members
-that were there before get the message, newcomers do not (so it is in corosync, whose wire format has no
-remedy).
+A client that joins in the middle of a fragmented message does not receive it, although older members do.
+corosync behaves the same, and its wire format allows no fix.
 """
 
 from __future__ import annotations
@@ -23,8 +21,8 @@ PROPERTY = "group agreement"
 Content = tuple[object, ...]
 
 
-class _Part:
-    """What one program saw in one ring."""
+class _RingEvents:
+    """The events that one client received in one ring."""
 
     def __init__(self, membership: Membership, segment: Segment, *, complete: bool) -> None:
         self.membership = membership
@@ -32,14 +30,14 @@ class _Part:
         self.seen: list[Seen] = segment.seen
         self.content: list[Content] = [content(entry) for entry in segment.seen]
         self.complete = complete
-        """Up to the end of the ring, or of a run that has come to rest."""
+        """True if the events reach to the end of the ring, or to the end of a settled run."""
 
     def since_synchronised(self) -> int | None:
         at = self.segment.synchronised_at
         return at if at >= 0 else None
 
-    def place_of_joining(self, other: _Part) -> int | None:
-        """Where it was told that the other one joined."""
+    def place_of_joining(self, other: _RingEvents) -> int | None:
+        """Return the index of the view that announced the other client's join, if there is one."""
         process = other.membership.process
         for place, entry in enumerate(self.seen):
             if isinstance(entry, ProgramView) and any(j[:2] == process for j in entry.joined):
@@ -48,30 +46,30 @@ class _Part:
 
 
 def check(history: History) -> None:
-    """All pairs that share a ring and the next one."""
+    """Compare all pairs of clients that share a ring and its successor."""
     if history.corrupted:
         return
     pieces: dict[int, ProgramSent] = {}
-    together: dict[tuple[bytes, Ring | None, Ring | None], list[_Part]] = defaultdict(list)
+    together: dict[tuple[bytes, Ring | None, Ring | None], list[_RingEvents]] = defaultdict(list)
     for membership in memberships(history):
         pieces.update((s.message, s) for s in membership.sent if s.pieces)
         for segment in membership.segments:
             follower = segment.passage.follower
             complete = not segment.ends and (follower is not None or history.settled_at is not None)
-            part = _Part(membership, segment, complete=complete)
+            part = _RingEvents(membership, segment, complete=complete)
             together[membership.group, segment.passage.ring, follower].append(part)
-    judge = _Judge(index(history), pieces)
+    comparer = _Comparer(index(history), pieces)
     for parts in together.values():
         for one, two in combinations(parts, 2):
-            judge.compare(one, two)
+            comparer.compare(one, two)
 
 
-class _Judge:
+class _Comparer:
     def __init__(self, indexed: Index, pieces: dict[int, ProgramSent]) -> None:
         self._index = indexed
         self._pieces = pieces
 
-    def compare(self, one: _Part, two: _Part) -> None:
+    def compare(self, one: _RingEvents, two: _RingEvents) -> None:
         if one.segment.begins and (not two.segment.begins or one.place_of_joining(two) is None):
             one, two = two, one
         if two.segment.begins:
@@ -79,41 +77,41 @@ class _Judge:
         else:
             self._compare_members(one, two)
 
-    def _compare_members(self, one: _Part, two: _Part) -> None:
+    def _compare_members(self, one: _RingEvents, two: _RingEvents) -> None:
         same_base = one.segment.base == two.segment.base
         if same_base and one.content == two.content and one.complete is two.complete:
             return
         if one.complete and two.complete:
-            in_step = one.segment.synchronised_at >= 0, two.segment.synchronised_at >= 0
-            if in_step[0] != in_step[1]:
+            synchronised = one.segment.synchronised_at >= 0, two.segment.synchronised_at >= 0
+            if synchronised[0] != synchronised[1]:
                 raise Violation(
                     PROPERTY,
-                    f"{one.membership} is {'' if in_step[0] else 'not '}in step in ring"
-                    f" {one.segment.passage.ring}, {two.membership} is{' not' if in_step[0] else ''}",
+                    f"{one.membership} is {'' if synchronised[0] else 'not '}synchronised in ring"
+                    f" {one.segment.passage.ring}, {two.membership} is{' not' if synchronised[0] else ''}",
                 )
         starts = (0, 0) if same_base else (one.since_synchronised(), two.since_synchronised())
         newcomer = one.segment.newcomer or two.segment.newcomer
         self._compare_from(one, two, starts, self._since(one) if same_base and not newcomer else None)
 
-    def _compare_with_joiner(self, one: _Part, joiner: _Part) -> None:
+    def _compare_with_joiner(self, one: _RingEvents, joiner: _RingEvents) -> None:
         if not joiner.seen or joiner.membership is one.membership:
             return
-        if joiner.segment.synchronised_at != 0:  # it joined before the services were in step
+        if joiner.segment.synchronised_at != 0:  # it joined before the services were synchronised
             starts = one.since_synchronised(), joiner.since_synchronised()
         else:
             place = one.place_of_joining(joiner)
             if place is None and one.complete and not one.segment.begins:
                 raise Violation(
                     PROPERTY,
-                    f"{one.membership} is not told in ring {one.segment.passage.ring} that"
-                    f" {joiner.membership} joins, who gets {show(joiner.seen[0])} there",
+                    f"{one.membership} is not notified in ring {one.segment.passage.ring} that"
+                    f" {joiner.membership} joins, which gets {show(joiner.seen[0])} there",
                     (joiner.seen[0],),
                 )
             starts = place, 0
         self._compare_from(one, joiner, starts, None)
 
-    def _since(self, part: _Part) -> float | None:
-        """When the first ring of its base was in step everywhere."""
+    def _since(self, part: _RingEvents) -> float | None:
+        """Return the time at which all members had synchronised in the first ring of the segment's base."""
         base = part.segment.base[0]
         if not isinstance(base, Ring):
             return None
@@ -122,9 +120,12 @@ class _Judge:
         return max(known) if len(known) == len(times) else None
 
     def _compare_from(
-        self, one: _Part, two: _Part, starts: tuple[int | None, int | None], since: float | None
+        self, one: _RingEvents, two: _RingEvents, starts: tuple[int | None, int | None], since: float | None
     ) -> None:
-        """since: from when on both have seen all pieces of a message; None: that is not known."""
+        """Compare two event lists from the indexes `starts`.
+
+        Both clients saw all fragments of messages sent after `since`; None means that this time is unknown.
+        """
         if starts[0] is None or starts[1] is None:
             return
         sides = [

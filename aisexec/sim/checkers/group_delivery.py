@@ -1,4 +1,4 @@
-"""Closed process groups: what was sent to a group, each once, to its sender too (cpg_mcast_joined(3))."""
+"""Check that CPG delivers only sent messages, once each, and also to the sender (cpg_mcast_joined(3))."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ PROPERTY = "group delivery"
 
 
 def check(history: History) -> None:
-    """Programs that are there at the end get all of their own messages, the others the beginning of them."""
+    """Check all clients. Survivors must receive all their own messages, other clients a prefix of them."""
     if history.corrupted:
         return
     every = memberships(history)
@@ -30,7 +30,7 @@ def _check_senders(
         what = f"{membership} gets #{record.message} of {record.sender} at {record.at:.6f}"
         known = senders.get(record.message)
         if known is None:
-            raise Violation(PROPERTY, f"{what}, which nobody sent", (record,))
+            raise Violation(PROPERTY, f"{what}, which was never sent", (record,))
         sender, sent = known
         if sender.process != record.sender or sender.group != membership.group:
             raise Violation(
@@ -51,7 +51,7 @@ def _check_own(membership: Membership, got: list[ProgramDelivered], *, settled: 
             raise Violation(
                 PROPERTY,
                 f"{membership} sends #{sent.message} at {sent.at:.6f} and gets its own"
-                f" #{delivered.message} at {delivered.at:.6f} in its place",
+                f" #{delivered.message} at {delivered.at:.6f} instead",
                 (sent, delivered),
             )
     if membership.ended is None and settled and len(own) < len(membership.sent):

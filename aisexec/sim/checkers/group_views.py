@@ -1,8 +1,8 @@
-"""Closed process groups: each view follows from the one before, for the reasons it names (cpg_initialize(3)).
+"""Check that each CPG view follows from the previous one, with the right reasons (cpg_initialize(3)).
 
-JOIN is for a program whose joining its watcher's node was there to see, NODEUP for one that came with its
-node; LEAVE for one that left, PROCDOWN for one that died, NODEDOWN for one whose node is gone from the
-ring.  And messages come from members only.
+JOIN means that the observer's node saw the client join, and NODEUP that the client arrived with its node.
+LEAVE means that it left, PROCDOWN that it died, and NODEDOWN that its node left the ring. Messages must come
+from members of the current view.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ Facts = dict[tuple[bytes, Process], list[Membership]]
 
 
 def check(history: History) -> None:
-    """Program by program."""
     if history.corrupted:
         return
     every = memberships(history)
@@ -34,7 +33,7 @@ def check(history: History) -> None:
 
 
 def _check_last(every: list[Membership]) -> None:
-    """At rest each member's view is who really is there."""
+    """Check that each member's final view lists exactly the live members."""
     there: dict[bytes, set[Process]] = defaultdict(set)
     for membership in every:
         if membership.ended is None:
@@ -47,13 +46,13 @@ def _check_last(every: list[Membership]) -> None:
             seen = views[-1].members if views else ()
             raise Violation(
                 PROPERTY,
-                f"at the end {membership} sees {seen} in its group, {sorted(there[membership.group])} are",
+                f"at the end {membership} sees {seen} instead of {sorted(there[membership.group])}",
                 tuple(views[-1:]),
             )
 
 
 def _check_after(membership: Membership, *, settled: bool) -> None:
-    """Who leaves gets what comes until its leave is in order, and that."""
+    """Check that a leaving client receives events up to and including its own leave, and none after."""
     ended = membership.ended
     if ended is None:
         return
@@ -62,7 +61,7 @@ def _check_after(membership: Membership, *, settled: bool) -> None:
         if gone:
             raise Violation(
                 PROPERTY,
-                f"{membership} gets {show(entry)}, and is gone since {ended.at:.6f} ({ended.how})",
+                f"{membership} gets {show(entry)}, although it ended at {ended.at:.6f} ({ended.how})",
                 (ended, entry),
             )
         gone = isinstance(entry, ProgramView) and any(
@@ -70,7 +69,7 @@ def _check_after(membership: Membership, *, settled: bool) -> None:
         )
     if settled and not gone and not membership.disconnected:
         raise Violation(
-            PROPERTY, f"{membership} leaves at {ended.at:.6f} and is never told that it has left", (ended,)
+            PROPERTY, f"{membership} leaves at {ended.at:.6f} and never gets its own leave event", (ended,)
         )
 
 
@@ -93,7 +92,7 @@ def _check_sender(membership: Membership, members: set[Process] | None, entry: P
     if entry.sender not in members:
         raise Violation(
             PROPERTY,
-            f"{membership} gets message #{entry.message} of {entry.sender} at {entry.at:.6f}, who is none of"
+            f"{membership} gets message #{entry.message} of {entry.sender} at {entry.at:.6f}, which is not in"
             f" {sorted(members)}",
             (entry,),
         )
@@ -105,17 +104,17 @@ def _next(membership: Membership, members: set[Process] | None, view: ProgramVie
     new = {entry[:2] for entry in view.joined}
     problem = ""
     if len(now) != len(view.members):
-        problem = "a member twice"
+        problem = "duplicate member"
     elif list(view.members) != sorted(now):
         problem = "members unsorted"
     elif not gone and not new:
         problem = "no change"
     elif gone & now or not new <= now:
-        problem = "who left is there, or who joined is not"
+        problem = "the members contradict the left or joined list"
     elif membership.process not in now:
         problem = "it is not a member itself"
     elif members is None and membership.process not in new:
-        problem = "it is the first, and not about its own joining"
+        problem = "its first view does not announce its own join"
     elif members is not None and (not gone <= members or new & members or now != (members - gone) | new):
         problem = f"it does not follow from {sorted(members)}"
     if problem:
@@ -135,7 +134,7 @@ def _check_reasons(membership: Membership, segment: Segment, view: ProgramView, 
             if not _is_right(what, reason, view, segment, process, facts[membership.group, process]):
                 raise Violation(
                     PROPERTY,
-                    f"{membership} is told at {view.at:.6f} that {process} {what} with reason"
+                    f"{membership} is notified at {view.at:.6f} that {process} {what} with reason"
                     f" {Reason(reason).name}, which is not what happened",
                     (view, *(m.ended for m in facts[membership.group, process] if m.ended is not None)),
                 )

@@ -1,4 +1,4 @@
-"""What each program saw, cut by the configurations of its node: shared by the checkers of process groups."""
+"""The events of each CPG client, split at its node's configuration changes, for the group checkers."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from collections import defaultdict, deque
 from copy import copy
 from dataclasses import dataclass, field
 
-from aisexec.sim.checkers.index import Passage, index
+from aisexec.sim.checkers.index import Tenure, index
 from aisexec.sim.cluster.history import (
     CaughtUp,
     History,
-    Life,
+    Incarnation,
     Process,
     ProgramDelivered,
     ProgramEnded,
@@ -22,35 +22,35 @@ from aisexec.sim.cluster.history import (
 
 Seen = ProgramDelivered | ProgramView
 
-Key = tuple[Life, int]
-"""A program: its node's life and its pid."""
+Key = tuple[Incarnation, int]
+"""A client's identity: its node's incarnation and its pid."""
 
 
 @dataclass(slots=True)
 class Segment:
-    """What a program saw in one ring of its node, while it was a member of its group."""
+    """The events that a group member received in one ring of its node."""
 
-    passage: Passage
+    passage: Tenure
     base: tuple[object, ...]
-    """The rings since the last one in which the services were in step, which is the first of them."""
+    """The preceding rings, starting with the last one in which the services were synchronised."""
     seen: list[Seen] = field(default_factory=list)
     synchronised_at: int = -1
-    """Place in `seen` at which they were in step again; -1: never in this ring."""
+    """The index in `seen` at which the services were synchronised, or -1 if they never were in this ring."""
     begins: bool = False
-    """It joined in this ring."""
+    """True if the client joined its group in this ring."""
     ends: bool = False
-    """It was a member no more before the end of this ring, or its node was no more."""
+    """True if the client left its group, or its node went down, in this ring."""
     newcomer: bool = False
-    """It joined in this ring or in the first of `base`."""
+    """True if the client joined in this ring or in the first ring of `base`."""
     gained: frozenset[int] = frozenset()
-    """Nodes that came to its node's ring since the services were in step."""
+    """Nodes that joined the ring since the services were last synchronised."""
     lost: frozenset[int] = frozenset()
-    """Nodes that did not come along since then."""
+    """Nodes that left the ring since the services were last synchronised."""
 
 
 @dataclass(slots=True)
 class Membership:
-    """A program from one cpg_join to its end or to cpg_leave."""
+    """A client's membership of a group, from cpg_join until cpg_leave or its exit."""
 
     key: Key
     group: bytes
@@ -59,34 +59,34 @@ class Membership:
     sent: list[ProgramSent] = field(default_factory=list)
     ended: ProgramEnded | None = None
     after: list[Seen] = field(default_factory=list)
-    """What it saw after its end."""
+    """Events that the client received after its membership ended."""
     disconnected: bool = False
-    """Its connection is no more."""
+    """True if the client's connection was closed."""
 
     def __str__(self) -> str:
         (nodeid, life), pid = self.key
-        return f"program {pid} of node {nodeid}" + (f" (life {life + 1})" if life else "")
+        return f"program {pid} of node {nodeid}" + (f" (incarnation {life + 1})" if life else "")
 
     @property
     def process(self) -> Process:
-        """As it is known in its group."""
+        """The client's (nodeid, pid), as CPG reports it."""
         return self.key[0][0], self.key[1]
 
     @property
     def seen(self) -> list[Seen]:
-        """All of it."""
+        """All events that the client received as a member."""
         return [entry for segment in self.segments for entry in segment.seen]
 
     @property
     def views(self) -> list[ProgramView]:
-        """Configuration changes of its group."""
+        """The configuration changes of the group that the client received."""
         return [entry for entry in self.seen if isinstance(entry, ProgramView)]
 
 
 class _Place:
-    """Where in its configurations a life is, as far as its programs can know."""
+    """An incarnation's position in its sequence of configurations, as its clients see it."""
 
-    def __init__(self, passages: list[Passage]) -> None:
+    def __init__(self, passages: list[Tenure]) -> None:
         self._passages = iter(passages)
         self.passage = next(self._passages)
         self.base: tuple[object, ...] = (self.passage.life,)
@@ -103,24 +103,24 @@ class _Place:
             self.base, self.gained, self.lost = (), frozenset(), frozenset()
         if before.ring is not None:
             self.base = (*self.base, before.ring)
-        along = () if before.transitional is None else before.transitional.members
-        self.gained |= set(self.passage.members).difference(along)
-        self.lost |= set(before.members).difference(along)
+        survivors = () if before.transitional is None else before.transitional.members
+        self.gained |= set(self.passage.members).difference(survivors)
+        self.lost |= set(before.members).difference(survivors)
         self.synchronised = False
 
     def segment(self, *, begins: bool, newcomer: bool) -> Segment:
-        """Of a program that is here."""
+        """Return an empty segment for a client at this position."""
         return Segment(
             self.passage, self.base, begins=begins, newcomer=newcomer, gained=self.gained, lost=self.lost
         )
 
 
 def _arrive(membership: Membership, place: _Place) -> None:
-    """What it sees from now on belongs there."""
+    """Record that the client's following events belong to the given position."""
     if place.synchronised:
         membership.segments[-1].synchronised_at = len(membership.segments[-1].seen)
         return
-    if not membership.segments[0].seen:  # its join is still under way
+    if not membership.segments[0].seen:  # its join is still in flight
         membership.segments.clear()
     begins = not membership.segments
     newcomer = begins or membership.segments[0].passage.ring == place.base[0]
@@ -128,7 +128,7 @@ def _arrive(membership: Membership, place: _Place) -> None:
 
 
 def memberships(history: History) -> list[Membership]:
-    """All of them, in the order of joining; worked out at the first call."""
+    """Return all group memberships in order of joining. The result is cached."""
     indexed = index(history)
     if indexed.memberships is None:
         indexed.memberships = _Reader(history).read()
@@ -140,11 +140,11 @@ class _Reader:
         self._index = index(history)
         self._every: list[Membership] = []
         self._latest: dict[Key, Membership] = {}
-        self._present: dict[Life, list[Membership]] = defaultdict(list)
-        self._places: dict[Life, _Place] = {}
+        self._present: dict[Incarnation, list[Membership]] = defaultdict(list)
+        self._places: dict[Incarnation, _Place] = {}
         self._early: dict[Key, list[Seen]] = {}
         self._ahead: dict[Key, deque[tuple[Membership | None, _Place]]] = defaultdict(deque)
-        """Where the node has been, and a program that lags has not yet."""
+        """For each lagging client, the positions that its node has reached and the client has not."""
 
     def read(self) -> list[Membership]:
         for record in self._index.for_groups:
@@ -162,7 +162,7 @@ class _Reader:
                 self._ended(record.life, record.pid, record)
         return self._every
 
-    def _place(self, life: Life) -> _Place:
+    def _place(self, life: Incarnation) -> _Place:
         if life not in self._places:
             self._places[life] = _Place(self._index.passages[life])
         return self._places[life]
@@ -202,7 +202,7 @@ class _Reader:
         self._latest[key] = made
         self._present[record.life].append(made)
 
-    def _ended(self, life: Life, pid: int, record: ProgramEnded) -> None:
+    def _ended(self, life: Incarnation, pid: int, record: ProgramEnded) -> None:
         membership = self._latest.get((life, pid))
         if membership is None:
             return
@@ -214,14 +214,14 @@ class _Reader:
 
 
 def content(seen: Seen) -> tuple[object, ...]:
-    """What two members have to agree on."""
+    """Return the fields of an event on which all members must agree."""
     if isinstance(seen, ProgramView):
         return "view", seen.members, seen.left, seen.joined
     return "message", seen.sender, seen.message
 
 
 def show(seen: Seen | None) -> str:
-    """In few words."""
+    """Describe an event for a violation message."""
     if seen is None:
         return "nothing more"
     if isinstance(seen, ProgramView):

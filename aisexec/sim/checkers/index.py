@@ -1,4 +1,4 @@
-"""The records of a run by life and configuration, worked out once for all checkers."""
+"""An index of a run's records by incarnation and configuration, built once for all checkers."""
 
 from __future__ import annotations
 
@@ -9,40 +9,40 @@ from typing import TYPE_CHECKING, NamedTuple
 from aisexec.sim.cluster.history import (
     Answered,
     Called,
+    Cancelled,
     Connected,
     Delivered,
     Ended,
-    Heard,
-    Held,
     History,
-    Life,
+    Incarnation,
+    Notified,
     ProgramEnded,
+    QuorumState,
     Record,
     Regular,
     Sizes,
+    Snapshot,
     Started,
     Stored,
     Submitted,
     Synchronised,
-    TakenBack,
     Transitional,
-    Verdict,
 )
 from aisexec.totem.types import RingId
 
 if TYPE_CHECKING:
-    from aisexec.sim.checkers.calls import UsingProgram
+    from aisexec.sim.checkers.calls import ClientHistory
     from aisexec.sim.checkers.groups import Membership
 
 Message = tuple[int, int]
-"""Sender's nodeid and number of the message."""
+"""The sender's nodeid and the message number."""
 
 
 class Ring(NamedTuple):
-    """A regular configuration.
+    """The identity of a regular configuration.
 
-    A representative that has lost its state directory does not know which ids it has used. Should it use one
-    again, `disk` tells such rings apart: how often the representative had lost its directory before.
+    A representative that has lost its state directory may reuse a ring id. `disk` distinguishes such rings:
+    it counts how often the representative had lost its directory.
     """
 
     id: RingId
@@ -53,89 +53,90 @@ class Ring(NamedTuple):
 
 
 @dataclass(slots=True)
-class Passage:
-    """One life's way through one regular configuration, and the transitional one behind it.
+class Tenure:
+    """One incarnation's time in a regular configuration and in the following transitional configuration.
 
-    The first passage of a life has no ring: it begins with the start of the node.
+    An incarnation's first tenure has no ring: it begins when the node starts.
     """
 
-    life: Life
+    life: Incarnation
     ring: Ring | None
     members: tuple[int, ...]
     at: float
-    """When the regular configuration was installed, virtual seconds."""
+    """The virtual time at which the regular configuration was installed."""
     installed: Regular | None = None
     regular: list[Message] = field(default_factory=list)
-    """Delivered in the regular configuration."""
+    """Messages delivered in the regular configuration."""
     transitional: Transitional | None = None
     after: list[Message] = field(default_factory=list)
-    """Delivered in the transitional configuration."""
+    """Messages delivered in the transitional configuration."""
     follower: Ring | None = None
-    """The regular configuration installed next; None: the life or the run ended here."""
+    """The next regular configuration, or None if the incarnation or the run ended first."""
     left_at: float = float("inf")
-    """When that was."""
+    """The time at which the next regular configuration was installed."""
     submitted: list[Submitted] = field(default_factory=list)
     records: list[Delivered] = field(default_factory=list)
-    """Of `regular` and `after`."""
+    """The delivery records of `regular` and `after`."""
     synchronised_at: float | None = None
     synchronised_place: int = 0
-    """How many messages were delivered then."""
-    verdict: Verdict | None = None
-    """About quorum, then."""
+    """The number of messages delivered when synchronisation finished."""
+    verdict: QuorumState | None = None
+    """The quorum state when synchronisation finished."""
 
     @property
     def delivered(self) -> list[Message]:
-        """All messages of the configuration."""
+        """All messages delivered in the regular and the transitional configuration."""
         return self.regular + self.after
 
 
 @dataclass(slots=True)
 class Index:
-    """By life, and by ring."""
+    """The records of a run, grouped by incarnation, ring and kind."""
 
-    passages: dict[Life, list[Passage]] = field(default_factory=dict)
-    rings: dict[Ring, list[Passage]] = field(default_factory=lambda: defaultdict(list))
-    ended: dict[Life, Ended] = field(default_factory=dict)
+    passages: dict[Incarnation, list[Tenure]] = field(default_factory=dict)
+    rings: dict[Ring, list[Tenure]] = field(default_factory=lambda: defaultdict(list))
+    ended: dict[Incarnation, Ended] = field(default_factory=dict)
     unique: dict[int, Submitted] = field(default_factory=dict)
-    """Messages whose bytes were submitted once in the whole run, by number."""
+    """Messages whose bytes were submitted only once in the run, by message number."""
     sent: dict[Message, list[Submitted]] = field(default_factory=lambda: defaultdict(list))
     unsent: list[Delivered] = field(default_factory=list)
-    """Delivered before anything like it was sent."""
+    """Deliveries that no matching submission preceded."""
     misplaced: list[Synchronised] = field(default_factory=list)
-    """Not of the ring that the life is in, or the second of it."""
-    verdicts: list[Verdict] = field(default_factory=list)
-    """Of votequorum; without it there are none."""
+    """Synchronisation records that name the wrong ring, or repeat an earlier one."""
+    verdicts: list[QuorumState] = field(default_factory=list)
+    """The quorum states that votequorum reported; empty without votequorum."""
     transitionals: list[Transitional] = field(default_factory=list)
     sizes: list[Sizes] = field(default_factory=list)
     numbers: list[Started | Stored | Ended | Regular] = field(default_factory=list)
-    """What ring ids are judged by, in order."""
+    """The records that the ring id checker needs, in order."""
     for_groups: list[Record] = field(default_factory=list)
-    """What process groups are judged by, in order."""
+    """The records that the CPG checkers need, in order."""
     for_services: list[Record] = field(default_factory=list)
-    """What programs of the other services did, in order."""
-    programs: dict[tuple[Life, int], UsingProgram] | None = None
-    """See aisexec.sim.checkers.calls."""
+    """The records that the checkers of the other services need, in order."""
+    programs: dict[tuple[Incarnation, int], ClientHistory] | None = None
+    """The cache of aisexec.sim.checkers.calls."""
     memberships: list[Membership] | None = None
-    """See aisexec.sim.checkers.groups."""
+    """The cache of aisexec.sim.checkers.groups."""
 
-    def until(self, life: Life) -> float:
-        """When the life was over; infinity when it is up at the end."""
+    def until(self, life: Incarnation) -> float:
+        """Return the time at which an incarnation ended, or infinity if it outlasted the run."""
         ended = self.ended.get(life)
         return float("inf") if ended is None else ended.at
 
 
 def index(history: History) -> Index:
-    """Made at the first call."""
+    """Return the index of a history. The result is cached."""
     if not isinstance(history.index, Index):
         history.index = _make(history)
     return history.index
 
 
 class _Disks:
-    """Which directory of its representative the id of a ring came from.
+    """Tracks which of a representative's state directories each ring id came from.
 
-    A representative stores a number before its members do.  And a member that has stored a number joins
-    no ring of that number any more, so its own storing shows which of two rings with equal ids it means.
+    A representative persists a sequence number before its members do, and a member never joins a second ring
+    with a number that it has persisted. So a member's write shows which of two rings with equal ids it
+    joined.
     """
 
     def __init__(self) -> None:
@@ -159,7 +160,7 @@ class _Disks:
 def _make(history: History) -> Index:
     made = Index()
     passages, sent, for_groups, numbers = made.passages, made.sent, made.for_groups, made.numbers
-    current: dict[Life, Passage] = {}
+    current: dict[Incarnation, Tenure] = {}
     disks = _Disks()
     for record in history.records:
         if isinstance(record, Delivered):
@@ -172,7 +173,7 @@ def _make(history: History) -> Index:
         elif isinstance(record, Submitted):
             current[record.life].submitted.append(record)
             sent[record.life[0], record.message].append(record)
-        elif isinstance(record, TakenBack):
+        elif isinstance(record, Cancelled):
             current[record.life].submitted.remove(sent[record.life[0], record.message].pop())
             if not sent[record.life[0], record.message]:
                 del sent[record.life[0], record.message]
@@ -187,7 +188,7 @@ def _make(history: History) -> Index:
         elif isinstance(record, Regular):
             numbers.append(record)
             ring = disks.ring(record.life[0], record.ring)
-            passage = Passage(record.life, ring, record.members, record.at, record)
+            passage = Tenure(record.life, ring, record.members, record.at, record)
             before, current[record.life] = current[record.life], passage
             before.follower, before.left_at = ring, record.at
             passages[record.life].append(passage)
@@ -198,12 +199,12 @@ def _make(history: History) -> Index:
                 made.misplaced.append(record)
             passage.synchronised_at = record.at
             passage.synchronised_place = len(passage.records)
-        elif isinstance(record, Verdict):
+        elif isinstance(record, QuorumState):
             made.verdicts.append(record)
             current[record.life].verdict = record
         elif isinstance(record, Started):
             numbers.append(record)
-            current[record.life] = Passage(record.life, None, (), record.at)
+            current[record.life] = Tenure(record.life, None, (), record.at)
             passages[record.life] = [current[record.life]]
         elif isinstance(record, Ended):
             numbers.append(record)
@@ -211,7 +212,7 @@ def _make(history: History) -> Index:
             made.ended[record.life] = record
             if record.how == "lost":
                 disks.lost(record.life[0])
-        elif isinstance(record, Connected | Called | Answered | Heard | Held):
+        elif isinstance(record, Connected | Called | Answered | Notified | Snapshot):
             made.for_services.append(record)
         else:
             for_groups.append(record)
@@ -225,10 +226,10 @@ def _make(history: History) -> Index:
     return made
 
 
-def sequences(passages: list[Passage]) -> list[list[Submitted]]:
-    """What a life has sent, each list in its order: ordinary messages, and those of each synchronisation.
+def sequences(passages: list[Tenure]) -> list[list[Submitted]]:
+    """Split an incarnation's submissions into FIFO streams: ordinary messages, and one per synchronisation.
 
-    These go ahead of what waits for its end, and of what is left of the one before.
+    Synchronisation messages overtake queued ordinary messages and leftovers of the previous synchronisation.
     """
     found: list[list[Submitted]] = [[], []]
     for passage in passages:
@@ -239,13 +240,13 @@ def sequences(passages: list[Passage]) -> list[list[Submitted]]:
     return found
 
 
-def name(life: Life) -> str:
-    """A node, and which of its lives when it is not the first."""
-    return f"node {life[0]}" + (f" (life {life[1] + 1})" if life[1] else "")
+def name(life: Incarnation) -> str:
+    """Name a node for a violation message, with its incarnation unless that is the first."""
+    return f"node {life[0]}" + (f" (incarnation {life[1] + 1})" if life[1] else "")
 
 
 def show(history: History, message: Message) -> str:
-    """A message in few words."""
+    """Describe a message for a violation message."""
     sender, number = message
     body = history.messages[number] if 0 <= number < len(history.messages) else b""
     at = body.find(b"message ")
@@ -253,9 +254,13 @@ def show(history: History, message: Message) -> str:
     return f"#{number} of node {sender} ({len(body)} bytes, {text!r})"
 
 
-def when(passage: Passage, place: int) -> tuple[str, tuple[Record, ...]]:
-    """" at 1.234567", and the record, of a passage's delivery number `place`; nothing if there is none."""
+def when(passage: Tenure, place: int) -> tuple[str, tuple[Record, ...]]:
+    """Return the time as text, and the record, of the delivery at index `place`; both empty if there is none.
+    """
     if place >= len(passage.records):
         return "", ()
     record = passage.records[place]
     return f" at {record.at:.6f}", (record,)
+
+
+Passage = Tenure  # HANDOFF

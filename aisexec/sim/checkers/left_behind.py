@@ -1,7 +1,6 @@
-"""When all programs have gone and every time has run out, nothing of theirs is left (all AIS services).
+"""Check that the AIS services leak no state after all clients have exited and all timers have expired.
 
-What is to stay for ever stays: checkpoints whose retention duration has no end, and event channels that
-nobody has unlinked.
+Checkpoints with unlimited retention, and event channels that were not unlinked, may remain.
 """
 
 from __future__ import annotations
@@ -15,7 +14,6 @@ PROPERTY = "left behind"
 
 
 def check(history: History) -> None:
-    """The last look at each node."""
     if history.corrupted or history.settled_at is None:
         return
     for service in SERVICES.values():

@@ -1,4 +1,4 @@
-"""After healing all nodes come together, in bounded time (Totem: termination of the membership protocol)."""
+"""Check that all nodes form one ring in bounded time after the faults end (Totem membership terminates)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ PROPERTY = "liveness"
 
 
 def check(history: History) -> None:
-    """One synchronised ring of all that are up; that everything was delivered, self_delivery looks at."""
+    """Check that all running nodes end in one synchronised ring. `self_delivery` checks pending messages."""
     if history.corrupted:
         return
     last = {life: mine[-1] for life, mine in index(history).passages.items()}
@@ -19,10 +19,12 @@ def check(history: History) -> None:
         raise Violation(
             PROPERTY,
             f"healed at {history.healed_at:.3f}, but nodes {', '.join(map(str, history.alive))} are not in"
-            f" step by {history.must_settle_by:.3f}: {rings}",
+            f" sync by {history.must_settle_by:.3f}: {rings}",
         )
     if sorted(passage.life[0] for passage in up) != sorted(history.alive):
-        raise Violation(PROPERTY, f"{[p.life for p in up]} have not ended, and {history.alive} are up")
+        raise Violation(
+            PROPERTY, f"{[p.life for p in up]} have not ended, but the running nodes are {history.alive}"
+        )
     for passage in up:
         where = f"{name(passage.life)} is in ring {passage.ring} of {passage.members}"
         evidence = () if passage.installed is None else (passage.installed,)
@@ -33,7 +35,7 @@ def check(history: History) -> None:
         if passage.at > history.settled_at:
             raise Violation(
                 PROPERTY,
-                f"all are in step at {history.settled_at:.6f} and do not stay so: {where} since"
+                f"the cluster settled at {history.settled_at:.6f} but changed again: {where} since"
                 f" {passage.at:.6f}",
                 evidence,
             )

@@ -1,32 +1,30 @@
-"""A node that has just started tells nobody that there is no such thing while others have it.
+"""Check that a newly started node does not report NOT_EXIST for an object that other nodes have.
 
-Until it has met one of those who were there before, or has looked for them as long as a node may be silent,
-its programs wait.
+Its clients must wait until it has merged with an older node, or until its discovery timeout has expired.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from aisexec.sim.checkers.calls import Call, UsingProgram, programs
+from aisexec.sim.checkers.calls import Call, ClientHistory, programs
 from aisexec.sim.checkers.index import index
 from aisexec.sim.cluster.history import History, Started, Violation
 from aisexec_ipc.errors import CsError
 
 PROPERTY = "newcomers"
 
-ASKING = {"msg.send", "msg.ask", "msg.unlink", "ckpt.unlink"}
-"""Calls about a name that has to be there."""
+LOOKUPS = {"msg.send", "msg.ask", "msg.unlink", "ckpt.unlink"}
+"""Calls that require the named object to exist."""
 
-PATIENCE = 3.0
-"""Seconds that a node looks for others at most; if its token timeout is shorter, so long."""
+DISCOVERY_TIMEOUT = 3.0
+"""The longest discovery timeout of a new node, in seconds. A shorter token timeout replaces it."""
 
 DRIFT = 0.9
-"""Clocks differ."""
+"""Factor by which the discovery timeout is shortened, to allow for clock drift."""
 
 
 def check(history: History) -> None:
-    """Every refused call in the first moments of a node."""
     if history.corrupted:
         return
     started = {record.life: record for record in index(history).numbers if isinstance(record, Started)}
@@ -34,15 +32,15 @@ def check(history: History) -> None:
     for program in using:
         start = started[program.life]
         for call in program.calls.values():
-            if call.answer is None or call.answer.error != CsError.NOT_EXIST or call.request not in ASKING:
+            if call.answer is None or call.answer.error != CsError.NOT_EXIST or call.request not in LOOKUPS:
                 continue
-            looks = DRIFT * min(start.token, PATIENCE)
-            if call.until < start.at + looks and _is_among_newcomers(history, program, call):
+            discovery = DRIFT * min(start.token, DISCOVERY_TIMEOUT)
+            if call.until < start.at + discovery and _is_among_newcomers(history, program, call):
                 _compare(using, start, program, call)
 
 
-def _is_among_newcomers(history: History, program: UsingProgram, call: Call) -> bool:
-    """None of those in its ring had been there when it started."""
+def _is_among_newcomers(history: History, program: ClientHistory, call: Call) -> bool:
+    """Return True if no other member of the client's ring was already running when its node started."""
     indexed = index(history)
     passages = indexed.passages[program.life]
     members = next((one.members for one in reversed(passages) if one.at <= call.until), ())
@@ -52,7 +50,7 @@ def _is_among_newcomers(history: History, program: UsingProgram, call: Call) -> 
     )
 
 
-def _compare(using: list[UsingProgram], start: Started, program: UsingProgram, call: Call) -> None:
+def _compare(using: list[ClientHistory], start: Started, program: ClientHistory, call: Call) -> None:
     service, name = program.service, call.about[0]
     unlinked = [one.called.at for one in _calls(using, f"{service}.unlink") if one.about[0] == name]
     if unlinked and min(unlinked) <= call.until:
@@ -67,11 +65,11 @@ def _compare(using: list[UsingProgram], start: Started, program: UsingProgram, c
             there = opened.done and opened.about[1] == name and opened.until < start.at
             if there and not any(opened.until < at <= call.until for at in closed):
                 what = (
-                    f"{program} is told at {call.until:.6f} that there is no {name!r}, which {other} has had"
+                    f"{program} gets NOT_EXIST at {call.until:.6f} for {name!r}, which {other} has had"
                     f" since {opened.until:.6f}; its node started at {start.at:.6f}"
                 )
                 raise Violation(PROPERTY, what, (opened.called, start, call.called))
 
 
-def _calls(using: list[UsingProgram], request: str) -> Iterator[Call]:
+def _calls(using: list[ClientHistory], request: str) -> Iterator[Call]:
     return (call for one in using for call in one.calls.values() if call.request == request)

@@ -1,6 +1,6 @@
-"""No program hears of a new membership before all services of its node are in step in it.
+"""Check that no client learns of a new membership before all services on its node are synchronised.
 
-Whoever reads, asks or writes then, with whatever service, gets answers from the state after the change.
+A client that reacts to the notification then sees the state after the change in every service.
 """
 
 from __future__ import annotations
@@ -9,7 +9,15 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from aisexec.sim.checkers.index import name
-from aisexec.sim.cluster.history import Heard, History, Life, ProgramView, Regular, Synchronised, Violation
+from aisexec.sim.cluster.history import (
+    History,
+    Incarnation,
+    Notified,
+    ProgramView,
+    Regular,
+    Synchronised,
+    Violation,
+)
 
 PROPERTY = "one moment"
 
@@ -18,24 +26,24 @@ RINGS: Final[Mapping[str, Callable[[tuple[Any, ...]], int]]] = {
     "quorum": lambda content: int(content[1]),
     "view": lambda content: int(content[0]),
 }
-"""Sequence numbers of the rings that events are about."""
+"""For each kind of event, a function that extracts the ring sequence number."""
 
 
 def check(history: History) -> None:
-    """Event by event; a process group's tells of a ring if processes of new nodes have joined.
+    """Check every membership event. A CPG view counts as one if processes of new nodes have joined.
 
-    What waited while one ring broke before all services were in step is told in the next, like all else.
+    Events that were queued in a ring that broke before it was synchronised are delivered in the next ring.
     """
     if history.corrupted:
         return
-    met: dict[Life, frozenset[int]] = {}
-    reached: dict[Life, tuple[int, frozenset[int]]] = {}
+    met: dict[Incarnation, frozenset[int]] = {}
+    reached: dict[Incarnation, tuple[int, frozenset[int]]] = {}
     for record in history.records:
         if isinstance(record, Regular):
             met[record.life] = met.get(record.life, frozenset()) | set(record.members)
         elif isinstance(record, Synchronised):
             reached[record.life] = record.ring.seq, met[record.life]
-        elif isinstance(record, Heard) and record.event in RINGS:
+        elif isinstance(record, Notified) and record.event in RINGS:
             ring_seq = RINGS[record.event](record.content)
             if ring_seq > reached.get(record.life, (0,))[0]:
                 raise _early(record, f"{record.event} of ring {ring_seq:x}")
@@ -45,10 +53,10 @@ def check(history: History) -> None:
                 raise _early(record, f"processes of nodes {sorted(new)}")
 
 
-def _early(record: Heard | ProgramView, what: str) -> Violation:
+def _early(record: Notified | ProgramView, what: str) -> Violation:
     return Violation(
         PROPERTY,
-        f"program {record.pid} of {name(record.life)} hears of {what} at {record.at:.6f}, while services are"
-        " not in step there",
+        f"program {record.pid} of {name(record.life)} learns of {what} at {record.at:.6f}, before the"
+        " services are synchronised",
         (record,),
     )

@@ -1,25 +1,24 @@
-"""Of two partitions at most one has quorum, and all members of a ring are of one opinion.
+"""Check that at most one partition has quorum, and that the members of a ring agree on it.
 
-Simulated nodes have one vote each, all of which are expected, so two quorate views have a member in common
-whenever they were held.  With wait_for_all, which half of the plans have on, that holds as well, but
-members may differ, as those of corosync do: one that had quorum, and comes from a ring of its own whose
-synchronisation was cut short, says so in its last word on the old ring.  The others then need not wait any
-longer, while itself, which has counted meanwhile, waits for all.
+Each simulated node has one vote and all votes are expected, so any two quorate views must share a member.
+
+With wait_for_all, members may disagree, as in corosync. A formerly quorate node whose synchronisation in a
+ring of its own was interrupted still reports quorum in its last message about the old ring. The others then
+stop waiting, while that node has recounted and waits for all.
 """
 
 from __future__ import annotations
 
 from aisexec.sim.checkers.index import index, name
-from aisexec.sim.cluster.history import History, Verdict, Violation
+from aisexec.sim.cluster.history import History, QuorumState, Violation
 
 PROPERTY = "quorum"
 
 
 def check(history: History) -> None:
-    """View by view; there are few different ones."""
     if history.corrupted or (history.votes is not None and not history.votes.provider):
         return
-    quorate: dict[frozenset[int], Verdict] = {}
+    quorate: dict[frozenset[int], QuorumState] = {}
     for verdict in index(history).verdicts:
         if verdict.quorate:
             quorate.setdefault(frozenset(verdict.members), verdict)
@@ -33,13 +32,13 @@ def check(history: History) -> None:
                     f" nodes {sorted(others)} in ring {other.ring}",
                     (other, verdict),
                 )
-    if history.votes is None or not history.votes.device:  # each node's device speaks for itself
+    if history.votes is None or not history.votes.device:  # each node's quorum device votes independently
         _agree(history)
 
 
 def _agree(history: History) -> None:
     for passages in index(history).rings.values():
-        first: Verdict | None = None
+        first: QuorumState | None = None
         for passage in passages:
             verdict = passage.verdict
             if verdict is None:

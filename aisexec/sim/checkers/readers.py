@@ -1,4 +1,4 @@
-"""A program that reads its events is not cut off, however slowly it does: who sends has to wait for it."""
+"""Check that a client that keeps reading events is never disconnected: senders must be slowed instead."""
 
 from __future__ import annotations
 
@@ -11,11 +11,10 @@ from aisexec_ipc.server.stats import CutOff
 PROPERTY = "readers"
 
 READS: Final = 0.5
-"""Seconds between two messages of who reads."""
+"""A client counts as reading if it received a message within this many seconds."""
 
 
 def check(history: History) -> None:
-    """Program by program."""
     read_at: dict[int, float] = {}
     for record in history.records:
         if isinstance(record, ProgramDelivered):
@@ -23,5 +22,5 @@ def check(history: History) -> None:
         if not isinstance(record, ProgramEnded) or not record.how.startswith(CutOff.EVENTS.value):
             continue
         if record.at - read_at.get(record.pid, float("-inf")) < READS:
-            text = f"program {record.pid} on {name(record.life)} was cut off while it read: {record.how}"
+            text = f"program {record.pid} on {name(record.life)} was disconnected while reading: {record.how}"
             raise Violation(PROPERTY, text, (record,))

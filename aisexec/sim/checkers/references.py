@@ -1,13 +1,13 @@
-"""What programs have open, and nothing else, counts as open on all nodes: checkpoints and event channels.
+"""Check that all nodes' reference counts of checkpoints and event channels match the open handles.
 
-Looked at when everything is healed, before the programs go.
+The counts are compared after the faults have ended and before the clients exit.
 """
 
 from __future__ import annotations
 
 from aisexec.sim.checkers.calls import held, programs
 from aisexec.sim.checkers.index import name
-from aisexec.sim.cluster.history import Held, History, Violation
+from aisexec.sim.cluster.history import History, Snapshot, Violation
 from aisexec.sim.services.registry import SERVICES
 from aisexec.sim.services.simulated import Handle, References
 
@@ -15,7 +15,6 @@ PROPERTY = "references"
 
 
 def check(history: History) -> None:
-    """By the answers that the programs got."""
     if history.corrupted or history.settled_at is None:
         return
     for service in SERVICES.values():
@@ -26,16 +25,16 @@ def check(history: History) -> None:
             opened = _opened(history, record)
             for handle in record.content.handles.keys() ^ opened.keys():
                 who = f"program {handle[0]} of {name(record.life)}"
-                state = "open, and does not know it" if handle not in opened else "not open any more"
+                state = "open on the daemon only" if handle not in opened else "open on the client only"
                 raise Violation(
-                    PROPERTY, f"{who} has number {handle[1]} ({opened.get(handle)!r}) {state}", (record,)
+                    PROPERTY, f"{who} has handle {handle[1]} ({opened.get(handle)!r}) {state}", (record,)
                 )
             for other in records:
                 _compare(service.references, record, other)
 
 
-def _opened(history: History, record: Held) -> dict[Handle, str]:
-    """Names of what the programs of a node have open, as far as they know."""
+def _opened(history: History, record: Snapshot) -> dict[Handle, str]:
+    """Return the names that a node's clients have open, according to the responses that they received."""
     found: dict[Handle, str] = {}
     for program in programs(history, record.service):
         if program.life != record.life or (program.ended is not None and program.ended.at < record.at):
@@ -50,8 +49,8 @@ def _opened(history: History, record: Held) -> dict[Handle, str]:
     return found
 
 
-def _compare(references: References, record: Held, other: Held) -> None:
-    """What one node has open, in the words of another."""
+def _compare(references: References, record: Snapshot, other: Snapshot) -> None:
+    """Check that another node counts the same references for a node as that node does itself."""
     ours = references.here(record.content)
     theirs = references.by(other.content, record.life[0])
     if ours != theirs:

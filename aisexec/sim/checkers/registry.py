@@ -1,4 +1,4 @@
-"""All checkers, in the order in which they judge."""
+"""The list of all checkers."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from aisexec.sim.cluster.history import History
 from aisexec.sim.services.registry import SERVICES
 
 Checker = Callable[[History], None]
-"""Raises Violation."""
+"""A checker raises Violation if the history breaks its property."""
 
 ALL: tuple[Checker, ...] = (
     ring_ids.check,
@@ -63,4 +63,4 @@ ALL: tuple[Checker, ...] = (
     liveness.check,
     boundedness.check,
 )
-"""What the others rest on comes first: a wrong configuration makes messages look wrong."""
+"""Checkers of basic properties run first, because a wrong configuration makes messages look wrong too."""

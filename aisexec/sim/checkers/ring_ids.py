@@ -1,15 +1,14 @@
-"""Ring ids are never used again, also not by a node that was started anew (Totem: stable storage).
+"""Check that no ring id is reused, even after a restart (Totem's stable storage).
 
-The number of a ring is on the disk before the ring is installed, and each node's rings have growing
-numbers over all its lives.  A node that has lost its state directory begins with another number, and the
-rings that it then represents have ids that it has not used before either.
+A ring's sequence number is persisted before the ring is installed, and it increases across a node's
+incarnations. A node that has lost its state directory must not reuse an id as representative either.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from aisexec.sim.checkers.index import Passage, Ring, index, name
+from aisexec.sim.checkers.index import Ring, Tenure, index, name
 from aisexec.sim.cluster.history import Ended, History, Regular, Started, Stored, Violation
 from aisexec.totem.types import RingId
 
@@ -17,7 +16,7 @@ PROPERTY = "ring ids"
 
 
 class _Disk:
-    """What a node's state directory holds, and the number of the ring it installed last."""
+    """A node's last persisted ring sequence number and its last installed ring."""
 
     def __init__(self) -> None:
         self.stored: Stored | None = None
@@ -25,7 +24,6 @@ class _Disk:
 
 
 def check(history: History) -> None:
-    """Numbers in each node's lives."""
     if history.corrupted:
         return
     disks: dict[int, _Disk] = {}
@@ -46,16 +44,16 @@ def check(history: History) -> None:
     _check_reuse(index(history).rings)
 
 
-def _check_reuse(rings: Mapping[Ring, Sequence[Passage]]) -> None:
+def _check_reuse(rings: Mapping[Ring, Sequence[Tenure]]) -> None:
     known: dict[RingId, Ring] = {}
     for ring, passages in rings.items():
         other = known.setdefault(ring.id, ring)
         if other != ring:
             both = rings[other][0], passages[0]
-            told = (f"{name(one.life)} at {one.at:.6f} with {list(one.members)}" for one in both)
+            descriptions = (f"{name(one.life)} at {one.at:.6f} with {list(one.members)}" for one in both)
             raise Violation(
                 PROPERTY,
-                f"two rings have the id {ring.id}, installed by {' and by '.join(told)}",
+                f"two rings have the id {ring.id}, installed by {' and by '.join(descriptions)}",
                 tuple(one.installed for one in both if one.installed is not None),
             )
 
@@ -65,8 +63,8 @@ def _check_start(record: Started, disk: _Disk) -> None:
     if record.ring_seq != before:
         raise Violation(
             PROPERTY,
-            f"{name(record.life)} starts at {record.at:.6f} with sequence number {record.ring_seq:x}, on its"
-            f" disk is {before:x}",
+            f"{name(record.life)} starts at {record.at:.6f} with sequence number {record.ring_seq:x}, but its"
+            f" disk has {before:x}",
             (record,) if disk.stored is None else (disk.stored, record),
         )
 

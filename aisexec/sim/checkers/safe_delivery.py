@@ -1,20 +1,18 @@
-"""Safe delivery: who delivers a safe message knows that all members have it (EVS, specification 7).
+"""Check safe delivery: a safe message is delivered only once all members have it (EVS, specification 7).
 
-A message sent as safe that one process delivers in a regular configuration is delivered by every member
-of it, unless that one fails.  Delivered in a transitional configuration, it is by every member of that
-one, unless it fails; also by one that goes on to another configuration than was agreed on.
+If one node delivers a safe message in a regular or transitional configuration, every member of that
+configuration delivers it unless it fails. This includes a member that then installs a different ring.
 """
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.index import Message, Passage, index, name, show
+from aisexec.sim.checkers.index import Message, Tenure, index, name, show
 from aisexec.sim.cluster.history import History, Violation
 
 PROPERTY = "safe delivery"
 
 
 def check(history: History) -> None:
-    """Ring by ring, safe messages only."""
     if history.corrupted:
         return
     indexed = index(history)
@@ -22,22 +20,22 @@ def check(history: History) -> None:
     if not safe:
         return
     for passages in indexed.rings.values():
-        # Who has no follower failed here, or is here to this day and may be a rotation behind.
-        moved_on = [passage for passage in passages if passage.follower is not None]
-        _check_regular(history, passages, moved_on, safe)
-        for passage in moved_on:
-            _check_transitional(history, passage, moved_on, safe)
+        # A node without a next ring either failed, or is still in this ring and may be a rotation behind.
+        advanced = [passage for passage in passages if passage.follower is not None]
+        _check_regular(history, passages, advanced, safe)
+        for passage in advanced:
+            _check_transitional(history, passage, advanced, safe)
 
 
 def _check_regular(
-    history: History, passages: list[Passage], moved_on: list[Passage], safe: set[int]
+    history: History, passages: list[Tenure], advanced: list[Tenure], safe: set[int]
 ) -> None:
-    wanted: dict[Message, Passage] = {}
+    wanted: dict[Message, Tenure] = {}
     for passage in passages:
         for message in passage.regular:
             if message[1] in safe:
                 wanted.setdefault(message, passage)
-    for passage in moved_on if wanted else ():
+    for passage in advanced if wanted else ():
         missing = wanted.keys() - set(passage.delivered)
         if missing:
             message = min(missing)
@@ -45,13 +43,13 @@ def _check_regular(
 
 
 def _check_transitional(
-    history: History, passage: Passage, moved_on: list[Passage], safe: set[int]
+    history: History, passage: Tenure, advanced: list[Tenure], safe: set[int]
 ) -> None:
     wanted = {message for message in passage.after if message[1] in safe}
     announced = passage.transitional
     if not wanted or announced is None:
         return
-    for other in moved_on:
+    for other in advanced:
         if other.life[0] in announced.members:
             missing = wanted - set(other.delivered)
             if missing:
@@ -59,13 +57,13 @@ def _check_transitional(
                 raise _missing(history, passage, other, min(missing), where)
 
 
-def _missing(history: History, one: Passage, two: Passage, message: Message, where: str) -> Violation:
+def _missing(history: History, one: Tenure, two: Tenure, message: Message, where: str) -> Violation:
     evidence = tuple(r for r in one.records if (r.sender, r.message) == message)
     at = evidence[0].at if evidence else one.at
     return Violation(
         PROPERTY,
-        f"{name(one.life)} delivers {show(history, message)} at {at:.6f} as safe {where} behind ring"
-        f" {one.ring}; {name(two.life)}, a member, goes on to ring {two.follower} at {two.left_at:.6f}"
+        f"{name(one.life)} delivers {show(history, message)} at {at:.6f} as safe {where} of ring"
+        f" {one.ring}; {name(two.life)}, a member, installs ring {two.follower} at {two.left_at:.6f}"
         " without it",
         evidence,
     )

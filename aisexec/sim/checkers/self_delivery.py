@@ -1,25 +1,24 @@
-"""Self-delivery: a process delivers what it sends, unless it fails (EVS, specification 3).
+"""Check self-delivery: a node delivers its own messages, unless it fails (EVS, specification 3).
 
-In the order of sending and without gaps.  Messages of a synchronisation go ahead of those that wait
-for its end, so the two kinds are looked at apart.
+It delivers them in FIFO order without gaps. Synchronisation messages overtake queued ordinary messages, so
+the two kinds are checked separately.
 
-Of a life that failed, too: what somebody has delivered in a configuration was sent in it, so its sender
-delivers it before it leaves that configuration.  And nobody waits for ever for its own message in a
-configuration that lasts.
+Even a node that fails later must deliver a message before it leaves a configuration in which another node
+delivered it. No node may wait indefinitely for its own message in a stable configuration.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 
-from aisexec.sim.checkers.index import Index, Message, Passage, index, name, sequences, show
-from aisexec.sim.cluster.history import Delivered, History, Life, Submitted, Violation
+from aisexec.sim.checkers.index import Index, Message, Tenure, index, name, sequences, show
+from aisexec.sim.cluster.history import Delivered, History, Incarnation, Submitted, Violation
 
 PROPERTY = "self-delivery"
 
 
 def check(history: History) -> None:
-    """Who is up at the end must have delivered everything; who failed, the beginning of it."""
+    """Check all nodes. Survivors must have delivered all their messages, failed nodes a prefix of them."""
     if history.corrupted:
         return
     indexed = index(history)
@@ -30,8 +29,8 @@ def check(history: History) -> None:
         _check_witnesses(history, indexed, passages)
 
 
-def _check_life(history: History, indexed: Index, life: Life, *, whole: bool) -> None:
-    """Bytes that are in several sequences cannot be told apart."""
+def _check_life(history: History, indexed: Index, life: Incarnation, *, whole: bool) -> None:
+    """Check one incarnation. Messages whose bytes occur in several streams are skipped as ambiguous."""
     passages = indexed.passages[life]
     every = sequences(passages)
     times = Counter(message for sequence in every for message in {sent.message for sent in sequence})
@@ -50,22 +49,22 @@ def _check_sequence(
             raise _instead(history, sent[min(number, len(sent) - 1)], record)
     if len(got) < len(sent):
         waiting = sent[len(got)]
-        if whole and waiting.at < history.last_words:
+        if whole and waiting.at < history.send_cutoff:
             raise _never(history, waiting, "and never delivers it")
         since = max([waiting.at, *(record.at for record in got[-1:])])
-        _check_patience(history, indexed, waiting, since)
+        _check_delay(history, indexed, waiting, since)
 
 
-def _check_patience(history: History, indexed: Index, waiting: Submitted, since: float) -> None:
-    """As long as healing may take, in one ring that is in step, has to be enough."""
-    patience = history.must_settle_by - history.healed_at
+def _check_delay(history: History, indexed: Index, waiting: Submitted, since: float) -> None:
+    """Check that a message does not wait in one synchronised ring for longer than the settling deadline."""
+    timeout = history.must_settle_by - history.healed_at
     end = min(indexed.until(waiting.life), history.ended_at)
     for passage in indexed.passages[waiting.life]:
         if passage.synchronised_at is None:
             continue
         begin = max(since, passage.synchronised_at)
         until = min(passage.left_at, end)
-        if until - begin > patience:
+        if until - begin > timeout:
             raise _never(
                 history,
                 waiting,
@@ -73,17 +72,17 @@ def _check_patience(history: History, indexed: Index, waiting: Submitted, since:
             )
 
 
-def _check_witnesses(history: History, indexed: Index, passages: list[Passage]) -> None:
-    """All of one ring."""
-    moved_on = {passage.life: passage for passage in passages if passage.follower is not None}
-    delivered: dict[Life, dict[int, Delivered]] = defaultdict(dict)
+def _check_witnesses(history: History, indexed: Index, passages: list[Tenure]) -> None:
+    """Check that a sender delivers every own message that another member of the same ring delivered."""
+    advanced = {passage.life: passage for passage in passages if passage.follower is not None}
+    delivered: dict[Incarnation, dict[int, Delivered]] = defaultdict(dict)
     for passage in passages:
         for record in passage.records:
             sent = indexed.unique.get(record.message)
             if sent is not None:
                 delivered[sent.life].setdefault(record.message, record)
     for life, messages in delivered.items():
-        sender = moved_on.get(life)
+        sender = advanced.get(life)
         if sender is None:
             continue
         missing = messages.keys() - {record.message for record in sender.records}
@@ -93,7 +92,7 @@ def _check_witnesses(history: History, indexed: Index, passages: list[Passage]) 
                 history,
                 indexed.unique[witness.message],
                 f"in ring {sender.ring}, where {name(witness.life)} delivers it at {witness.at:.6f}, and"
-                f" goes on to ring {sender.follower} without having delivered it",
+                f" installs ring {sender.follower} without having delivered it",
                 witness,
             )
 
@@ -107,7 +106,7 @@ def _instead(history: History, sent: Submitted, record: Delivered) -> Violation:
     later = show(history, (record.sender, record.message))
     return Violation(
         PROPERTY,
-        f"{_show(history, sent)} and delivers its {later} at {record.at:.6f} in its place",
+        f"{_show(history, sent)} and delivers its {later} at {record.at:.6f} instead",
         (sent, record),
     )
 

@@ -1,41 +1,40 @@
-"""The services of all members are in step at the same place in the total order of a ring.
+"""Check that all members finish synchronisation at the same position in a ring's total order.
 
-Synchronisation ends for a member when it has delivered what all of them had to say, so it ends behind the
-same message for all of them, and for everybody who gets that far.
+A member finishes when it has delivered all members' synchronisation messages, so all finish after the same
+message.
 
-Between the transitional and the regular configuration nobody says anything: it would be delivered in the new
-ring before the services agree there, and before what the same node had said earlier.
+No node may submit a message between the transitional and the regular configuration. It would be delivered in
+the new ring before synchronisation, and ahead of the same node's earlier messages.
 """
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.index import Passage, index, name
-from aisexec.sim.cluster.history import History, Life, Regular, Submitted, Transitional, Violation
+from aisexec.sim.checkers.index import Tenure, index, name
+from aisexec.sim.cluster.history import History, Incarnation, Regular, Submitted, Transitional, Violation
 
 PROPERTY = "synchronisation"
 
 
 def check(history: History) -> None:
-    """Ring by ring."""
     if history.corrupted:
         return
     indexed = index(history)
     for record in indexed.misplaced:
         raise Violation(
             PROPERTY,
-            f"{name(record.life)} is in step in ring {record.ring} at {record.at:.6f}, which is not its ring"
-            " or for the second time",
+            f"{name(record.life)} finishes syncing ring {record.ring} at {record.at:.6f}, which is not its"
+            " ring or was already synchronised",
             (record,),
         )
-    _look_between_rings(history)
+    _check_between_rings(history)
     for passages in indexed.rings.values():
         done = [passage for passage in passages if passage.synchronised_at is not None]
         for passage in passages if done else ():
             _compare(done[0], passage)
 
 
-def _look_between_rings(history: History) -> None:
-    between: dict[Life, Transitional] = {}
+def _check_between_rings(history: History) -> None:
+    between: dict[Incarnation, Transitional] = {}
     for record in history.records:
         if isinstance(record, Transitional):
             between[record.life] = record
@@ -46,21 +45,21 @@ def _look_between_rings(history: History) -> None:
             raise Violation(PROPERTY, what, (between[record.life], record))
 
 
-def _compare(first: Passage, passage: Passage) -> None:
+def _compare(first: Tenure, passage: Tenure) -> None:
     place = first.synchronised_place
     if passage.synchronised_at is not None:
         if passage.synchronised_place != place:
-            raise _wrong(first, passage, f"at {passage.synchronised_at:.6f} behind message"
+            raise _wrong(first, passage, f"at {passage.synchronised_at:.6f} after message"
                          f" {passage.synchronised_place}")  # fmt: skip
     elif len(passage.regular) >= place:
         raise _wrong(first, passage, f"not yet after {len(passage.regular)} messages")
 
 
-def _wrong(first: Passage, passage: Passage, instead: str) -> Violation:
+def _wrong(first: Tenure, passage: Tenure, instead: str) -> Violation:
     records = (*first.records[: first.synchronised_place][-1:], *passage.records[-1:])
     return Violation(
         PROPERTY,
-        f"in ring {first.ring} {name(first.life)} is in step at {first.synchronised_at:.6f} behind message"
+        f"in ring {first.ring} {name(first.life)} finishes sync at {first.synchronised_at:.6f} after message"
         f" {first.synchronised_place}, {name(passage.life)} {instead}",
         records,
     )

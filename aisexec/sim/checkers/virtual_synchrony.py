@@ -1,24 +1,22 @@
-"""Virtual synchrony: who goes on together has delivered the same (EVS, specification 4: failure atomicity).
+"""Check virtual synchrony (EVS, specification 4: failure atomicity).
 
-Two processes that proceed together from one regular configuration to the next deliver the same messages
-in the regular configuration, and the same in the transitional one behind it.  With the total order that
-makes the sequences equal, and the transitional configuration lies at the same place in them.
+Two nodes that move together from one regular configuration to the next deliver the same messages in the
+regular configuration, and the same messages in the following transitional one.
 """
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.index import Message, Passage, Ring, index, name, show
+from aisexec.sim.checkers.index import Message, Ring, Tenure, index, name, show
 from aisexec.sim.cluster.history import History, Record, Violation
 
 PROPERTY = "virtual synchrony"
 
 
 def check(history: History) -> None:
-    """All that share a ring and the one installed next."""
     if history.corrupted:
         return
     for passages in index(history).rings.values():
-        by_follower: dict[Ring, Passage] = {}
+        by_follower: dict[Ring, Tenure] = {}
         for passage in passages:
             if passage.follower is None:
                 continue
@@ -29,18 +27,18 @@ def check(history: History) -> None:
 
 
 def _check_last(history: History) -> None:
-    """Those that are in step at the end have delivered the same in their last ring."""
+    """Check that the nodes of a settled cluster delivered the same messages in their last ring."""
     if history.settled_at is None:
         return
     indexed = index(history)
-    first: dict[Ring, Passage] = {}
+    first: dict[Ring, Tenure] = {}
     for life, passages in indexed.passages.items():
         passage = passages[-1]
         if life not in indexed.ended and passage.ring is not None:
             _same(history, first.setdefault(passage.ring, passage), passage)
 
 
-def _same(history: History, one: Passage, two: Passage) -> None:
+def _same(history: History, one: Tenure, two: Tenure) -> None:
     if one.regular != two.regular:
         raise _difference(history, one, two, one.regular, two.regular, 0, "")
     if one.after != two.after:
@@ -50,8 +48,8 @@ def _same(history: History, one: Passage, two: Passage) -> None:
 
 def _difference(
     history: History,
-    one: Passage,
-    two: Passage,
+    one: Tenure,
+    two: Tenure,
     left: list[Message],
     right: list[Message],
     offset: int,

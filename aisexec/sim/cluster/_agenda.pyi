@@ -3,42 +3,43 @@ from collections.abc import Callable
 from aisexec.sim.cluster._process import Process
 
 class TooManyEventsError(RuntimeError):
-    """The cluster does not come to rest."""
+    """The run exceeded its event limit."""
 
 class Agenda:
-    """Frames on their way, timers of nodes, steps of the plan.
+    """The simulator's event queue and clock. It holds frames in flight, node timers and plan steps.
 
-    Ties are broken by the order in which things were put in, so a run depends on the seed alone.
+    Simultaneous events run in insertion order, so a run depends only on the seed.
     """
 
     now: float
     events: int
-    """Handled so far."""
+    """The number of events processed so far."""
     until: float
     events_max: int
     condition: Callable[[], bool] | None
-    """These three end happen(); they may change meanwhile."""
+    """`until`, `events_max` and `condition` stop happen(). They may change while it runs."""
     woken: list[Process]
-    """Executives that have waited in the middle of a turn, and go on before anything else happens."""
+    """Processes that were blocked in the middle of a turn and must resume before the next event."""
 
     @property
     def pending(self) -> int:
-        """How much is going to happen."""
+        """The number of scheduled events."""
 
     def clear(self) -> None:
-        """Nothing is."""
+        """Drop all scheduled events."""
 
     def at(self, when: float, action: Callable[..., object], *arguments: object) -> None:
-        """Do something at a time."""
+        """Schedule an action at a virtual time."""
 
     def later(self, delay: float, action: Callable[[], object]) -> None:
-        """Do something after so many seconds."""
+        """Schedule an action after a delay in seconds."""
 
     def push(self, at: float, action: Callable[..., object], arguments: tuple[object, ...]) -> None:
-        """As at()."""
+        """Like at(), with the arguments as a tuple."""
 
     def happen(self) -> bool:
-        """One thing after the other, until somebody is woken; True: the condition has come to hold.
+        """Process events until a process is woken or `until` is reached. Return True if `condition` became
+        true.
 
         Raises TooManyEventsError.
         """

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""All that is going to happen, and the clock of a run (see _agenda.pyi)."""
+"""The simulator's event queue and clock (see _agenda.pyi)."""
 
 cimport cython
 

@@ -3,16 +3,16 @@ from collections.abc import Callable
 from aisexec_ipc._ring import Ring
 
 class MemoryRing(Ring):
-    """A ring between an executive and a simulated program, in the memory of one process.
+    """An in-memory replacement for the shared-memory ring between a daemon and a client.
 
-    What is read is the very object that was written.
+    A read returns the same object that was written.
     """
 
     flow_level: int
     unread: int
-    """Bytes that are as good as not read: there is no room for others in their place."""
+    """Bytes that were read but still occupy space, to simulate a client that is busy in a callback."""
 
     def __init__(self, size: int, written: Callable[[], object] | None = None) -> None:
-        """written: called when there is something new, at once."""
+        """Create a ring of `size` bytes. `written` is called synchronously after each write."""
     def clear(self) -> None:
-        """Throw away what nobody has read."""
+        """Discard all unread data."""

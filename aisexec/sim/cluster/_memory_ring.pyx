@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""A ring between an executive and a simulated program (see _memory_ring.pyi)."""
+"""An in-memory ring between a daemon and a simulated client (see _memory_ring.pyi)."""
 
 from cpython.bytes cimport PyBytes_CheckExact, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 

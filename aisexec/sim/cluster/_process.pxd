@@ -25,7 +25,7 @@ cdef class Process:
     cdef object soon
     cdef list watchers
     cdef bint runs
-    # In the middle of a turn: for what, which set of clients' sockets, and how often it has so far.
+    # While blocked in a turn: what it waits for, the poll set of its clients, and a count of waits.
     cdef Waiting waiting
     cdef int clients
     cdef long long waits

@@ -1,6 +1,6 @@
-"""The process of a simulated executive: its event loop, and what it waits for in the middle of a turn.
+"""The process of a simulated daemon: its event loop, and blocking in the middle of a turn.
 
-While it waits the rest of the cluster goes on: frames come into its sockets and programs speak.
+While one process blocks, the rest of the cluster keeps running, so frames and requests still arrive.
 """
 
 from collections.abc import Callable
@@ -9,75 +9,75 @@ from typing import Protocol
 from aisexec.sim.cluster.sockets import Sockets
 
 class _Network(Protocol):
-    """An Agenda that can do this, too."""
+    """An event queue that can also block a process."""
 
     def park(self, process: Process) -> None:
-        """Let everything else go on until the process is among the woken ones."""
+        """Run the rest of the simulation until the process is woken."""
 
 class Process:
-    """Of one life of a node.  Has what is used of a gevent loop: timer(), io(), run_callback()."""
+    """The process of one incarnation. It provides timer(), io() and run_callback() of a gevent loop."""
 
     frames: list[tuple[bytes, str]]
-    """In its sockets."""
+    """Frames waiting in the process's sockets."""
     sockets: Sockets
     pace: float
-    """Seconds between two looks at sockets and timers; 0 is at once."""
+    """Seconds between two polls of sockets and timers; 0 means no delay."""
     stands_still: bool
     ended: bool
     waited: float
-    """Seconds in the middle of turns, since somebody has set this to 0."""
+    """Seconds spent blocked in turns since this counter was last reset."""
 
     def __init__(self, network: _Network, clock: tuple[float, float], receive: Callable[[], object]) -> None:
-        """clock: what it shows at the network's time 0, and how many seconds it counts in one.
+        """Create a process whose `clock` is (reading at simulator time 0, rate).
 
-        receive: called when `frames` wait.
+        `receive` is called whenever `frames` is not empty.
         """
 
     def now(self) -> float:
-        """On its own clock."""
+        """Return the time on the process's own clock."""
 
     def do(self, callback: Callable[[], object]) -> None:
-        """As soon as it runs."""
+        """Run a callback as soon as the process is scheduled."""
 
     def arrive(self, frame: bytes, sender: str) -> None:
-        """From the network."""
+        """Queue a frame from the network."""
 
     def stand_still(self) -> None:
-        """It gets no processor; its sockets fill."""
+        """Suspend the process. Frames accumulate in its sockets."""
 
     def resume(self) -> None:
-        """It has one again."""
+        """Resume a suspended process."""
 
     def end(self) -> None:
-        """It dies at once."""
+        """Kill the process immediately."""
 
     def go_on(self) -> None:
-        """Something has happened."""
+        """Let the process handle pending work, or wake it if it was waiting for that work."""
 
     def pause(self, seconds: float) -> None:
-        """See Environment."""
+        """Block for the given time, as Environment.pause() does."""
 
     def wait(self, clients: int, frames: bool, seconds: float) -> bool:
-        """See Environment."""
+        """Block until a client or frame is ready, or the time is up. Return True if a client is ready."""
 
     def run_callback(self, func: Callable[[], object]) -> object:
-        """As soon as what goes on now is over."""
+        """Run a function after the current callback has returned."""
 
     def timer(self, after: float, repeat: float = ...) -> Timer:
-        """Not started yet."""
+        """Return a timer that is not yet started."""
 
     def io(self, fd: int, events: int) -> Watcher:
-        """Of a set of sockets."""
+        """Return a watcher for the poll set `fd`."""
 
 class Watcher:
-    """Of what can be read: it is called as long as something is there."""
+    """A level-triggered read watcher, as in gevent."""
 
     def start(self, callback: Callable[[], object]) -> None: ...
     def stop(self) -> None: ...
     def close(self) -> None: ...
 
 class Timer:
-    """See gevent."""
+    """A timer on the virtual clock, with gevent's interface."""
 
     active: bool
 

@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""The process of a simulated executive (see _process.pyi)."""
+"""The process of a simulated daemon (see _process.pyi)."""
 
 from libc.math cimport INFINITY
 
@@ -8,16 +8,16 @@ from functools import partial
 
 from aisexec.sim.cluster.sockets import Sockets
 
-# Seconds that timers are late, so that the conversion between clocks does not let them go off too early.
+# Seconds added to each timer, so that rounding between clocks cannot make it fire early.
 cdef double ROUNDING = 1e-9
-# Seconds that go by from one look at the clock to the next: what is done for a limited time has an end.
+# Seconds by which each clock read advances the clock, so that time-limited loops terminate.
 cdef double LOOK = 0.000001
-# In a row, without time going on.
+# The limit of consecutive callbacks while virtual time does not advance.
 cdef int CALLBACKS_MAX = 100_000
 
 
 class EndedError(BaseException):
-    """The process has died while it waited: what it was about to do is not done."""
+    """Unwinds the stack of a process that was killed while it was blocked."""
 
 
 cdef class Process:
@@ -35,7 +35,7 @@ cdef class Process:
         self.shown = max(self.shown + LOOK, self.zero + self.network.now * self.rate)
         return self.shown
 
-    # What happens to it.
+    # External events.
 
     cpdef object do(self, callback):
         self.soon.append(callback)
@@ -76,7 +76,7 @@ cdef class Process:
             self.run()
 
     cdef int run(self) except -1:
-        """One callback after the other, until there is nothing to do."""
+        """Run callbacks until none is pending."""
         self.runs = True
         try:
             for _ in range(CALLBACKS_MAX):
@@ -104,7 +104,7 @@ cdef class Process:
                     return watcher.callback
         return None
 
-    # What it waits for.
+    # Blocking.
 
     def pause(self, double seconds):
         self.wait_for(FOR_TIME, seconds)
@@ -142,7 +142,7 @@ cdef class Process:
         self.network.woken.append(self)
         return 0
 
-    # Of gevent's loop.
+    # The interface of gevent's loop.
 
     def run_callback(self, func):
         self.soon.append(func)
@@ -178,7 +178,7 @@ cdef class Timer:
     cdef double after
     cdef double repeat
     cdef object callback
-    # Changes whenever it is started or stopped: what is on the agenda under another one is void.
+    # Incremented on each start and stop, which invalidates expiries that are already scheduled.
     cdef long long number
     cdef readonly bint active
 

@@ -10,12 +10,12 @@ class _Network(Protocol):
     def broadcast(self, source: int, frame: bytes) -> None: ...
 
 class Virtual(Environment):
-    """What a turn needs of its machine, on the virtual clock."""
+    """The operating system interface of a turn, implemented on the virtual clock."""
 
     def __init__(self, process: Process) -> None: ...
 
 class VirtualTransport(FrameTransport):
-    """Frames go to the virtual network at once; what comes is opened by the node, which may seal them."""
+    """A transport on the virtual network. The node unwraps received frames, which may be authenticated."""
 
     def __init__(
         self,
@@ -26,4 +26,7 @@ class VirtualTransport(FrameTransport):
         ready: Callable[[], object],
         left: Callable[[float], object],
     ) -> None:
-        """ready: something can be received; left: the token has, after so many seconds of waiting."""
+        """Create a transport. `ready` is called when frames can be received.
+
+        `left` is called when the token is forwarded, with the seconds that the node blocked while holding it.
+        """

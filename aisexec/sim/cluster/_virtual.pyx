@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""What a simulated turn has instead of the kernel (see _virtual.pyi)."""
+"""The simulated replacements for the kernel that a turn uses (see _virtual.pyi)."""
 
 from aisexec.net._transport cimport FrameTransport
 from aisexec.sim.cluster._process cimport Process
@@ -24,7 +24,7 @@ cdef class Virtual(Environment):
         self.process.pause(seconds)
 
     cpdef double run_delay(self, int pid) except? -1:
-        """On a node that is busy programs wait for a processor all the time."""
+        """Return a client's run-queue delay. On an overloaded node, clients always wait for a CPU."""
         return self.process.now() if self.process.pace else 0.0
 
     cdef int calls(self, int clients, Call *found, int most) except -1:
@@ -56,7 +56,7 @@ cdef class VirtualTransport(FrameTransport):
     cdef object opened
     cdef object ready
     cdef object left
-    # That of a ring that is no more does not count: nobody waits for it.
+    # The token of a dissolved ring does not count, because no node waits for it.
     cdef bint has_token
     cdef object own_timer
 
@@ -71,7 +71,7 @@ cdef class VirtualTransport(FrameTransport):
         self.descriptor = 0
 
     cpdef list receive(self, bint until_token=False, bint wait=False):
-        """All that has come; for what has not come the loop waits."""
+        """Return all queued frames without blocking."""
         cdef list frames = self.process.frames
         if not frames:
             return [] if wait else self.take_own()

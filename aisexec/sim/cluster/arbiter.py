@@ -1,7 +1,7 @@
-"""A third vote for two nodes: what corosync-qnetd does with the algorithm ffsplit, as far as nodes notice it.
+"""A model of corosync-qnetd with the ffsplit algorithm.
 
-One part of the cluster has it.  Another one gets it when all who had it have said that they vote no more, or
-have been silent for so long that they cannot.
+One partition has the arbiter's vote. Another partition gets it only after every previous holder has released
+it or has timed out.
 """
 
 from __future__ import annotations
@@ -13,51 +13,51 @@ Ring = tuple[int, int]
 
 
 class Report(NamedTuple):
-    """What a node's device has said last."""
+    """The latest heartbeat of a node's quorum device."""
 
     at: float
     ring: Ring
 
 
 class Arbiter:
-    """Beyond the cluster's network."""
+    """The quorum server. It is reached outside the cluster network."""
 
     BEAT: float = 0.2
-    """Seconds between two questions of a device."""
+    """Seconds between two heartbeats of a device."""
     TRUST: Final = 0.5
-    """Seconds without an answer after which a device votes no more, and an executive without its device."""
+    """Seconds without a reply after which a device drops its vote, and a daemon drops its device's vote."""
     SILENCE: float = 1.5
-    """Seconds after which nobody votes who was not heard."""
+    """Seconds after which a silent device is certain to have dropped its vote."""
 
     def __init__(self) -> None:
         self._reports: dict[int, Report] = {}
         self._voting: dict[int, float] = {}
-        """Until when nodes may vote that do not say that they have stopped."""
+        """For each node, the time until which it may still vote unless it releases the vote."""
         self._cut_off: dict[int, float] = {}
 
     def cut_off(self, nodeid: int, until: float) -> None:
-        """Its device does not reach us."""
+        """Disconnect a node's device from the arbiter until the given time."""
         self._cut_off[nodeid] = until
 
     def heal(self) -> None:
-        """All reach us."""
+        """Reconnect all devices."""
         self._cut_off.clear()
 
     def reaches(self, nodeid: int, now: float) -> bool:
-        """Does it?"""
+        """Return True if the node's device can reach the arbiter."""
         return now >= self._cut_off.get(nodeid, 0.0)
 
     def ask(self, nodeid: int, ring: Ring, *, votes: bool, now: float) -> bool | None:
-        """A node of this ring, which votes now or not: may it from now on?  None: that will be seen."""
+        """Handle a heartbeat. Return whether the node may vote, or None if that is still undecided."""
         self._reports[nodeid] = Report(now, ring)
         if not votes:
             self._voting.pop(nodeid, None)
-        heard = {node: one.ring for node, one in self._reports.items() if one.at > now - self.SILENCE}
-        sizes = Counter(heard.values())
-        chosen = min(heard, key=lambda node: (-sizes[heard[node]], node))
-        if heard[chosen] != ring:
+        alive = {node: one.ring for node, one in self._reports.items() if one.at > now - self.SILENCE}
+        sizes = Counter(alive.values())
+        chosen = min(alive, key=lambda node: (-sizes[alive[node]], node))
+        if alive[chosen] != ring:
             return False
-        if any(until > now for node, until in self._voting.items() if heard.get(node) != ring):
+        if any(until > now for node, until in self._voting.items() if alive.get(node) != ring):
             return None
         self._voting[nodeid] = now + self.SILENCE
         return True

@@ -1,4 +1,4 @@
-"""The client library's half of a simulated program's connection: rings, and one thing after the other."""
+"""The client library's side of a simulated connection: its rings and the sequencing of requests."""
 
 from __future__ import annotations
 
@@ -9,40 +9,40 @@ from typing import Final, Protocol
 
 from aisexec.sim.cluster._memory_ring import MemoryRing
 from aisexec.sim.cluster.sockets import Socket
+from aisexec.sim.programs.callback_faults import DIES
 from aisexec.sim.programs.program import REQUESTS_AT_ONCE, Pending, Program
-from aisexec.sim.programs.troubles import DIES
 from aisexec_ipc.limits import MESSAGE_SIZE
 from aisexec_ipc.server.connection import NO_MULTICASTS, Connection
 
 REACTION: Final = 0.00003
-"""Seconds until a program that has heard something says the next thing."""
+"""Seconds between a client's receiving something and its next request."""
 
 RETRY_AFTER: Final = 0.01
-"""Seconds until a program that was told TRY_AGAIN tries again."""
+"""Seconds after which a client retries a request that returned TRY_AGAIN."""
 
 
 class Clients(Protocol):
-    """What is needed of all of a node."""
+    """The interface that a connection needs from its node's set of clients."""
 
     programs: dict[int, Program]
-    """By client number."""
+    """The node's programs, by connection id."""
     requests_taken: int
 
     @property
     def now(self) -> float: ...
     def later(self, delay: float, action: Callable[[], None]) -> None: ...
-    def asks(self, client: Client, request: bytes) -> None:
-        """This request is in its ring."""
+    def on_request_written(self, client: Client, request: bytes) -> None:
+        """Note that a request was written to the client's ring."""
 
-    def put_behind(self, client: Client, others: int) -> None:
-        """Its next request was taken after so many of others that had come to be next before."""
+    def record_delay(self, client: Client, others: int) -> None:
+        """Note that `others` requests of other clients were served while this client waited."""
 
     def close(self, program: Program, how: str) -> None:
-        """It is no longer there."""
+        """Remove a program whose connection has ended."""
 
 
 class Client:
-    """Of one program, by its client number: who that is may be changed by tests."""
+    """One program's connection. The program is looked up by connection id, so that tests can replace it."""
 
     directory = ""
 
@@ -51,29 +51,30 @@ class Client:
         self._socket = socket
         self.request = MemoryRing(MESSAGE_SIZE)
         self.response = MemoryRing(MESSAGE_SIZE, self._answered)
-        self.event = MemoryRing(MESSAGE_SIZE, self.hear)
+        self.event = MemoryRing(MESSAGE_SIZE, self.dispatch_events)
         self.written: deque[Pending] = deque()
-        """Requests that the executive has not taken yet."""
+        """Requests that the daemon has not read yet."""
         self.connection: Connection | None = None
-        self._reacts = False
-        self._heard = 0
+        self._send_scheduled = False
+        self._events_received = 0
         self._after: deque[tuple[int, Callable[[], None]]] = deque()
-        """What is done when so many events have been heard."""
+        """Deferred actions, each with the event count at which it runs."""
         self._next_since = 0
-        """How many requests of all programs had been taken when its next one became that."""
+        """The node's count of served requests when this client's next request reached the head of its ring.
+        """
 
     @property
     def program(self) -> Program | None:
-        """None: it is gone."""
+        """The program that owns the connection, or None after it has exited."""
         return None if self.connection is None else self._clients.programs.get(self.connection.id)
 
-    # What it says.
+    # Requests.
 
     def go_on(self) -> None:
-        """Put its next requests into its ring, unless it waits for an answer, or has many there."""
-        self._reacts = False
+        """Write the program's next requests, unless it awaits a response or has too many outstanding."""
+        self._send_scheduled = False
         program = self.program
-        if program is None or len(self.written) >= REQUESTS_AT_ONCE or self._asks:
+        if program is None or len(self.written) >= REQUESTS_AT_ONCE or self._awaits_response:
             return
         count = 0
         if not self.written:
@@ -82,46 +83,46 @@ class Client:
             pending = program.todo[0]
             if pending.what == "send" and self.request.flow_level >= NO_MULTICASTS:
                 break
-            own = bytes(memoryview(request))  # by that object it is known when the executive takes it
+            own = bytes(memoryview(request))  # a unique copy: the request is later recognised by its identity
             if not self.request.write(own):
                 break
-            self._clients.asks(self, own)
+            self._clients.on_request_written(self, own)
             program.todo.popleft()
             self.written.append(pending)
             count += 1
         if count:
             self._socket.announce(count)
-        elif program.todo and program.may_ask:
-            self._react(RETRY_AFTER)
+        elif program.todo and program.can_send:
+            self._schedule_send(RETRY_AFTER)
 
     @property
-    def _asks(self) -> bool:
-        """The last request waits for an answer."""
+    def _awaits_response(self) -> bool:
+        """True if the last written request awaits a response."""
         return bool(self.written) and self.written[-1].answered
 
     def wake(self) -> None:
-        """There is something new to do."""
-        self._react(REACTION)
+        """Schedule sending, because the program has new requests."""
+        self._schedule_send(REACTION)
 
-    def _react(self, delay: float) -> None:
-        if not self._reacts:
-            self._reacts = True
+    def _schedule_send(self, delay: float) -> None:
+        if not self._send_scheduled:
+            self._send_scheduled = True
             self._clients.later(delay, self.go_on)
 
     def taken(self) -> None:
-        """The executive has taken its next request."""
+        """Handle the daemon's reading of the next request."""
         program = self.program
         if program is None or not self.written:
             return
         taken = self._clients.requests_taken
-        self._clients.put_behind(self, taken - self._next_since - 1)
+        self._clients.record_delay(self, taken - self._next_since - 1)
         self._next_since = taken
         program.todo.appendleft(self.written.popleft())
         program.taken(1)
         if program.todo and program.awaited is None and 2 * len(self.written) < REQUESTS_AT_ONCE:
-            self._react(REACTION)
+            self._schedule_send(REACTION)
 
-    # What it hears.
+    # Responses and events.
 
     def _answered(self) -> None:
         message = self.response.read()
@@ -129,39 +130,40 @@ class Client:
         if program is None or message is None:
             return
         program.answer(message)
-        if program.tired:
-            self._clients.later(RETRY_AFTER, self._rested)
+        if program.backing_off:
+            self._clients.later(RETRY_AFTER, self._end_backoff)
         elif program.todo:
-            self._react(REACTION)
+            self._schedule_send(REACTION)
 
-    def _rested(self) -> None:
+    def _end_backoff(self) -> None:
         if self.program is not None:
-            self.program.tired = False
+            self.program.backing_off = False
             self.go_on()
 
-    def hear(self) -> None:
-        """All that its ring has for it.  While it is busy in a callback there is no room for more."""
+    def dispatch_events(self) -> None:
+        """Dispatch all pending events. Their ring space stays occupied while the program is in a callback."""
         while (program := self.program) is not None and (event := self.event.read()) is not None:
             program.event(event)
-            self._heard += 1
-            while self._after and self._after[0][0] <= self._heard:
+            self._events_received += 1
+            while self._after and self._after[0][0] <= self._events_received:
                 self._after.popleft()[1]()
-            if program.troubles is not None:
-                self._suffer(program)
+            if program.callback_faults is not None:
+                self._apply_callback_fault(program)
             if program.busy:
                 self.event.unread += len(event)
                 seconds = program.busy_until - self._clients.now
                 self._clients.later(seconds, partial(self._has_read, len(event)))
 
     def after_events(self, count: int, action: Callable[[], None]) -> None:
-        """When it has heard so many more."""
-        self._after.append((self._heard + count, action))
+        """Run an action after the program has received `count` more events."""
+        self._after.append((self._events_received + count, action))
 
-    def _suffer(self, program: Program) -> None:
-        """It may die in its callback, or hang there: by then it has heard what it hears."""
-        assert program.troubles is not None
+    def _apply_callback_fault(self, program: Program) -> None:
+        """Apply the program's injected fault: it may die or hang in the callback that it has just received.
+        """
+        assert program.callback_faults is not None
         now = self._clients.now
-        seconds = program.troubles.callback(now)
+        seconds = program.callback_faults.callback(now)
         if seconds == DIES:
             self._clients.close(program, "exit")
         elif seconds:
@@ -174,13 +176,13 @@ class Client:
             self._socket.make_room()
 
     def read_all(self) -> None:
-        """It is no longer busy."""
+        """Free the ring space of all dispatched events."""
         self._has_read(self.event.unread)
 
-    # Its end.
+    # Disconnection.
 
     def hang_up(self) -> None:
-        """The program has died before it could say what waits in its ring."""
+        """Disconnect a dead program and discard its unread requests."""
         self.written.clear()
         self.request.clear()
         if self.connection is not None:
@@ -188,6 +190,6 @@ class Client:
         self._socket.hang_up()
 
     def close(self) -> None:
-        """The executive has closed the connection."""
+        """Handle the daemon's closing of the connection."""
         if self.program is not None and self.connection is not None:
             self._clients.close(self.program, self.connection.doomed or "")

@@ -1,4 +1,4 @@
-"""The programs on a simulated node and their connections."""
+"""The client programs of a simulated node and their connections."""
 
 from __future__ import annotations
 
@@ -8,29 +8,29 @@ from typing import Any, Final, Protocol, cast
 
 from aisexec.sim.cluster._process import Process
 from aisexec.sim.cluster.client import RETRY_AFTER, Client
-from aisexec.sim.cluster.history import CaughtUp, Life, PutBehind
+from aisexec.sim.cluster.history import CaughtUp, Incarnation, RequestDelayed
 from aisexec.sim.cluster.programs import SimulatedPrograms
 from aisexec.sim.cluster.watched import WatchedExecutive
 from aisexec.sim.cluster.world import World
+from aisexec.sim.programs.callback_faults import CallbackFaults
 from aisexec.sim.programs.program import Program
-from aisexec.sim.programs.troubles import Troubles
 from aisexec.sim.services.registry import PROGRAMS
 from aisexec.totem.core import State
 from aisexec.turn.runner import Runner
 from aisexec_ipc.ringset import Credentials, RingSet
 
-BEHIND_NOTED: Final = 100
-"""Requests of others that may be taken before a program's next one: of so few nothing is written down."""
+DELAY_THRESHOLD: Final = 100
+"""A client's wait is recorded only if more than this many requests of other clients were served first."""
 
 FIRST_LAUNCHED: Final = 1_000_000
-"""Pids of programs that are started by guards, for each node so many."""
+"""The size of each node's pid range for programs that its guard starts."""
 
 
 class Node(Protocol):
-    """What is needed of the node."""
+    """The interface that the clients need from their node."""
 
     nodeid: int
-    life: Life
+    life: Incarnation
     up: bool
     paused: bool
     executive: WatchedExecutive
@@ -49,67 +49,67 @@ class Node(Protocol):
     def carry_out(self) -> None: ...
 
 
-def _note_caught_up(world: World, life: Life, pid: int) -> None:
+def _note_caught_up(world: World, life: Incarnation, pid: int) -> None:
     world.record(CaughtUp(world.now, life, pid))
 
 
 class Clients:
-    """Of one node, over all its lives."""
+    """The clients of one node, across all its incarnations."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
         self.programs: dict[int, Program] = {}
-        """By client number."""
+        """The connected programs, by connection id."""
         self._connected: dict[int, Client] = {}
-        self._asked: dict[int, Client] = {}
-        """Whose request it is that the executive has not taken yet, by the identity of its bytes."""
+        self._unread_requests: dict[int, Client] = {}
+        """The client of each unread request, by the identity of the request's bytes."""
         self._early: dict[int, tuple[str, list[Callable[[Program], None]]]] = {}
-        """Programs that wait to be let in, by pid: for which service, and what they do then."""
+        """Programs that wait to connect, by pid: the service, and the actions to run once connected."""
         self._launched = 0
         self.requests_taken = 0
-        """Of all."""
+        """The number of requests served, summed over all clients."""
 
-    # Life of the node.
+    # Node events.
 
-    def node_starts(self) -> None:
-        """Nobody waits to be let in."""
+    def on_node_start(self) -> None:
+        """Forget the programs that were waiting to connect."""
         self._early = {}
 
-    def node_ends(self) -> None:
-        """All see it."""
+    def on_node_end(self) -> None:
+        """End all programs, because their node has gone down."""
         for program in self.programs.values():
             program.ended("node")
-        self.programs, self._connected, self._asked = {}, {}, {}
+        self.programs, self._connected, self._unread_requests = {}, {}, {}
 
-    def node_ready(self) -> None:
-        """Who waits is let in."""
+    def on_node_ready(self) -> None:
+        """Connect the waiting programs if the daemon is ready."""
         if self._early and self._node.executive.ready:
-            self._node.process.do(self._let_in)
+            self._node.process.do(self._admit_waiting)
 
     def heal(self) -> None:
-        """All their faults are taken back."""
+        """Remove the injected faults of all programs."""
         busy = [program for program in self.programs.values() if program.busy]
         for program in self.programs.values():
-            program.troubles, program.busy_until = None, 0.0
+            program.callback_faults, program.busy_until = None, 0.0
         for program in busy:
             self._connected[program.client].read_all()
 
     def go_on(self) -> None:
-        """Something was changed from outside."""
+        """Let all clients send pending requests after an external change."""
         for client in list(self._connected.values()):
             client.go_on()
 
-    # Coming.
+    # Connecting.
 
     def use(self, pid: int, service: str) -> None:
-        """A program opens a connection; one that comes too early waits until it is let in."""
+        """Connect a program to a service, waiting until the daemon is ready if necessary."""
         node = self._node
         if node.up and not node.paused and self.program(pid) is None:
             self._early.setdefault(pid, (service, []))
-            node.process.do(self._let_in)
+            node.process.do(self._admit_waiting)
 
-    def have_do(self, pid: int, service: str, action: Callable[[Program], None]) -> None:
-        """A program of this service does something as soon as it has its connection."""
+    def run_on_program(self, pid: int, service: str, action: Callable[[Program], None]) -> None:
+        """Run an action on a program of the given service as soon as it is connected."""
         if pid in self._early and self._early[pid][0] == service:
             self._early[pid][1].append(action)
             return
@@ -119,17 +119,17 @@ class Clients:
             if client := self._connected.get(program.client):
                 client.go_on()
 
-    def _let_in(self) -> None:
+    def _admit_waiting(self) -> None:
         if not self._node.executive.ready:
             return
         early, self._early = self._early, {}
         for pid, (service, actions) in early.items():
             self._connect(pid, service)
             for action in actions:
-                self.have_do(pid, service, action)
+                self.run_on_program(pid, service, action)
 
     def connect(self, pid: int, service: str) -> None:
-        """A program opens a connection, if it is let in."""
+        """Connect a program now, if the daemon admits it."""
         if self._node.up and not self._node.paused:
             self._node.process.do(lambda: self._connect(pid, service))
 
@@ -140,18 +140,18 @@ class Clients:
             return
         socket = node.process.sockets.open()
         client = Client(self, socket)
-        rings = cast("RingSet", client)  # it has what is used of them
+        rings = cast("RingSet", client)  # Client provides the part of RingSet that the server uses
         connection = runner.server.connect(service, creds, cast("Any", socket), rings, str(pid))
         client.connection = connection
         self._connected[connection.id] = client
         program = PROGRAMS[service](node.world, node.life, connection.id, pid)
         self.programs[connection.id] = program
         program.woken = client.wake
-        client.hear()
+        client.dispatch_events()
         client.go_on()
 
     def launch(self, component: str) -> None:
-        """A program that the guard has started connects, as soon as it is let in."""
+        """Connect a program that the guard has started, retrying until the daemon admits it."""
         self._launched += 1
         pid = FIRST_LAUNCHED * self._node.nodeid + self._launched
 
@@ -171,41 +171,43 @@ class Clients:
 
         self._node.later(0.0, connect)
 
-    # What they do.
+    # Requests.
 
     @property
     def now(self) -> float:
-        """The network's time."""
+        """The simulator's time."""
         return self._node.now
 
     def later(self, delay: float, action: Callable[[], None]) -> None:
-        """See Node."""
         self._node.later(delay, action)
 
-    def asks(self, client: Client, request: bytes) -> None:
-        """It is in the ring of this client."""
-        self._asked[id(request)] = client
+    def on_request_written(self, client: Client, request: bytes) -> None:
+        """Note that a request was written to the client's ring."""
+        self._unread_requests[id(request)] = client
 
     def taken(self, request: bytes) -> None:
-        """The executive has taken this request."""
-        client = self._asked.pop(id(request), None)
+        """Handle the daemon's reading of a request."""
+        client = self._unread_requests.pop(id(request), None)
         if client is not None:
-            # Without a ring in step, and in the end, some wait while others are told again and again to.
+            # Fairness is not counted while synchronising or leaving, when some clients wait and others keep
+            # retrying.
             node = self._node
             has_ring = node.executive.core.state is State.OPERATIONAL
             self.requests_taken += has_ring and node.serving and not node.leaving
             client.taken()
 
-    def put_behind(self, client: Client, others: int) -> None:
-        """Its next request was taken after so many of others that had come to be next before."""
-        if others > BEHIND_NOTED and client.program is not None:
+    def record_delay(self, client: Client, others: int) -> None:
+        """Record a long wait: `others` requests of other clients were served before this client's next one.
+        """
+        if others > DELAY_THRESHOLD and client.program is not None:
             world = self._node.world
             world.record(
-                PutBehind(world.now, self._node.life, client.program.pid, others, len(self.programs))
+                RequestDelayed(world.now, self._node.life, client.program.pid, others, len(self.programs))
             )
 
     def behind(self) -> tuple[int, ...]:
-        """Programs whose rings do not take all their events; it is written down when each has got them."""
+        """Return the pids of clients with events queued in the daemon, and record when each one catches up.
+        """
         world, life = self._node.world, self._node.life
         found = []
         for client in self._connected.values():
@@ -217,44 +219,44 @@ class Clients:
         return tuple(found)
 
     def program(self, pid: int) -> Program | None:
-        """By pid."""
+        """Return the program with the given pid, if it is connected."""
         return next((p for p in self.programs.values() if p.pid == pid), None)
 
     def has_more(self, program: Program) -> bool:
-        """It has requests that are not taken yet."""
+        """Return True if the program has requests that the daemon has not read yet."""
         return bool(program.todo or self._connected[program.client].written)
 
-    def troubles(self, pid: int) -> Troubles:
-        """What goes wrong with a program in its callbacks; of one that is not there it does not matter."""
+    def callback_faults(self, pid: int) -> CallbackFaults:
+        """Return a program's injected faults, or a dummy if the program does not exist."""
         program = self.program(pid)
         if program is None:
-            return Troubles()
-        program.troubles = program.troubles or Troubles()
-        return program.troubles
+            return CallbackFaults()
+        program.callback_faults = program.callback_faults or CallbackFaults()
+        return program.callback_faults
 
-    # Going.
+    # Disconnecting.
 
     def exit(self, pid: int) -> None:
-        """A program dies."""
+        """Kill a program."""
         self._early.pop(pid, None)
         program = self.program(pid)
         if program is not None:
             self.close(program, "exit")
 
     def hang_up(self, component: str) -> None:
-        """The program of a component has ended."""
+        """Disconnect the programs of an AMF component that has stopped."""
         for program in list(self.programs.values()):
             if program.component == component:
                 self.close(program, "exit")
 
-    def dismiss(self, services: Sequence[str]) -> None:
-        """All programs that use one of these die, but for those that the guard has started."""
+    def kill_clients(self, services: Sequence[str]) -> None:
+        """Kill all clients of the given services, except those that the guard has started."""
         for program in list(self.programs.values()):
             if program.service in services and not program.component:
                 self.close(program, "exit")
 
     def close(self, program: Program, how: str) -> None:
-        """A program is no longer there."""
+        """Remove a program and close its connection."""
         if self.programs.pop(program.client, None) is not None:
             program.ended(how)
             self._connected.pop(program.client).hang_up()

@@ -1,8 +1,7 @@
-"""What happened in a simulated run: the only thing that checkers get to see.
+"""The history of a simulated run, which is the only input of the checkers.
 
-Records are appended by the engine while the run goes on, so their order is the order of real (virtual)
-time; at one instant the order in which things were done.  A node that is started again begins a new
-life: what it knows of its former one is the ring sequence number on its disk, nothing else.
+Records are appended in order of virtual time, and in execution order within one instant. Each restart of a
+node begins a new incarnation, which knows only what the previous one persisted.
 """
 
 from __future__ import annotations
@@ -15,64 +14,64 @@ from typing import Any, NamedTuple
 from aisexec.icmap import Value
 from aisexec.totem.types import RingId
 
-Life = tuple[int, int]
-"""A node and how often it was started before."""
+Incarnation = tuple[int, int]
+"""An incarnation of a node: its nodeid and the number of its earlier starts."""
 
 Process = tuple[int, int]
-"""A program in the words of closed process groups: nodeid and pid. Pids are never used again in a run."""
+"""A CPG process: nodeid and pid. Pids are never reused in a run."""
 
 
 class Started(NamedTuple):
-    """A node begins a life with what is on its disk (0: nothing)."""
+    """A node started with the given persisted ring sequence number (0 for an empty disk)."""
 
     at: float
-    life: Life
+    life: Incarnation
     ring_seq: int
     token: float = 0.0
-    """Its token timeout, seconds."""
+    """The node's token timeout in seconds."""
 
 
 class Ended(NamedTuple):
-    """A life is over: "crash", "leave" (orderly), "lost" (crash that took the state directory along)."""
+    """An incarnation ended: "crash", "leave" (clean stop) or "lost" (crash that lost the state directory)."""
 
     at: float
-    life: Life
+    life: Incarnation
     how: str
 
 
 class Submitted(NamedTuple):
-    """Totem has taken a message from what is above it."""
+    """Totem accepted a message for sending."""
 
     at: float
-    life: Life
+    life: Incarnation
     message: int
     safe: bool
     synchronising: bool = False
-    """While the services were brought into step; what was submitted before it waits for its end."""
+    """True if it was submitted during synchronisation, so that it overtakes queued messages."""
 
 
-class TakenBack(NamedTuple):
-    """What was submitted last is not to be said after all, and will not be."""
+class Cancelled(NamedTuple):
+    """The last submitted message was cancelled and will not be sent."""
 
     at: float
-    life: Life
+    life: Incarnation
     message: int
 
 
 class Delivered(NamedTuple):
-    """Totem has handed up a whole message."""
+    """Totem delivered a complete message."""
 
     at: float
-    life: Life
+    life: Incarnation
     sender: int
     message: int
 
 
 class Transitional(NamedTuple):
-    """A transitional configuration was delivered; `ring` is that of the regular one that follows."""
+    """A transitional configuration was delivered. `ring` is the id of the next regular configuration."""
 
     at: float
-    life: Life
+    life: Incarnation
     ring: RingId
     members: tuple[int, ...]
 
@@ -81,7 +80,7 @@ class Regular(NamedTuple):
     """A regular configuration was delivered."""
 
     at: float
-    life: Life
+    life: Incarnation
     ring: RingId
     members: tuple[int, ...]
     left: tuple[int, ...]
@@ -89,239 +88,249 @@ class Regular(NamedTuple):
 
 
 class Synchronised(NamedTuple):
-    """The services are in step after a regular configuration."""
+    """The services finished synchronising after a regular configuration."""
 
     at: float
-    life: Life
+    life: Incarnation
     ring: RingId
 
 
-class Verdict(NamedTuple):
-    """What the quorum service of a life said of the ring in which the services came in step."""
+class QuorumState(NamedTuple):
+    """A node's quorum state at the end of a synchronisation."""
 
     at: float
-    life: Life
+    life: Incarnation
     ring: RingId
     members: tuple[int, ...]
     quorate: bool
     waits: bool = False
-    """wait_for_all is on."""
+    """True if wait_for_all is on."""
 
 
 class Reached(NamedTuple):
-    """What programs get from here on comes after a regular configuration, or after it was synchronised.
+    """Marks the position of a regular configuration, or of the end of its sync, in the clients' events.
 
-    The engine carries effects out a little later than they are made, so the order of what programs see
-    and of Regular and Synchronised means nothing."""
+    Effects are executed slightly after they are produced, so client events are not ordered relative to
+    Regular and Synchronised records.
+    """
 
     at: float
-    life: Life
+    life: Incarnation
     ring: RingId
     synchronised: bool
     behind: tuple[int, ...] = ()
-    """Programs for which earlier events still wait in the executive: each gets here with its CaughtUp."""
+    """Pids of clients with earlier events still queued. Each reaches this position at its CaughtUp record."""
 
 
 class CaughtUp(NamedTuple):
-    """A program has got all events in front of the oldest Reached that it was behind."""
+    """A lagging client has received all events before the oldest Reached record that lists it."""
 
     at: float
-    life: Life
+    life: Incarnation
     pid: int
 
 
 class Reconfigured(NamedTuple):
-    """A node goes on with other timeouts; `token` in seconds."""
+    """A node applied new timeouts. `token` is in seconds."""
 
     at: float
-    life: Life
+    life: Incarnation
     token: float
 
 
 class Stored(NamedTuple):
-    """A ring sequence number went to the disk."""
+    """A node persisted a ring sequence number."""
 
     at: float
-    life: Life
+    life: Incarnation
     ring_seq: int
 
 
-class TokenKept(NamedTuple):
-    """A member has passed the token on after it had waited for its programs; only told if it was long."""
+class TokenHeld(NamedTuple):
+    """A member held the token for a long time while it waited for its clients."""
 
     at: float
-    life: Life
+    life: Incarnation
     seconds: float
 
 
-class TokenInVain(NamedTuple):
-    """A member had something to say, and has not said anything in so many visits of the token."""
+class SendStarved(NamedTuple):
+    """A member had queued messages but sent none in `visits` consecutive token visits."""
 
     at: float
-    life: Life
+    life: Incarnation
     visits: int
 
 
-class PutBehind(NamedTuple):
-    """A program's next request was taken after so many of others, of `programs` on its node."""
+class RequestDelayed(NamedTuple):
+    """A client waited while `others` requests of other clients were served. Its node has `programs` clients.
+    """
 
     at: float
-    life: Life
+    life: Incarnation
     pid: int
     others: int
     programs: int
 
 
 class Sizes(NamedTuple):
-    """How full the queues and tables of a node are; `Run.limits` holds what they may be."""
+    """A sample of the sizes of a node's queues and tables. `History.limits` holds their limits."""
 
     at: float
-    life: Life
+    life: Incarnation
     sizes: Mapping[str, int]
 
 
 class ProgramJoined(NamedTuple):
-    """A program's request to join was answered with OK."""
+    """A client's cpg_join returned OK."""
 
     at: float
-    life: Life
+    life: Incarnation
     pid: int
     group: bytes
 
 
 class ProgramSent(NamedTuple):
-    """A program's multicast was taken by the executive."""
+    """The daemon accepted a client's CPG multicast."""
 
     at: float
-    life: Life
+    life: Incarnation
     pid: int
     group: bytes
     message: int
     pieces: bool = False
-    """Too long for one request: in fragments."""
+    """True if the message was sent in fragments."""
 
 
 class ProgramDelivered(NamedTuple):
-    """A program got a message of its group, whole (fragments are put together)."""
+    """A client received a complete CPG message, reassembled if it was fragmented."""
 
     at: float
-    life: Life
+    life: Incarnation
     pid: int
     sender: Process
     message: int
 
 
 class ProgramView(NamedTuple):
-    """A program got a configuration change of its group; reasons are those of cpg.h."""
+    """A client received a configuration change of its group. The reason codes are those of cpg.h."""
 
     at: float
-    life: Life
+    life: Incarnation
     pid: int
     members: tuple[Process, ...]
     left: tuple[tuple[int, int, int], ...]
-    """(nodeid, pid, reason)"""
+    """The processes that left, as (nodeid, pid, reason)."""
     joined: tuple[tuple[int, int, int], ...]
 
 
 class ProgramEnded(NamedTuple):
-    """A program is no longer there: "leave" (cpg_leave answered OK), "exit" (connection closed),
-    "node" (with its node), or why the executive closed its connection."""
+    """A client left its group or disconnected.
+
+    `how` is "leave" (cpg_leave returned OK), "exit" (it closed its connection), "node" (its node went down),
+    or the daemon's reason for disconnecting it.
+    """
 
     at: float
-    life: Life
+    life: Incarnation
     pid: int
     how: str
 
 
 class Refused(NamedTuple):
-    """A request of a program was answered with an error, its cs_error_t number."""
+    """A CPG request failed with the given cs_error_t."""
 
     at: float
-    life: Life
+    life: Incarnation
     pid: int
     request: str
     error: int
 
 
 class Connected(NamedTuple):
-    """A program has a connection to one of the services whose calls are told by the records below."""
+    """A client connected to a service other than CPG."""
 
     at: float
-    life: Life
+    life: Incarnation
     pid: int
     service: str
 
 
 class Called(NamedTuple):
-    """The executive has taken a request of a program; one that it is told to try again counts once."""
+    """The daemon read a client's request. Retries after TRY_AGAIN are not recorded."""
 
     at: float
-    life: Life
+    life: Incarnation
     pid: int
     call: int
-    """The program's calls are counted from 1."""
+    """The number of the call; each client counts from 1."""
     request: str
-    """The plan's word for it: "ckpt.open"."""
+    """The plan verb of the request, such as "ckpt.open"."""
     about: tuple[Any, ...]
-    """See the program's class in aisexec.sim.services."""
+    """The arguments, as defined by the client's class in aisexec.sim.services."""
     patience: float = 0.0
-    """Seconds for which the program has said that it waits."""
+    """The timeout of the call in seconds."""
 
 
 class Answered(NamedTuple):
-    """A call of a program has come back, with a cs_error_t number."""
+    """A client's call returned with the given cs_error_t."""
 
     at: float
-    life: Life
+    life: Incarnation
     pid: int
     call: int
-    """0: the program waited for no answer."""
+    """The number of the call, or 0 for an unsolicited response."""
     error: int
     result: tuple[Any, ...] = ()
 
 
-class Heard(NamedTuple):
-    """A program was called back."""
+class Notified(NamedTuple):
+    """A client received a callback. Events of the guard and of the machine have pid 0."""
 
     at: float
-    life: Life
+    life: Incarnation
     pid: int
     event: str
     content: tuple[Any, ...]
 
 
-class Held(NamedTuple):
-    """What a service of a node holds, at a place in its programs' calls and events."""
+class Snapshot(NamedTuple):
+    """A snapshot of one service's state on a node, ordered relative to its clients' calls and events."""
 
     at: float
-    life: Life
+    life: Incarnation
     service: str
     moment: str
-    """"leaving": a ring, before anything is known of the next one; "in step": after it was synchronised;
-    "end": all is healed, and the programs are about to go; "soon" after that; "rest": when all times that
-    are in the plan have run out."""
+    """When the snapshot was taken.
+
+    * "leaving": on leaving a ring, before anything is known of the next one
+    * "in step": after synchronisation
+    * "end": after the faults have ended, just before the clients exit
+    * "soon": shortly after the clients have exited
+    * "rest": after all retention times in the plan have expired
+    """
     ring: RingId
     content: Any
-    """See the service's holdings in aisexec.sim.services."""
+    """The state, in a format that the service's package in aisexec.sim.services defines."""
 
 
 Record = (
     Started
     | Ended
     | Submitted
-    | TakenBack
+    | Cancelled
     | Delivered
     | Transitional
     | Regular
     | Synchronised
-    | Verdict
+    | QuorumState
     | Reached
     | CaughtUp
     | Reconfigured
     | Stored
-    | TokenKept
-    | TokenInVain
-    | PutBehind
+    | TokenHeld
+    | SendStarved
+    | RequestDelayed
     | Sizes
     | ProgramJoined
     | ProgramSent
@@ -332,88 +341,95 @@ Record = (
     | Connected
     | Called
     | Answered
-    | Heard
-    | Held
+    | Notified
+    | Snapshot
 )
 
 
 class Mark(NamedTuple):
-    """Something for people who read the trace, no checker: a log line, a fault, a state change."""
+    """An annotation for traces, such as a log line or an injected fault. Checkers ignore it."""
 
     at: float
-    life: Life | None
-    """None: the network as a whole."""
+    life: Incarnation | None
+    """The incarnation concerned, or None for the whole network."""
     kind: str
-    """"log", "fault", "state", "work" ..."""
+    """The category, such as "log", "fault", "state" or "work"."""
     text: str
 
 
 @dataclass
 class History:
-    """All records of one run, and what is needed to read them."""
+    """All records of one run, and the parameters needed to interpret them."""
 
     records: list[Record] = field(default_factory=list)
     marks: list[tuple[int, Mark]] = field(default_factory=list)
-    """(number of records before it, mark); only kept when the run is traced."""
+    """Each mark with the number of records before it. Marks are kept only in traced runs."""
     messages: list[bytes] = field(default_factory=list)
-    """By number; equal messages have one number."""
+    """The bytes of each message, by number. Equal messages share a number."""
     limits: dict[str, int] = field(default_factory=dict)
-    """For each name in Sizes the most it may be."""
+    """The limit for each name in a Sizes record."""
     healed_at: float = 0.0
-    """When the last fault was taken back."""
+    """The time at which all faults were removed."""
     stood_still: list[tuple[float, float, int]] = field(default_factory=list)
-    """From when until when which node did not run, though it was up."""
+    """The periods in which a running node was paused, as (begin, end, nodeid)."""
     jitter: float = 0.0
-    """Seconds by which the network has delayed frames at some time."""
+    """The largest jitter that the plan injected, in seconds."""
     ended_at: float = 0.0
-    last_words: float = float("inf")
-    """What services send from then on may not be delivered any more."""
+    send_cutoff: float = float("inf")
+    """Messages that services submit after this time need not be delivered before the run ends."""
     settled_at: float | None = None
-    """When all nodes that are up were in one synchronised ring and everything sent was delivered;
-    None: not before the end of the run."""
+    """When all running nodes were in one synchronised ring with everything delivered; None if never."""
     must_settle_by: float = 0.0
-    """Until when that has to be so."""
+    """The deadline for `settled_at`."""
     keys: Mapping[str, Value] = field(default_factory=dict)
-    """What the services' configuration is on all nodes."""
+    """The services' configuration keys, which are the same on all nodes."""
     votes: Any = None
-    """See Votes of aisexec.sim.plans.plan."""
+    """The quorum configuration, a Votes of aisexec.sim.plans.plan."""
     alive: tuple[int, ...] = ()
-    """Nodes that are up at the end."""
+    """The nodes that are running at the end."""
     disks_lost: set[int] = field(default_factory=set)
-    """Nodes whose disks have forgotten something that they had synced."""
+    """The nodes whose disks lost data that had been synced."""
     clocks_set: bool = False
-    """Somebody has set one on the wall."""
+    """True if the plan stepped a node's wall clock."""
     index: object = field(default=None, repr=False, compare=False)
-    """What checkers have worked out together, see aisexec.sim.checkers.index."""
+    """The cache of aisexec.sim.checkers.index."""
     corrupted: bool = False
-    """Changed frames have arrived at nodes as if they were genuine: without checksum and authentication
-    nothing can be promised then but that nobody crashes and nothing grows without bound."""
+    """True if nodes accepted corrupted frames. Only crashes and unbounded growth are checked then."""
 
     @property
     def one_quorum(self) -> bool:
-        """Of two parts of the cluster at most one ever has it; a device may give its vote to each in turn."""
+        """True if any two quorums intersect. A quorum device breaks this by voting for each partition in
+        turn.
+        """
         votes = self.votes
         return votes is None or bool(votes.provider and not votes.two_node and not votes.device)
 
     @property
     def one_holder(self) -> bool:
-        """... or at least, at most one takes what the other may still have."""
+        """True if the quorum settings prevent a partition from taking over what another may still hold."""
         votes = self.votes
         return votes is None or bool(votes.provider and not (votes.two_node and votes.takeover))
 
-    def lives(self) -> dict[Life, list[Record]]:
-        """Records by life, each list in order."""
-        result: dict[Life, list[Record]] = defaultdict(list)
+    def lives(self) -> dict[Incarnation, list[Record]]:
+        """Return the records of each incarnation, in order."""
+        result: dict[Incarnation, list[Record]] = defaultdict(list)
         for record in self.records:
             result[record.life].append(record)
         return dict(result)
 
 
 class Violation(AssertionError):
-    """A promise was broken: which property, what happened, and the records that show it."""
+    """A property was violated. `evidence` holds the records that show it."""
 
     def __init__(self, property: str, text: str, evidence: tuple[Record, ...] = ()) -> None:
         super().__init__(f"{property}: {text}")
         self.property = property
         self.text = text
         self.evidence = evidence
+
+
+Life = Incarnation  # HANDOFF
+Held = Snapshot  # HANDOFF
+Heard = Notified  # HANDOFF
+Verdict = QuorumState  # HANDOFF
+TakenBack = Cancelled  # HANDOFF

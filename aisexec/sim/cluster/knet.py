@@ -1,6 +1,6 @@
-"""A virtual network with transport knet: two links between any two nodes, of which one fails now and then.
+"""A virtual knet network with two links between any two nodes, one of which fails at random.
 
-Some nodes go on using a link for long after it has failed, as libknet does with one that came up just now.
+Some nodes keep using a failed link for a long time, as libknet does with a link that has just come up.
 """
 
 from __future__ import annotations
@@ -20,38 +20,38 @@ LINKS: Final = (0, 1)
 MODES: Final[Sequence[LinkMode]] = ("passive", "passive", "active", "rr")
 MTU: Final = 1500
 HOLE: Final = 1300
-"""Bytes of the longest packet that passes a link with a hole."""
+"""The largest packet, in bytes, that passes a link with an MTU black hole."""
 KEY_SIZE: Final = 128
 
 QUIET_TIME: Final = (4.0, 10.0)
-"""Seconds, least and most, without a failure: both links are up again by the next one ..."""
+"""The range of seconds between link failures. It is long enough for both links to recover."""
 FAILURE_TIME: Final = (0.1, 6.0)
-"""... and of a failure."""
+"""The range of seconds that a link failure lasts."""
 
-LEASH: Final = 10
-"""Times the usual silence that a link may have at a node which trusts it."""
+LATE_DETECTION_FACTOR: Final = 10
+"""Factor by which the ping timeout is extended on nodes that detect link failures late."""
 
 PAUSED_STEP: Final = 0.05
-"""Seconds after which a node that is paused is looked at again."""
+"""Seconds between two checks of whether a paused node has resumed."""
 
 ROUNDING: Final = 1e-6
-"""Seconds."""
+"""The tolerance, in seconds, for rounding between clocks."""
 
 
 def address(link: int, nodeid: int) -> str:
-    """Of a node on a link."""
+    """Return a node's IP address on a link."""
     return f"10.{link}.{nodeid >> 8}.{nodeid & 255}"
 
 
 class KnetNode(Node):
-    """What comes from the network are datagrams, the number of their link in front."""
+    """A node that runs knet. Each simulated datagram starts with its link number."""
 
     world: KnetNetwork
     core: Core
     _beat_at = float("inf")
 
     def start(self) -> None:
-        """Begin a life."""
+        """Create a fresh knet instance and start the node."""
         if not self.up:
             now = self.local(self.world.now)
             settings = self.world.settings_of(self.nodeid, self.settings.token)
@@ -62,11 +62,11 @@ class KnetNode(Node):
         self._schedule_beat()
 
     def read_options(self) -> ExecutiveOptions:
-        """All nodes have the same key file."""
+        """Return the node's options with the cluster's current key."""
         return replace(self.options, crypto=self.world.crypto)
 
     def reconfigured(self) -> None:
-        """The links follow."""
+        """Apply the reloaded key to the links."""
         self.options = self.executive.options
         crypto = self.options.crypto
         assert isinstance(crypto, Crypto)
@@ -77,7 +77,7 @@ class KnetNode(Node):
             self.world.unicast(self.nodeid, self.nodeid, frame)
 
     def opened(self, frames: Sequence[tuple[bytes, str]]) -> list[tuple[bytes, str]]:
-        """Frames to ourselves have not been on a link."""
+        """Unwrap knet datagrams into frames. The node's own frames bypass knet."""
         now, own = self.local(self.world.now), self.world.names[self.nodeid]
         whole: list[tuple[bytes, str]] = []
         for datagram, sender in frames:
@@ -86,7 +86,7 @@ class KnetNode(Node):
                 continue
             if not datagram:
                 continue
-            link = datagram[0] % len(LINKS)  # whatever a fault has made of it
+            link = datagram[0] % len(LINKS)  # the byte may be corrupted
             source = address(link, self.world.nodeid_of[sender])
             whole += [(frame, sender) for frame, _ in self.core.receive(link, [(datagram[1:], source)], now)]
         self._flush()
@@ -117,14 +117,14 @@ class KnetNode(Node):
             self.world.at(self._beat_at, self._beat, self._beat_at)
             return
         now = self.local(self.world.now)
-        # The conversion between the clocks may round to just before the deadline; a pong may have put it off.
+        # Clock conversion may round to just before the deadline, and a pong may have postponed it.
         if self.core.next_timer <= now + ROUNDING:
             self.core.handle_timer(max(self.core.next_timer, now))
         self._flush()
 
 
 class KnetNetwork(Network):
-    """One link at a time fails, at one node: altogether, in one direction, or for long packets."""
+    """A network in which one link at a time fails: completely, in one direction, or for large packets."""
 
     nodes: dict[int, KnetNode]  # type: ignore[assignment]  # the same, and more
     node_type = KnetNode
@@ -135,28 +135,30 @@ class KnetNetwork(Network):
         self.failures = 0
         self.crypto = self._make_key()
         self.mode = self.random.choice(MODES)
-        self.trusting = self._choose_trusting()
-        """Nodes that leave a link late."""
+        self.slow_detectors = self._choose_slow_detectors()
+        """The nodes that detect link failures late."""
         self._lost: tuple[int, int, int, int] = (-1, 0, 0, 0)
-        """Link, source and target (0: any), and the packets' least size."""
+        """The current failure: link, source, target (0 for any), and the size above which packets are
+        dropped.
+        """
         self._later_fail()
 
-    def _choose_trusting(self) -> frozenset[int]:
-        """None in half of all clusters, and never all nodes."""
+    def _choose_slow_detectors(self) -> frozenset[int]:
+        """Choose the nodes that detect link failures late: none in half of all runs, and never all."""
         if self.random.random() < 0.5:
             return frozenset()
         return frozenset(self.random.sample(list(self.nodes), self.random.randrange(len(self.nodes))))
 
     def settings_of(self, nodeid: int, token: float) -> KnetSettings:
-        """Stock's defaults for that token timeout."""
-        patience = LEASH if nodeid in self.trusting else 1
+        """Return corosync's default knet settings for the given token timeout."""
+        factor = LATE_DETECTION_FACTOR if nodeid in self.slow_detectors else 1
         links = tuple(
             LinkSettings(
                 number,
                 {each: address(number, each) for each in self.nodes},
                 port=5405 + number,
                 ping_interval=token / 4,
-                ping_timeout=patience * token / 2,
+                ping_timeout=factor * token / 2,
             )
             for number in LINKS
         )
@@ -166,7 +168,7 @@ class KnetNetwork(Network):
         return Crypto(None, "sha256", self.random.randbytes(KEY_SIZE))
 
     def change_key(self) -> None:
-        """Somebody copies another one to all nodes; they take it at the next reload."""
+        """Give all nodes a new key file. They apply it at the next reload."""
         self.crypto = self._make_key()
 
     # Failures.
@@ -175,10 +177,10 @@ class KnetNetwork(Network):
         self.at(self.now + self.random.uniform(*QUIET_TIME), self._fail)
 
     def _fail(self) -> None:
-        # What a node sends that trusts the link has to arrive: it would not be sent on the other one.
-        nodes = [nodeid for nodeid in self.nodes if nodeid not in self.trusting]
+        # Packets from a node that detects failures late must arrive, because it would not switch links.
+        nodes = [nodeid for nodeid in self.nodes if nodeid not in self.slow_detectors]
         link, node = self.random.choice(LINKS), self.random.choice(nodes)
-        kind = self.random.choice(("out", "hole") if self.trusting else ("out", "in", "all", "hole"))
+        kind = self.random.choice(("out", "hole") if self.slow_detectors else ("out", "in", "all", "hole"))
         self._lost = {
             "out": (link, node, 0, 0),
             "in": (link, 0, node, 0),
@@ -186,16 +188,16 @@ class KnetNetwork(Network):
             "hole": (link, 0, node, HOLE),
         }[kind]
         self.failures += 1
-        self.at(self.now + self.random.uniform(*FAILURE_TIME), self._mend)
+        self.at(self.now + self.random.uniform(*FAILURE_TIME), self._repair)
 
-    def _mend(self) -> None:
+    def _repair(self) -> None:
         self._lost = (-1, 0, 0, 0)
         self._later_fail()
 
     # Datagrams.
 
     def carry(self, source: int, bursts: list[Burst]) -> None:
-        """Put them on their way, but for those that the failed link swallows."""
+        """Transmit datagrams, except those that the failed link drops."""
         number, sender, target, least = self._lost
         for burst in bursts:
             link = burst.link
@@ -205,7 +207,6 @@ class KnetNetwork(Network):
                     self._transmit(source, link.nodeid, bytes([link.number]) + datagram)
 
     def unicast(self, source: int, target: int, frame: bytes) -> None:
-        """A frame for one node."""
         if target == source:
             super().unicast(source, target, frame)
         else:
@@ -213,6 +214,5 @@ class KnetNetwork(Network):
             self.carry(source, node.core.send([frame], node.local(self.now), target))
 
     def broadcast(self, source: int, frame: bytes) -> None:
-        """A frame for all others."""
         node = self.nodes[source]
         self.carry(source, node.core.send([frame], node.local(self.now)))

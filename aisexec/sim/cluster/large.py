@@ -1,7 +1,8 @@
-"""How long large rings take to form, to lose a node and to merge, in virtual seconds.
+"""Measures how many virtual seconds large rings take to form, to remove a dead node and to merge.
 
-`python -m aisexec.sim.cluster.large [NODES ...]` prints a table beside what the timeouts allow: a loss is
-noticed after `token`, agreed on after `consensus`; halves find each other within `merge` (corosync.conf(5)).
+`python -m aisexec.sim.cluster.large [NODES ...]` prints the times beside the bounds that follow from the
+timeouts. A loss is detected after `token` and agreed after `consensus`; partitions discover each other within
+`merge` (corosync.conf(5)).
 """
 
 from __future__ import annotations
@@ -14,28 +15,28 @@ from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import NetworkProfile, Plan, Step
 
 EVENTS_MAX = 50_000_000
-"""Frames and timers of one measurement."""
+"""The event limit of one measurement."""
 
 TOKEN, COEFFICIENT = 3.0, 0.125
-"""Seconds: corosync's token timeout, and what large clusters add for each node beyond two."""
+"""corosync's token timeout, and the seconds added for each node beyond two."""
 
 
 class Measured(NamedTuple):
-    """Virtual seconds; what they are compared with is in allowed()."""
+    """The measured times, in virtual seconds. allowed() gives their bounds."""
 
     nodes: int
     form: float
-    """From the start of all nodes to one ring with synchronised services."""
+    """The time from starting all nodes until they are in one synchronised ring."""
     lose: float
-    """From the death of a node to the ring of the others."""
+    """The time from a node's crash until the others have formed a ring."""
     merge: float
-    """From the end of a partition to one ring again."""
+    """The time from the end of a partition until there is one ring again."""
     frames: int
-    """That were carried in all."""
+    """The total number of frames sent."""
 
 
 class Allowed(NamedTuple):
-    """Upper bounds that follow from the timeouts, one formation of a ring for each change."""
+    """Upper bounds that follow from the timeouts if each change takes one ring formation."""
 
     form: float
     lose: float
@@ -43,7 +44,9 @@ class Allowed(NamedTuple):
 
 
 def plan(nodes: int) -> Plan:
-    """Timeouts as corosync derives them; JOINs spread over 80 ms as corosync.conf(5) advises."""
+    """Return a plan with corosync's derived timeouts, and JOINs spread over 80 ms as corosync.conf(5)
+    advises.
+    """
     token = TOKEN + COEFFICIENT * (nodes - 2)
     retransmit = token / 4.2
     return Plan(
@@ -63,25 +66,29 @@ def plan(nodes: int) -> Plan:
 
 
 def allowed(nodes: int) -> Allowed:
-    """A loss costs token and consensus timeout. Forming and merging need agreement alone; a JOIN that
-    comes too late costs one consensus timeout more."""
+    """Return the bounds for a cluster size.
+
+    A loss costs the token and consensus timeouts. Forming and merging cost one consensus timeout if a JOIN is
+    late.
+    """
     timeouts = plan(nodes).timeouts
     token, consensus = timeouts["token"], timeouts["consensus"]
     return Allowed(form=consensus + 2.0, lose=token + consensus + 2.0, merge=consensus + 2.0)
 
 
 def measure(nodes: int) -> Measured:
-    """Form, lose one, get it back, split in halves, merge. Raises RuntimeError if one never ends."""
+    """Form a ring, crash and restart a node, partition the ring and merge it. Raises RuntimeError on timeout.
+    """
     simulation = Simulation(plan(nodes), trace=False, events_max=EVENTS_MAX)
     network = simulation.network
     network.run(0.02, EVENTS_MAX)
-    patience = 20 * (simulation.settings.token + simulation.settings.consensus)
+    timeout = 20 * (simulation.settings.token + simulation.settings.consensus)
 
     def until(condition: Callable[[], bool], what: str) -> float:
         begin = network.now
         while not condition():
-            if network.now > begin + patience:
-                raise RuntimeError(f"{nodes} nodes: {what}: not within {patience:.0f} s")
+            if network.now > begin + timeout:
+                raise RuntimeError(f"{nodes} nodes: {what}: not within {timeout:.0f} s")
             network.run(network.now + 0.05, EVENTS_MAX)
         return network.now - begin
 
@@ -101,11 +108,10 @@ def measure(nodes: int) -> Measured:
     until(apart, "splitting")
     simulation.conductor.heal()
     merge = until(simulation.settled, "merging")
-    return Measured(nodes, form, lose, merge, network.carried["sent"])
+    return Measured(nodes, form, lose, merge, network.frame_counts["sent"])
 
 
 def main() -> None:
-    """Print the table."""
     sizes = [int(word) for word in sys.argv[1:]] or [32, 64]
     print("nodes   form (allowed)    lose one (allowed)   merge halves (allowed)   frames")
     for nodes in sizes:

@@ -1,4 +1,4 @@
-"""The virtual network, its faults, and the clock of a run."""
+"""The virtual network, its injected faults, and the clock of a run."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from aisexec.node.executive import ExecutiveOptions
 from aisexec.sim.cluster._agenda import Agenda
 from aisexec.sim.cluster._process import Process
 from aisexec.sim.cluster.arbiter import Arbiter
-from aisexec.sim.cluster.history import History, Life, Mark, Sizes
+from aisexec.sim.cluster.history import History, Incarnation, Mark, Sizes
 from aisexec.sim.cluster.node import Node
 from aisexec.sim.cluster.outlets import Outlets
 from aisexec.sim.cluster.programs import SimulatedPrograms
@@ -23,18 +23,18 @@ from aisexec.totem.limits import RING_SEQ_BEGIN_MAX
 from aisexec.totem.settings import Settings
 
 FLIGHT_MAX = 200_000
-"""Frames on their way; what is sent beyond it is lost, as in a switch without buffers left."""
+"""The limit of frames in flight. Further frames are dropped, as by a switch with full buffers."""
 
 RECORDING_MAX = 256
-"""Old frames kept for the fault `replay`."""
+"""The number of old frames kept for the `replay` fault."""
 
 MESSAGE_MAX = 1_000_000
-"""Bytes of a message of the workload."""
+"""The largest workload message, in bytes."""
 
 
 @dataclass(eq=False)
 class Fault:
-    """Something wrong with the network for a while; each judges a frame on its way."""
+    """A temporary network fault that is applied to each frame on the affected links."""
 
     loss: float = 0.0
     duplicate: float = 0.0
@@ -42,21 +42,21 @@ class Fault:
     jitter: float = 0.0
     delay: float = 0.0
     source: int = 0
-    """0: from anybody"""
+    """The affected sender, or 0 for all."""
     target: int = 0
-    """0: to anybody"""
+    """The affected receiver, or 0 for all."""
     sides: dict[int, int] | None = None
-    """A partition: nodes of different sides do not hear each other."""
+    """For a partition, the side of each node. The fault affects links between different sides."""
 
     def concerns(self, source: int, target: int) -> bool:
-        """Is the link meant?"""
+        """Return True if the fault affects frames from `source` to `target`."""
         if self.sides is not None:
             return self.sides.get(source, 0) != self.sides.get(target, 0)
         return self.source in (0, source) and self.target in (0, target)
 
 
 class Network(Agenda):
-    """Nodes, the frames between them, and the clock."""
+    """The simulated nodes, the frames in flight between them, and the clock."""
 
     node_type = Node
 
@@ -76,25 +76,25 @@ class Network(Agenda):
         self.profile = profile
         self.traced = traced
         self.services: tuple[str, ...] = ()
-        """Besides cpg, which programs use."""
+        """The services other than CPG that the plan's clients use."""
         self.history = History()
         self.faults: list[Fault] = []
         self.arbiter = Arbiter()
         self.record = self.history.records.append
-        self.carried: Counter[str] = Counter()
-        """What became of frames: sent, lost, cut, duplicated, corrupted, delayed."""
+        self.frame_counts: Counter[str] = Counter()
+        """Frame counters: sent, lost, duplicated, corrupted and overflow."""
         self._numbers: dict[bytes, int] = {}
         self._made = self._short = 0
-        """Messages of the workload, and those of a few bytes among them."""
+        """Counters of all workload messages, and of those too short for a text label."""
         self._parked: dict[Process, greenlet] = {}
-        """Executives that wait in the middle of a turn."""
+        """The greenlets of processes that are blocked in the middle of a turn."""
         self._starter: greenlet | None = None
         self._main: greenlet = getcurrent()
         self._runs = False
         self._arrived: dict[tuple[int, int], float] = {}
         self._recorded: list[tuple[int, bytes]] = []
         self.recording = False
-        """Keep some frames for later replay."""
+        """True if some frames are kept for the `replay` fault."""
         self.nodes = {n: self.node_type(self, n, settings, options, self._clock()) for n in nodeids}
         self.outlets = Outlets(self.nodes, options.amf.nodes)
         self.names = {n: f"node{n}" for n in nodeids}
@@ -103,15 +103,15 @@ class Network(Agenda):
         drift = self.profile.drift
         return self.random.uniform(0, 1_000_000), 1 + self.random.uniform(-drift, drift)
 
-    # What nodes ask of the world.
+    # The World interface.
 
-    def mark(self, life: Life | None, kind: str, text: str) -> None:
-        """For readers of the trace."""
+    def mark(self, life: Incarnation | None, kind: str, text: str) -> None:
+        """Add an annotation to the trace."""
         if self.traced:
             self.history.marks.append((len(self.history.records), Mark(self.now, life, kind, text)))
 
     def intern(self, message: bytes) -> int:
-        """The number of a message."""
+        """Return the number of a message, assigning one if its bytes are new."""
         number = self._numbers.get(message)
         if number is None:
             number = self._numbers[message] = len(self._numbers)
@@ -119,7 +119,7 @@ class Network(Agenda):
         return number
 
     def new_message(self, size: int) -> bytes:
-        """Unlike any other of the run, of `size` bytes or the few more that this takes."""
+        """Return a unique workload message of `size` bytes, or slightly more if uniqueness requires it."""
         self._made += 1
         text = b"message %d " % self._made
         if size < len(text):
@@ -128,26 +128,26 @@ class Network(Agenda):
         return text + b"." * (min(size, MESSAGE_MAX) - len(text))
 
     def begin_ring_seq(self) -> int:
-        """What a node with an empty disk counts its rings from, as aisexec.host.state draws it."""
+        """Return a random initial ring sequence number for an empty disk, as aisexec.host.state does."""
         return 1 + self._begin.randrange(RING_SEQ_BEGIN_MAX)
 
     def wall_time(self, nodeid: int) -> int:
-        """What a node's clock on the wall shows, in nanoseconds."""
+        """Return a node's wall clock time in nanoseconds."""
         node = self.nodes[nodeid]
         return node.machine.wall_time(node.local(self.now))
 
     def connect(self, nodeid: int, pid: int, service: str, begin: Callable[[Program], None]) -> None:
-        """A program that no plan names does."""
+        """Connect a client that is not in the plan, and then call `begin` with it."""
         clients = self.nodes[nodeid].clients
         clients.use(pid, service)
-        clients.have_do(pid, service, begin)
+        clients.run_on_program(pid, service, begin)
 
     def programs(self, nodeid: int) -> SimulatedPrograms:
-        """Those that a node's guard holds."""
+        """Return a node's simulated guard."""
         return self.nodes[nodeid].programs_held
 
     def unicast(self, source: int, target: int, frame: bytes) -> None:
-        """Put a frame on its way; one to the node itself does not see the network."""
+        """Send a frame to one node. Faults do not affect a node's frames to itself."""
         if target == source:
             at = self.now + self.profile.latency
             self.push(at, self.nodes[target].arrive, (frame, self.names[source]))
@@ -155,7 +155,7 @@ class Network(Agenda):
             self._transmit(source, target, frame)
 
     def broadcast(self, source: int, frame: bytes) -> None:
-        """To all others."""
+        """Send a frame to all other nodes."""
         if self.recording and self.random.random() < 0.05:
             self._remember(source, frame)
         for target in self.nodes:
@@ -166,13 +166,13 @@ class Network(Agenda):
 
     def _transmit(self, source: int, target: int, frame: bytes) -> None:
         profile, draw = self.profile, self.random.random
-        self.carried["sent"] += 1
+        self.frame_counts["sent"] += 1
         delay = profile.latency + profile.spread * draw()
         if profile.tail and draw() < profile.tail:
             delay += 50 * profile.spread * draw()
         overtaking = False
         if profile.loss and draw() < profile.loss:
-            self.carried["lost"] += 1
+            self.frame_counts["lost"] += 1
             return
         if profile.duplicate and draw() < profile.duplicate:
             self.push(self.now + delay, self.nodes[target].arrive, (frame, self.names[source]))
@@ -184,10 +184,10 @@ class Network(Agenda):
             if not fault.concerns(source, target):
                 continue
             if fault.loss and (fault.loss >= 1 or draw() < fault.loss):
-                self.carried["lost"] += 1
+                self.frame_counts["lost"] += 1
                 return
             if fault.duplicate and draw() < fault.duplicate:
-                self.carried["duplicated"] += 1
+                self.frame_counts["duplicated"] += 1
                 self.push(self.now + 2 * delay, self.nodes[target].arrive, (frame, self.names[source]))
             if fault.corrupt and draw() < fault.corrupt:
                 frame = self._corrupted(frame)
@@ -198,7 +198,7 @@ class Network(Agenda):
                 overtaking = True
             delay += fault.delay
         if self.pending > FLIGHT_MAX:
-            self.carried["overflow"] += 1
+            self.frame_counts["overflow"] += 1
             return
         arrival = self.now + delay
         if not overtaking:
@@ -210,8 +210,8 @@ class Network(Agenda):
         self.push(arrival, self.nodes[target].arrive, (frame, self.names[source]))
 
     def _corrupted(self, frame: bytes) -> bytes:
-        """One bit changed, or the end cut off; empty when the receiver's checksum finds it out."""
-        self.carried["corrupted"] += 1
+        """Flip a bit or truncate the frame. Return b"" if the receiver's checksum would reject it."""
+        self.frame_counts["corrupted"] += 1
         if self.profile.checksum:
             return b""
         self.history.corrupted = not self.profile.sealed
@@ -228,7 +228,7 @@ class Network(Agenda):
             self._recorded[self.random.randrange(RECORDING_MAX)] = (source, frame)
 
     def replay(self, count: int, target: int) -> None:
-        """Old frames arrive once more."""
+        """Deliver randomly chosen old frames to a node again."""
         for _ in range(min(count, len(self._recorded))):
             source, frame = self.random.choice(self._recorded)
             if source != target:
@@ -237,7 +237,7 @@ class Network(Agenda):
     # Time.
 
     def run(self, until: float, events_max: int, condition: Callable[[], bool] | None = None) -> bool:
-        """Let time go on; True when the condition (looked at after each event) came to hold.
+        """Run until the given time. Return True early if `condition` holds after an event.
 
         Raises TooManyEventsError.
         """
@@ -251,30 +251,31 @@ class Network(Agenda):
         return held
 
     def _go_on(self) -> bool:
-        """Run in a greenlet: where an executive waits in the middle of its turn, another one takes over."""
+        """Process events in a greenlet. If a daemon blocks in a turn, a new greenlet takes over."""
         held = self.happen()
         if self.woken and not held:
             getcurrent().parent = self._parked.pop(self.woken.pop(0))
         return held
 
     def park(self, process: Process) -> None:
-        """Let everything else go on until it is among the woken ones."""
+        """Block the calling process, and run the rest of the simulation until it is woken."""
         self._parked[process] = getcurrent()
         if self._runs:
             self._starter = self._starter or greenlet(self._start)
             self._starter.switch()
             return
-        # Somebody has done something to the node between two runs: that takes its time.
+        # The node was called from outside run(), so advance time just until it is woken.
         self.until, self.condition = float("inf"), None
         greenlet(self._go_on).switch()
 
     def _start(self) -> None:
-        """A greenlet counts its calls from where it was started: from here they never get too many."""
+        """Spawn the event greenlets. Each inherits its creator's recursion depth, which stays small here."""
         while True:
             greenlet(self._go_on, self._main).switch()
 
     def end(self) -> None:
-        """Nobody waits for anything any more: what a greenlet that waits refers to is never collected."""
+        """Unwind all blocked processes, because objects referenced by a blocked greenlet are never collected.
+        """
         self.clear()
         self.until, self.condition = self.now, None
         for node in self.nodes.values():
@@ -285,7 +286,7 @@ class Network(Agenda):
         self._starter = None
 
     def sample(self) -> None:
-        """Record how full all nodes are."""
+        """Record the queue and table sizes of all running nodes."""
         for node in self.nodes.values():
             if node.up:
                 sizes: Sizes = node.sizes()

@@ -1,4 +1,4 @@
-"""A simulated node: the executive that runs in production, its disk, and the programs on it."""
+"""A simulated node: the production executive, a disk and client programs."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from aisexec.sim.cluster.clients import Clients
 from aisexec.sim.cluster.disk import Disk
 from aisexec.sim.cluster.history import (
     Ended,
-    Heard,
-    Life,
+    Incarnation,
+    Notified,
     Sizes,
     Started,
     Stored,
@@ -43,32 +43,32 @@ from aisexec_ipc.server.connection import Connection
 from aisexec_ipc.server.server import Handler, Server
 
 SOCKET_FRAMES_MAX = 2000
-"""Frames that wait in the sockets of a node; the kernel drops what comes then."""
+"""The capacity of a node's sockets, in frames. Further frames are dropped."""
 
 NOTICED_AFTER = 0.001
-"""Seconds until the loop sees that its disk is done, unless the token comes before."""
+"""Seconds until the event loop notices a completed disk write, unless the token arrives first."""
 
 READING_TIME = 0.02
-"""Seconds that it takes to read and check a configuration file."""
+"""Seconds needed to read and validate a configuration file."""
 
 SCALED = ("token", "token_retransmit", "hold", "join", "consensus", "merge", "downcheck", "max_network_delay")
-"""Timeouts that a changed configuration has other values of."""
+"""The timeouts that the `configure` step scales."""
 
 DEVICE_PID = 1
-"""Of the quorum device."""
+"""The pid of the quorum device."""
 
 PROGRAMS_END_TIMEOUT = 10.0
-"""Seconds that a node waits for its programs when it leaves: fewer than real ones, so that runs end."""
+"""Seconds that a leaving node waits for its programs to stop. It is shorter than in production."""
 
 
-class NoGarbage:
-    """Nobody collects it here."""
+class NoCollector:
+    """A no-op replacement for the daemon's garbage collection scheduler."""
 
     def token_passed(self) -> None: ...
 
 
 class Node:
-    """One node over all its lives."""
+    """One simulated node, across all its incarnations."""
 
     def __init__(
         self,
@@ -78,17 +78,17 @@ class Node:
         options: ExecutiveOptions,
         clock: tuple[float, float],
     ) -> None:
-        """clock: what it shows at the network's time 0, and how many seconds it counts in one."""
+        """Create a stopped node whose `clock` is (reading at simulator time 0, rate)."""
         self.world = world
         self.nodeid = nodeid
         self.settings = settings
         self.file: Settings | None = settings
-        """What its configuration file says; None: it is broken."""
+        """The settings in the node's configuration file, or None if the file is invalid."""
         self._planned = settings
         self.options = options
         self.links: Links | None = None
-        """Of a transport that tells of them."""
-        self.life: Life = (nodeid, -1)
+        """The link status, if the transport provides one."""
+        self.life: Incarnation = (nodeid, -1)
         self.up = False
         self.powered = True
         self.paused = False
@@ -102,7 +102,7 @@ class Node:
         self.machine.programs = self.programs_held = SimulatedPrograms(self)
         self.disk = self._new_disk()
         self.leaving = False
-        """It was told to stop, and does so in good order."""
+        """True while the node is shutting down cleanly."""
         self.programs_end_timeout = PROGRAMS_END_TIMEOUT
         self._starts_again = False
         self.in_step_since = 0.0
@@ -113,15 +113,16 @@ class Node:
         self.machine.disk = disk
         return disk
 
-    # Its clock.
+    # Clock.
 
     @property
     def now(self) -> float:
-        """The network's."""
+        """The simulator's time."""
         return self.world.now
 
     def later(self, delay: float, action: Callable[[], None]) -> None:
-        """By the network's clock, unless this life is over by then."""
+        """Schedule an action on the simulator's clock. It is skipped if this incarnation has ended by then.
+        """
         life = self.life
 
         def act() -> None:
@@ -131,25 +132,26 @@ class Node:
         self.world.later(delay, act)
 
     def local(self, at: float) -> float:
-        """The network's time on our clock."""
+        """Convert simulator time to the node's clock."""
         return self._offset + at * self._rate
 
     def common(self, at: float) -> float:
-        """Our time on the network's clock."""
+        """Convert the node's clock to simulator time."""
         return (at - self._offset) / self._rate
 
-    # Life and death.
+    # Starting and stopping.
 
     def start(self) -> None:
-        """Begin a life; nothing happens if it is up, unless it is about to stop."""
+        """Start a new incarnation. A running node is unaffected; a leaving node restarts once it has stopped.
+        """
         if self.up:
             self._starts_again = self.leaving
             return
         self.life = (self.nodeid, self.life[1] + 1)
         self.up, self.paused, self.powered = True, False, True
         self.leaving = self._starts_again = False
-        self.clients.node_starts()
-        self.settings = self.file or self.settings  # who starts a node sees to its file
+        self.clients.on_node_start()
+        self.settings = self.file or self.settings  # an operator would fix an invalid file first
         self.world.record(Started(self.world.now, self.life, self.disk.ring_seq, self.settings.token))
         if not self.disk.ring_seq:
             self._store_ring_seq(self.world.begin_ring_seq())
@@ -163,7 +165,7 @@ class Node:
     def _make_process(self) -> None:
         process = Process(self.world, self._clock, self._receive)
         self.environment = environment = Virtual(process)
-        self._written_beside: list[str | None] = []
+        self._journal_results: list[str | None] = []
 
         def make_server(handler: Handler) -> Server:
             return Server(
@@ -183,7 +185,7 @@ class Node:
             process,
             make_server,
             Timing(float, process.now, float),
-            NoGarbage(),
+            NoCollector(),
             self,
         )
         self.runner.server.watch()
@@ -198,11 +200,11 @@ class Node:
             self._token_watch.left(waited)
 
     def opened(self, frames: Sequence[tuple[bytes, str]]) -> list[tuple[bytes, str]]:
-        """What has come from the network, as frames."""
+        """Unwrap received datagrams into frames. Subclasses authenticate or reassemble them."""
         return list(frames)
 
     def leave(self, lingering: float = 0.0) -> None:
-        """Stop as the daemon does it; what it has started takes `lingering` seconds to end."""
+        """Shut down cleanly. The node's programs take `lingering` seconds to stop."""
         if not self.up or self.leaving:
             return
         self.leaving = True
@@ -215,11 +217,11 @@ class Node:
 
     @property
     def programs_linger(self) -> bool:
-        """What it has started has not ended yet."""
+        """True while the node's programs are still stopping."""
         return self.world.now < self._lingers_until
 
     def end(self, how: str) -> None:
-        """At once: "crash", or "lost" with its disk."""
+        """Kill the node. `how` is "crash", or "lost" if its disk is lost too."""
         if not self.up:
             return
         if how == "lost":
@@ -228,37 +230,36 @@ class Node:
         self._end(how)
 
     def _end(self, how: str) -> None:
-        self.executive.tell_maintenance()  # its last message may have ended it
+        self.executive.tell_maintenance()  # the last delivered message may have ended maintenance
         self.up = False
         self.process.end()
         self.programs_held.executive_ended(how)
-        self.clients.node_ends()
+        self.clients.on_node_end()
         self.world.record(Ended(self.world.now, self.life, how))
         if self._starts_again:
             self.start()
 
     def power_off(self) -> None:
-        """Somebody switches the whole machine off."""
+        """Cut the power of the whole machine."""
         self.powered = self._starts_again = False
         self.end("crash")
         self.disk.lose_power()
         self.programs_held.executive_ended("lost")
-        self.world.record(Heard(self.world.now, self.life, 0, "off", ()))
+        self.world.record(Notified(self.world.now, self.life, 0, "off", ()))
 
     def power_on(self) -> None:
-        """It boots, and starts the executive."""
+        """Boot the machine and start the daemon."""
         if not self.powered:
             self.start()
 
     def pause(self) -> None:
-        """Stop running; the sockets go on filling."""
+        """Suspend the daemon. Frames accumulate in its sockets."""
         if not self.paused:
             self.paused, self._paused_at = True, self.world.now
         if self.up:
             self.process.stand_still()
 
     def resume(self) -> None:
-        """Run again."""
         if not self.paused:
             return
         self.paused = False
@@ -268,7 +269,7 @@ class Node:
 
     @property
     def turn(self) -> float:
-        """Seconds between two looks at sockets and timers; 0 is at once."""
+        """Seconds between two polls of sockets and timers; 0 means no delay."""
         return self.process.pace if self.up else 0.0
 
     @turn.setter
@@ -276,15 +277,15 @@ class Node:
         if self.up:
             self.process.pace = seconds
 
-    # What happens to it.
+    # Inputs.
 
     def arrive(self, frame: bytes, sender: str) -> None:
-        """A frame from the network."""
+        """Queue a frame from the network, unless the node is down or its sockets are full."""
         if self.up and len(self.process.frames) < SOCKET_FRAMES_MAX:
             self.process.arrive(frame, sender)
 
     def submit(self, message: bytes, *, safe: bool) -> None:
-        """Straight to Totem."""
+        """Submit a message directly to Totem, bypassing the services."""
 
         def submit() -> None:
             if self.serving:
@@ -294,15 +295,16 @@ class Node:
         if self.serving:
             self.process.do(submit)
 
-    def program_event(self, event: ProgramEvent, life: Life) -> None:
-        """From the guard."""
+    def program_event(self, event: ProgramEvent, life: Incarnation) -> None:
+        """Pass an event from the guard to the given incarnation, if it is still running."""
         if self.up and life == self.life:
             self.process.do(lambda: self.runner.program_event(event))
 
     # Configuration.
 
     def configure(self, factor: float) -> None:
-        """Write its file: the timeouts of the plan times `factor`, or for 0 what cannot be read."""
+        """Rewrite the configuration file with the plan's timeouts times `factor`. 0 makes the file invalid.
+        """
         if not factor:
             self.file = None
             return
@@ -310,14 +312,14 @@ class Node:
         self.file = replace(self._planned, **times)
 
     def read_options(self) -> ExecutiveOptions:
-        """What its file says beside timeouts."""
+        """Return the options in the configuration file, other than the timeouts."""
         return self.options
 
     def reconfigured(self) -> None:
-        """What it has read is in force."""
+        """Hook that is called after a reloaded configuration has taken effect."""
 
     def reload(self) -> None:
-        """An operator tells it to reload the configuration of all nodes."""
+        """Request a cluster-wide configuration reload on this node."""
         if not self.serving:
             return
         service, life = self.executive.services[Reload.id], self.life
@@ -325,22 +327,22 @@ class Node:
         service.request(lambda error: self.world.mark(life, "work", f"reload: {error.name}"))
         self.carry_out()
 
-    def _have_read(self, serial: int) -> None:
-        findings = ConfigResult(("corosync.conf:1: it is broken",), None)
+    def _on_configuration_read(self, serial: int) -> None:
+        findings = ConfigResult(("corosync.conf:1: simulated syntax error",), None)
         if self.file is not None:
             findings = ConfigResult((), Reconfiguration(self.file, self.read_options(), self.options.keys))
         self.executive.configuration_read(serial, findings, self.process.now())
         self.runner.carry_out()
 
-    def _journal_written(self, life: Life, error: str | None) -> None:
+    def _journal_written(self, life: Incarnation, error: str | None) -> None:
         if self.up and self.life == life:
-            self._written_beside = [error]
+            self._journal_results = [error]
             self.environment.called_away = True
             self.later(NOTICED_AFTER, lambda: self.process.do(self.look_beside))
 
     def look_beside(self) -> None:
-        """See Surroundings: the loop does it, or the token's next visit."""
-        written, self._written_beside = self._written_beside, []
+        """Report a completed journal write. The event loop or the next token visit calls this."""
+        written, self._journal_results = self._journal_results, []
         self.environment.called_away = False
         for error in written:
             self.runner.journal_written(error)
@@ -348,11 +350,11 @@ class Node:
     # Programs.
 
     def _start_device(self) -> None:
-        """The quorum device beside it, if one is configured."""
+        """Start the node's quorum device, if one is configured."""
 
         def beat() -> None:
             service = QuorumDevice.service
-            self.clients.have_do(DEVICE_PID, service, lambda one: cast("QuorumDevice", one).beat())
+            self.clients.run_on_program(DEVICE_PID, service, lambda one: cast("QuorumDevice", one).beat())
             self.later(self.world.arbiter.BEAT, beat)
 
         if self.options.quorum.device is not None:
@@ -361,11 +363,11 @@ class Node:
 
     @property
     def serving(self) -> bool:
-        """Clients would be let in and their multicasts taken."""
+        """True if the daemon would accept client connections and multicasts."""
         return self.up and not self.paused and self.executive.ready and not self.executive.sync.running
 
     def heal(self) -> None:
-        """All its faults, and those of its programs, are taken back."""
+        """Remove the injected faults of the node and its clients."""
         self.disk.heal()
         self.turn = 0.0
         self.clients.heal()
@@ -373,7 +375,7 @@ class Node:
         self.carry_out()
 
     def hold(self, moment: str) -> None:
-        """See WatchedExecutive.hold()."""
+        """Record snapshots of the node's services."""
 
         def hold() -> None:
             self.executive.hold(moment)
@@ -382,10 +384,10 @@ class Node:
         if self.up:
             self.process.do(hold)
 
-    # Surroundings of its runner.
+    # The runner's interface to the node.
 
     def carry_out(self, effect: object = None) -> None:
-        """An effect; without one, what somebody has changed from outside is to go on."""
+        """Execute an effect. Without an argument, process the effects of a change made from outside."""
         match effect:
             case None:
                 if self.up:
@@ -394,9 +396,9 @@ class Node:
                 self._store_ring_seq(seq)
             case Log(subsystem, priority, text):
                 self._log(subsystem, priority, text)
-                self.clients.node_ready()
+                self.clients.on_node_ready()
             case ReadConfiguration(serial):
-                self.later(READING_TIME, lambda: self.process.do(lambda: self._have_read(serial)))
+                self.later(READING_TIME, lambda: self.process.do(lambda: self._on_configuration_read(serial)))
             case WriteJournal(step):
                 self.disk.carry_out(step, partial(self._journal_written, self.life))
             case Shutdown(reason, _, _):
@@ -407,10 +409,10 @@ class Node:
         self.clients.go_on()
 
     def report_membership(self, text: str) -> None:
-        """See Surroundings."""
+        """Ignore the report: the simulator has no service manager to notify."""
 
     def failed(self, error: Exception) -> None:
-        """See Surroundings: the run is over."""
+        """Abort the run with the daemon's exception."""
         raise error
 
     def _log(self, subsystem: str, priority: int, text: str) -> None:
@@ -421,10 +423,10 @@ class Node:
         self.disk.ring_seq = seq
         self.world.record(Stored(self.world.now, self.life, seq))
 
-    # For the judges.
+    # State for the run's settling test and the checkers.
 
     def in_step(self, members: tuple[int, ...]) -> bool:
-        """Operational in a ring of these, synchronised, with nothing left to send or missing."""
+        """Return True if the node is synchronised in a ring of `members`, with nothing to send or missing."""
         if not self.serving or self.leaving or self.executive.will_compare_files:
             return False
         core = self.executive.totem.core
@@ -433,29 +435,29 @@ class Node:
             and core.memb == members
             and not (core.q_new or core.q_trans or self.executive.totem._packer.staged)
             and not core.regular_q.miss_count
-            and not any(map(self._goes_on, self.clients.programs.values()))
+            and not any(map(self._has_work, self.clients.programs.values()))
         )
 
-    def _goes_on(self, program: Program) -> bool:
-        """It has something to do yet; a call may well wait for quorum, and there will be none."""
-        # Calls that wait for nothing are answered soon, and votes are counted soon behind a synchronisation.
+    def _has_work(self, program: Program) -> bool:
+        """Return True if a client has work left. A call that is blocked for lack of quorum does not count."""
+        # Allow one token timeout for ordinary responses, and for votes to be counted after a synchronisation.
         for_long = self.world.now > max(self.in_step_since, program.awaited_since) + self.settings.token
         no_quorum = self.options.votequorum and not self.executive.quorate
         waits = program.awaited is not None and for_long and no_quorum
         if self.world.now > self.in_step_since + self.settings.token and self._waits_for_state(program):
             return False
-        return program.tired or program.busy or (self.clients.has_more(program) and not waits)
+        return program.backing_off or program.busy or (self.clients.has_more(program) and not waits)
 
     def _waits_for_state(self, program: Program) -> bool:
-        """Durable state may be newer on nodes that are off."""
+        """Return True if the client waits for durable state, which may be newer on nodes that are down."""
         durable = self.executive.services.get(Durable.id)
         return program.service in ("ckpt", "msg") and isinstance(durable, Durable) and durable.waits
 
     def position(self) -> tuple[object, int]:
-        """Ring, and how far it has delivered."""
+        """Return the ring id and the highest delivered sequence number."""
         core = self.executive.totem.core
         return core.ring_id, core.my_high_delivered
 
     def sizes(self) -> Sizes:
-        """How full everything is that can grow."""
+        """Return a sample of the node's queue and table sizes."""
         return Sizes(self.world.now, self.life, sizes(self.executive))

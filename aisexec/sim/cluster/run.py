@@ -1,4 +1,4 @@
-"""One run: faults first, then everything healed, then judgement (phases after TigerBeetle's VOPR)."""
+"""One simulator run: inject faults, remove them, then check the history (after TigerBeetle's VOPR)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from aisexec.sim.cluster.network import Network
 from aisexec.sim.cluster.sealed import SealedNetwork
 from aisexec.sim.cluster.sizes import limits
 from aisexec.sim.plans.plan import Plan, Votes, lifetime
-from aisexec.sim.plans.steps import Conductor
+from aisexec.sim.plans.steps import StepRunner
 from aisexec.sim.services.registry import SERVICES
 from aisexec.totem.settings import Settings
 from aisexec_ipc.errors import CsError
@@ -30,27 +30,25 @@ from aisexec_ipc.errors import CsError
 Checker = Callable[[History], None]
 
 EVENTS_MAX = 2_000_000
-"""Frames, timers and steps of one run of up to 16 nodes; one that needs more does not come to rest.
-
-Larger rings get more, as all talk to all while they gather."""
+"""The event limit for up to 16 nodes. It grows quadratically beyond that, as the membership traffic does."""
 
 SETTLE_ROUNDS = 12
-"""Ring formations (token and consensus timeout each) that healing may take."""
+"""The settling deadline, in ring formations of one token and one consensus timeout each."""
 
 WORK_ROUNDS = 36
-"""So many more while the ring stays as it is, and calls of programs are answered."""
+"""Extra rounds that are allowed while the ring is stable and client calls keep returning."""
 
-STAY = 3.0
-"""Token timeouts that a settled cluster has to stay as it is."""
+STABLE_TIMEOUTS = 3.0
+"""The number of token timeouts for which a settled cluster must remain stable."""
 
 REST = 2.0
-"""Seconds after the last program's end and the longest time of the plan until nothing is left."""
+"""Extra seconds to wait for cleanup after the clients have exited and the retention times have expired."""
 
 REST_MAX = 60.0
-"""Seconds of the longest time that is waited for."""
+"""The longest retention time that a run waits for, in seconds."""
 
 SAMPLES = 6
-"""Looks at how full the nodes are, in each of the two phases."""
+"""The number of size samples in each of the two phases."""
 
 DEFAULTS: dict[str, Any] = {
     "token": 1.0,
@@ -60,55 +58,55 @@ DEFAULTS: dict[str, Any] = {
     "consensus": 1.2,
     "merge": 0.2,
 }
-"""Of Settings, where the simulator's differ from corosync.conf's."""
+"""The Totem settings whose simulator defaults differ from those of corosync.conf."""
 
 
 @dataclass
 class Result:
-    """What came of a run."""
+    """The outcome of a run."""
 
     plan: Plan
     history: History
     violation: Violation | None = None
     crash: str = ""
-    """The traceback of an exception out of the judged code."""
+    """The traceback of an exception from the code under test."""
     events: int = 0
-    """Frames, timers and steps handled."""
+    """The number of frames, timers and steps processed."""
     virtual: float = 0.0
-    """Virtual seconds."""
+    """The duration in virtual seconds."""
 
     @property
     def failed(self) -> bool:
-        """Something is wrong."""
+        """True if a property was violated or the code crashed."""
         return self.violation is not None or bool(self.crash)
 
     @property
     def what(self) -> str:
-        """In one line, empty when all is well."""
+        """A one-line description of the failure, or "" if the run passed."""
         if self.crash:
             return "crash: " + self.crash.strip().splitlines()[-1]
         return str(self.violation) if self.violation is not None else ""
 
 
 def settings_of(plan: Plan) -> Settings:
-    """Raises ValueError for a name that Settings does not know."""
+    """Return the Totem settings of a plan. Raises ValueError for an unknown name."""
     kinds = {f.name: f.type for f in fields(Settings)}
     values = dict(DEFAULTS)
     for name, value in plan.timeouts.items():
         if name not in kinds:
-            raise ValueError(f"there is no timeout {name}; there are {', '.join(kinds)}")
+            raise ValueError(f"unknown timeout {name}; choose from {', '.join(kinds)}")
         values[name] = value if kinds[name] == "float" else int(value)
     return Settings(**values)
 
 
 def _device(votes: Votes) -> DeviceOptions | None:
-    """A synchronisation waits for as long as the arbiter may have to."""
-    timeout, patience = round(Arbiter.TRUST * 1000), round(Arbiter.SILENCE * 2000)
-    return DeviceOptions(votes=1, timeout=timeout, sync_timeout=patience) if votes.device else None
+    """Return the quorum device's options. Its sync timeout covers the arbiter's longest wait."""
+    timeout, sync_timeout = round(Arbiter.TRUST * 1000), round(Arbiter.SILENCE * 2000)
+    return DeviceOptions(votes=1, timeout=timeout, sync_timeout=sync_timeout) if votes.device else None
 
 
 def _keys(votes: Votes, expected: int) -> dict[str, Value]:
-    """As the file has them, for when it is read again."""
+    """Return the quorum keys of the configuration file, which a reload reads again."""
     two_node = u8(int(votes.two_node))
     keys: dict[str, Value] = {"quorum.expected_votes": u32(expected), "quorum.two_node": two_node}
     if (device := _device(votes)) is not None:
@@ -128,9 +126,10 @@ def run(
     checkers: Sequence[Checker] | None = None,
     events_max: int = EVENTS_MAX,
 ) -> Result:
-    """Run a plan and judge it. trace: keep marks for readers. mutation: a name of sim.plans.mutations.
+    """Run a plan and check its history, by default with all checkers.
 
-    checkers: all when None. Raises PlanError or ValueError for a plan that means nothing.
+    `trace` keeps marks for the views. `mutation` names a planted fault of aisexec.sim.plans.mutations. Raises
+    PlanError or ValueError for an invalid plan.
     """
     if checkers is None:
         checkers = ALL
@@ -157,7 +156,7 @@ def _mutated(name: str) -> AbstractContextManager[None]:
 
 
 class Simulation:
-    """A plan and the cluster it is carried out on."""
+    """A plan and the simulated cluster on which it runs."""
 
     def __init__(self, plan: Plan, *, trace: bool, events_max: int = EVENTS_MAX) -> None:
         settings = settings_of(plan)
@@ -172,7 +171,7 @@ class Simulation:
         options = ExecutiveOptions(
             votequorum=bool(votes.provider),
             quorum=QuorumOptions(
-                expected_votes=len(plan.nodes),  # votes that are written for a device count when it is there
+                expected_votes=len(plan.nodes),  # a device's votes are added when it registers
                 device=_device(votes),
                 two_node=bool(votes.two_node),
                 wait_for_all=bool(votes.wait_for_all),
@@ -190,11 +189,11 @@ class Simulation:
         self.network = network(plan.nodes, plan.seed, settings, plan.network, options, traced=trace)
         self.network.history.keys = keys
         self.network.history.votes = votes
-        self.conductor = Conductor(self.network, plan)
+        self.conductor = StepRunner(self.network, plan)
         self.conductor.schedule()
 
     def run(self) -> Result:
-        """Both phases; checkers have yet to look at the result."""
+        """Run the fault phase and the settling phase, without running the checkers."""
         network, history = self.network, self.network.history
         history.limits = limits(self.settings)
         history.healed_at = self.plan.heal
@@ -209,30 +208,32 @@ class Simulation:
             result.crash = traceback.format_exc()
         result.events = network.events
         result.virtual = history.ended_at = network.now
-        history.last_words = network.now - 2 * self.settings.token
+        history.send_cutoff = network.now - 2 * self.settings.token
         history.alive = self._alive()
         return result
 
     def _phases(self) -> None:
         network, history = self.network, self.network.history
-        self._let(self.plan.heal)
+        self._run_sampling(self.plan.heal)
         self.conductor.heal()
         round_time = self.settings.token + self.settings.consensus
         history.must_settle_by = self._last_step() + SETTLE_ROUNDS * round_time
-        if self._settle(history.must_settle_by) or self._work_off(round_time):
+        if self._settle(history.must_settle_by) or self._drain_work(round_time):
             history.settled_at = network.now
-            # Coming together is judged with the loss of an ordinary day, staying together is not: with
-            # enough of it any token is lost for good now and then.
+            # The cluster must settle despite background packet loss. Stability is checked without loss,
+            # because enough of it occasionally loses a token.
             network.profile = replace(network.profile, loss=0.0)
             network.sample()
-            self._let(network.now + STAY * self.settings.token)
-            self._farewell()
+            self._run_sampling(network.now + STABLE_TIMEOUTS * self.settings.token)
+            self._stop_clients()
             if not self._settle(network.now + round_time):
                 history.settled_at = None
         network.sample()
 
-    def _work_off(self, round_time: float) -> bool:
-        """On a slow network programs may have much to do yet: more time, as long as their calls come back."""
+    def _drain_work(self, round_time: float) -> bool:
+        """Extend the deadline while client calls keep returning, as on a slow network. Return True if
+        settled.
+        """
         network, history = self.network, self.network.history
         for _ in range(WORK_ROUNDS):
             last = list(takewhile(lambda one: one.at > network.now - round_time, reversed(history.records)))
@@ -244,31 +245,32 @@ class Simulation:
                 return True
         return False
 
-    def _farewell(self) -> None:
-        """The programs of the other services go, and what has a time to end has the time to do so."""
+    def _stop_clients(self) -> None:
+        """Kill the clients of the services other than CPG, and wait until the retention times have expired.
+        """
         network = self.network
         if not network.services:
             return
-        self._settle(network.now + self.settings.token)  # the end of something may be on its way
+        self._settle(network.now + self.settings.token)  # a final message may still be in flight
         for node in network.nodes.values():
             node.hold("end")
         for node in network.nodes.values():
-            node.clients.dismiss(network.services)
+            node.clients.kill_clients(network.services)
         longest = min(max(map(lifetime, self.plan.steps), default=0.0), REST_MAX)
         begin = network.now
         network.run(begin + longest / 4, self.events_max)
         for node in network.nodes.values():
             node.hold("soon")
         network.run(begin + longest + REST, self.events_max)
-        self._settle(network.now + self.settings.token)  # a token that rests early holds up safe messages
+        self._settle(network.now + self.settings.token)  # a token that is held early delays safe messages
         for node in network.nodes.values():
             node.hold("rest")
 
     def _last_step(self) -> float:
-        """Work may come a little behind the last fault."""
+        """Return the time of the last step or of healing. Workload steps may follow the last fault."""
         return max([self.plan.heal, *(step.at for step in self.plan.steps)])
 
-    def _let(self, until: float) -> None:
+    def _run_sampling(self, until: float) -> None:
         begin = self.network.now
         for i in range(1, SAMPLES + 1):
             self.network.run(begin + (until - begin) * i / SAMPLES, self.events_max)
@@ -278,12 +280,12 @@ class Simulation:
         return tuple(sorted(n for n, node in self.network.nodes.items() if node.up))
 
     def _settle(self, deadline: float) -> bool:
-        """Until all that are up are in step; looked at every now and then."""
+        """Run until the cluster has settled. Return False if the deadline passes first."""
         network = self.network
-        # Of what was lost before the healing, a token may be missed later.
+        # A token that was dropped before healing may time out afterwards.
         quiet = max(self._last_step(), self.plan.heal + self.settings.token)
         network.run(min(deadline, quiet), self.events_max)
-        pause = 0.23 * self.settings.token  # in no rhythm with leases, which are renewed four times a second
+        pause = 0.23 * self.settings.token  # avoids locking step with the 4 Hz lease renewals
         while not self.settled():
             if network.now >= deadline:
                 return False
@@ -291,7 +293,8 @@ class Simulation:
         return True
 
     def settled(self) -> bool:
-        """All nodes that are up form one synchronised ring and have delivered the same."""
+        """Return True if all running nodes form one synchronised ring and have delivered the same messages.
+        """
         members = self._alive()
         nodes = [self.network.nodes[n] for n in members]
         return all(node.in_step(members) for node in nodes) and len({n.position() for n in nodes}) <= 1

@@ -1,4 +1,4 @@
-"""A virtual network whose nodes seal their frames, as with `secauth: on`."""
+"""A virtual network whose nodes authenticate their frames, as with `secauth: on`."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ from aisexec.sim.cluster.network import Network
 from aisexec.sim.cluster.node import Node
 
 KEYS = Keys(b"the key of a simulated cluster", cipher_maker(Algorithm.HMAC_SHA256))
-"""Nobody reads along here: it is enough that frames are authenticated."""
+"""The cluster's keys. Frames are only authenticated, since the simulator has no eavesdropper."""
 
 
 class SealedNode(Node):
-    """What waits in its sockets is opened late, and may be refused then."""
+    """A node that verifies frames when it reads them, so frames that waited too long may be rejected."""
 
     world: SealedNetwork
     sealer: Sealer
 
     def start(self) -> None:
-        """Begin a life, which knows nothing of earlier sessions."""
+        """Start the node with a fresh session."""
         if not self.up:
             self.sealer = Sealer(KEYS, self.nodeid, self.world.nodes, self.world.random.randbytes)
         super().start()
 
     def opened(self, frames: Sequence[tuple[bytes, str]]) -> list[tuple[bytes, str]]:
-        """Those that were sealed by a member of late."""
+        """Return the authentic, recent frames among the datagrams."""
         now = self.local(self.world.now)
         opened = []
         for datagram, sender in frames:
@@ -48,23 +48,21 @@ class SealedNode(Node):
 
 
 class SealedNetwork(Network):
-    """Carries datagrams; frames to oneself are not sealed."""
+    """A network of authenticating nodes. A node's frames to itself are not sealed."""
 
     nodes: dict[int, SealedNode]  # type: ignore[assignment]  # the same, and more
     node_type = SealedNode
 
     def unicast(self, source: int, target: int, frame: bytes) -> None:
-        """Seal a frame for one node."""
         if target != source:
             node = self.nodes[source]
             frame = node.sealer.seal(frame, node.local(self.now), target)
         super().unicast(source, target, frame)
 
     def broadcast(self, source: int, frame: bytes) -> None:
-        """Seal a frame for all others."""
         node = self.nodes[source]
         super().broadcast(source, node.sealer.seal(frame, node.local(self.now)))
 
     def carry(self, source: int, target: int, datagram: bytes) -> None:
-        """Part of a handshake."""
+        """Send a handshake datagram without sealing it again."""
         super().unicast(source, target, datagram)

@@ -1,4 +1,4 @@
-"""What can grow in a node, how full it is, and the most that may be in it."""
+"""The sizes and limits of a node's queues and tables, for the boundedness checker."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from aisexec.totem.settings import Settings
 
 
 def sizes(executive: Executive) -> dict[str, int]:
-    """How full everything is that can grow."""
+    """Return the current size of each queue and table."""
     totem = executive.totem
     core = totem.core
     cpg = executive.services[Cpg.id]
@@ -41,7 +41,7 @@ def sizes(executive: Executive) -> dict[str, int]:
 
 
 def limits(settings: Settings) -> dict[str, int]:
-    """The most that sizes() may say."""
+    """Return the limit for each entry of sizes()."""
     slots = 4 * 1048576 // settings.net_mtu
     return {
         "send queue": 2 * slots,

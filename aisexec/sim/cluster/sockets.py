@@ -1,4 +1,4 @@
-"""Sockets between an executive and simulated programs, and what stands for the kernel's epoll sets."""
+"""Simulated sockets between a daemon and its clients, and simulated epoll sets."""
 
 from __future__ import annotations
 
@@ -13,40 +13,40 @@ HUNG_UP: Final = 0x2010
 
 
 class Socket:
-    """The executive's end.  Bytes mean nothing but their number: one for each request."""
+    """The daemon's end of a client socket. Each byte announces one request; its value is irrelevant."""
 
     def __init__(self, sockets: Sockets, fd: int) -> None:
         self._sockets = sockets
         self._fd = fd
         self.announced = 0
-        """Requests of which the executive does not know yet."""
+        """The number of announced requests that the daemon has not received yet."""
         self.hung_up = False
         self.made_room = False
-        """The program has read events since this was looked at."""
+        """True if the client has read events since the last poll."""
 
-    # The program's part.
+    # The client's side.
 
     def announce(self, requests: int) -> None:
-        """So many are in its ring."""
+        """Announce that the client has written this many requests to its ring."""
         self.announced += requests
         self._sockets.call(self._fd)
 
     def hang_up(self) -> None:
-        """The program is gone, and nobody will know what it was about to say."""
+        """Close the client's end and discard its announcements."""
         self.announced = 0
         self.hung_up = True
         self._sockets.call(self._fd)
 
     def make_room(self) -> None:
-        """It has read events."""
+        """Signal that the client has read events."""
         self.made_room = True
         self._sockets.roomy = True
-        self._sockets.tell()
+        self._sockets.wake()
 
-    # The executive's.
+    # The daemon's side.
 
     def take(self, most: int) -> int:
-        """As recv(): of how many requests it is told."""
+        """Consume up to `most` announcements and return their number."""
         taken = min(self.announced, most)
         self.announced -= taken
         if not self.announced and not self.hung_up:
@@ -54,75 +54,72 @@ class Socket:
         return taken
 
     def recv(self, most: int) -> bytes:
-        """See socket.socket."""
         if not self.announced and not self.hung_up:
             raise BlockingIOError
         return bytes(self.take(most))
 
     def send(self, data: memoryview, flags: int = 0) -> int:
-        """Programs look into their rings by themselves."""
+        """Discard a notification: simulated clients read their rings without one."""
         return len(data)
 
     def fileno(self) -> int:
-        """See socket.socket."""
         return self._fd
 
     def shutdown(self, how: int) -> None:
-        """See socket.socket."""
+        """Do nothing; the server calls this before close()."""
 
     def close(self) -> None:
-        """See socket.socket."""
         self._sockets.forget(self._fd)
 
 
 class Sockets:
-    """Those of one executive."""
+    """The client sockets and poll sets of one daemon."""
 
     def __init__(self, ready: Callable[[], object]) -> None:
-        """ready: called when something can be found in a set."""
+        """Create an empty set of sockets. `ready` is called when a poll set may have become readable."""
         self.by_fd: dict[int, Socket] = {}
         self.calling: dict[int, None] = {}
-        """Who has announced something, or hung up, in order."""
+        """The descriptors with announcements or a hang-up, in order of arrival."""
         self.roomy = False
-        """Some may have made room since this was looked at."""
-        self.tell = ready
+        """True if some client may have read events since the last poll."""
+        self.wake = ready
         self._numbers = count(3)
         self._polls: dict[int, Poll] = {}
 
     def open(self) -> Socket:
-        """For a new program."""
+        """Return a socket for a new client."""
         fd = next(self._numbers)
         self.by_fd[fd] = opened = Socket(self, fd)
         return opened
 
     def forget(self, fd: int) -> None:
-        """It was closed."""
+        """Drop the pending events of a closed socket."""
         self.calling.pop(fd, None)
 
     def make_poll(self) -> Poll:
-        """As select.epoll()."""
+        """Return a new poll set, like select.epoll()."""
         made = Poll(self, next(self._numbers))
         self._polls[made.fileno()] = made
         return made
 
     def call(self, fd: int) -> None:
-        """There is something on it."""
+        """Mark a socket as readable and wake the daemon."""
         self.calling[fd] = None
-        self.tell()
+        self.wake()
 
     def is_readable(self, poll: int) -> bool:
-        """Is there something in this set?"""
+        """Return True if the poll set has events."""
         found = self._polls[poll]
         return (bool(self.calling) and any(True for _ in found.events())) or any(True for _ in found.room())
 
     def calls(self, poll: int) -> Iterator[tuple[int, bool]]:
-        """Who calls; has he made requests, and is nothing else the matter?"""
+        """Yield each ready descriptor, and whether it has only requests rather than a hang-up."""
         for fd, mask in self._polls[poll].events():
             yield fd, mask == IN
 
 
 class Poll:
-    """See select.epoll."""
+    """A simulated select.epoll."""
 
     def __init__(self, sockets: Sockets, fd: int) -> None:
         self._sockets = sockets
@@ -130,11 +127,10 @@ class Poll:
         self._masks: dict[int, int] = {}
 
     def fileno(self) -> int:
-        """Of the set."""
         return self._fd
 
     def register(self, fd: int, eventmask: int) -> None:
-        """See select.epoll: who can be written to is told at once."""
+        """Register a socket. One that is watched for writing is reported as writable at once."""
         self._masks[fd] = eventmask
         if eventmask & OUT:
             self._sockets.by_fd[fd].made_room = self._sockets.roomy = True
@@ -142,15 +138,13 @@ class Poll:
     modify = register
 
     def unregister(self, fd: int) -> None:
-        """See select.epoll."""
         del self._masks[fd]
 
     def close(self) -> None:
-        """See select.epoll."""
         self._masks.clear()
 
     def events(self) -> Iterator[tuple[int, int]]:
-        """What has been announced, and who has hung up."""
+        """Yield the descriptor and event mask of each socket with announcements or a hang-up."""
         sockets = self._sockets
         for fd in list(sockets.calling):
             mask = self._masks.get(fd, OUT)
@@ -164,12 +158,13 @@ class Poll:
                 yield fd, found
 
     def room(self) -> Iterator[int]:
-        """Programs that have read something: as an edge-triggered set tells it, but more than once."""
+        """Return the descriptors of clients that have read events, without clearing their edge-triggered
+        flags.
+        """
         by_fd = self._sockets.by_fd
         return (fd for fd, mask in self._masks.items() if mask & OUT and by_fd[fd].made_room)
 
     def poll(self, timeout: float = 0) -> list[tuple[int, int]]:
-        """See select.epoll."""
         room = list(self.room())
         self._sockets.roomy = self._sockets.roomy and not room
         for fd in room:

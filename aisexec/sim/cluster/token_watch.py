@@ -1,46 +1,46 @@
-"""How long a member keeps the token, and whether it says what it has to say."""
+"""Records how long a member holds the token, and whether it is starved of sending."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from aisexec.sim.cluster.history import Life, TokenInVain, TokenKept
+from aisexec.sim.cluster.history import Incarnation, SendStarved, TokenHeld
 from aisexec.sim.cluster.world import World
 from aisexec.totem.core import Core, State
 from aisexec.totem.types import RingId
 
-KEPT_NOTED: Final = 0.004
-"""Seconds that a member may keep the token: of what is usual nothing is written down, ..."""
+HOLD_THRESHOLD: Final = 0.004
+"""Holding the token is recorded only if it takes longer than this many seconds."""
 
-IN_VAIN_NOTED: Final = 2
-"""... nor of so many visits in which it says nothing though it could."""
+STARVATION_THRESHOLD: Final = 2
+"""Starvation is recorded only if it lasts for more than this many token visits."""
 
 
 class TokenWatch:
-    """In one life of a node."""
+    """Observes the token visits of one incarnation."""
 
-    def __init__(self, world: World, life: Life, core: Core) -> None:
+    def __init__(self, world: World, life: Incarnation, core: Core) -> None:
         self._world = world
         self._life = life
         self._core = core
-        self._in_vain = 0
-        """Visits of the token since the last one that has taken some of what waits."""
+        self._starved_visits = 0
+        """The number of consecutive token visits in which queued messages could not be sent."""
         self._visit = (RingId(0, 0), 0)
-        """The last one: ring and number of its token."""
+        """The ring id and token sequence number of the last visit."""
 
     def left(self, waited: float) -> None:
-        """It has gone, after the node has waited for so many seconds."""
+        """Handle the forwarding of the token, which the node held for `waited` seconds."""
         world, core = self._world, self._core
         if core.state in (State.GATHER, State.COMMIT):
-            return  # it was that of a ring that is no more, and what is passed on now makes the next one
+            return  # the ring is dissolved, and this token forms the next one
         visit, self._visit = self._visit, (core.ring_id, core.my_token_seq)
         if visit == self._visit:
-            return  # the same token, sent again
-        if waited > KEPT_NOTED:
-            world.record(TokenKept(world.now, self._life, waited))
+            return  # a retransmission of the same token
+        if waited > HOLD_THRESHOLD:
+            world.record(TokenHeld(world.now, self._life, waited))
         waits = core.send_queue or (core.staging is not None and core.staging.staged)
-        # What others lack goes first.
-        in_vain = waits and not core.flow.sent_last_visit and core.state is State.OPERATIONAL
-        self._in_vain = self._in_vain + 1 if in_vain else 0
-        if self._in_vain > IN_VAIN_NOTED:
-            world.record(TokenInVain(world.now, self._life, self._in_vain))
+        # Retransmissions take priority over new messages.
+        starved = waits and not core.flow.sent_last_visit and core.state is State.OPERATIONAL
+        self._starved_visits = self._starved_visits + 1 if starved else 0
+        if self._starved_visits > STARVATION_THRESHOLD:
+            world.record(SendStarved(world.now, self._life, self._starved_visits))

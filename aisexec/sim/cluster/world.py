@@ -1,4 +1,4 @@
-"""What simulated nodes need of the network around them."""
+"""The interface between a simulated node and the simulation around it."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import Protocol
 
 from aisexec.sim.cluster._process import Process
 from aisexec.sim.cluster.arbiter import Arbiter
-from aisexec.sim.cluster.history import History, Life, Record
+from aisexec.sim.cluster.history import History, Incarnation, Record
 from aisexec.sim.cluster.outlets import Outlets
 from aisexec.sim.cluster.programs import SimulatedPrograms
 from aisexec.sim.programs.program import Program
 
 
 class World(Protocol):
-    """All of it."""
+    """The part of Network that nodes use."""
 
     now: float
     seed: int
@@ -22,11 +22,11 @@ class World(Protocol):
     outlets: Outlets
     traced: bool
     services: tuple[str, ...]
-    """Those whose holdings are of interest."""
+    """The services of which snapshots are recorded."""
     arbiter: Arbiter
 
     def record(self, record: Record) -> None: ...
-    def mark(self, life: Life | None, kind: str, text: str) -> None: ...
+    def mark(self, life: Incarnation | None, kind: str, text: str) -> None: ...
     def intern(self, message: bytes) -> int: ...
     def new_message(self, size: int) -> bytes: ...
     def begin_ring_seq(self) -> int: ...

@@ -1,4 +1,4 @@
-"""Plans from seeds: which faults and which work, when (the generator, in Jepsen's words)."""
+"""Generates the faults and the workload of a plan from a seed (Jepsen's generator)."""
 
 from __future__ import annotations
 
@@ -6,36 +6,36 @@ import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from aisexec.sim.plans.callback_faults import draw_callback_fault
 from aisexec.sim.plans.plan import NetworkProfile, Plan, Votes
-from aisexec.sim.plans.reunions import draw_reunion
 from aisexec.sim.plans.service_work import (
-    company,
     early_programs,
-    scenes_alone,
+    scenarios_only,
+    second_service_work,
     service_work,
     writers_at_outages,
 )
+from aisexec.sim.plans.staged_heals import draw_staged_heal
 from aisexec.sim.plans.step import Step, Times
-from aisexec.sim.plans.troubles import draw_trouble
 from aisexec.sim.services.registry import SERVICES
 
 PROFILES = {
-    "mixed": "all faults and all work; most networks are good between the faults",
-    "calm": "no faults but joins and planned stops; full load",
+    "mixed": "all faults and workloads; the network is usually clean between faults",
+    "calm": "full load; only joins and clean shutdowns",
     "partitions": "the network splits and heals",
-    "crashes": "nodes die and come back, some without their state directory",
+    "crashes": "nodes crash and restart, some without their state directory",
     "lossy": "loss, duplicates, reordering; one-way links",
-    "pauses": "nodes stop and go on; slow nodes; drifting clocks",
-    "hostile": "changed and replayed frames",
-    "storm": "one fault after the other, for long",
-    "safe": "many safe messages while the network splits, loses and nodes die",
-    "load": "the network splits and nodes die just while all are sending",
-    "reload": "timeouts change at run time while nodes die, stop and come back",
+    "pauses": "paused and slow nodes; drifting clocks",
+    "hostile": "corrupted and replayed frames",
+    "storm": "a long series of faults",
+    "safe": "many safe messages during partitions, packet loss and crashes",
+    "load": "partitions and crashes while all nodes are sending",
+    "reload": "timeouts are reloaded while nodes crash, pause and restart",
     **{name: f"all faults, and programs that {service.uses}" for name, service in SERVICES.items()},
-    "merges": "nodes part again and again and go on alone, while programs on all change the same checkpoints",
-    "power": "nodes lose power, all at once or one by one, while programs write to durable checkpoints",
-    "queues": "the same, while programs use durable queues",
-    "reunions": "five nodes part, and meet again bit by bit, while programs on all use the same queues",
+    "merges": "repeated partitions and merges while clients on all nodes write the same checkpoints",
+    "power": "power cuts, on all nodes or one by one, while clients write durable checkpoints",
+    "queues": "power cuts while clients use durable queues",
+    "reunions": "partitions of five nodes heal in stages while clients on all nodes use the same queues",
 }
 
 _FOR_SERVICES = {
@@ -71,45 +71,45 @@ FAULT_KINDS: dict[str, dict[str, int]] = {
     },
     "reunions": {"reunion": 20, "parting": 2, "leave": 2, "lossy": 1, "pause": 1},
 }  # fmt: skip
-"""Weights."""
+"""The weight of each kind of fault in each profile."""
 FAULT_KINDS["queues"] = FAULT_KINDS["power"]
 
 LENGTHS = {"storm": 3, "merges": 4, "lck": 2, "amf": 2, "reunions": 4, "power": 3, "queues": 3}
-"""How much longer than others runs of a profile are: leases have to end in some."""
+"""Factors by which some profiles run longer, for example so that leases can expire."""
 
 NODE_COUNTS = (1, 2, 2, 2, 2, 2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7, 8)
-"""Most people have two servers."""
+"""The distribution of cluster sizes. Two nodes is the most common size in practice."""
 
 
 FAULT_COUNTS = {"storm": (21, 27), "merges": (1, 2), "reunions": (2, 4), "power": (2, 6), "queues": (2, 6)}
-"""The least and the most."""
+"""The minimum and maximum number of faults, for profiles that override the default."""
 
 COUNTS = {"reunions": 5}
-"""Nodes, where it is not left to the seed."""
+"""The number of nodes, for profiles that fix it."""
 
 TOKENS = {"reunions": (0.5, 0.5, 1.0)}
-"""Token timeouts, where not the usual ones: with longer ones parts meet as fast, and idle for longer."""
+"""Token timeouts for profiles that override the default. Longer ones would only add idle time."""
 
 KEYS = {"power": {"ckpt.durable": "*"}, "queues": {"msg.durable": "*"}}
-"""Of the services' configuration."""
+"""The service configuration keys of each profile."""
 
 LARGE = 16
-"""Nodes above which a ring's JOINs are spread."""
+"""JOINs are spread over time in clusters with more nodes than this."""
 
 GROUPS = ("g", "h", "a-longer-name")
 
 
 @dataclass
-class Ground:
-    """What a generator needs."""
+class PlanContext:
+    """The random source and plan parameters that the fault generators share."""
 
     random: random.Random
     nodes: tuple[int, ...]
     heal: float
     timeout: float
-    """Token timeout, seconds: the scale of everything."""
+    """The token timeout in seconds. All durations scale with it."""
     consensus: float
-    """Consensus timeout, seconds."""
+    """The consensus timeout in seconds."""
 
     def node(self) -> str:
         return str(self.random.choice(self.nodes))
@@ -118,11 +118,11 @@ class Ground:
         return round(self.random.uniform(0.0, self.heal * 0.9), 4)
 
     def side(self, node: str) -> str:
-        """A partition that leaves it alone."""
+        """Return the sides of a partition that isolates the node."""
         return "/".join((node, ",".join(str(n) for n in self.nodes if str(n) != node))).strip("/")
 
     def span(self) -> str:
-        """From a fraction of the token timeout to several."""
+        """Draw a duration between a fraction of the token timeout and several times it."""
         return f"{self.timeout * self.random.choice((0.2, 0.5, 0.9, 1.1, 1.5, 2.5, 5.0)):.4f}"
 
     def chance(self, *choices: float) -> str:
@@ -130,32 +130,32 @@ class Ground:
 
 
 def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") -> Plan:
-    """The plan of a seed. nodes: how many, by default 1 to 8 as the seed wants."""
+    """Generate the plan of a seed. Without `nodes`, the seed chooses 1 to 8 nodes."""
     draw = random.Random(seed * 2 + 1)
     count = nodes or COUNTS.get(profile) or draw.choice(NODE_COUNTS)
     ids = tuple(sorted(draw.sample(range(1, max(2 * count, 10)), count)))
     timeouts = _timeouts(draw, count, seed, TOKENS.get(profile, (0.5, 1.0, 3.0)))
     heal = round(draw.uniform(2.0, 8.0) * timeouts["token"] * LENGTHS.get(profile, 1), 4)
-    ground = Ground(draw, ids, heal, timeouts["token"], timeouts["consensus"])
+    context = PlanContext(draw, ids, heal, timeouts["token"], timeouts["consensus"])
     kinds = FAULT_KINDS[profile]
-    births = _births(ground)
-    steps = list(births)
+    starts = _starts(context)
+    steps = list(starts)
     fewest, most = FAULT_COUNTS.get(profile, (1, 7))
     for _ in range(draw.randint(fewest, most)):
         kind = draw.choices(tuple(kinds), tuple(kinds.values()))[0]
-        steps.extend(_FAULTS[kind](ground))
-    steps.extend(_work(ground, safe=profile == "safe"))
+        steps.extend(_FAULTS[kind](context))
+    steps.extend(_work(context, safe=profile == "safe"))
     times = Times(heal * 1.02, timeouts["token"])
     steps.extend(service_work(seed, ids, times, profile))
-    steps.extend(company(seed, ids, times, profile))
-    if scenes := scenes_alone(seed, ids, times, profile):
-        steps = births + scenes
+    steps.extend(second_service_work(seed, ids, times, profile))
+    if scenes := scenarios_only(seed, ids, times, profile):
+        steps = starts + scenes
     steps.extend(Step(heal, "start", (str(n),)) for n in ids if draw.random() < 0.9)
     steps.extend(early_programs(seed, steps))
     if profile == "power":
         steps.extend(writers_at_outages(seed, ids, times, steps))
     if profile == "load" and count == 1:
-        steps.extend(_flood(ground))
+        steps.extend(_flood(context))
     return Plan(
         seed=seed,
         nodes=ids,
@@ -169,7 +169,7 @@ def make_plan(seed: int, *, nodes: int | None = None, profile: str = "mixed") ->
 
 
 def _timeouts(draw: random.Random, nodes: int, seed: int, tokens: Sequence[float]) -> dict[str, float]:
-    """In the proportions corosync.conf(5) derives from the token timeout."""
+    """Draw Totem settings, in the proportions that corosync.conf(5) derives from the token timeout."""
     token = draw.choice(tokens) + 0.05 * max(0, nodes - 2)
     retransmit = token / 4.2
     return {
@@ -180,7 +180,7 @@ def _timeouts(draw: random.Random, nodes: int, seed: int, tokens: Sequence[float
         "seqno_unchanged_const": float(draw.choice((3, 3, 5, 10, 30))),
         "window_size": float(draw.choice((50, 50, 20, 300))),
         "max_messages": float(draw.choice((17, 17, 5, 60))),
-        # From a source of its own, so that all else in a plan is as it was before there was this setting.
+        # Separate random sources keep these two settings from affecting the other draws.
         "accelerated_window": float(random.Random(f"accelerated {seed}").choice((0, 0, 3, 60))),
         "widest_visit": float(random.Random(f"widest {seed}").choice((0, 100, 100))),
         "net_mtu": float(draw.choice((1410, 1410, 500, 8910))),
@@ -203,7 +203,7 @@ def _network(draw: random.Random, profile: str) -> NetworkProfile:
 
 
 def _votes(draw: random.Random, count: int) -> Votes:
-    """Two nodes have `two_node: 1` as a rule, or else a third vote."""
+    """Draw the quorum configuration. Two nodes usually have `two_node: 1` or a quorum device."""
     if draw.random() < 0.1:
         return Votes(provider=0.0)
     two_node = count == 2 and draw.random() < 0.5
@@ -215,97 +215,97 @@ def _votes(draw: random.Random, count: int) -> Votes:
     )
 
 
-def _births(ground: Ground) -> list[Step]:
-    """Most nodes are started together, some when the ring is up; now and then one is alone for long."""
-    draw = ground.random
+def _starts(context: PlanContext) -> list[Step]:
+    """Draw the start times. Most nodes start together, some late; occasionally one is alone for long."""
+    draw = context.random
     if draw.random() < 0.1:
-        first, late = ground.node(), round(ground.heal * draw.uniform(0.3, 0.8), 4)
-        return [Step(0.0 if str(n) == first else late, "start", (str(n),)) for n in ground.nodes]
+        first, late = context.node(), round(context.heal * draw.uniform(0.3, 0.8), 4)
+        return [Step(0.0 if str(n) == first else late, "start", (str(n),)) for n in context.nodes]
     return [
-        Step(round(draw.uniform(0, 0.1) if draw.random() < 0.8 else ground.time(), 4), "start", (str(n),))
-        for n in ground.nodes
+        Step(round(draw.uniform(0, 0.1) if draw.random() < 0.8 else context.time(), 4), "start", (str(n),))
+        for n in context.nodes
     ]
 
 
 # Faults.
 
 
-def _death(verb: str) -> Callable[[Ground], list[Step]]:
-    def steps(ground: Ground) -> list[Step]:
-        draw, node, at = ground.random, ground.node(), ground.time()
+def _stop_and_restart(verb: str) -> Callable[[PlanContext], list[Step]]:
+    def steps(context: PlanContext) -> list[Step]:
+        draw, node, at = context.random, context.node(), context.time()
         result = [Step(at, verb, (node,))]
         if verb == "leave" and draw.random() < 0.5:
-            result = [Step(at, "stop", (node, ground.span()))]
+            result = [Step(at, "stop", (node, context.span()))]
         if draw.random() < 0.8:
-            result.append(Step(round(at + float(ground.span()), 4), "start", (node,)))
+            result.append(Step(round(at + float(context.span()), 4), "start", (node,)))
         return result
 
     return steps
 
 
-def _outage(ground: Ground) -> list[Step]:
-    """All lose power, together or one by one, and come back in any order; now and then one does not.
+def _outage(context: PlanContext) -> list[Step]:
+    """Cut the power of all nodes, together or in turn, often with unsynced writes.
 
-    Often their disks are behind.
+    The nodes restart in random order, and occasionally one stays off.
     """
-    draw, at = ground.random, ground.time()
-    between = ground.timeout * draw.choice((0.0, 0.0, 0.01, 1.0))
-    places = enumerate(draw.sample(ground.nodes, len(ground.nodes)))
+    draw, at = context.random, context.time()
+    between = context.timeout * draw.choice((0.0, 0.0, 0.01, 1.0))
+    places = enumerate(draw.sample(context.nodes, len(context.nodes)))
     steps = [Step(round(at + between * place, 4), "unplug", (str(node),)) for place, node in places]
     back = at + between * len(steps)
     if draw.random() < 0.6:
-        span = ground.timeout * draw.choice((0.05, 0.5))
-        busy, before = draw.sample(ground.nodes, draw.randint(1, len(ground.nodes))), max(0.0, at - span)
+        span = context.timeout * draw.choice((0.05, 0.5))
+        busy, before = draw.sample(context.nodes, draw.randint(1, len(context.nodes))), max(0.0, at - span)
         steps += [Step(round(before, 4), "stall", (str(node), f"{2 * span:.4f}")) for node in busy]
-    for node in ground.nodes:
+    for node in context.nodes:
         if draw.random() < 0.9:
-            later = ground.timeout * draw.choice((0.1, 0.1, 3.0)) * draw.random()
+            later = context.timeout * draw.choice((0.1, 0.1, 3.0)) * draw.random()
             steps.append(Step(round(back + later, 4), "start", (str(node),)))
     return steps
 
 
-def _disk(verb: str) -> Callable[[Ground], list[Step]]:
-    def steps(ground: Ground) -> list[Step]:
-        return [Step(ground.time(), verb, (ground.node(), ground.span()))]
+def _disk(verb: str) -> Callable[[PlanContext], list[Step]]:
+    def steps(context: PlanContext) -> list[Step]:
+        return [Step(context.time(), verb, (context.node(), context.span()))]
 
     return steps
 
 
-def _rot(ground: Ground) -> list[Step]:
-    """It is seen when the node starts again."""
-    node, at = ground.node(), ground.time()
+def _rot(context: PlanContext) -> list[Step]:
+    """Corrupt a node's disk, and restart the node so that it notices."""
+    node, at = context.node(), context.time()
     return [
         Step(at, "rot", (node,)),
-        Step(round(at + 0.01, 4), ground.random.choice(("unplug", "crash")), (node,)),
-        Step(round(at + ground.timeout, 4), "start", (node,)),
+        Step(round(at + 0.01, 4), context.random.choice(("unplug", "crash")), (node,)),
+        Step(round(at + context.timeout, 4), "start", (node,)),
     ]
 
 
-def _pause(ground: Ground) -> list[Step]:
-    return [Step(ground.time(), "pause", (ground.node(), ground.span()))]
+def _pause(context: PlanContext) -> list[Step]:
+    return [Step(context.time(), "pause", (context.node(), context.span()))]
 
 
-def _stranded(ground: Ground) -> list[Step]:
-    """A node stands still, and has no network when it goes on; what came before is in its sockets."""
-    node, at, span = ground.node(), ground.time(), float(ground.span())
-    away = round(at + span * ground.random.uniform(0.01, 0.9), 4)
-    lasts = span + ground.timeout * ground.random.choice((1.0, 5.0))
+def _pause_and_isolate(context: PlanContext) -> list[Step]:
+    """Pause a node and isolate it meanwhile, so that it resumes with stale frames in its sockets."""
+    node, at, span = context.node(), context.time(), float(context.span())
+    away = round(at + span * context.random.uniform(0.01, 0.9), 4)
+    lasts = span + context.timeout * context.random.choice((1.0, 5.0))
     return [
         Step(at, "pause", (node, f"{span:.4f}")),
-        Step(away, "partition", (ground.side(node), f"{lasts:.4f}")),
+        Step(away, "partition", (context.side(node), f"{lasts:.4f}")),
     ]
 
 
-def _unvoted(ground: Ground) -> list[Step]:
-    """Without a quorum device it does nothing."""
-    return [Step(ground.time(), "unvoted", (ground.node(), ground.span()))]
+def _unvoted(context: PlanContext) -> list[Step]:
+    """Disconnect a node's quorum device from the arbiter, if there is one."""
+    return [Step(context.time(), "unvoted", (context.node(), context.span()))]
 
 
-def _alone(ground: Ground) -> list[Step]:
-    """A node is a ring of its own for long, and works on; then the others are back."""
-    draw, node, at = ground.random, ground.node(), round(ground.time() / 2, 4)
-    formed = ground.timeout + ground.consensus
-    steps = [Step(at, "partition", (ground.side(node), f"{formed * draw.choice((1.5, 3.0)):.4f}"))]
+def _isolate(context: PlanContext) -> list[Step]:
+    """Isolate a node for long enough to form its own ring and serve clients."""
+    draw, node, at = context.random, context.node(), round(context.time() / 2, 4)
+    formed = context.timeout + context.consensus
+    steps = [Step(at, "partition", (context.side(node), f"{formed * draw.choice((1.5, 3.0)):.4f}"))]
     for pid in range(7001, 7001 + draw.choice((1, 2))):
         begin = round(at + formed * draw.uniform(0.0, 1.2), 4)
         steps += [
@@ -317,116 +317,115 @@ def _alone(ground: Ground) -> list[Step]:
 
 
 def _mix(draw: random.Random, node: str, pid: str, at: float) -> Step:
-    """Messages of all lengths in a plain loop: the more, the shorter."""
+    """Draw a burst of messages of mixed sizes. Longer bursts have smaller messages."""
     size, most = draw.choice(((1000, 100), (40_000, 40), (1_000_000, 6)))
     return Step(round(at, 4), "mix", (node, pid, str(draw.randint(2, most)), str(size)))
 
 
-def _flood(ground: Ground) -> list[Step]:
-    """A program sends more to itself than may wait for it, and takes its time to read.  In a larger ring that
-    would be a run of minutes."""
-    program, at = (ground.node(), "7101"), ground.time()
+def _flood(context: PlanContext) -> list[Step]:
+    """Make a slow client send itself more than its event queue holds. This is too slow for larger rings."""
+    program, at = (context.node(), "7101"), context.time()
     return [
         Step(at, "connect", program),
         Step(at, "join", (*program, "flooded")),
-        Step(round(at + 0.1, 4), "lag", (*program, "0.02", f"{ground.heal:.4f}")),
+        Step(round(at + 0.1, 4), "lag", (*program, "0.02", f"{context.heal:.4f}")),
         Step(round(at + 0.1, 4), "flood", (*program, "80", "1000000")),
     ]
 
 
-def _slow(ground: Ground) -> list[Step]:
-    delay = f"{ground.timeout * ground.random.choice((0.02, 0.1, 0.3)):.4f}"
-    return [Step(ground.time(), "slow", (ground.node(), delay, ground.span()))]
+def _slow(context: PlanContext) -> list[Step]:
+    delay = f"{context.timeout * context.random.choice((0.02, 0.1, 0.3)):.4f}"
+    return [Step(context.time(), "slow", (context.node(), delay, context.span()))]
 
 
-def _busy(ground: Ground) -> list[Step]:
-    turn = f"{ground.timeout * ground.random.choice((0.002, 0.02, 0.2)):.4f}"
-    return [Step(ground.time(), "busy", (ground.node(), turn, ground.span()))]
+def _busy(context: PlanContext) -> list[Step]:
+    turn = f"{context.timeout * context.random.choice((0.002, 0.02, 0.2)):.4f}"
+    return [Step(context.time(), "busy", (context.node(), turn, context.span()))]
 
 
-def _aftershock(ground: Ground) -> list[Step]:
-    """A node dies under load and loss, and another fails while the survivors recover."""
-    draw = ground.random
-    at = round(ground.time() + 0.1, 4)
-    recovery = at + ground.timeout + ground.consensus
+def _fault_during_recovery(context: PlanContext) -> list[Step]:
+    """Crash a node under load and packet loss, and inject a second fault while the survivors recover."""
+    draw = context.random
+    at = round(context.time() + 0.1, 4)
+    recovery = at + context.timeout + context.consensus
     second = draw.choice(("pause", "crash", "loss"))
     last = {
-        "pause": (ground.node(), f"{2 * ground.timeout:.4f}"),
-        "crash": (ground.node(),),
-        "loss": ("1.0", f"{1.5 * ground.timeout:.4f}"),
+        "pause": (context.node(), f"{2 * context.timeout:.4f}"),
+        "crash": (context.node(),),
+        "loss": ("1.0", f"{1.5 * context.timeout:.4f}"),
     }[second]
     return [
         Step(round(at - 0.06, 4), "loss", ("0.3", "0.07")),
         *(
             Step(round(at - 0.05, 4), "raw", (str(n), "20", "300", draw.choice(("agreed", "safe"))))
-            for n in ground.nodes
+            for n in context.nodes
         ),
-        Step(at, "crash", (ground.node(),)),
+        Step(at, "crash", (context.node(),)),
         Step(round(recovery + draw.uniform(0.0, 0.08), 4), second, last),
     ]
 
 
-def _rift(ground: Ground) -> list[Step]:
-    """All send at once, and in the midst of it the network splits, or a node dies or goes deaf."""
-    draw = ground.random
-    at = round(ground.time() + 0.1, 4)
+def _fault_under_load(context: PlanContext) -> list[Step]:
+    """Make all nodes send, and meanwhile partition the network, crash a node or cut a link."""
+    draw = context.random
+    at = round(context.time() + 0.1, 4)
     load = [
         Step(
             round(at - draw.uniform(0.0, 0.03), 4),
             "raw",
             (str(n), str(draw.choice((5, 20, 40))), str(draw.choice((60, 300, 1300, 5000))), guarantee),
         )
-        for n in ground.nodes
+        for n in context.nodes
         for guarantee in ("agreed", "safe")
     ]
     kind = draw.choice(("partition", "partition", "crash", "cut"))
     if kind == "partition":
-        return [*load, *_partition_at(ground, at)]
-    last = (ground.node(),) if kind == "crash" else (*_link(ground), ground.span())
+        return [*load, *_partition_at(context, at)]
+    last = (context.node(),) if kind == "crash" else (*_link(context), context.span())
     return [*load, Step(at, kind, last)]
 
 
-def _link(ground: Ground) -> tuple[str, str]:
-    a, b = ground.random.sample(ground.nodes, 2) if len(ground.nodes) > 1 else ground.nodes * 2
+def _link(context: PlanContext) -> tuple[str, str]:
+    a, b = context.random.sample(context.nodes, 2) if len(context.nodes) > 1 else context.nodes * 2
     return str(a), str(b)
 
 
-def _cut(ground: Ground) -> list[Step]:
-    return [Step(ground.time(), "cut", (*_link(ground), ground.span()))]
+def _cut(context: PlanContext) -> list[Step]:
+    return [Step(context.time(), "cut", (*_link(context), context.span()))]
 
 
-def _lossy(ground: Ground) -> list[Step]:
-    return [Step(ground.time(), "lossy", (*_link(ground), ground.chance(0.1, 0.5, 0.9), ground.span()))]
+def _lossy(context: PlanContext) -> list[Step]:
+    return [Step(context.time(), "lossy", (*_link(context), context.chance(0.1, 0.5, 0.9), context.span()))]
 
 
-def _partition(ground: Ground) -> list[Step]:
-    return _partition_at(ground, None)
+def _partition(context: PlanContext) -> list[Step]:
+    return _partition_at(context, None)
 
 
-def _partition_at(ground: Ground, at: float | None) -> list[Step]:
-    draw = ground.random
-    side = {n: draw.randrange(3 if draw.random() < 0.2 else 2) for n in ground.nodes}
+def _partition_at(context: PlanContext, at: float | None) -> list[Step]:
+    draw = context.random
+    side = {n: draw.randrange(3 if draw.random() < 0.2 else 2) for n in context.nodes}
     sides = "/".join(
-        ",".join(str(n) for n in ground.nodes if side[n] == s) for s in sorted(set(side.values()))
+        ",".join(str(n) for n in context.nodes if side[n] == s) for s in sorted(set(side.values()))
     )
     if at is None:
-        at = ground.time()
-    steps = [Step(at, "partition", (sides, ground.span()))]
-    if draw.random() < 0.3:  # comes and goes
-        steps.append(Step(round(at + 1.5 * ground.timeout, 4), "partition", (sides, ground.span())))
+        at = context.time()
+    steps = [Step(at, "partition", (sides, context.span()))]
+    if draw.random() < 0.3:  # a flapping partition
+        steps.append(Step(round(at + 1.5 * context.timeout, 4), "partition", (sides, context.span())))
     return steps
 
 
-def _parting(ground: Ground) -> list[Step]:
-    """One partition after the other, most of them as long as it takes to form the rings and work in them."""
-    draw, at = ground.random, round(ground.random.uniform(0.1, 0.5) * ground.heal, 4)
-    formed = ground.timeout + ground.consensus
+def _repeated_partitions(context: PlanContext) -> list[Step]:
+    """Draw consecutive partitions, most of them long enough for rings to form and serve clients."""
+    draw, at = context.random, round(context.random.uniform(0.1, 0.5) * context.heal, 4)
+    formed = context.timeout + context.consensus
     steps = []
     for _ in range(draw.randint(2, 6)):
-        sides = draw.choice((2, 2, len(ground.nodes)))
-        side = {n: draw.randrange(sides) for n in ground.nodes}
+        sides = draw.choice((2, 2, len(context.nodes)))
+        side = {n: draw.randrange(sides) for n in context.nodes}
         parts = "/".join(
-            ",".join(str(n) for n in ground.nodes if side[n] == s) for s in sorted(set(side.values()))
+            ",".join(str(n) for n in context.nodes if side[n] == s) for s in sorted(set(side.values()))
         )
         span = round(formed * draw.choice((0.7, 1.5, 1.5, 2.5)), 4)
         steps.append(Step(at, "partition", (parts, f"{span:.4f}")))
@@ -434,62 +433,62 @@ def _parting(ground: Ground) -> list[Step]:
     return steps
 
 
-def _reunion(ground: Ground) -> list[Step]:
-    return draw_reunion(ground.random, ground.nodes, ground.time(), ground.timeout, ground.consensus)
+def _staged_heal(context: PlanContext) -> list[Step]:
+    return draw_staged_heal(context.random, context.nodes, context.time(), context.timeout, context.consensus)
 
 
-def _everywhere(verb: str, *choices: float) -> Callable[[Ground], list[Step]]:
-    def steps(ground: Ground) -> list[Step]:
-        return [Step(ground.time(), verb, (ground.chance(*choices), ground.span()))]
+def _everywhere(verb: str, *choices: float) -> Callable[[PlanContext], list[Step]]:
+    def steps(context: PlanContext) -> list[Step]:
+        return [Step(context.time(), verb, (context.chance(*choices), context.span()))]
 
     return steps
 
 
-def _replay(ground: Ground) -> list[Step]:
-    count = ground.random.choice((1, 5, 50))
-    return [Step(ground.time(), "replay", (str(count), ground.node()))]
+def _replay(context: PlanContext) -> list[Step]:
+    count = context.random.choice((1, 5, 50))
+    return [Step(context.time(), "replay", (str(count), context.node()))]
 
 
-def _reload(ground: Ground) -> list[Step]:
-    """New files on all nodes, now and then a broken one, and an order or two to reload them."""
-    draw, at = ground.random, ground.time()
-    factor = ground.chance(1.0, 0.8, 0.5)
-    steps = [Step(at, "configure", (str(node), factor)) for node in ground.nodes]
+def _reload(context: PlanContext) -> list[Step]:
+    """Rewrite all configuration files, occasionally with an invalid one, and reload once or twice."""
+    draw, at = context.random, context.time()
+    factor = context.chance(1.0, 0.8, 0.5)
+    steps = [Step(at, "configure", (str(node), factor)) for node in context.nodes]
     if draw.random() < 0.2:
-        steps.append(Step(at, "configure", (ground.node(), "0")))
+        steps.append(Step(at, "configure", (context.node(), "0")))
     for _ in range(draw.choice((1, 1, 2))):
-        steps.append(Step(round(at + draw.uniform(0.001, 0.05), 4), "reload", (ground.node(),)))
+        steps.append(Step(round(at + draw.uniform(0.001, 0.05), 4), "reload", (context.node(),)))
     return steps
 
 
-def _clock(ground: Ground) -> list[Step]:
-    """Somebody sets it: by a little, or as far as a wrong time zone."""
-    step = f"{ground.timeout * ground.random.choice((-1.0, -0.1, 0.1, 1.0)):.4f}"
-    return [Step(ground.time(), "clock", (ground.node(), ground.random.choice((step, step, "3600"))))]
+def _clock(context: PlanContext) -> list[Step]:
+    """Step a node's wall clock, slightly or by an hour."""
+    step = f"{context.timeout * context.random.choice((-1.0, -0.1, 0.1, 1.0)):.4f}"
+    return [Step(context.time(), "clock", (context.node(), context.random.choice((step, step, "3600"))))]
 
 
-_FAULTS: dict[str, Callable[[Ground], list[Step]]] = {
-    "crash": _death("crash"),
-    "lose": _death("lose"),
-    "unplug": _death("unplug"),
+_FAULTS: dict[str, Callable[[PlanContext], list[Step]]] = {
+    "crash": _stop_and_restart("crash"),
+    "lose": _stop_and_restart("lose"),
+    "unplug": _stop_and_restart("unplug"),
     "outage": _outage,
     "stall": _disk("stall"),
     "full": _disk("full"),
     "rot": _rot,
-    "leave": _death("leave"),
+    "leave": _stop_and_restart("leave"),
     "pause": _pause,
-    "stranded": _stranded,
-    "alone": _alone,
+    "stranded": _pause_and_isolate,
+    "alone": _isolate,
     "unvoted": _unvoted,
     "slow": _slow,
     "busy": _busy,
     "cut": _cut,
     "lossy": _lossy,
     "partition": _partition,
-    "parting": _parting,
-    "reunion": _reunion,
-    "aftershock": _aftershock,
-    "rift": _rift,
+    "parting": _repeated_partitions,
+    "reunion": _staged_heal,
+    "aftershock": _fault_during_recovery,
+    "rift": _fault_under_load,
     "loss": _everywhere("loss", 0.01, 0.05, 0.3),
     "duplicate": _everywhere("duplicate", 0.05, 0.5),
     "corrupt": _everywhere("corrupt", 0.01, 0.1),
@@ -500,29 +499,29 @@ _FAULTS: dict[str, Callable[[Ground], list[Step]]] = {
 }
 
 
-# Work.
+# Workload.
 
 
-def _work(ground: Ground, *, safe: bool = False) -> list[Step]:
-    """Programs that connect, join, send and go; and messages for Totem itself."""
-    draw = ground.random
+def _work(context: PlanContext, *, safe: bool = False) -> list[Step]:
+    """Draw the CPG clients, and the messages that are submitted directly to Totem."""
+    draw = context.random
     steps: list[Step] = []
-    end = ground.heal * 1.02
+    end = context.heal * 1.02
     pid = 1000
-    for node in ground.nodes:
+    for node in context.nodes:
         for _ in range(draw.choice((0, 1, 1, 2))):
             pid += 1
-            steps.extend(_program(ground, str(node), str(pid), end))
+            steps.extend(_program(context, str(node), str(pid), end))
     for _ in range(draw.randrange(4) + (25 if safe else 0)):
         size, count = _amount(draw)
         guarantee = "safe" if safe else draw.choice(("agreed", "safe"))
-        arguments = (ground.node(), str(count), str(size), guarantee)
+        arguments = (context.node(), str(count), str(size), guarantee)
         steps.append(Step(round(draw.uniform(0, end), 4), "raw", arguments))
     return steps
 
 
-def _program(ground: Ground, node: str, pid: str, end: float) -> list[Step]:
-    draw = ground.random
+def _program(context: PlanContext, node: str, pid: str, end: float) -> list[Step]:
+    draw = context.random
     begin = round(draw.uniform(0, end) * draw.random(), 4)
     steps = [
         Step(begin, "connect", (node, pid)),
@@ -536,7 +535,7 @@ def _program(ground: Ground, node: str, pid: str, end: float) -> list[Step]:
         steps.append(Step(round(draw.uniform(begin, end), 4), verb, (node, pid, str(count), str(size))))
     if draw.random() < 0.3:
         steps.append(_mix(draw, node, pid, draw.uniform(begin, end)))
-    steps.extend(draw_trouble(draw, node, pid, begin, ground.timeout))
+    steps.extend(draw_callback_fault(draw, node, pid, begin, context.timeout))
     if draw.random() < 0.3:
         verb = draw.choice(("quit", "exit"))
         steps.append(Step(round(draw.uniform(begin, end), 4), verb, (node, pid)))
@@ -544,7 +543,7 @@ def _program(ground: Ground, node: str, pid: str, end: float) -> list[Step]:
 
 
 def _amount(draw: random.Random) -> tuple[int, int]:
-    """(size, count): small ones by the dozen, long ones one by one."""
+    """Draw (size, count) of a burst: many small messages or a few large ones."""
     size = draw.choice((10, 10, 60, 300, 1300, 1500, 5000, 40000))
     most = max(1, 30000 // (size + 300))
     return size, draw.randrange(1, min(most, 40) + 1)

@@ -1,4 +1,4 @@
-"""What a deliberate fault is, and a list of them."""
+"""The types for mutations, which are bugs planted on purpose to test the checkers."""
 
 from __future__ import annotations
 
@@ -8,19 +8,19 @@ from typing import Any, NamedTuple
 
 
 class Mutation(NamedTuple):
-    """One fault."""
+    """A planted bug."""
 
     text: str
-    """What is wrong."""
+    """A description of the bug."""
     apply: Callable[[], AbstractContextManager[None]]
     caught_by: tuple[str, ...]
-    """Properties of which one has to be violated."""
+    """The properties that can detect the bug. At least one must be violated."""
     profile: str
-    """Of plans that show it most often."""
+    """The profile whose plans expose the bug most often."""
 
 
 Patches = list[tuple[Any, str, Any]]
-"""(where, name, what to put there instead)"""
+"""Attribute patches, each as (object, attribute name, replacement)."""
 
 
 @contextmanager
@@ -36,17 +36,17 @@ def _patched(patches: Patches) -> Iterator[None]:
 
 
 class Mutations(dict[str, Mutation]):
-    """Faults by name."""
+    """A registry of mutations by name."""
 
     def __init__(self, profile: str = "mixed") -> None:
-        """profile: see Mutation."""
+        """Create a registry whose mutations use `profile` by default."""
         super().__init__()
         self._profile = profile
 
     def add(
         self, name: str, text: str, *caught_by: str, profile: str = ""
     ) -> Callable[[Callable[[], Patches]], None]:
-        """Put what the decorated function says into the list.  caught_by, profile: see Mutation."""
+        """Register a mutation whose patches the decorated function returns."""
 
         def register(patches: Callable[[], Patches]) -> None:
             self[name] = Mutation(text, lambda: _patched(patches()), caught_by, profile or self._profile)

@@ -1,8 +1,8 @@
-"""The plan of a run: everything that happens to the cluster from outside, as data.
+"""The plan of a run: all external inputs of the cluster, as data.
 
-A plan is made from a seed (`aisexec.sim.plans.faults`), read from a file, or cut down by the shrinker; the
-same plan and version of aisexec give the same run to the last byte.  It is written one step a line, times
-in virtual seconds, so that people can read, edit and share it:
+A plan is generated from a seed (`aisexec.sim.plans.faults`), read from a file, or produced by the shrinker.
+The same plan and version of aisexec always give the same run. The text form has one step per line, with times
+in virtual seconds:
 
     seed 17
     nodes 1 2 3
@@ -10,7 +10,7 @@ in virtual seconds, so that people can read, edit and share it:
     keys msg.partition=wait
     heal 9.5
     0.512 crash 2
-    1.004 partition 1,2/3
+    1.004 partition 1,2/3 2.0
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from aisexec.sim.services.amf.cluster import EDITIONS
 from aisexec.sim.services.registry import SERVICES
 
 PLAN_STEPS_MAX = 100_000
-"""Steps of one plan."""
+"""The limit of steps in one plan."""
 
 NODES_MAX = 128
-"""Simulated nodes."""
+"""The limit of simulated nodes."""
 
 
 class PlanError(ValueError):
-    """A plan's text cannot be used; says in which line and why."""
+    """A plan is invalid. The message names the line and the reason."""
 
 
 SERVICE_VERBS: dict[str, str] = {
@@ -38,141 +38,141 @@ SERVICE_VERBS: dict[str, str] = {
     for name, service in SERVICES.items()
     for verb, usage in service.program.verbs.items()
 }
-"""What programs do that use another service than cpg."""
+"""The usage text of each verb for clients of the services other than CPG."""
 
 VERBS: dict[str, tuple[int, str]] = {
     # faults
-    "crash": (1, "NODE: it is gone at once; its disk stays"),
-    "lose": (1, "NODE: it is gone at once, and its state directory with it"),
-    "unplug": (1, "NODE: it loses power; what its disk had not synced is there, or a part of it, or nothing"),
-    "stall": (2, "NODE SECONDS: its disk syncs nothing for so long"),
-    "full": (2, "NODE SECONDS: its disk has no room for new files for so long"),
-    "rot": (1, "NODE: some of what its disk had synced changes"),
-    "start": (1, "NODE: a node that was gone comes back"),
-    "leave": (1, "NODE: a planned stop"),
-    "stop": (2, "NODE SECONDS: a planned stop; what it has started takes SECONDS to end"),
-    "unvoted": (2, "NODE SECONDS: its quorum device does not reach the arbiter"),
-    "pause": (2, "NODE SECONDS: it stops and goes on later, with old timers and what its sockets kept"),
-    "slow": (3, "NODE DELAY SECONDS: for so long everything it receives is late by DELAY"),
-    "busy": (3, "NODE TURN SECONDS: for so long it looks at its sockets and timers every TURN seconds only"),
-    "cut": (3, "FROM TO SECONDS: nothing gets through in this direction"),
-    "partition": (2, "1,2/3,4 SECONDS: nothing between the sides"),
-    "loss": (2, "PROBABILITY SECONDS: frames are lost everywhere"),
-    "lossy": (4, "FROM TO PROBABILITY SECONDS: frames are lost in this direction"),
+    "crash": (1, "NODE: kill the daemon; its disk is kept"),
+    "lose": (1, "NODE: kill the daemon and delete its state directory"),
+    "unplug": (1, "NODE: cut the power; unsynced writes are kept, torn or lost"),
+    "stall": (2, "NODE SECONDS: block all disk syncs"),
+    "full": (2, "NODE SECONDS: fill the disk, so that no file can be created"),
+    "rot": (1, "NODE: corrupt data that was already synced"),
+    "start": (1, "NODE: start or restart the node"),
+    "leave": (1, "NODE: shut the daemon down cleanly"),
+    "stop": (2, "NODE SECONDS: shut down cleanly; the node's programs take SECONDS to stop"),
+    "unvoted": (2, "NODE SECONDS: disconnect the node's quorum device from the arbiter"),
+    "pause": (2, "NODE SECONDS: suspend the daemon; it resumes with expired timers and queued frames"),
+    "slow": (3, "NODE DELAY SECONDS: delay every frame to the node by DELAY"),
+    "busy": (3, "NODE TURN SECONDS: let the daemon poll its sockets and timers only every TURN seconds"),
+    "cut": (3, "FROM TO SECONDS: drop all frames in this direction"),
+    "partition": (2, "1,2/3,4 SECONDS: drop all frames between the sides"),
+    "loss": (2, "PROBABILITY SECONDS: drop frames on all links"),
+    "lossy": (4, "FROM TO PROBABILITY SECONDS: drop frames in this direction"),
     "duplicate": (2, "PROBABILITY SECONDS"),
-    "corrupt": (2, "PROBABILITY SECONDS: a bit of the frame is changed or its end cut off"),
-    "jitter": (2, "DELAY SECONDS: a random delay up to DELAY, so that frames overtake each other"),
-    "replay": (2, "COUNT NODE: old frames, picked at random, arrive once more at the node"),
-    "die": (3, "NODE PID COUNT: the program dies in its COUNTth callback from now on, before it answers"),
-    "hang": (4, "NODE PID COUNT SECONDS: the program hangs in its COUNTth callback from now on"),
-    "lag": (4, "NODE PID DELAY SECONDS: for so long each callback takes the program DELAY"),
-    "clock": (2, "NODE STEP: somebody sets its clock on the wall forward by STEP seconds, or back"),
+    "corrupt": (2, "PROBABILITY SECONDS: flip a bit in frames or truncate them"),
+    "jitter": (2, "DELAY SECONDS: delay frames randomly by up to DELAY, which reorders them"),
+    "replay": (2, "COUNT NODE: deliver randomly chosen old frames to the node again"),
+    "die": (3, "NODE PID COUNT: kill the client in its COUNTth next callback, before it responds"),
+    "hang": (4, "NODE PID COUNT SECONDS: hang the client in its COUNTth next callback"),
+    "lag": (4, "NODE PID DELAY SECONDS: make each callback of the client take DELAY"),
+    "clock": (2, "NODE STEP: step the wall clock by STEP seconds, which may be negative"),
     # configuration
-    "configure": (2, "NODE FACTOR: its file gets FACTOR (to 1) times the plan's timeouts; 0 breaks the file"),
-    "edit": (2, f"NODE EDITION: it gets another amf.conf: {', '.join(EDITIONS)}"),
-    "reload": (1, "NODE: it is told to reload the configuration of all nodes"),
-    "rekey": (1, "NODE: all nodes get another key file, and it is told to reload; with network knet=1 only"),
+    "configure": (2, "NODE FACTOR: scale the timeouts in the node's file (0.2 to 1); 0 makes it invalid"),
+    "edit": (2, f"NODE EDITION: replace the node's amf.conf with one of {', '.join(EDITIONS)}"),
+    "reload": (1, "NODE: request a cluster-wide reload on the node"),
+    "rekey": (1, "NODE: replace the key file on all nodes and reload; needs network knet=1"),
     # work
-    "connect": (2, "NODE PID: a program connects to cpg"),
+    "connect": (2, "NODE PID: connect a CPG client"),
     "join": (3, "NODE PID GROUP"),
     "quit": (2, "NODE PID: cpg_leave"),
-    "exit": (2, "NODE PID: the program dies"),
-    "send": (4, "NODE PID COUNT SIZE: multicasts of SIZE bytes to its group"),
-    "flood": (4, "NODE PID COUNT SIZE: the same, from a thread that does not wait for its callbacks"),
-    "mix": (4, "NODE PID COUNT SIZE: multicasts of any size from 1 byte to SIZE, one behind the other"),
-    "pieces": (4, "NODE PID COUNT SIZE: one multicast of COUNT fragments of SIZE bytes"),
-    "raw": (4, "NODE COUNT SIZE agreed|safe: messages handed to Totem itself, without cpg"),
-    "use": (3, f"NODE PID SERVICE: a program connects to one of {', '.join(SERVICES)}"),
+    "exit": (2, "NODE PID: kill the client"),
+    "send": (4, "NODE PID COUNT SIZE: multicast COUNT messages of SIZE bytes to the client's group"),
+    "flood": (4, "NODE PID COUNT SIZE: like send, from a thread that does not wait for callbacks"),
+    "mix": (4, "NODE PID COUNT SIZE: multicast COUNT messages of random sizes up to SIZE"),
+    "pieces": (4, "NODE PID COUNT SIZE: multicast one message in COUNT fragments of SIZE bytes"),
+    "raw": (4, "NODE COUNT SIZE agreed|safe: submit messages directly to Totem, bypassing CPG"),
+    "use": (3, f"NODE PID SERVICE: connect a client to one of {', '.join(SERVICES)}"),
     **{verb: (len(usage.partition(":")[0].split()), usage) for verb, usage in SERVICE_VERBS.items()},
 }
 
 
 def parameters(verb: str) -> tuple[str, ...]:
-    """What the arguments of a step are, in the words of VERBS: ("NODE", "SECONDS")."""
+    """Return the parameter names of a verb, such as ("NODE", "SECONDS")."""
     return tuple(VERBS[verb][1].partition(":")[0].split())
 
 
 def check_argument(name: str, word: str) -> None:
-    """Can it be meant by an argument of this name?  Raises ValueError."""
+    """Raise ValueError if `word` is not valid for the parameter `name`."""
     if name in ("COUNT", "SIZE", "OFFSET") and int(word) < 0:
-        raise ValueError(f"{name} is less than 0")
+        raise ValueError(f"{name} must not be negative")
     if name == "TIME" and word != "end" and float(word) < 0:
-        raise ValueError(f"{name} is less than 0")
+        raise ValueError(f"{name} must not be negative")
     if name == "MODE" and word not in ("current", "changes", "only"):
-        raise ValueError("a mode is current, changes or only")
+        raise ValueError("MODE must be current, changes or only")
     if name == "MEMBER":
         int(word)
     if name == "GUARANTEE" and word not in ("agreed", "safe"):
-        raise ValueError("a guarantee is agreed or safe")
+        raise ValueError("the guarantee must be agreed or safe")
 
 
 def lifetime(step: Step) -> float:
-    """Seconds for which what it makes is to last; 0 when that is for ever, or no matter of time."""
+    """Return the retention time that a step sets, in seconds, or 0 if it is unlimited or there is none."""
     pairs = zip(parameters(step.verb), step.arguments, strict=True)
     return max((float(word) for name, word in pairs if name == "TIME" and word != "end"), default=0.0)
 
 
 @dataclass(frozen=True)
 class NetworkProfile:
-    """What the network is like all the time. Seconds and probabilities."""
+    """The network's permanent characteristics, in seconds and probabilities."""
 
     latency: float = 0.0002
-    """The least a frame takes."""
+    """The minimum delay of a frame."""
     spread: float = 0.0002
-    """A random addition up to this."""
+    """The maximum random delay added to `latency`."""
     tail: float = 0.0
-    """Probability of a frame that takes up to 50 times `spread` longer."""
+    """The probability that a frame is further delayed by up to 50 times `spread`."""
     loss: float = 0.0
     duplicate: float = 0.0
     corrupt: float = 0.0
     checksum: float = 1.0
-    """1: changed frames are found out and dropped, as by UDP's checksum; 0: they arrive."""
+    """1 if corrupted frames are dropped, as by the UDP checksum; 0 if they are delivered."""
     sealed: float = 0.0
-    """1: nodes authenticate their frames, and refuse changed and old ones."""
+    """1 if nodes authenticate frames, and so reject corrupted and replayed ones."""
     knet: float = 0.0
-    """1: nodes have two links, of which one fails now and then."""
+    """1 if nodes use knet with two links, one of which fails at random."""
     drift: float = 0.0
-    """Clocks run faster or slower by up to this fraction."""
+    """The maximum fraction by which a node's clock runs fast or slow."""
 
 
 @dataclass(frozen=True)
 class Votes:
-    """Section quorum of corosync.conf, 1: yes."""
+    """The quorum section of corosync.conf. 1 means yes."""
 
     provider: float = 1.0
-    """0: none, so every part of the cluster goes on by itself."""
+    """0 if there is no quorum provider, so that every partition keeps running."""
     two_node: float = 0.0
     wait_for_all: float = 0.0
     device: float = 0.0
-    """A quorum device has a vote, too."""
+    """1 if a quorum device has an additional vote."""
     takeover: float = 0.0
-    """`two_node_takeover: yes` for locks and services."""
+    """1 sets `two_node_takeover: yes` for locks and services."""
 
 
 @dataclass(frozen=True)
 class Plan:
-    """See the module's description."""
+    """The cluster, network and steps of one run."""
 
     seed: int
     nodes: tuple[int, ...]
     network: NetworkProfile = NetworkProfile()
     timeouts: dict[str, float] = field(default_factory=dict)
-    """Members of aisexec.totem.settings.Settings that differ from the simulator's defaults."""
+    """The fields of aisexec.totem.settings.Settings that differ from the simulator's defaults."""
     votes: Votes | None = None
-    """None: one for each node, and half of the seeds wait for all."""
+    """The quorum configuration. None gives each node one vote, with wait_for_all on odd seeds."""
     keys: dict[str, str] = field(default_factory=dict)
-    """Of the services' configuration, those that are not to be what the seed says."""
+    """Service configuration keys that override those chosen by the seed."""
     heal: float = 10.0
-    """When all faults are taken back, seconds."""
+    """The time at which all faults are removed, in seconds."""
     steps: tuple[Step, ...] = ()
-    """In order of time."""
+    """The steps, sorted by time."""
 
     def with_steps(self, steps: Iterable[Step]) -> Plan:
-        """The same run with other steps."""
+        """Return a copy of the plan with other steps."""
         return replace(self, steps=tuple(steps))
 
     def text(self) -> str:
-        """As a file that parse() reads back."""
+        """Return the plan in the text form that parse() reads."""
         lines = [f"seed {self.seed}", "nodes " + " ".join(map(str, self.nodes))]
         default = NetworkProfile()
         values = {f.name: getattr(self.network, f.name) for f in fields(NetworkProfile)}
@@ -191,10 +191,7 @@ class Plan:
 
 
 def parse(text: str) -> Plan:
-    """Read what Plan.text() writes; empty lines and those that begin with # are skipped.
-
-    Raises PlanError.
-    """
+    """Parse the text form of a plan, skipping empty lines and # comments. Raises PlanError."""
     head: dict[str, list[str]] = {}
     steps: list[Step] = []
     for number, line in enumerate(text.splitlines(), 1):
@@ -213,7 +210,7 @@ def parse(text: str) -> Plan:
     try:
         return _from_head(head, steps)
     except (ValueError, KeyError, IndexError, TypeError) as error:
-        raise PlanError(f"the plan's head cannot be used: {error}") from None
+        raise PlanError(f"invalid plan header: {error}") from None
 
 
 def _from_head(head: dict[str, list[str]], steps: list[Step]) -> Plan:
@@ -223,10 +220,10 @@ def _from_head(head: dict[str, list[str]], steps: list[Step]) -> Plan:
     known = {f.name for f in fields(NetworkProfile)}
     network = _pairs(head.get("network", []))
     if set(network) - known:
-        raise ValueError(f"network knows {', '.join(sorted(known))}")
+        raise ValueError(f"unknown network setting; choose from {', '.join(sorted(known))}")
     votes = {"provider": 0.0, **_pairs(head["quorum"])} if "quorum" in head else None
     if votes is not None and set(votes) - vars(Votes()).keys():
-        raise ValueError(f"quorum knows {', '.join(vars(Votes()))}")
+        raise ValueError(f"unknown quorum setting; choose from {', '.join(vars(Votes()))}")
     return Plan(
         seed=int(head["seed"][0]),
         nodes=nodes,
@@ -246,7 +243,7 @@ def _pairs(words: list[str]) -> dict[str, float]:
 def _step(words: list[str]) -> Step:
     at = float(words[0])
     if len(words) < 2 or words[1] not in VERBS:
-        raise ValueError(f"no such step; there are {', '.join(VERBS)}")
+        raise ValueError(f"unknown step; choose from {', '.join(VERBS)}")
     count, usage = VERBS[words[1]]
     if len(words) - 2 != count:
         raise ValueError(f"{words[1]} takes {usage}")

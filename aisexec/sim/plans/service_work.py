@@ -1,6 +1,6 @@
-"""Work for the services besides cpg, from seeds: programs that come, do what they can do, and go.
+"""Generates the workload of the services other than CPG.
 
-It is drawn from a source of its own: all else in a plan is as it would be without it.
+It uses its own random sources, so it does not affect the rest of a plan.
 """
 
 from __future__ import annotations
@@ -8,21 +8,21 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Mapping, Sequence
 
+from aisexec.sim.plans.callback_faults import draw_callback_fault
 from aisexec.sim.plans.step import NAMES, Step, Times, Worker
-from aisexec.sim.plans.troubles import draw_trouble
 from aisexec.sim.services.ckpt.work import draw_durable_checkpoints, draw_last_writes, draw_same_checkpoints
 from aisexec.sim.services.msg.work import draw_durable_queues, draw_same_queues
 from aisexec.sim.services.registry import SERVICES
 
 MIXED_CHANCE = 0.25
-"""Of a plan with any faults to have such work too: it is what makes runs longer."""
+"""The probability that a general profile includes a service workload, which makes the run longer."""
 
 
 MIXED = ("evs", "clm", "ckpt", "evt", "quorum")
-"""Services of which other profiles have some work ..."""
+"""The services from which a general profile chooses with MIXED_CHANCE."""
 LATER_CHANCE = 0.1
 LATER = ("msg", "lck")
-"""... and those that came later: of plans without any, so that all others stay as they were."""
+"""The services from which it otherwise chooses with LATER_CHANCE, using a separate random source."""
 
 OWN_WORK: Mapping[str, Callable[[random.Random, Sequence[int], Times], list[Step]]] = {
     "merges": draw_same_checkpoints,
@@ -30,24 +30,24 @@ OWN_WORK: Mapping[str, Callable[[random.Random, Sequence[int], Times], list[Step
     "queues": draw_durable_queues,
     "reunions": draw_same_queues,
 }
-"""By profile."""
+"""The workload generators of profiles that have their own."""
 
-COMPANY_CHANCE = 0.1
-"""Of a plan for one service to have programs with queues, too; with AMF also of having some with locks."""
+SECOND_SERVICE_CHANCE = 0.1
+"""The probability that a single-service plan also has queue clients, and an AMF plan lock clients."""
 
-ALONE_CHANCE = 0.3
-"""Of a plan for one service to have nothing but scenes, if any are drawn."""
+SCENARIOS_ONLY_CHANCE = 0.3
+"""The probability that a single-service plan consists only of scripted scenarios, if any are drawn."""
 
 WRITERS_MAX = 3
-"""Of a plan, that write just when the power goes."""
+"""The limit of clients in a plan that write just before a power cut."""
 
 
 def service_work(seed: int, nodes: Sequence[int], times: Times, profile: str) -> list[Step]:
-    """The programs of a plan. profile: one of SERVICES has much of its work, others a little of any."""
+    """Draw the clients of a plan. A service's own profile gets many, other profiles a few of any service."""
     draw = random.Random(f"services {seed}")
     if profile in OWN_WORK:
         steps = OWN_WORK[profile](draw, nodes, times)
-        return steps + _troubles(draw, steps, times)
+        return steps + _callback_faults(draw, steps, times)
     if profile in SERVICES:
         chosen, most = (profile,), 3
     elif draw.random() < MIXED_CHANCE:
@@ -59,42 +59,48 @@ def service_work(seed: int, nodes: Sequence[int], times: Times, profile: str) ->
     steps = _programs(draw, nodes, times, chosen, most, 5000)
     if profile in SERVICES:
         scenes = SERVICES[profile].draw_scenes(draw, nodes, times)
-        steps += scenes + _troubles(draw, scenes, times)
+        steps += scenes + _callback_faults(draw, scenes, times)
     return steps
 
 
-def scenes_alone(seed: int, nodes: Sequence[int], times: Times, profile: str) -> list[Step]:
-    """All that happens in some plans: among many faults a scene seldom takes its course."""
+def scenarios_only(seed: int, nodes: Sequence[int], times: Times, profile: str) -> list[Step]:
+    """Draw the scenarios of a plan without other faults, which would usually disrupt them."""
     draw = random.Random(f"scenes {seed}")
-    if profile not in SERVICES or draw.random() >= ALONE_CHANCE:
+    if profile not in SERVICES or draw.random() >= SCENARIOS_ONLY_CHANCE:
         return []
     return SERVICES[profile].draw_scenes(draw, nodes, times)
 
 
-def company(seed: int, nodes: Sequence[int], times: Times, profile: str) -> list[Step]:
-    """Programs of a second service, in profiles that are for one."""
+def second_service_work(seed: int, nodes: Sequence[int], times: Times, profile: str) -> list[Step]:
+    """Draw clients of a second service for a single-service profile."""
     draw = random.Random(f"company {seed}")
     steps: list[Step] = []
-    if profile in (*SERVICES, "merges", "power") and profile != "msg" and draw.random() < COMPANY_CHANCE:
+    if (
+        profile in (*SERVICES, "merges", "power")
+        and profile != "msg"
+        and draw.random() < SECOND_SERVICE_CHANCE
+    ):
         steps += _programs(draw, nodes, times, ("msg",), 1, 8000)
-    if profile == "amf" and draw.random() < COMPANY_CHANCE:
+    if profile == "amf" and draw.random() < SECOND_SERVICE_CHANCE:
         steps += _programs(draw, nodes, times, ("lck",), 2, 8500)
     return steps
 
 
-def _troubles(draw: random.Random, steps: Sequence[Step], times: Times) -> list[Step]:
-    """Of the programs that these steps have."""
+def _callback_faults(draw: random.Random, steps: Sequence[Step], times: Times) -> list[Step]:
+    """Draw callback faults for the clients that the given steps create."""
     begun = [(step.arguments[0], step.arguments[1], step.at) for step in steps if step.verb == "use"]
-    return [step for node, pid, at in begun for step in draw_trouble(draw, node, pid, at, times.timeout)]
+    return [
+        step for node, pid, at in begun for step in draw_callback_fault(draw, node, pid, at, times.timeout)
+    ]
 
 
 def _programs(
     draw: random.Random, nodes: Sequence[int], times: Times, chosen: Sequence[str], most: int, pid: int
 ) -> list[Step]:
-    """On each node up to `most`, with the pids behind `pid`."""
+    """Draw up to `most` clients on each node, with pids above `pid`."""
     steps: list[Step] = []
     alone = draw.choice(nodes) if draw.random() < 0.5 else 0
-    """Node of the only programs that change anything: nothing of theirs may be lost in a merge."""
+    """The only node whose clients write, so that a merge must lose nothing; 0 if all write."""
     for node in nodes:
         for _ in range(draw.randint(1, most)):
             pid += 1
@@ -105,12 +111,12 @@ def _programs(
             steps.extend(SERVICES[service].draw_work(worker))
             if draw.random() < 0.2:
                 steps.append(worker.step("exit"))
-            steps.extend(draw_trouble(draw, worker.node, worker.pid, begin, times.timeout))
+            steps.extend(draw_callback_fault(draw, worker.node, worker.pid, begin, times.timeout))
     return steps
 
 
 def writers_at_outages(seed: int, nodes: Sequence[int], times: Times, steps: Sequence[Step]) -> list[Step]:
-    """At times that are drawn, a change is hardly ever under way when the power goes."""
+    """Draw writes just before power cuts, which randomly timed writes would hardly ever hit."""
     draw = random.Random(f"outages {seed}")
     cuts = sorted({step.at for step in steps if step.verb == "unplug"})
     chosen = enumerate(draw.sample(cuts, min(len(cuts), WRITERS_MAX)), 6901)
@@ -118,7 +124,7 @@ def writers_at_outages(seed: int, nodes: Sequence[int], times: Times, steps: Seq
 
 
 def early_programs(seed: int, steps: Sequence[Step]) -> list[Step]:
-    """Some are there before their node has started, and send to queues that others may have."""
+    """Draw clients that connect as their node starts and send to queues that other nodes may have."""
     if not any(step.verb == "use" and step.arguments[2] == "msg" for step in steps):
         return []
     draw = random.Random(f"early {seed}")

@@ -1,8 +1,8 @@
-"""Makes a failing plan as small as it will go (Zeller's delta debugging, ddmin).
+"""Shrinks a failing plan by delta debugging (Zeller's ddmin).
 
-A smaller plan counts only if it fails in the same way: the same property is violated, or the judged code
-raises the same kind of exception.  Steps go first, then whole nodes, then what the network is like, then
-the numbers; over and over until nothing more goes or the tries are used up.
+A smaller plan is accepted only if it violates the same property or raises the same type of exception. The
+shrinker removes steps, then nodes, then simplifies the network and the numbers, and repeats this until
+nothing changes or the run limit is reached.
 """
 
 from __future__ import annotations
@@ -15,35 +15,35 @@ from aisexec.sim.cluster.run import Result
 from aisexec.sim.plans.plan import NetworkProfile, Plan, Step, Votes, parameters
 
 TRIES_MAX = 600
-"""Runs that making one plan smaller may take."""
+"""The limit of runs for shrinking one plan."""
 
 FEWER = ("COUNT", "SIZE")
-"""Arguments that become whole numbers, down to 1."""
+"""Parameters that are shrunk as integers, down to 1."""
 
 SHORTER = ("SECONDS", "DELAY", "TURN")
-"""Arguments that become shorter times."""
+"""Parameters that are shrunk as durations."""
 
-MOMENT = 0.001
-"""Seconds; no time is made shorter than this."""
+DURATION_MIN = 0.001
+"""The shortest duration that the shrinker produces, in seconds."""
 
 TIME_DIGITS = (0, 1, 2, 3)
-"""Digits behind the point that times are rounded to, if the failure stays."""
+"""The numbers of decimal places to which the shrinker tries to round times."""
 
 
 def failure(result: Result) -> str:
-    """What two runs have in common that fail in the same way; empty when nothing is wrong."""
+    """Return the violated property or the exception type of a run, or "" if it passed."""
     if result.crash:
         return "crash " + result.crash.strip().splitlines()[-1].partition(":")[0]
     return result.violation.property if result.violation is not None else ""
 
 
 class Shrinker:
-    """Holds the smallest plan found so far in `plan`, also when it is interrupted."""
+    """Shrinks a plan. `plan` always holds the smallest failing plan so far, even after an interruption."""
 
     def __init__(
         self, plan: Plan, still_fails: Callable[[Plan], bool], *, tries_max: int = TRIES_MAX
     ) -> None:
-        """still_fails: is the plan run, does it fail as the first one did? It is not asked about `plan`."""
+        """Create a shrinker. `still_fails` runs a candidate and returns True if it fails as `plan` did."""
         self.plan = plan
         self.tries = 0
         self._still_fails = still_fails
@@ -52,16 +52,16 @@ class Shrinker:
 
     @property
     def exhausted(self) -> bool:
-        """All tries are used up; it might have become smaller."""
+        """True if the run limit is reached, so that the plan may not be minimal."""
         return self.tries >= self._tries_max
 
     def shrink(self) -> Plan:
-        """The smallest plan that could be found."""
+        """Return the smallest failing plan that can be found."""
         while not self.exhausted:
             before = self.plan
             self._fewer_steps()
             self._first_that_fails(_without_a_node)
-            self._first_that_fails(_simpler_surroundings)
+            self._first_that_fails(_simpler_environment)
             self._first_that_fails(_smaller_arguments)
             self._first_that_fails(_rounder_times)
             if self.plan == before:
@@ -69,7 +69,7 @@ class Shrinker:
         return self.plan
 
     def _accept(self, plan: Plan) -> bool:
-        """Try a plan and keep it if it fails. None is tried twice."""
+        """Try a plan and keep it if it fails. No plan is tried twice."""
         text = plan.text()
         if text in self._known or self.exhausted:
             return False
@@ -81,7 +81,7 @@ class Shrinker:
         return True
 
     def _fewer_steps(self) -> None:
-        """ddmin: leave out a half, a quarter ... down to single steps."""
+        """Remove half of the steps, then a quarter, and so on down to single steps (ddmin)."""
         parts = 2
         while len(self.plan.steps) > 1 and not self.exhausted:
             steps = self.plan.steps
@@ -96,13 +96,13 @@ class Shrinker:
                 parts = min(2 * parts, len(steps))
 
     def _first_that_fails(self, smaller: Callable[[Plan], Iterable[Plan]]) -> None:
-        """Take the first smaller plan that still fails, and look again from there."""
+        """Repeatedly accept the first candidate of `smaller` that still fails."""
         while any(self._accept(plan) for plan in smaller(self.plan)) and not self.exhausted:
             pass
 
 
 def _without_a_node(plan: Plan) -> Iterator[Plan]:
-    """The last ones first: the smallest number is the representative of most rings."""
+    """Yield the plan without each node, highest id first, since the lowest is usually the representative."""
     if len(plan.nodes) < 2:
         return
     for node in reversed(plan.nodes):
@@ -112,7 +112,7 @@ def _without_a_node(plan: Plan) -> Iterator[Plan]:
 
 
 def _forget(step: Step, node: int) -> Step | None:
-    """The step without a node; None when it was about that node."""
+    """Remove a node from a step. Return None if the step is meaningless without it."""
     word = str(node)
     names = parameters(step.verb)
     for name, argument in zip(names, step.arguments, strict=False):
@@ -125,8 +125,8 @@ def _forget(step: Step, node: int) -> Step | None:
     return step._replace(arguments=(text, *step.arguments[1:])) if "/" in text else None
 
 
-def _simpler_surroundings(plan: Plan) -> Iterator[Plan]:
-    """A good network, the usual timeouts, faults that are healed soon."""
+def _simpler_environment(plan: Plan) -> Iterator[Plan]:
+    """Yield variants with the default network, quorum settings or timeouts, or with earlier healing."""
     if plan.network != NetworkProfile():
         yield replace(plan, network=NetworkProfile())
     for name in (field.name for field in fields(NetworkProfile)):
@@ -148,7 +148,7 @@ def _simpler_surroundings(plan: Plan) -> Iterator[Plan]:
 
 
 def _smaller_arguments(plan: Plan) -> Iterator[Plan]:
-    """One number of one step at a time, the boldest change first."""
+    """Yield variants with one smaller argument in one step, largest reduction first."""
     for place, step in enumerate(plan.steps):
         names = parameters(step.verb)
         for at, (name, word) in enumerate(zip(names, step.arguments, strict=False)):
@@ -165,14 +165,14 @@ def _smaller(name: str, word: str) -> Iterator[str]:
     elif name in SHORTER:
         seconds = float(word)
         for shorter in (0.1, 0.5, 1.0, seconds / 2):
-            if MOMENT <= shorter < seconds:
+            if DURATION_MIN <= shorter < seconds:
                 yield f"{shorter:.4g}"
     elif name == "PROBABILITY" and float(word) < 1:
-        yield "1"  # the same each time
+        yield "1"  # makes the fault deterministic
 
 
 def _rounder_times(plan: Plan) -> Iterator[Plan]:
-    """All at once, then one by one; and nothing has to wait for the first step."""
+    """Yield variants that start at time 0, that round all times, and that round one time."""
     first = min((step.at for step in plan.steps), default=0.0)
     if first > 0:
         sooner = plan.with_steps(step._replace(at=round(step.at - first, 4)) for step in plan.steps)
@@ -195,14 +195,14 @@ def _sorted(steps: Iterable[Step]) -> tuple[Step, ...]:
     return tuple(sorted(steps, key=lambda step: step.at))
 
 
-def told(before: Plan, shrinker: Shrinker) -> str:
-    """What was reached, in one line."""
+def summary(before: Plan, shrinker: Shrinker) -> str:
+    """Return a one-line summary of the reduction."""
     after = shrinker.plan
     text = (
         f"from {_count(before.steps, 'step')} and {_count(before.nodes, 'node')} to "
         f"{_count(after.steps, 'step')} and {_count(after.nodes, 'node')} in {_count(shrinker.tries, 'run')}"
     )
-    return text + (", all that are allowed" if shrinker.exhausted else "")
+    return text + (" (run limit reached)" if shrinker.exhausted else "")
 
 
 def _count(things: Sequence[object] | int, name: str) -> str:

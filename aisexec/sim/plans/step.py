@@ -1,4 +1,4 @@
-"""One step of a plan, and a program whose steps are drawn."""
+"""The steps of a plan, and a helper for generating a client's steps."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import random
 from typing import NamedTuple
 
 NAMES = ("one", "two")
-"""Of what programs open."""
+"""The names of the objects that clients open."""
 
 
 class Step(NamedTuple):
-    """Something that is done to the cluster. `arguments` depend on the verb, see plan.VERBS."""
+    """One action on the cluster. plan.VERBS defines the arguments of each verb."""
 
     at: float
     verb: str
@@ -21,15 +21,15 @@ class Step(NamedTuple):
 
 
 class Times(NamedTuple):
-    """Virtual seconds."""
+    """The time scale of a plan, in virtual seconds."""
 
     end: float
     timeout: float
-    """Token timeout, the scale of everything."""
+    """The token timeout. All durations scale with it."""
 
 
 class Worker(NamedTuple):
-    """A program whose life is drawn."""
+    """A client whose steps are being generated."""
 
     random: random.Random
     node: str
@@ -37,20 +37,20 @@ class Worker(NamedTuple):
     times: Times
     begin: float
     changes: bool
-    """It does not only look on."""
+    """True if the client writes, False if it only reads."""
 
     def at(self, since: float | None = None) -> float:
-        """Some time from then on."""
+        """Draw a time between `since` (by default the client's start) and the end of the plan."""
         return round(self.random.uniform(since or self.begin, self.times.end), 4)
 
     def step(self, verb: str, *arguments: object, at: float | None = None) -> Step:
-        """Of this program."""
+        """Return a step of this client, at a random time unless `at` is given."""
         return Step(self.at() if at is None else at, verb, (self.node, self.pid, *map(str, arguments)))
 
     def span(self, *factors: float) -> str:
-        """Some of the token timeouts."""
+        """Draw a duration: the token timeout times one of `factors`."""
         return f"{self.times.timeout * self.random.choice(factors):.4f}"
 
     def name(self) -> str:
-        """Of something to open."""
+        """Draw the name of an object to open."""
         return self.random.choice(NAMES)

@@ -1,4 +1,4 @@
-"""Carrying out the steps of a plan on a network."""
+"""Executes the steps of a plan on a simulated cluster."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from aisexec.sim.services.amf.cluster import EDITIONS, edited
 from aisexec.sim.services.registry import PROGRAMS
 
 FACTOR_MIN = 0.2
-"""Of the plan's timeouts: shorter ones than so could not be kept in the plan's network."""
+"""The smallest factor of the `configure` step. Shorter timeouts would expire in the plan's network."""
 
 
-class Conductor:
-    """Does to a network what a plan says."""
+class StepRunner:
+    """Turns the steps of a plan into scheduled actions on the network."""
 
     def __init__(self, network: Network, plan: Plan) -> None:
         self.network = network
@@ -26,7 +26,7 @@ class Conductor:
         self._pauses: dict[int, int] = {}
 
     def schedule(self) -> None:
-        """Put all steps on the network's clock. Raises PlanError when one cannot be meant."""
+        """Schedule all steps. Raises PlanError if one is invalid."""
         network = self.network
         network.recording = any(step.verb == "replay" for step in self.plan.steps)
         used = {step.arguments[2] for step in self.plan.steps if step.verb == "use"}
@@ -43,20 +43,20 @@ class Conductor:
         action()
 
     def do(self, step: Step) -> None:
-        """Carry out a step now, plan or no plan."""
+        """Execute a step now, whether or not it is in the plan."""
         self._do(step, _ACTIONS[step.verb](self, step))
 
     def heal(self) -> None:
-        """Take all faults back."""
+        """Remove all injected faults."""
         self.network.faults.clear()
         self.network.arbiter.heal()
         for node in self.network.nodes.values():
             node.heal()
-        self.network.mark(None, "fault", "all healed")
+        self.network.mark(None, "fault", "all faults removed")
 
     # Faults.
 
-    def _for_a_while(self, fault: Fault, seconds: str) -> Callable[[], None]:
+    def _temporarily(self, fault: Fault, seconds: str) -> Callable[[], None]:
         network = self.network
         span = float(seconds)
 
@@ -73,7 +73,7 @@ class Conductor:
 
     def _node(self, word: str) -> int:
         if int(word) not in self.network.nodes:
-            raise ValueError(f"there is no node {word}")
+            raise ValueError(f"node {word} is not in the plan")
         return int(word)
 
     def _end(self, step: Step) -> Callable[[], None]:
@@ -85,7 +85,6 @@ class Conductor:
         return self.network.nodes[self._node(step.arguments[0])].power_off
 
     def _disk(self, step: Step) -> Callable[[], None]:
-        """Something is wrong with it."""
         node, seconds = self.network.nodes[self._node(step.arguments[0])], float((*step.arguments, "0")[1])
 
         def act() -> None:
@@ -132,7 +131,7 @@ class Conductor:
 
     def _slow(self, step: Step) -> Callable[[], None]:
         node, delay, span = step.arguments
-        return self._for_a_while(Fault(delay=float(delay), target=self._node(node)), span)
+        return self._temporarily(Fault(delay=float(delay), target=self._node(node)), span)
 
     def _busy(self, step: Step) -> Callable[[], None]:
         node, turn, span = self.network.nodes[self._node(step.arguments[0])], *map(float, step.arguments[1:])
@@ -149,33 +148,33 @@ class Conductor:
 
     def _cut(self, step: Step) -> Callable[[], None]:
         source, target, span = step.arguments
-        return self._for_a_while(Fault(loss=1.0, source=self._node(source), target=self._node(target)), span)
+        return self._temporarily(Fault(loss=1.0, source=self._node(source), target=self._node(target)), span)
 
     def _lossy(self, step: Step) -> Callable[[], None]:
         source, target, loss, span = step.arguments
         fault = Fault(loss=float(loss), source=self._node(source), target=self._node(target))
-        return self._for_a_while(fault, span)
+        return self._temporarily(fault, span)
 
     def _partition(self, step: Step) -> Callable[[], None]:
         sides, span = step.arguments
         side = {self._node(n): i for i, part in enumerate(sides.split("/")) for n in part.split(",")}
-        return self._for_a_while(Fault(loss=1.0, sides=side), span)
+        return self._temporarily(Fault(loss=1.0, sides=side), span)
 
     def _everywhere(self, step: Step) -> Callable[[], None]:
         amount, span = step.arguments
         change: dict[str, Any] = {step.verb: float(amount)}
-        return self._for_a_while(replace(Fault(), **change), span)
+        return self._temporarily(replace(Fault(), **change), span)
 
     def _configure(self, step: Step) -> Callable[[], None]:
         node, factor = self.network.nodes[self._node(step.arguments[0])], float(step.arguments[1])
         if factor and not FACTOR_MIN <= factor <= 1.0:
-            raise ValueError(f"a factor is 0 or {FACTOR_MIN} to 1: no longer than planned")
+            raise ValueError(f"FACTOR must be 0, or between {FACTOR_MIN} and 1")
         return lambda: node.configure(factor)
 
     def _edit(self, step: Step) -> Callable[[], None]:
         node, edition = self.network.nodes[self._node(step.arguments[0])], step.arguments[1]
         if edition not in EDITIONS:
-            raise ValueError(f"there are the editions {', '.join(EDITIONS)}")
+            raise ValueError(f"unknown edition; choose from {', '.join(EDITIONS)}")
 
         def act() -> None:
             if "amf" in self.network.services:
@@ -189,7 +188,7 @@ class Conductor:
     def _rekey(self, step: Step) -> Callable[[], None]:
         network = self.network
         if not isinstance(network, KnetNetwork):
-            raise ValueError("only links of knet change their key: write 'network knet=1'")
+            raise ValueError("rekey needs knet: add 'network knet=1'")
         node = network.nodes[self._node(step.arguments[0])]
 
         def act() -> None:
@@ -208,22 +207,22 @@ class Conductor:
 
         return act
 
-    def _trouble(self, step: Step) -> Callable[[], None]:
-        """Of a program, in its callbacks."""
+    def _callback_fault(self, step: Step) -> Callable[[], None]:
+        """Return an action that injects a fault into a client's callbacks."""
         node, pid = self.network.nodes[self._node(step.arguments[0])], int(step.arguments[1])
         first, last = float(step.arguments[2]), float(step.arguments[-1])
 
         def act() -> None:
             if self.network.now >= self.plan.heal:
                 return
-            troubles = node.clients.troubles(pid)
+            callback_faults = node.clients.callback_faults(pid)
             match step.verb:
                 case "die":
-                    troubles.die(int(first))
+                    callback_faults.die(int(first))
                 case "hang":
-                    troubles.hang(int(first), last)
+                    callback_faults.hang(int(first), last)
                 case "lag":
-                    troubles.lag(first, self.network.now + last)
+                    callback_faults.lag(first, self.network.now + last)
 
         return act
 
@@ -231,18 +230,18 @@ class Conductor:
         count, node = int(step.arguments[0]), self._node(step.arguments[1])
         return lambda: self.network.replay(count, node)
 
-    # Work.
+    # Workload.
 
     def _connect(self, step: Step) -> Callable[[], None]:
-        """To closed process groups, or to what the step names."""
+        """Return an action that connects a client to the step's service, by default CPG."""
         node, pid = self.network.nodes[self._node(step.arguments[0])], int(step.arguments[1])
         service = (*step.arguments, "cpg")[2]
         if service not in PROGRAMS:
-            raise ValueError(f"there are programs for {', '.join(PROGRAMS)}")
+            raise ValueError(f"unknown service; choose from {', '.join(PROGRAMS)}")
         return lambda: node.clients.use(pid, service)
 
     def _program(self, step: Step) -> Callable[[], None]:
-        """It does what its class has a method for: ckpt.open is want_open of CkptProgram."""
+        """Return an action that calls the client's method for the verb: ckpt.open calls want_open."""
         node, pid = self.network.nodes[self._node(step.arguments[0])], int(step.arguments[1])
         service, _, verb = step.verb.rpartition(".")
         arguments = step.arguments[2:]
@@ -252,7 +251,7 @@ class Conductor:
         def act(program: Program) -> None:
             getattr(program, f"want_{verb}")(*arguments)
 
-        return lambda: node.clients.have_do(pid, service or "cpg", act)
+        return lambda: node.clients.run_on_program(pid, service or "cpg", act)
 
     def _exit(self, step: Step) -> Callable[[], None]:
         node, pid = self.network.nodes[self._node(step.arguments[0])], int(step.arguments[1])
@@ -262,7 +261,7 @@ class Conductor:
         node = self.network.nodes[self._node(step.arguments[0])]
         count, size, guarantee = int(step.arguments[1]), int(step.arguments[2]), step.arguments[3]
         if guarantee not in ("agreed", "safe"):
-            raise ValueError("a guarantee is agreed or safe")
+            raise ValueError("the guarantee must be agreed or safe")
 
         def act() -> None:
             for _ in range(count):
@@ -273,45 +272,45 @@ class Conductor:
 
 _WORK = {"connect", "use", "join", "quit", "exit", "send", "flood", "mix", "pieces", "raw", *SERVICE_VERBS}
 
-_ACTIONS: dict[str, Callable[[Conductor, Step], Callable[[], None]]] = {
-    "crash": Conductor._end,
-    "lose": Conductor._end,
-    "unplug": Conductor._unplug,
-    "stall": Conductor._disk,
-    "full": Conductor._disk,
-    "rot": Conductor._disk,
-    "leave": Conductor._leave,
-    "stop": Conductor._leave,
-    "start": Conductor._start,
-    "pause": Conductor._pause,
-    "unvoted": Conductor._unvoted,
-    "slow": Conductor._slow,
-    "busy": Conductor._busy,
-    "cut": Conductor._cut,
-    "lossy": Conductor._lossy,
-    "partition": Conductor._partition,
-    "loss": Conductor._everywhere,
-    "duplicate": Conductor._everywhere,
-    "corrupt": Conductor._everywhere,
-    "jitter": Conductor._everywhere,
-    "configure": Conductor._configure,
-    "edit": Conductor._edit,
-    "reload": Conductor._reload,
-    "rekey": Conductor._rekey,
-    "replay": Conductor._replay,
-    "clock": Conductor._clock,
-    "die": Conductor._trouble,
-    "hang": Conductor._trouble,
-    "lag": Conductor._trouble,
-    "connect": Conductor._connect,
-    "use": Conductor._connect,
-    "join": Conductor._program,
-    "quit": Conductor._program,
-    "exit": Conductor._exit,
-    "send": Conductor._program,
-    "flood": Conductor._program,
-    "mix": Conductor._program,
-    "pieces": Conductor._program,
-    "raw": Conductor._raw,
-    **dict.fromkeys(SERVICE_VERBS, Conductor._program),
+_ACTIONS: dict[str, Callable[[StepRunner, Step], Callable[[], None]]] = {
+    "crash": StepRunner._end,
+    "lose": StepRunner._end,
+    "unplug": StepRunner._unplug,
+    "stall": StepRunner._disk,
+    "full": StepRunner._disk,
+    "rot": StepRunner._disk,
+    "leave": StepRunner._leave,
+    "stop": StepRunner._leave,
+    "start": StepRunner._start,
+    "pause": StepRunner._pause,
+    "unvoted": StepRunner._unvoted,
+    "slow": StepRunner._slow,
+    "busy": StepRunner._busy,
+    "cut": StepRunner._cut,
+    "lossy": StepRunner._lossy,
+    "partition": StepRunner._partition,
+    "loss": StepRunner._everywhere,
+    "duplicate": StepRunner._everywhere,
+    "corrupt": StepRunner._everywhere,
+    "jitter": StepRunner._everywhere,
+    "configure": StepRunner._configure,
+    "edit": StepRunner._edit,
+    "reload": StepRunner._reload,
+    "rekey": StepRunner._rekey,
+    "replay": StepRunner._replay,
+    "clock": StepRunner._clock,
+    "die": StepRunner._callback_fault,
+    "hang": StepRunner._callback_fault,
+    "lag": StepRunner._callback_fault,
+    "connect": StepRunner._connect,
+    "use": StepRunner._connect,
+    "join": StepRunner._program,
+    "quit": StepRunner._program,
+    "exit": StepRunner._exit,
+    "send": StepRunner._program,
+    "flood": StepRunner._program,
+    "mix": StepRunner._program,
+    "pieces": StepRunner._program,
+    "raw": StepRunner._raw,
+    **dict.fromkeys(SERVICE_VERBS, StepRunner._program),
 }

@@ -1,17 +1,17 @@
-"""What programs of all services but cpg have in common: each call, answer and event is written down."""
+"""The base class of the clients of all services but CPG. It records every call, response and event."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from aisexec.sim.cluster.history import Answered, Called, Connected, Heard, Life
+from aisexec.sim.cluster.history import Answered, Called, Connected, Incarnation, Notified
 from aisexec.sim.programs.program import Pending, Program, Recorder
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 
 
 class Call(NamedTuple):
-    """`number` counts the program's calls, `about` is what records say of this one."""
+    """The number, arguments and timeout with which a call is recorded."""
 
     number: int
     about: tuple[Any, ...]
@@ -19,30 +19,30 @@ class Call(NamedTuple):
 
 
 class Caller(Program):
-    """Does what its methods want_... say, one for each of the plan's verbs."""
+    """A client with one method `want_<verb>` for each of its plan verbs."""
 
     verbs: ClassVar[Mapping[str, str]]
-    """Arguments by name, and behind a colon what it means."""
+    """The usage text of each verb: parameter names, a colon and a description."""
     unanswered: ClassVar[frozenset[str]] = frozenset()
-    """Those that the library does not wait for."""
+    """The verbs for which the client library expects no response."""
 
-    def __init__(self, recorder: Recorder, life: Life, client: int, pid: int) -> None:
+    def __init__(self, recorder: Recorder, life: Incarnation, client: int, pid: int) -> None:
         super().__init__(recorder, life, client, pid)
         self._calls = 0
         self._made: set[int] = set()
         self.then: Callable[[tuple[Any, ...]], None] | None = None
-        """Who goes on with the result of each call."""
+        """An optional continuation that is called with the result of each call."""
         recorder.record(Connected(recorder.now, life, pid, self.service))
 
     def call(
         self, what: str, request: bytes, *about: Any, answered: bool = True, patience: float = 0
     ) -> None:
-        """Put a request behind those that are to be made before."""
+        """Append a request to the client's queue."""
         self._calls += 1
         self.want(Pending(what, request, Call(self._calls, about, patience), answered))
 
     def taken_one(self, pending: Pending) -> None:
-        """It is written down once, however often it is tried."""
+        """Record the call once, however often it is retried."""
         number, about, patience = pending.about
         if number not in self._made:
             self._made.add(number)
@@ -51,14 +51,14 @@ class Caller(Program):
             recorder.record(Called(recorder.now, self.life, self.pid, number, what, about, patience))
 
     def answer(self, message: bytes) -> None:
-        """One that nobody waits for is for the checkers."""
+        """Handle a response. An unsolicited one is recorded for the checkers."""
         if self.awaited is None:
             self._record(0, RESPONSE_HEADER.unpack(message).error, ())
         else:
             super().answer(message)
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
-        """A call has come back."""
+        """Record the result of a call and schedule the continuation."""
         result = self.result(pending, error, answer)
         self._record(pending.about.number, error, result)
         if (then := self.then) is not None:
@@ -69,10 +69,10 @@ class Caller(Program):
         recorder.record(Answered(recorder.now, self.life, self.pid, number, error, result))
 
     def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
-        """What an answer says apart from the error."""
+        """Decode the fields of a response other than its error code."""
         return ()
 
     def heard(self, event: str, *content: Any) -> None:
-        """Write down an event."""
+        """Record an event."""
         recorder = self.recorder
-        recorder.record(Heard(recorder.now, self.life, self.pid, event, content))
+        recorder.record(Notified(recorder.now, self.life, self.pid, event, content))

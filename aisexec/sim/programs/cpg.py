@@ -1,4 +1,4 @@
-"""A program that uses closed process groups."""
+"""A simulated CPG client."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import ClassVar, NamedTuple
 
 from aisexec.services.messages import CPG_MCAST
 from aisexec.sim.cluster.history import (
-    Life,
+    Incarnation,
     ProgramDelivered,
     ProgramEnded,
     ProgramJoined,
@@ -23,52 +23,48 @@ from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 
 
 class Multicast(NamedTuple):
-    """What a request is about."""
+    """The group and message to which a request belongs."""
 
     group: bytes
     message: bytes = b""
-    """The whole message that is multicast."""
+    """The complete message, even if the request carries only a fragment."""
 
 
 def join_request(group: bytes, pid: int) -> bytes:
-    """cpg_join"""
     return pack(cpg.JOIN_REQUEST, CpgRequest.JOIN, cpg.JOIN_REQUEST.size, len(group), group, pid, 0)
 
 
 def leave_request(group: bytes, pid: int) -> bytes:
-    """cpg_leave"""
     return pack(cpg.LEAVE_REQUEST, CpgRequest.LEAVE, cpg.LEAVE_REQUEST.size, len(group), group, pid)
 
 
 def mcast_request(message: bytes) -> bytes:
-    """cpg_mcast_joined"""
     size = cpg.MCAST_REQUEST.size + len(message)
     return pack(cpg.MCAST_REQUEST, CpgRequest.MCAST, size, 0, Guarantee.AGREED, len(message)) + message
 
 
 def piece_request(place: int, piece: bytes, total: int) -> bytes:
-    """What cpg_mcast_joined makes of a message that is too long for one request."""
+    """Return the request for one fragment of a message that is too large for a single request."""
     layout, agreed = cpg.PARTIAL_MCAST_REQUEST, Guarantee.AGREED
     size = layout.size + len(piece)
     return pack(layout, CpgRequest.PARTIAL_MCAST, size, 0, agreed, total, len(piece), place) + piece
 
 
 class CpgProgram(Program):
-    """Its requests: join, quit, send, piece (not the last), last piece."""
+    """A CPG client. Its requests are "join", "quit", "send", "piece" and "last piece"."""
 
     service: ClassVar[str] = cpg.SERVICE_NAME
 
-    def __init__(self, recorder: Recorder, life: Life, client: int, pid: int) -> None:
+    def __init__(self, recorder: Recorder, life: Incarnation, client: int, pid: int) -> None:
         super().__init__(recorder, life, client, pid)
         self.group = b""
-        """Of which it is a member, by the answers it got."""
+        """The client's current group, according to the responses received."""
         self._wanted = b""
-        """The group it will be in when all that is to do is done."""
+        """The client's group once all queued requests have completed."""
         self._pieces: dict[tuple[int, int], list[bytes]] = {}
 
     @staticmethod
     def multicast_of(head: bytes, request: bytes) -> tuple[bytes, bool]:
-        """See Program."""
         fields = cpg.MCAST_REQUEST.unpack(request)
         body = request[cpg.MCAST_REQUEST.size :]
         mcast = CPG_MCAST.unpack(head)
@@ -76,39 +72,38 @@ class CpgProgram(Program):
         message = CPG_MCAST.pack(mcast._replace(header=header, msglen=len(body))) + body
         return message, fields.guarantee == Guarantee.SAFE
 
-    # What the plan wants of it.
+    # Plan verbs.
 
     def want_join(self, group: str) -> None:
-        """Become a member, unless it is or is about to be one of another group."""
+        """Join a group, unless the client is already in one or is joining one."""
         if not self._wanted:
             self._wanted = group.encode()
             self._do("join", join_request(self._wanted, self.pid))
 
     def want_quit(self) -> None:
-        """Leave its group."""
         if self._wanted:
             self._do("quit", leave_request(self._wanted, self.pid))
             self._wanted = b""
 
     def want_send(self, count: str, size: str) -> None:
-        """Multicast to its group."""
+        """Multicast `count` messages of `size` bytes."""
         for _ in range(int(count) if self._wanted else 0):
             message = self.recorder.new_message(int(size))
             self._do("send", mcast_request(message), message, answered=False)
 
     def want_flood(self, count: str, size: str) -> None:
-        """The same, however far it is behind with reading."""
+        """Multicast from a second thread, which keeps sending while callbacks lag."""
         self.has_thread = True
         self.want_send(count, size)
 
     def want_mix(self, count: str, size: str) -> None:
-        """Multicast in a plain loop, as many short ones as long ones."""
+        """Multicast `count` messages with log-uniform sizes up to `size`."""
         draw = random.Random(f"{self.pid} {len(self.todo)}")
         for _ in range(int(count)):
             self.want_send("1", str(round(int(size) ** draw.random())))
 
     def want_pieces(self, count: str, size: str) -> None:
-        """Multicast in fragments of `size` bytes."""
+        """Multicast one message in `count` fragments of `size` bytes."""
         if not self._wanted:
             return
         each = int(size)
@@ -122,14 +117,14 @@ class CpgProgram(Program):
     def _do(self, what: str, request: bytes, message: bytes = b"", *, answered: bool = True) -> None:
         self.want(Pending(what, request, Multicast(self._wanted, message), answered))
 
-    # Between it and the executive.
+    # The connection to the daemon.
 
     def ready(self, pending: Pending) -> Pending | None:
-        """Without a group there is nothing else to do: its join was refused."""
+        """Skip all requests but joins while the client is in no group, because its join was refused."""
         return pending if self.group or pending.what == "join" else None
 
     def taken_one(self, pending: Pending) -> None:
-        """A multicast counts as sent when it was taken."""
+        """Record a multicast as sent when the daemon reads it."""
         if pending.what == "send":
             self._sent(pending)
 
@@ -141,7 +136,6 @@ class CpgProgram(Program):
         recorder.record(ProgramSent(recorder.now, self.life, self.pid, group, number, pieces))
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
-        """A call has come back."""
         recorder = self.recorder
         if error != CsError.OK:
             recorder.record(Refused(recorder.now, self.life, self.pid, pending.what, error))
@@ -152,14 +146,13 @@ class CpgProgram(Program):
             self._moved(pending)
 
     def ended(self, how: str) -> None:
-        """It may die in a callback while another thread waits for cpg_join or cpg_leave: the others hear of
-        both, as the request has been taken."""
+        """Record the exit. A join or leave that the daemon has read takes effect even without a response."""
         if self.awaited is not None:
             self._moved(self.awaited)
         super().ended(how)
 
     def _moved(self, pending: Pending) -> None:
-        """Into its group, or out of it."""
+        """Record that the client has joined or left its group."""
         recorder = self.recorder
         if pending.what == "join":
             self.group = pending.about.group
@@ -170,7 +163,7 @@ class CpgProgram(Program):
             recorder.record(ProgramEnded(recorder.now, self.life, self.pid, "leave"))
 
     def _give_up(self, refused: Pending) -> None:
-        """The other pieces of a message of which one was refused, or all if it is in no group."""
+        """Drop the remaining fragments of a refused message, or forget a refused join."""
         if refused.what == "join":
             self._wanted = b""
         while self.todo and self.todo[0].what in ("piece", "last piece"):
@@ -179,7 +172,6 @@ class CpgProgram(Program):
             self.todo.popleft()
 
     def event(self, event: bytes) -> None:
-        """What cpg_dispatch would call back with."""
         head = RESPONSE_HEADER.unpack(event)
         match head.id:
             case CpgEvent.CONFCHG:

@@ -1,11 +1,11 @@
-"""The quorum device of a node, as corosync-qdevice is one: it votes as long as an arbiter lets it."""
+"""A model of corosync-qdevice: it casts a vote while the arbiter allows it."""
 
 from __future__ import annotations
 
 from typing import ClassVar, Final
 
 from aisexec.sim.cluster.arbiter import Arbiter
-from aisexec.sim.cluster.history import Life
+from aisexec.sim.cluster.history import Incarnation
 from aisexec.sim.programs.program import Pending, Program, Recorder, pack
 from aisexec_ipc.layouts import votequorum
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
@@ -16,11 +16,11 @@ NAME: Final = b"arbiter"
 
 
 class QuorumDevice(Program):
-    """It polls with every beat, and when it hears of a new ring."""
+    """A node's quorum device. It polls votequorum on every heartbeat and on every new ring."""
 
     service: ClassVar[str] = votequorum.SERVICE_NAME
 
-    def __init__(self, recorder: Recorder, life: Life, client: int, pid: int) -> None:
+    def __init__(self, recorder: Recorder, life: Incarnation, client: int, pid: int) -> None:
         super().__init__(recorder, life, client, pid)
         self._ring = (0, 0)
         self._members: tuple[int, ...] = ()
@@ -34,14 +34,14 @@ class QuorumDevice(Program):
         self.want(Pending("track", pack(tracking, VotequorumRequest.TRACKSTART, tracking.size, 0, flags)))
 
     def event(self, event: bytes) -> None:
-        """The synchronisation waits for what it says of a new ring."""
+        """Poll at once on a new ring, because the synchronisation waits for the device."""
         if RESPONSE_HEADER.unpack(event).id == VotequorumEvent.NODELIST_NOTIFICATION:
             head, self._members = votequorum.unpack_nodelist(event)
             self._ring = head.ring_nodeid, head.ring_seq
             self.beat()
 
     def beat(self) -> None:
-        """Ask the arbiter, and tell the executive."""
+        """Ask the arbiter for the vote and report the answer to the daemon."""
         arbiter: Arbiter = self.recorder.arbiter
         now, node = self.recorder.now, self.life[0]
         if not self._members:
@@ -54,7 +54,7 @@ class QuorumDevice(Program):
         elif now >= self._allowed_at + arbiter.TRUST:
             self._votes = False
         elif self._votes and self._allowed_for != self._ring:
-            return  # corosync-qdevice takes no vote along into another ring: it waits for the reply
+            return  # corosync-qdevice does not carry a vote into a new ring; it waits for the reply
         layout = votequorum.QDEVICE_POLL_REQUEST
         poll = pack(layout, VotequorumRequest.QDEVICE_POLL, layout.size, NAME, self._votes, *self._ring)
         self.todo = type(self.todo)(one for one in self.todo if one.what != "poll")

@@ -1,7 +1,6 @@
-"""A program on a simulated node: it talks to the executive in the bytes that the client library would send.
+"""The base class of simulated clients, which send the daemon the same bytes as the client library.
 
-It does one thing after the other as a real one does: while a call has not been answered the next
-request is not sent.
+Like a real client, it sends no further request while a call awaits its response.
 """
 
 from __future__ import annotations
@@ -12,22 +11,22 @@ from itertools import islice
 from typing import Any, ClassVar, NamedTuple, Protocol
 
 from aisexec.sim.cluster.arbiter import Arbiter
-from aisexec.sim.cluster.history import Life, ProgramEnded, Record
+from aisexec.sim.cluster.history import Incarnation, ProgramEnded, Record
 from aisexec.sim.cluster.programs import SimulatedPrograms
-from aisexec.sim.programs.troubles import Troubles
+from aisexec.sim.programs.callback_faults import CallbackFaults
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Layout
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 
 REQUESTS_AT_ONCE = 50
-"""Requests that are taken out of a program's ring at once (ipc.REQUESTS_PER_TURN)."""
+"""The number of requests that are read from a client's ring at once (ipc.REQUESTS_PER_TURN)."""
 
 TODO_MAX = 100_000
-"""Requests a program may have in mind; what a plan asks beyond it is left out."""
+"""The limit of a client's queued requests. Further requests of the plan are dropped."""
 
 
 class Recorder(Protocol):
-    """Where programs write what they saw, and get their messages from."""
+    """The interface through which clients record their history and obtain workload messages."""
 
     arbiter: Arbiter
 
@@ -43,99 +42,99 @@ class Recorder(Protocol):
 
 
 class Pending(NamedTuple):
-    """A request, and what it means to the program."""
+    """A queued request, with the client's context for it."""
 
     what: str
     request: bytes
     about: Any = None
     answered: bool = True
-    """The library waits for an answer."""
+    """True if the client library waits for a response."""
 
 
 def pack(layout: Layout[Any], *values: Any) -> bytes:
-    """A request from its fields."""
+    """Encode a request from its field values."""
     return layout.pack(layout.cls(*values))
 
 
 class Program:
-    """One process with one connection to a service."""
+    """A simulated process with one connection to a service."""
 
     service: ClassVar[str]
-    """The name of its socket."""
+    """The socket name of the service."""
 
-    def __init__(self, recorder: Recorder, life: Life, client: int, pid: int) -> None:
+    def __init__(self, recorder: Recorder, life: Incarnation, client: int, pid: int) -> None:
         self.recorder = recorder
         self.life = life
         self.client = client
         self.pid = pid
         self.todo: deque[Pending] = deque()
         self.awaited: Pending | None = None
-        """The call that has not come back."""
+        """The call that awaits its response."""
         self.awaited_since = 0.0
-        self.tired = False
-        """It was told TRY_AGAIN and waits a moment."""
-        self.troubles: Troubles | None = None
+        self.backing_off = False
+        """True while the client backs off after TRY_AGAIN."""
+        self.callback_faults: CallbackFaults | None = None
         self.busy_until = 0.0
-        """It is in a callback; it has heard by then what it hears."""
+        """The time until which the client is in a callback. The event itself is already recorded."""
         self.has_thread = False
-        """It sends while it is in a callback, too."""
+        """True if the client keeps sending while it is in a callback."""
         self.woken: Callable[[], None] = lambda: None
-        """Called when there is something new to do."""
+        """Called when the client has a new request to send."""
         self.component = ""
-        """That it is of application failover, if a guard has started it."""
+        """The name of the client's AMF component, if a guard started it."""
 
     def begin(self, component: str) -> None:
-        """A guard has started it as this component."""
+        """Hook that is called after a guard has started the client as the given component."""
 
     def want(self, pending: Pending) -> None:
-        """Do this when all else is done."""
+        """Append a request to the client's queue."""
         if len(self.todo) < TODO_MAX:
             self.todo.append(pending)
             self.woken()
 
-    # For those who know a service.
+    # Hooks for subclasses.
 
     @staticmethod
     def multicast_of(head: bytes, request: bytes) -> tuple[bytes, bool]:
-        """What the executive has to make of a multicast that is taken together with others, said apart from
-        it: the message, and whether it is safe.  Of services whose engines have `heads`.
+        """Return the message that the daemon must build from a batched multicast, and whether it is safe.
 
-        head: of the program's messages, without sizes.
+        This is an independent reference for services whose engines have `heads`. `head` is the header of the
+        client's messages, with the sizes not yet filled in.
         """
         raise NotImplementedError
 
     def ready(self, pending: Pending) -> Pending | None:
-        """The next request as it is to be sent; None: there is no sense in it any more."""
+        """Return the request as it should be sent now, or None to skip it."""
         return pending
 
     def taken_one(self, pending: Pending) -> None:
-        """The executive has taken it."""
+        """Hook that is called when the daemon has read a request."""
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
-        """A call has come back, and is not tried again."""
+        """Hook that is called with the final response to a call."""
 
     def tries_again(self, pending: Pending) -> bool:
-        """When it is told to."""
+        """Return True if the request is retried after TRY_AGAIN."""
         return True
 
     def event(self, event: bytes) -> None:
-        """What a dispatch function would call back with."""
+        """Hook that is called for each event, like a dispatch callback."""
 
-    # Between it and the executive.
+    # The connection to the daemon.
 
     @property
     def busy(self) -> bool:
-        """It asks for nothing until a callback has returned."""
+        """True while the client is in a callback."""
         return self.busy_until > 0.0 and self.busy_until > self.recorder.now
 
     @property
-    def may_ask(self) -> bool:
-        """It waits for nothing."""
-        return self.awaited is None and not self.tired and (self.has_thread or not self.busy)
+    def can_send(self) -> bool:
+        """True if the client can send a request now."""
+        return self.awaited is None and not self.backing_off and (self.has_thread or not self.busy)
 
     def next_requests(self) -> list[bytes]:
-        """What comes out of its request ring now: up to the first one to which it waits for an answer."""
-        if not self.may_ask:
+        """Return the requests to send now, up to and including the first that awaits a response."""
+        if not self.can_send:
             return []
         while self.todo:
             first = self.ready(self.todo[0])
@@ -151,7 +150,7 @@ class Program:
         return found
 
     def taken(self, count: int) -> None:
-        """The executive has taken so many of next_requests()."""
+        """Handle the daemon's reading of the first `count` requests of next_requests()."""
         for _ in range(count):
             pending = self.todo.popleft()
             if pending.answered:
@@ -159,17 +158,17 @@ class Program:
             self.taken_one(pending)
 
     def answer(self, message: bytes) -> None:
-        """To the request it waits for."""
+        """Handle the response to the pending call."""
         pending, self.awaited = self.awaited, None
-        assert pending is not None, "an answer nobody waits for"
+        assert pending is not None, "unsolicited response"
         error = RESPONSE_HEADER.unpack(message).error
         if error == CsError.TRY_AGAIN and self.tries_again(pending):
             self.todo.appendleft(pending)
-            self.tired = True
+            self.backing_off = True
         else:
             self.answered(pending, error, message)
 
     def ended(self, how: str) -> None:
-        """It is gone."""
+        """Record the client's exit."""
         recorder = self.recorder
         recorder.record(ProgramEnded(recorder.now, self.life, self.pid, how))

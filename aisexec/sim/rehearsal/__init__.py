@@ -1,12 +1,12 @@
-"""A user's own cluster, from corosync.conf and amf.conf, and what failures do to its services.
+"""`aisexec-rehearse` simulates failures on a user's corosync.conf and amf.conf.
 
-files, reading       the two files as text, and the cluster that they describe
-stage, guard         this cluster in the simulator, with programs that take their time
-timeline             when users reached which service
-failures             what can fail in it
-play                 one run: failures, and what came of them
-rehearsal            which runs there are: one failure, two, then by chance; what they have in common
-remedies, edits      lines that could help, written into the files and tried
-report, page         the answer
+files, model         the two files as text, and the cluster that they describe
+stage, guard         that cluster in the simulator, with programs that take time to start and stop
+timeline             when each service was available
+failures             the failures that can be injected
+scenario             one run and its effects on the services
+rehearsal, findings  all runs (single, double and random failures), and the problems that they show
+remedies, edits      configuration changes that may help, and how they are applied
+report, wording      the output
 options, main        the command
 """

@@ -1,4 +1,4 @@
-"""Lines that are written into the files, or in the place of others."""
+"""Line edits of the in-memory configuration files."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from aisexec.sim.rehearsal.files import File, Files
 
 
 class Edit(NamedTuple):
-    """One place."""
+    """An insertion or replacement at one line."""
 
     line: int
-    """Behind this one, or in its place."""
+    """The number of the line to replace, or after which to insert."""
     text: str
-    """One line or more; none takes the old one away."""
+    """The new lines. An empty replacement deletes the old line."""
     replaces: bool = False
     amf: bool = False
-    """In amf.conf, else in corosync.conf."""
+    """True for amf.conf, False for corosync.conf."""
 
 
 def edited(files: Files, edits: Iterable[Edit]) -> Files:
-    """With these lines."""
+    """Return the files with the edits applied."""
     some = sorted(dict.fromkeys(edits), key=lambda edit: edit.line, reverse=True)
     return files._replace(
         corosync=_edited(files.corosync, [edit for edit in some if not edit.amf]),
@@ -30,7 +30,7 @@ def edited(files: Files, edits: Iterable[Edit]) -> Files:
 
 
 def _edited(file: File, edits: Sequence[Edit]) -> File:
-    """From the last line up, so that numbers stay right."""
+    """Apply edits that are sorted from the last line up, so that line numbers stay valid."""
     lines = file.text.rstrip(b"\r\n").split(b"\n")
     for line, text, replaces, _ in edits:
         new = [one.encode("utf-8", "surrogateescape") for one in text.split("\n")] if text else []
@@ -39,12 +39,12 @@ def _edited(file: File, edits: Sequence[Edit]) -> File:
 
 
 def last_line(file: File) -> int:
-    """Its number."""
+    """Return the number of the file's last line."""
     return file.text.rstrip(b"\r\n").count(b"\n") + 1
 
 
 def indentation(file: File, line: int, otherwise: str = "    ") -> str:
-    """Of a line, for those beside it; 0: none."""
+    """Return the indentation of a line, or `otherwise` if there is no such line."""
     lines = file.text.split(b"\n")
     if not 0 < line <= len(lines):
         return otherwise

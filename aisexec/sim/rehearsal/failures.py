@@ -1,4 +1,4 @@
-"""What can fail in a cluster, in words and in deeds."""
+"""The failures that a rehearsal injects, with their descriptions and actions."""
 
 from __future__ import annotations
 
@@ -8,27 +8,27 @@ from typing import Final, NamedTuple, cast
 
 from aisexec.services.amf.model import Kind as ComponentKind
 from aisexec.sim.plans.step import Step
-from aisexec.sim.rehearsal.reading import Subject
+from aisexec.sim.rehearsal.model import ClusterModel
+from aisexec.sim.rehearsal.qnetd import Qnetd
 from aisexec.sim.rehearsal.stage import Stage
-from aisexec.sim.rehearsal.voter import Voter
 from aisexec.sim.services.amf.program import AmfProgram
 from aisexec_ipc.layouts.amf import SERVICE_NAME
 
 SLOW_START: Final = 20.0
-"""Seconds that a program takes which has something to repair first."""
+"""The start time, in seconds, of a program that must first recover its data."""
 SLOW_STOP: Final = 20.0
 SLOW_ANSWER: Final = 3.0
-"""Seconds that a check takes on a busy machine."""
+"""Seconds that a health check takes on an overloaded machine."""
 BUSY_TIME: Final = 60.0
-"""For how long it is busy."""
+"""Seconds for which the machine is overloaded."""
 RESTART_TIME: Final = 10.0
-"""Seconds until an executive is there again that was restarted."""
+"""Seconds for which a restarted daemon is down."""
 OFF_TIME: Final = 30.0
-"""Seconds for which the power fails."""
+"""The duration of a power cut, in seconds."""
 OPERATOR: Final = 900
-"""Process id of a command."""
+"""The pid of the simulated operator's command."""
 UPGRADE_PAUSE: Final = 15.0
-"""Seconds from one node to the next."""
+"""Seconds between two nodes of a rolling restart."""
 
 BOARDS: Final = (
     "fence_ipmilan",
@@ -39,45 +39,45 @@ BOARDS: Final = (
     "fence_redfish",
     "fence_ipmi",
 )
-"""Agents that ask a board inside the machine."""
+"""Fence agents that use a management controller inside the machine."""
 
 
 class Failure(NamedTuple):
-    """One thing that fails."""
+    """One injected failure."""
 
     kind: str
-    """One of KINDS."""
+    """A key of KINDS."""
     nodes: tuple[int, ...] = ()
     service: str = ""
     link: int = 0
 
     def text(self, names: Mapping[int, str], *, nodes: str = "") -> str:
-        """In words, as a sentence without its end.  nodes: other ones."""
+        """Describe the failure as a clause. `nodes` overrides the node names."""
         nodes = nodes or listed([names[one] for one in self.nodes])
         return KINDS[self.kind].text.format(nodes=nodes, service=self.service, link=self.link)
 
 
 class Kind(NamedTuple):
-    """Of failures."""
+    """The description, action and duration of a kind of failure."""
 
     text: str
     do: Callable[[Stage, Failure], None]
     lasts: bool = True
-    """Until somebody repairs it; else it is over by itself."""
-    waits: bool = False
-    """Nobody notices before something else fails."""
+    """True if the failure persists until it is repaired."""
+    is_latent: bool = False
+    """True if the failure is latent: it has no effect until something else fails."""
     lasting: float = 0.0
-    """Seconds until it is over, ..."""
+    """The fixed part of the failure's duration, in seconds."""
     for_each: float = 0.0
-    """... and for each node."""
+    """The additional duration for each affected node, in seconds."""
 
     def seconds(self, failure: Failure) -> float:
-        """Until it is over."""
+        """Return the total duration of a failure of this kind."""
         return self.lasting + self.for_each * len(failure.nodes)
 
 
 def listed(words: Sequence[str], last: str = "and") -> str:
-    """alpha, beta and gamma"""
+    """Join words as in "alpha, beta and gamma"."""
     return f" {last} ".join(filter(None, (", ".join(words[:-1]), words[-1]))) if words else ""
 
 
@@ -98,7 +98,7 @@ def _lose_power(stage: Stage, nodeid: int) -> None:
     _die(stage, nodeid)
 
 
-def _stand_still(stage: Stage, nodeid: int) -> None:
+def _pause(stage: Stage, nodeid: int) -> None:
     stage.pause(nodeid)
     stage.later(stage.subject.lease + 5.0, lambda: stage.resume(nodeid))
 
@@ -128,10 +128,10 @@ def _black_out(stage: Stage, failure: Failure) -> None:
 
 
 def _lose_device(stage: Stage, failure: Failure) -> None:
-    cast("Voter", stage.arbiter).is_lost = True
+    cast("Qnetd", stage.arbiter).is_lost = True
 
 
-def _spoil_fence(stage: Stage, failure: Failure) -> None:
+def _break_fencing(stage: Stage, failure: Failure) -> None:
     stage.fence_fails = True
 
 
@@ -140,11 +140,11 @@ def _crash(stage: Stage, failure: Failure) -> None:
 
 
 def _move(stage: Stage, failure: Failure) -> None:
-    """As `aisexec-amf move` does it."""
+    """Move a service, as `aisexec-amf move` does."""
     node = next(node for node in stage.nodes.values() if node.serving)
     entity = stage.cluster.instances[stage.group(failure.service).instances[0]].name
     node.clients.use(OPERATOR, SERVICE_NAME)
-    node.clients.have_do(
+    node.clients.run_on_program(
         OPERATOR, SERVICE_NAME, lambda program: cast("AmfProgram", program).want_order("si_swap", entity)
     )
 
@@ -170,8 +170,8 @@ def _refuse(stage: Stage, failure: Failure) -> None:
 
 KINDS: Final[Mapping[str, Kind]] = {
     "node": Kind("{nodes} dies", _each_node(_die)),
-    "power": Kind("{nodes} loses its power, and its management board with it", _each_node(_lose_power)),
-    "cable": Kind("{nodes} is cut off", lambda stage, failure: stage.cut(failure.nodes)),
+    "power": Kind("{nodes} and its management controller lose power", _each_node(_lose_power)),
+    "cable": Kind("{nodes} is disconnected", lambda stage, failure: stage.cut(failure.nodes)),
     "network": Kind(
         "the switch of ring{link}_addr fails", lambda stage, failure: stage.cut(failure.nodes, [failure.link])
     ),
@@ -179,18 +179,18 @@ KINDS: Final[Mapping[str, Kind]] = {
         "the switch of {nodes} fails", lambda stage, failure: stage.cut(failure.nodes, [failure.link])
     ),
     "uplink": Kind(
-        "the switch of {nodes} loses the others",
+        "the switch of {nodes} loses its uplink",
         lambda stage, failure: stage.part(failure.nodes, failure.link),
     ),
-    "device": Kind("the quorum device is not reached", _lose_device, waits=True),
-    "fence": Kind("the fence does not work", _spoil_fence, waits=True),
-    "pause": Kind("{nodes} stands still for a while", _each_node(_stand_still), lasts=False),
+    "device": Kind("the quorum device is unreachable", _lose_device, is_latent=True),
+    "fence": Kind("fencing fails", _break_fencing, is_latent=True),
+    "pause": Kind("{nodes} hangs temporarily", _each_node(_pause), lasts=False),
     "restart": Kind("{nodes} is restarted", _each_node(_restart), lasts=False, lasting=RESTART_TIME),
     "upgrade": Kind(
         "all nodes are restarted in turn", _upgrade, lasts=False, for_each=RESTART_TIME + UPGRADE_PAUSE
     ),
     "blackout": Kind(
-        "the power fails everywhere for half a minute", _black_out, lasts=False, lasting=OFF_TIME
+        "all nodes lose power for 30 s", _black_out, lasts=False, lasting=OFF_TIME
     ),
     "crash": Kind("the program of {service} dies", _crash, lasts=False),
     "move": Kind("an operator moves {service}", _move, lasts=False),
@@ -204,49 +204,49 @@ KINDS: Final[Mapping[str, Kind]] = {
         lasts=False,
         lasting=BUSY_TIME,
     ),
-    "slow stop": Kind(f"{{service}} takes {SLOW_STOP:.0f} s to stop", _slow_stop, waits=True),
-    "refusal": Kind("{service} cannot start on {nodes}", _refuse, waits=True),
+    "slow stop": Kind(f"{{service}} takes {SLOW_STOP:.0f} s to stop", _slow_stop, is_latent=True),
+    "refusal": Kind("{service} cannot start on {nodes}", _refuse, is_latent=True),
 }
 
 
-def single(subject: Subject, together: Sequence[Failure]) -> Iterator[Failure]:
-    """Each thing that can fail in this cluster, what tells most first: there may be no time for all.
+def single(model: ClusterModel, together: Sequence[Failure]) -> Iterator[Failure]:
+    """Yield every single failure of the cluster, most informative first in case time runs out.
 
-    together: switches that the user has told of.
+    `together` holds the switch failures from the command line.
     """
-    nodes = tuple(subject.options)
+    nodes = tuple(model.options)
     yield from together
     for kind in ("node", "cable"):
         yield from (Failure(kind, (nodeid,)) for nodeid in nodes)
-    yield from (Failure("network", nodes, link=link.number) for link in subject.links)
-    yield from _of_services(subject, "crash", "slow start")
+    yield from (Failure("network", nodes, link=link.number) for link in model.links)
+    yield from _of_services(model, "crash", "slow start")
     for kind in ("restart", "pause"):
         yield from (Failure(kind, (nodeid,)) for nodeid in nodes)
-    if subject.fence.rpartition("/")[2].startswith(BOARDS):
+    if model.fence.rpartition("/")[2].startswith(BOARDS):
         yield from (Failure("power", (nodeid,)) for nodeid in nodes)
-    if next(iter(subject.options.values())).quorum.device is not None:
+    if next(iter(model.options.values())).quorum.device is not None:
         yield Failure("device")
-    if subject.fence:
+    if model.fence:
         yield Failure("fence")
-    yield from _of_services(subject, "hang", "move", "busy", "slow stop")
-    for group in subject.played:
-        units = (subject.services.units[number] for number in group.units)
+    yield from _of_services(model, "hang", "move", "busy", "slow stop")
+    for group in model.played:
+        units = (model.services.units[number] for number in group.units)
         yield from (Failure("refusal", (unit.nodeid,), group.label) for unit in units)
     yield Failure("blackout", nodes)
     yield Failure("upgrade", nodes)
 
 
-def _of_services(subject: Subject, *kinds: str) -> Iterator[Failure]:
-    """Of those that run something."""
+def _of_services(model: ClusterModel, *kinds: str) -> Iterator[Failure]:
+    """Yield failures of the given kinds for each service that runs a program."""
     programs = {ComponentKind.PROGRAM, ComponentKind.COMMANDS, ComponentKind.AGENT}
-    for group in subject.played:
-        components = (one for number in group.units for one in subject.services.units[number].components)
+    for group in model.played:
+        components = (one for number in group.units for one in model.services.units[number].components)
         if any(one.kind in programs for one in components):
             yield from (Failure(kind, service=group.label) for kind in kinds)
 
 
 def step_of(at: float, failure: Failure) -> Step | None:
-    """For the picture, as near as a plan of aisexec-sim can say it."""
+    """Return the closest plan step, for the picture, or None if there is none."""
     numbers = [str(nodeid) for nodeid in failure.nodes]
     match failure.kind:
         case "cable" | "switch" | "network":

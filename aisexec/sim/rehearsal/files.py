@@ -1,4 +1,4 @@
-"""The two files as text: rehearsals change them, and never write them."""
+"""In-memory copies of the two configuration files. A rehearsal never writes them back."""
 
 from __future__ import annotations
 
@@ -6,23 +6,23 @@ from typing import NamedTuple
 
 
 class File(NamedTuple):
-    """With the name under which people know it."""
+    """A file's content and the name under which it is reported."""
 
     name: str
     text: bytes
 
 
 class Files(NamedTuple):
-    """What is rehearsed."""
+    """The configuration that is rehearsed."""
 
     corosync: File
     amf: File
-    made_up: bool = False
-    """There is no amf.conf: `amf` is MADE_UP."""
+    is_dummy: bool = False
+    """True if there is no amf.conf, so that `amf` is the dummy configuration."""
 
 
-MADE_UP = File(
+DUMMY_AMF = File(
     "amf.conf",
     b"service app {\n    run = /usr/bin/app\n    check = /usr/bin/app --check\n}\n",
 )
-"""A service that may run on every node."""
+"""A dummy service that can run on any node."""

@@ -1,4 +1,4 @@
-"""What runs have shown: what ends services, and what else their users would not want."""
+"""Groups the outcomes of a rehearsal's runs into findings, such as permanent outages."""
 
 from __future__ import annotations
 
@@ -8,136 +8,142 @@ from typing import NamedTuple
 
 from aisexec.sim.rehearsal.edits import Edit
 from aisexec.sim.rehearsal.failures import Failure
-from aisexec.sim.rehearsal.play import Effect, Outcome, Play
+from aisexec.sim.rehearsal.scenario import Effect, Outcome, Scenario
 from aisexec.sim.rehearsal.stage import Cause
 
-Together = frozenset[Failure]
-"""Failures that do it together."""
+FailureSet = frozenset[Failure]
+"""A set of failures that together cause a problem."""
 
 
-class Trouble(Enum):
-    """The worst first."""
+class Problem(Enum):
+    """The kinds of problem, worst first. The values appear in the JSON output."""
 
     TWICE = "runs twice"
     NEVER = "does not start"
     RESET = "resets"
-    AWAY = "does not come back"
-    APART = "parts"
+    DOWN = "does not come back"
+    SEPARATED = "parts"
 
 
 class Remedy(NamedTuple):
-    """Lines that could help."""
+    """A configuration change that may fix a problem."""
 
     edits: tuple[Edit, ...]
     note: str = ""
-    """What they need, or mean."""
+    """The prerequisites or consequences of the change."""
 
 
-class Tried(NamedTuple):
-    """A remedy that has helped."""
+class TestedRemedy(NamedTuple):
+    """A remedy that fixed the problem in simulation."""
 
     remedy: Remedy
-    away: float
-    """Seconds for which the service is away now, at worst."""
+    downtime: float
+    """The worst downtime with the remedy applied, in seconds."""
 
 
 class Finding(NamedTuple):
-    """Failures with the same consequence for the same reason."""
+    """A group of scenarios that cause the same problem for the same reason."""
 
-    trouble: Trouble
+    problem: Problem
     services: tuple[str, ...]
     cause: Cause | None
-    plays: tuple[Play, ...]
-    """One for each set of failures."""
+    scenarios: tuple[Scenario, ...]
+    """One scenario for each set of failures."""
     seconds: float = 0.0
-    """For which it runs twice, at most."""
+    """The longest time for which a service ran twice."""
     reasons: tuple[str, ...] = ()
-    """In the words of aisexec-amf."""
-    tried: tuple[Tried, ...] = ()
+    """The explanation that `aisexec-amf why` gave."""
+    tried: tuple[TestedRemedy, ...] = ()
 
     @property
     def size(self) -> int:
-        """How many failures it takes."""
-        return min(len(play.failures) for play in self.plays)
+        """The smallest number of failures that cause the problem."""
+        return min(len(scenario.failures) for scenario in self.scenarios)
 
 
-def troubles(outcome: Outcome, related: Iterable[tuple[str, str]]) -> Iterator[tuple[Trouble, Effect]]:
-    """related: services that should be on one node."""
+def problems(outcome: Outcome, related: Iterable[tuple[str, str]]) -> Iterator[tuple[Problem, Effect]]:
+    """Yield the problems that an outcome shows. `related` pairs services that should share a node."""
     effects = {one.service: one for one in outcome.effects}
     for effect in outcome.effects:
         if effect.twice:
-            yield Trouble.TWICE, effect
+            yield Problem.TWICE, effect
         if effect.dead:
-            trouble = Trouble.RESET if outcome.resets else Trouble.AWAY
-            yield (trouble if outcome.play.failures else Trouble.NEVER), effect
-        elif outcome.resets and effect.away:
-            yield Trouble.RESET, effect
+            problem = Problem.RESET if outcome.resets else Problem.DOWN
+            yield (problem if outcome.scenario.failures else Problem.NEVER), effect
+        elif outcome.resets and effect.downtime:
+            yield Problem.RESET, effect
     for service, other in related:
         one, two = effects[service], effects[other]
         together = set(one.before) & set(two.before)
         if together and one.after and two.after and not set(one.after) & set(two.after):
-            yield Trouble.APART, one
+            yield Problem.SEPARATED, one
 
 
-def is_new(play: Play, known: Iterable[Together]) -> bool:
-    """No part of these failures is enough."""
-    failures = frozenset(play.failures)
+def is_new(scenario: Scenario, known: Iterable[FailureSet]) -> bool:
+    """Return True if no proper subset of the scenario's failures is known to cause the problem."""
+    failures = frozenset(scenario.failures)
     return not any(one < failures for one in known)
 
 
 def found(outcomes: Sequence[Outcome], related: Sequence[tuple[str, str]]) -> list[Finding]:
-    """Smallest sets of failures first; what has one reason is one finding."""
-    known: dict[tuple[Trouble, str], list[Together]] = {}
+    """Group the outcomes into findings by problem and cause, those with the fewest failures first."""
+    known: dict[tuple[Problem, str], list[FailureSet]] = {}
     groups: dict[tuple[object, ...], Finding] = {}
-    for outcome in sorted(outcomes, key=lambda one: len(one.play.failures)):
-        play = outcome.play
-        for trouble, effect in troubles(outcome, related):
-            sets = known.setdefault((trouble, effect.service), [])
-            failures = frozenset(play.failures)
-            if not is_new(play, sets) or (
-                trouble is not Trouble.NEVER and (Trouble.NEVER, effect.service) in known
+    for outcome in sorted(outcomes, key=lambda one: len(one.scenario.failures)):
+        scenario = outcome.scenario
+        for problem, effect in problems(outcome, related):
+            sets = known.setdefault((problem, effect.service), [])
+            failures = frozenset(scenario.failures)
+            if not is_new(scenario, sets) or (
+                problem is not Problem.NEVER and (Problem.NEVER, effect.service) in known
             ):
                 continue
             first = failures not in sets
             sets.append(failures)
-            cause = effect.cause if trouble in (Trouble.AWAY, Trouble.NEVER) else None
-            several = trouble is Trouble.TWICE or cause is Cause.PROGRAM
-            key = trouble, cause, frozenset(one.kind for one in failures) if several else len(failures)
+            cause = effect.cause if problem in (Problem.DOWN, Problem.NEVER) else None
+            several = problem is Problem.TWICE or cause is Cause.PROGRAM
+            key = problem, cause, frozenset(one.kind for one in failures) if several else len(failures)
             before = groups.get(key)
             if before is None:
                 groups[key] = Finding(
-                    trouble, (effect.service,), cause, (play,), effect.twice, effect.reasons
+                    problem, (effect.service,), cause, (scenario,), effect.twice, effect.reasons
                 )
                 continue
             groups[key] = before._replace(
                 services=tuple(dict.fromkeys((*before.services, effect.service))),
-                plays=(*before.plays, play) if first and play not in before.plays else before.plays,
+                scenarios=(*before.scenarios, scenario)
+                if first and scenario not in before.scenarios
+                else before.scenarios,
                 seconds=max(before.seconds, effect.twice),
             )
-    order = list(Trouble)
-    return sorted(groups.values(), key=lambda one: (one.size, order.index(one.trouble)))
+    order = list(Problem)
+    return sorted(groups.values(), key=lambda one: (one.size, order.index(one.problem)))
 
 
 def merged(findings: Iterable[Finding]) -> list[Finding]:
-    """What the same lines help against is one."""
+    """Merge findings of the same problem that the same remedy fixes."""
     found: dict[object, Finding] = {}
     for finding in findings:
         first = finding.tried[0].remedy if finding.tried else finding
-        key = finding.trouble, first
+        key = finding.problem, first
         before = found.get(key)
         found[key] = (
             finding
             if before is None
             else before._replace(
                 services=tuple(dict.fromkeys((*before.services, *finding.services))),
-                plays=tuple(dict.fromkeys((*before.plays, *finding.plays))),
-                seconds=before.seconds,  # of the smallest sets, which come first
+                scenarios=tuple(dict.fromkeys((*before.scenarios, *finding.scenarios))),
+                seconds=before.seconds,  # keep the value of the smallest sets, which come first
                 tried=_for_both(before.tried, finding.tried),
             )
         )
     return list(found.values())
 
 
-def _for_both(some: Sequence[Tried], others: Sequence[Tried]) -> tuple[Tried, ...]:
-    away = {one.remedy: one.away for one in others}
-    return tuple(one._replace(away=max(one.away, away[one.remedy])) for one in some if one.remedy in away)
+def _for_both(some: Sequence[TestedRemedy], others: Sequence[TestedRemedy]) -> tuple[TestedRemedy, ...]:
+    downtime = {one.remedy: one.downtime for one in others}
+    return tuple(
+        one._replace(downtime=max(one.downtime, downtime[one.remedy]))
+        for one in some
+        if one.remedy in downtime
+    )

@@ -1,4 +1,4 @@
-"""The command `aisexec-rehearse`: files, processes and the clock; all else is done by its neighbours."""
+"""The command `aisexec-rehearse`: it reads the files, runs worker processes and enforces the time limit."""
 
 from __future__ import annotations
 
@@ -18,30 +18,29 @@ from typing import Final, TextIO
 from aisexec.config import check_report, config_path
 from aisexec.config.amf.load import amf_path
 from aisexec.config.files import read_file
-from aisexec.sim.main import begin_worker, interrupts_put_off
-from aisexec.sim.rehearsal.asked import habits, switches
-from aisexec.sim.rehearsal.files import MADE_UP, File, Files
+from aisexec.sim.main import begin_worker, interrupts_blocked
+from aisexec.sim.rehearsal.arguments import durations, switches
+from aisexec.sim.rehearsal.files import DUMMY_AMF, File, Files
+from aisexec.sim.rehearsal.model import read
 from aisexec.sim.rehearsal.options import FOUND, INTERRUPTED, OK, USAGE, build_parser
-from aisexec.sim.rehearsal.play import Outcome, Play, Run, Setting, perform
-from aisexec.sim.rehearsal.reading import read
-from aisexec.sim.rehearsal.rehearsal import Answer, Rehearsal, Task
+from aisexec.sim.rehearsal.rehearsal import Rehearsal, Results, Task
 from aisexec.sim.rehearsal.report import data, report
+from aisexec.sim.rehearsal.scenario import Outcome, Run, Scenario, Setting, perform
 from aisexec.sim.views.picture import svg
 from aisexec.sim.views.picture_page import html
 from aisexec.sim.views.trace import trace
 
 BAR: Final = 30
-"""Letters."""
+"""The width of the progress bar, in characters."""
 FOR_REMEDIES: Final = 0.4
-"""Part of the time that is left for them."""
+"""The fraction of the time limit that is reserved for testing remedies."""
 
 
 class UsageError(Exception):
-    """The command cannot be carried out; the text says why."""
+    """The command cannot run; the message says why."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """The command `aisexec-rehearse`."""
     arguments = build_parser().parse_args(argv)
     try:
         return _run(arguments)
@@ -59,28 +58,30 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _run(arguments: argparse.Namespace) -> int:
     for name in filter(None, (arguments.picture, arguments.trace)):
         if name != "-" and not Path(name).absolute().parent.is_dir():
-            raise UsageError(f"aisexec-rehearse: {name}: there is no such directory")
+            raise UsageError(f"aisexec-rehearse: {name}: no such directory")
     if arguments.picture and Path(arguments.picture).suffix not in (".svg", ".html"):
         raise UsageError(
-            f"aisexec-rehearse: --picture {arguments.picture}: the name has to end in .svg or .html"
+            f"aisexec-rehearse: --picture {arguments.picture}: the name must end in .svg or .html"
         )
     files = _files(arguments)
-    loaded, subject = read(files)
-    if subject is None:
+    loaded, model = read(files)
+    if model is None:
         raise UsageError(check_report(loaded))
-    if not subject.played:
+    if not model.played:
         raise UsageError(f"aisexec-rehearse: {files.amf.name} has no service that can be rehearsed")
     try:
-        together = switches(arguments.together, subject)
-        setting = Setting(files, habits(arguments.takes, subject), arguments.watchdog)
+        together = switches(arguments.together, model)
+        setting = Setting(files, durations(arguments.takes, model), arguments.watchdog)
     except ValueError as error:
         raise UsageError(f"aisexec-rehearse: {error}") from None
-    with closing(Crew(arguments.jobs or len(os.sched_getaffinity(0)), arguments.seconds, sys.stderr)) as crew:
-        answer = Rehearsal(setting, loaded, subject, crew.perform, together, arguments.seeds).answer()
-    text = json.dumps(data(answer, files), indent=2) + "\n" if arguments.json else ""
-    sys.stdout.write(text or report(answer, files, everything=arguments.all))
-    _show(arguments, setting, answer)
-    return FOUND if any(finding.size <= 1 for finding in answer.findings) else OK
+    with closing(
+        WorkerPool(arguments.jobs or len(os.sched_getaffinity(0)), arguments.seconds, sys.stderr)
+    ) as pool:
+        results = Rehearsal(setting, loaded, model, pool.perform, together, arguments.seeds).results()
+    text = json.dumps(data(results, files), indent=2) + "\n" if arguments.json else ""
+    sys.stdout.write(text or report(results, files, everything=arguments.all))
+    _show(arguments, setting, results)
+    return FOUND if any(finding.size <= 1 for finding in results.findings) else OK
 
 
 def _files(arguments: argparse.Namespace) -> Files:
@@ -88,7 +89,7 @@ def _files(arguments: argparse.Namespace) -> Files:
     amf = arguments.amf or amf_path(main_file)
     amf = amf.removeprefix("./") if amf else ""
     corosync = _read(main_file, "name another with -c FILE")
-    return Files(corosync, _read(amf, "name another with --amf FILE") if amf else MADE_UP, not amf)
+    return Files(corosync, _read(amf, "name another with --amf FILE") if amf else DUMMY_AMF, not amf)
 
 
 def _read(name: str, write: str) -> File:
@@ -99,11 +100,12 @@ def _read(name: str, write: str) -> File:
         raise UsageError(f"{name}: can't read file: {reason}; {write}") from None
 
 
-def _show(arguments: argparse.Namespace, setting: Setting, answer: Answer) -> None:
-    """The worst case."""
-    worst = next((finding.plays[0] for finding in answer.findings), None)
+def _show(arguments: argparse.Namespace, setting: Setting, results: Results) -> None:
+    """Write the picture and the trace of the worst case, if they were requested."""
+    worst = next((finding.scenarios[0] for finding in results.findings), None)
     worst = worst or next(
-        (one.play for one in sorted(answer.times, key=lambda one: -one.worst) if one.play), Play()
+        (one.scenario for one in sorted(results.times, key=lambda one: -one.worst) if one.scenario),
+        Scenario(),
     )
     if not (arguments.picture or arguments.trace):
         return
@@ -123,11 +125,12 @@ def _show(arguments: argparse.Namespace, setting: Setting, answer: Answer) -> No
                 raise UsageError(f"aisexec-rehearse: {name}: {error.strerror}") from None
 
 
-class Crew:
-    """Processes that run what is to be run, as long as there is time."""
+class WorkerPool:
+    """A pool of worker processes that run scenarios within a time limit."""
 
     def __init__(self, processes: int, seconds: float, stream: TextIO) -> None:
-        """seconds: 0 is any number.  stream: for progress, if somebody looks at it."""
+        """Create a pool. `seconds` is the limit, 0 for none. Progress goes to `stream` if it is a terminal.
+        """
         self._begin = time.monotonic()
         self._seconds = seconds or float("inf")
         self._stream = stream if stream.isatty() else None
@@ -135,14 +138,14 @@ class Crew:
         self._pool: ProcessPoolExecutor | None = None
 
     def close(self) -> None:
-        """Nothing more is begun."""
+        """Clear the progress bar and cancel the runs that have not started."""
         if self._stream is not None:
             self._stream.write("\r\033[K")
         if self._pool is not None:
             self._pool.shutdown(cancel_futures=True)
 
     def perform(self, tasks: Sequence[Task], word: str) -> Mapping[Task, Outcome]:
-        """See aisexec.sim.rehearsal.rehearsal."""
+        """Run as many tasks as time allows. `word` names the phase for the progress bar."""
         until = self._begin + self._seconds * (1 if word == "remedies" else 1 - FOR_REMEDIES)
         done: dict[Task, Outcome] = {}
         with closing(self._outcomes(tasks, until)) as outcomes:
@@ -152,7 +155,7 @@ class Crew:
         return done
 
     def _outcomes(self, tasks: Sequence[Task], until: float) -> Generator[tuple[int, Outcome], None, None]:
-        """With the places of their tasks."""
+        """Yield the index and outcome of each task that finishes before the deadline."""
         if self._processes == 1 or len(tasks) == 1:
             for place, task in enumerate(tasks):
                 if place and time.monotonic() > until:
@@ -161,7 +164,7 @@ class Crew:
             return
         if self._pool is None:
             self._pool = ProcessPoolExecutor(self._processes, get_context("spawn"), begin_worker)
-        with interrupts_put_off():
+        with interrupts_blocked():
             waiting: dict[Future[Outcome], int] = {
                 self._pool.submit(perform, *task): place for place, task in enumerate(tasks)
             }
@@ -170,7 +173,7 @@ class Crew:
                 for future in as_completed(waiting, max(0.1, until - time.monotonic())):
                     yield waiting[future], future.result()
         except BrokenProcessPool:
-            raise UsageError("aisexec-rehearse: a process was killed from outside; out of memory?") from None
+            raise UsageError("aisexec-rehearse: a worker process was killed (out of memory?)") from None
         finally:
             for future in waiting:
                 future.cancel()

@@ -12,30 +12,29 @@ OK, FOUND, USAGE, INTERRUPTED = 0, 1, 2, 130
 
 SECONDS: Final = 55.0
 WATCHDOG: Final = 60.0
-CHANCE: Final = 20
+RANDOM_RUNS: Final = 20
 
 DESCRIPTION = """\
-Takes the corosync.conf and amf.conf of a cluster and plays failures on them, here, in a simulator:
-nothing running is touched. It says for how long users miss each service, what ends it for good, and
-which lines would have saved it, each tried before it is named."""
+Simulates failures of the cluster that corosync.conf and amf.conf describe. No running cluster is touched.
+Reports each service's downtime, the failures that stop it permanently, and configuration changes that
+prevent them. Each suggested change is first tested in the simulator."""
 
 EPILOG = """\
 examples:
-  aisexec-rehearse                                       of this node's files
-  aisexec-rehearse -c corosync.conf --amf amf.conf       of others
-  aisexec-rehearse --together "beta gamma"               these two are behind one switch
-  aisexec-rehearse --takes "db start=40s stop=15s"       programs that are slower than a second
-  aisexec-rehearse --picture worst.html                  see the worst case
+  aisexec-rehearse                                       use this node's files
+  aisexec-rehearse -c corosync.conf --amf amf.conf       use other files
+  aisexec-rehearse --together "beta gamma"               these two nodes share a switch
+  aisexec-rehearse --takes "db start=40s stop=15s"       db is slow to start and stop
+  aisexec-rehearse --picture worst.html                  draw the worst case
 
-Without an amf.conf, as beside stock corosync, a service is made up. `aisexec-amf import` makes an amf.conf
-of what Pacemaker has.
+Without an amf.conf (on a corosync cluster, for example), a dummy service is used. `aisexec-amf import`
+converts a Pacemaker configuration.
 
-exit status: 0 no single failure was found that ends a service or lets it run twice; 1 one was found; 2 the
-command line is wrong, or a file has errors; 130 interrupted."""
+exit status: 0 no single failure stops a service permanently or makes it run twice; 1 such a failure was
+found; 2 invalid arguments, or a file has errors; 130 interrupted."""
 
 
 def build_parser() -> argparse.ArgumentParser:
-    """All options."""
     parser = argparse.ArgumentParser(
         "aisexec-rehearse",
         description=DESCRIPTION,
@@ -43,32 +42,41 @@ def build_parser() -> argparse.ArgumentParser:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     what = parser.add_argument_group("the cluster")
-    what.add_argument("-c", "--config", metavar="FILE", help="corosync.conf; else this node's")
-    what.add_argument("--amf", metavar="FILE", help="amf.conf; else the one beside it")
+    what.add_argument("-c", "--config", metavar="FILE", help="corosync.conf to read (default: this node's)")
+    what.add_argument("--amf", metavar="FILE", help="amf.conf to read (default: next to corosync.conf)")
     what.add_argument(
         "--together", action="append", default=[], metavar='"NODE NODE"',
-        help="these nodes are behind one switch, of ring0_addr unless another one is named",
+        help="nodes that share a switch, on ring0_addr unless a ring is named; repeatable",
     )  # fmt: skip
     what.add_argument(
         "--takes", action="append", default=[], metavar='"SERVICE start=TIME stop=TIME"',
-        help="how long its programs take (1 s)",
+        help="start and stop time of a service's programs (default: 1 s each); repeatable",
     )  # fmt: skip
     what.add_argument(
         "--watchdog", type=float, default=WATCHDOG, metavar="S",
-        help=f"nodes reset themselves after so long without the cluster ({WATCHDOG:.0f})",
+        help=f"watchdog timeout: seconds without a ring until a node resets (default: {WATCHDOG:.0f})",
     )  # fmt: skip
-    how = parser.add_argument_group("how much")
-    how.add_argument("--seeds", type=int, default=CHANCE, metavar="N", help=f"runs by chance ({CHANCE})")
-    how.add_argument(
-        "--seconds", type=float, default=SECONDS, metavar="S", help=f"for an answer ({SECONDS:.0f}); 0: any"
+    limits = parser.add_argument_group("limits")
+    limits.add_argument(
+        "--seeds",
+        type=int,
+        default=RANDOM_RUNS,
+        metavar="N",
+        help=f"random scenarios to run (default: {RANDOM_RUNS})",
     )
-    how.add_argument(
-        "--jobs", type=int, default=0, metavar="J", help="processes; else one for each processor"
+    limits.add_argument(
+        "--seconds", type=float, default=SECONDS, metavar="S",
+        help=f"time limit in seconds (default: {SECONDS:.0f}); 0 means no limit",
+    )  # fmt: skip
+    limits.add_argument(
+        "--jobs", type=int, default=0, metavar="J", help="worker processes (default: one per CPU)"
     )
-    look = parser.add_argument_group("what to see")
-    look.add_argument("--all", action="store_true", help="all that was found, with every remedy")
-    look.add_argument("--json", action="store_true", help="the same for programs")
-    look.add_argument("--picture", metavar="FILE", help="draw the worst case, as FILE.html or FILE.svg")
-    look.add_argument("--trace", metavar="FILE", help="write down what happened in it; - is standard output")
+    output = parser.add_argument_group("output")
+    output.add_argument("--all", action="store_true", help="show all findings and all suggested changes")
+    output.add_argument("--json", action="store_true", help="print the results as JSON")
+    output.add_argument("--picture", metavar="FILE", help="draw the worst case, as FILE.html or FILE.svg")
+    output.add_argument(
+        "--trace", metavar="FILE", help="write the worst case's timeline; - is standard output"
+    )
     parser.add_argument("--version", action="version", version=f"aisexec-rehearse {VERSION}")
     return parser

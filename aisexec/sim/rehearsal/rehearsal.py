@@ -1,4 +1,4 @@
-"""All runs of a rehearsal: one thing at a time, then two, then by chance; and what could help, tried."""
+"""Chooses the runs of a rehearsal (single, double and random failures), and tests remedies."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from typing import Final, NamedTuple
 from aisexec.config import Loaded
 from aisexec.sim.rehearsal.edits import edited
 from aisexec.sim.rehearsal.failures import KINDS, Failure, single
-from aisexec.sim.rehearsal.findings import Finding, Remedy, Tried, Trouble, found, merged, troubles
-from aisexec.sim.rehearsal.play import Outcome, Play, Setting
-from aisexec.sim.rehearsal.reading import Subject, read
+from aisexec.sim.rehearsal.findings import Finding, Problem, Remedy, TestedRemedy, found, merged, problems
+from aisexec.sim.rehearsal.model import ClusterModel, read
 from aisexec.sim.rehearsal.remedies import Remedies
+from aisexec.sim.rehearsal.scenario import Outcome, Scenario, Setting
 
-Task = tuple[Setting, Play]
+Task = tuple[Setting, Scenario]
 Perform = Callable[[Sequence[Task], str], Mapping[Task, Outcome]]
-"""Does these runs, as many as there is time for, the first ones first; with a word for who waits."""
+"""Runs tasks in order while there is time. The string names the phase for the progress display."""
 
 ALIKE: Final = 2
-"""Nodes that mean the same to all services: so many of them fail."""
+"""Of nodes that are equivalent for all services, only this many are failed."""
 TIMES: Final = 3
-"""How often a single failure comes that users notice, each time at another moment."""
+"""The number of runs, with different timing, of each single failure that causes downtime."""
 TRIED_MAX: Final = 3
-"""Sets of failures with which a remedy has to help."""
+"""The limit of scenarios against which a remedy is tested."""
 SHOWN_MAX: Final = 2
-"""Remedies for one finding."""
+"""The limit of remedies for one finding."""
 CHANCE: Final = (2, 3)
-"""Failures of a run by chance."""
+"""The minimum and maximum number of failures in a random scenario."""
 GAP_MAX: Final = 30.0
-"""Seconds between two of them."""
+"""The longest gap between the failures of a random scenario, in seconds."""
 
 BOTH: Final = frozenset(
     frozenset(pair.split("+"))
@@ -41,95 +41,97 @@ BOTH: Final = frozenset(
         "cable+slow stop", "restart+slow stop", "network+network", "network+node",
     )
 )  # fmt: skip
-"""Kinds of failures that are more together than each of them."""
+"""The pairs of failure kinds whose combination can be worse than either alone."""
 
 
-class Times(NamedTuple):
-    """For which a service was away."""
+class DowntimeStats(NamedTuple):
+    """The downtime statistics of one service."""
 
     service: str
-    middle: float
-    """Of the single failures that it has noticed and survived."""
+    median_downtime: float
+    """The median downtime of the single failures from which the service recovered."""
     worst: float
-    """Of all that it has survived, ..."""
-    play: Play | None
-    """... and with which."""
+    """The longest downtime from which the service recovered."""
+    scenario: Scenario | None
+    """The scenario that caused `worst`."""
 
 
 @dataclass
-class Answer:
-    """Of a rehearsal."""
+class Results:
+    """The results of a rehearsal."""
 
-    subject: Subject
-    times: list[Times] = field(default_factory=list)
+    model: ClusterModel
+    times: list[DowntimeStats] = field(default_factory=list)
     alone: dict[str, dict[Failure, float]] = field(default_factory=dict)
-    """For each service, how long it was away at most with failures that came alone; infinite: for good."""
+    """Each service's longest downtime for each single failure; infinity if it did not recover."""
     findings: list[Finding] = field(default_factory=list)
     runs: int = 0
     wanted: int = 0
-    """Runs that there would have been with more time."""
+    """The number of runs that were planned. The time limit may have cut some."""
     knows_switches: bool = False
-    """Somebody has said which nodes share one."""
+    """True if `--together` was given."""
 
 
 class Rehearsal:
-    """One."""
+    """A rehearsal of one configuration."""
 
     def __init__(
         self,
         setting: Setting,
         loaded: Loaded,
-        subject: Subject,
+        model: ClusterModel,
         perform: Perform,
         together: Sequence[Failure] = (),
         seeds: int = 0,
     ) -> None:
-        """together: see failures.single.  seeds: runs by chance."""
+        """Create a rehearsal with the switch failures `together` and `seeds` random scenarios."""
         self._setting = setting
-        self._subject = subject
+        self._model = model
         self._perform = perform
         self._together = together
         self._seeds = seeds
-        self._remedies = Remedies(setting.files, loaded, subject)
+        self._remedies = Remedies(setting.files, loaded, model)
         self._outcomes: list[Outcome] = []
-        self._answer = Answer(subject, knows_switches=bool(together))
+        self._results = Results(model, knows_switches=bool(together))
 
-    def answer(self) -> Answer:
-        """All of it."""
-        singles = [one for one in single(self._subject, self._together) if self._counts(one)]
-        noticed = [one for one in singles if not KINDS[one.kind].waits]
-        self._play([Play()], "start")
-        self._play([Play((one,)) for one in noticed], "one failure")
-        felt = [one.play for one in self._outcomes if one.play.failures and _is_felt(one)]
-        again = [play._replace(seed=seed) for seed in range(2, TIMES + 1) for play in felt]
-        self._play(again, "one failure")
-        self._play([Play(pair) for pair in self._pairs(singles)], "two failures")
-        self._play(list(self._by_chance(singles)), "by chance")
-        self._play(list(self._parts()), "by chance")
-        answer, related = self._answer, self._subject.related
-        answer.times = [self._times(group.label) for group in self._subject.played]
-        answer.alone = {times.service: self._alone(times.service) for times in answer.times}
-        answer.findings = self._mended(found(self._outcomes, related))
-        return answer
+    def results(self) -> Results:
+        """Run all phases and return the results."""
+        singles = [one for one in single(self._model, self._together) if self._counts(one)]
+        noticed = [one for one in singles if not KINDS[one.kind].is_latent]
+        self._run_scenarios([Scenario()], "start")
+        self._run_scenarios([Scenario((one,)) for one in noticed], "one failure")
+        disruptive = [one.scenario for one in self._outcomes if one.scenario.failures and _has_downtime(one)]
+        again = [scenario._replace(seed=seed) for seed in range(2, TIMES + 1) for scenario in disruptive]
+        self._run_scenarios(again, "one failure")
+        self._run_scenarios([Scenario(pair) for pair in self._pairs(singles)], "two failures")
+        self._run_scenarios(list(self._random_scenarios(singles)), "random failures")
+        self._run_scenarios(list(self._parts()), "random failures")
+        results, related = self._results, self._model.related
+        results.times = [self._times(group.label) for group in self._model.played]
+        results.alone = {times.service: self._alone(times.service) for times in results.times}
+        results.findings = self._with_remedies(found(self._outcomes, related))
+        return results
 
-    def _play(self, plays: Sequence[Play], word: str) -> None:
-        done = self._perform([(self._setting, play) for play in plays], word)
-        self._answer.wanted += len(plays)
-        self._answer.runs += len(done)
-        self._outcomes += [done[self._setting, play] for play in plays if (self._setting, play) in done]
+    def _run_scenarios(self, scenarios: Sequence[Scenario], word: str) -> None:
+        done = self._perform([(self._setting, scenario) for scenario in scenarios], word)
+        self._results.wanted += len(scenarios)
+        self._results.runs += len(done)
+        self._outcomes += [
+            done[self._setting, scenario] for scenario in scenarios if (self._setting, scenario) in done
+        ]
 
-    # What is played.
+    # Choosing scenarios.
 
     def _counts(self, failure: Failure) -> bool:
-        """Of nodes that are alike some do for all."""
+        """Return False for the failure of a node that enough equivalent nodes already represent."""
         return len(failure.nodes) != 1 or failure.nodes[0] in self._chosen
 
     @property
     def _chosen(self) -> set[int]:
-        services = self._subject.services
+        services = self._model.services
         count: dict[object, int] = {}
         chosen = set()
-        for nodeid, options in self._subject.options.items():
+        for nodeid, options in self._model.options.items():
             places = tuple(
                 min(
                     [
@@ -148,13 +150,14 @@ class Rehearsal:
         return chosen
 
     def _pairs(self, singles: Sequence[Failure]) -> Iterator[tuple[Failure, ...]]:
-        """Those that wait to be noticed come first.  What one alone does is known."""
-        services = {group.label for group in self._subject.played}
+        """Yield pairs of failures, latent one first. Skip pairs whose parts alone already stop all services.
+        """
+        services = {group.label for group in self._model.played}
         ends: dict[Failure, set[str]] = {}
         for outcome in self._outcomes:
-            for trouble, effect in troubles(outcome, ()):
-                if trouble is not Trouble.TWICE and outcome.play.failures:
-                    ends.setdefault(outcome.play.failures[0], set()).add(effect.service)
+            for problem, effect in problems(outcome, ()):
+                if problem is not Problem.TWICE and outcome.scenario.failures:
+                    ends.setdefault(outcome.scenario.failures[0], set()).add(effect.service)
         for pair in combinations(singles, 2):
             if frozenset(one.kind for one in pair) not in BOTH or (pair[0].kind == pair[1].kind == "cable"):
                 continue
@@ -162,95 +165,106 @@ class Rehearsal:
                 continue
             if services <= ends.get(pair[0], set()) | ends.get(pair[1], set()):
                 continue
-            yield tuple(sorted(pair, key=lambda one: not KINDS[one.kind].waits))
+            yield tuple(sorted(pair, key=lambda one: not KINDS[one.kind].is_latent))
 
-    def _by_chance(self, singles: Sequence[Failure]) -> Iterator[Play]:
+    def _random_scenarios(self, singles: Sequence[Failure]) -> Iterator[Scenario]:
         for seed in range(1, self._seeds + 1):
             draw = random.Random(seed)
             some = draw.sample(singles, min(len(singles), draw.randint(*CHANCE)))
-            yield Play(tuple(some), seed, round(draw.uniform(0.5, GAP_MAX), 1))
+            yield Scenario(tuple(some), seed, round(draw.uniform(0.5, GAP_MAX), 1))
 
-    def _parts(self) -> Iterator[Play]:
-        """Of what has ended a service by chance, to see which part was enough."""
-        related, known = self._subject.related, found(self._outcomes, self._subject.related)
-        new = {play for one in known for play in one.plays if play.gap}
+    def _parts(self) -> Iterator[Scenario]:
+        """Yield the subsets of random scenarios that caused a problem, to find the minimal cause."""
+        related, known = self._model.related, found(self._outcomes, self._model.related)
+        new = {scenario for one in known for scenario in one.scenarios if scenario.gap}
         for outcome in self._outcomes:
-            if outcome.play in new and any(troubles(outcome, related)):
-                failures = outcome.play.failures
+            if outcome.scenario in new and any(problems(outcome, related)):
+                failures = outcome.scenario.failures
                 for size in range(1, len(failures)):
-                    yield from (outcome.play._replace(failures=some) for some in combinations(failures, size))
+                    yield from (
+                        outcome.scenario._replace(failures=some) for some in combinations(failures, size)
+                    )
 
-    # What came of it.
+    # Evaluating outcomes.
 
-    def _times(self, service: str) -> Times:
-        effects = [(outcome.effect(service), outcome.play) for outcome in self._outcomes]
+    def _times(self, service: str) -> DowntimeStats:
+        effects = [(outcome.effect(service), outcome.scenario) for outcome in self._outcomes]
         noticed = [
-            (effect.away, play)
-            for effect, play in effects
-            if effect.away and not effect.dead and play.failures
+            (effect.downtime, scenario)
+            for effect, scenario in effects
+            if effect.downtime and not effect.dead and scenario.failures
         ]
-        usual = [away for away, play in noticed if len(play.failures) == 1]
-        worst, play = max(noticed, key=lambda one: one[0], default=(0.0, None))
-        return Times(service, median(usual) if usual else 0.0, worst, play)
+        usual = [downtime for downtime, scenario in noticed if len(scenario.failures) == 1]
+        worst, scenario = max(noticed, key=lambda one: one[0], default=(0.0, None))
+        return DowntimeStats(service, median(usual) if usual else 0.0, worst, scenario)
 
     def _alone(self, service: str) -> dict[Failure, float]:
-        """The longest first."""
+        """Return a service's downtime for each single failure, longest first."""
         longest: dict[Failure, float] = {}
         for outcome in self._outcomes:
-            if len(outcome.play.failures) == 1:
-                (failure,), effect = outcome.play.failures, outcome.effect(service)
-                away = float("inf") if effect.dead else effect.away
-                longest[failure] = max(away, longest.get(failure, 0.0))
+            if len(outcome.scenario.failures) == 1:
+                (failure,), effect = outcome.scenario.failures, outcome.effect(service)
+                downtime = float("inf") if effect.dead else effect.downtime
+                longest[failure] = max(downtime, longest.get(failure, 0.0))
         return dict(sorted(longest.items(), key=lambda one: -one[1]))
 
-    def _mended(self, findings: Sequence[Finding]) -> list[Finding]:
-        """With what has helped."""
+    def _with_remedies(self, findings: Sequence[Finding]) -> list[Finding]:
+        """Test the remedies of each finding, and return the findings with those that worked."""
         ideas = [(finding, remedy) for finding in findings for remedy in self._remedies.against(finding)]
         tasks = [self._tasks(finding, remedy) for finding, remedy in ideas]
         done = self._perform(list(dict.fromkeys(task for some in tasks for task in some)), "remedies")
-        helped: dict[Finding, list[Tried]] = {finding: [] for finding in findings}
+        helped: dict[Finding, list[TestedRemedy]] = {finding: [] for finding in findings}
         for (finding, remedy), some in zip(ideas, tasks, strict=True):
             if some and len(helped[finding]) < SHOWN_MAX and all(task in done for task in some):
                 outcomes = [done[task] for task in some]
                 if self._helps(finding, outcomes):
-                    away = [
-                        effect.away for one in outcomes if one.play in finding.plays for effect in one.effects
+                    downtime = [
+                        effect.downtime
+                        for one in outcomes
+                        if one.scenario in finding.scenarios
+                        for effect in one.effects
                     ]
-                    helped[finding].append(Tried(remedy, max(away, default=0.0)))
+                    helped[finding].append(TestedRemedy(remedy, max(downtime, default=0.0)))
         return merged([finding._replace(tried=tuple(tried)) for finding, tried in helped.items()])
 
     def _tasks(self, finding: Finding, remedy: Remedy) -> list[Task]:
-        """Its failures once more, with these lines."""
+        """Return tasks that repeat a finding's scenarios with the remedy applied."""
         files = edited(self._setting.files, remedy.edits)
         if not remedy.edits or read(files)[1] is None:
             return []
-        plays = [play for play in finding.plays if len(play.failures) <= finding.size][:TRIED_MAX]
-        # It must not have another price: a service that runs twice when nodes are cut off.
-        known = [outcome.play for outcome in self._outcomes if outcome.play.seed == 1]
-        others = [play for play in known if [one.kind for one in play.failures] == ["cable"]]
-        return [(self._setting._replace(files=files), play) for play in dict.fromkeys((*plays, *others))]
+        scenarios = [scenario for scenario in finding.scenarios if len(scenario.failures) <= finding.size][
+            :TRIED_MAX
+        ]
+        # Also repeat the disconnections: the remedy must not make a service run twice.
+        known = [outcome.scenario for outcome in self._outcomes if outcome.scenario.seed == 1]
+        others = [scenario for scenario in known if [one.kind for one in scenario.failures] == ["cable"]]
+        return [
+            (self._setting._replace(files=files), scenario)
+            for scenario in dict.fromkeys((*scenarios, *others))
+        ]
 
     def _helps(self, finding: Finding, outcomes: Sequence[Outcome]) -> bool:
-        before = {outcome.play: outcome for outcome in self._outcomes}
+        before = {outcome.scenario: outcome for outcome in self._outcomes}
         for outcome in outcomes:
-            known, now = self._troubles(before[outcome.play]), self._troubles(outcome)
+            known, now = self._problems(before[outcome.scenario]), self._problems(outcome)
             still = (
-                outcome.play in finding.plays and {(finding.trouble, one) for one in finding.services} & now
+                outcome.scenario in finding.scenarios
+                and {(finding.problem, one) for one in finding.services} & now
             )
             if still or now - known:
                 return False
         return True
 
-    def _troubles(self, outcome: Outcome) -> set[tuple[Trouble, str]]:
-        return {(trouble, effect.service) for trouble, effect in troubles(outcome, self._subject.related)}
+    def _problems(self, outcome: Outcome) -> set[tuple[Problem, str]]:
+        return {(problem, effect.service) for problem, effect in problems(outcome, self._model.related)}
 
 
-def _is_felt(outcome: Outcome) -> bool:
-    """By users who would otherwise know of nothing.  What is away for good is so at any moment."""
-    return any(effect.away and not effect.dead for effect in outcome.effects)
+def _has_downtime(outcome: Outcome) -> bool:
+    """Return True if a service had temporary downtime. Permanent outages do not depend on timing."""
+    return any(effect.downtime and not effect.dead for effect in outcome.effects)
 
 
-def by_name(subject: Subject) -> Mapping[str, int]:
-    """Nodes, as people call them."""
-    found = {str(nodeid): nodeid for nodeid in subject.names}
-    return found | {name: nodeid for nodeid, name in subject.names.items()}
+def by_name(model: ClusterModel) -> Mapping[str, int]:
+    """Map each node's name, and its nodeid as text, to its nodeid."""
+    found = {str(nodeid): nodeid for nodeid in model.names}
+    return found | {name: nodeid for nodeid, name in model.names.items()}

@@ -1,4 +1,4 @@
-"""Services that belong on one node, as their lines in amf.conf let it be seen."""
+"""Infers from amf.conf which services should run on the same node."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from aisexec.services.amf.model import Cluster, Component, Group
 
 
 def related(cluster: Cluster, groups: Sequence[Group]) -> tuple[tuple[str, str], ...]:
-    """Pairs: the first needs the second one, and nothing keeps them together."""
+    """Return pairs in which the first service needs the second but is not colocated with it."""
     return tuple(
         (group.label, other.label)
         for group in groups
@@ -20,7 +20,7 @@ def related(cluster: Cluster, groups: Sequence[Group]) -> tuple[tuple[str, str],
 
 
 def _uses(cluster: Cluster, group: Group, other: Group) -> bool:
-    """A file system of the other one."""
+    """Return True if `group` uses a path on a file system that `other` mounts."""
     directories = [
         directory for one in _components(cluster, other) for directory in _mounted(one) if directory
     ]

@@ -1,4 +1,4 @@
-"""Lines that may help against what was found, the simplest first.  Whether they do is tried."""
+"""Proposes configuration changes for a finding, simplest first. The rehearsal then tests them."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from aisexec.config.schema import Values
 from aisexec.sim.rehearsal.edits import Edit, indentation, last_line
 from aisexec.sim.rehearsal.failures import SLOW_START
 from aisexec.sim.rehearsal.files import Files
-from aisexec.sim.rehearsal.findings import Finding, Remedy, Trouble
-from aisexec.sim.rehearsal.reading import Subject
+from aisexec.sim.rehearsal.findings import Finding, Problem, Remedy
+from aisexec.sim.rehearsal.model import ClusterModel
 from aisexec.sim.rehearsal.stage import Cause
 
 START_TIME: Final = f"{3 * SLOW_START:.0f}s"
 TOKEN: Final = 3000
-"""Milliseconds; corosync's default."""
+"""corosync's default token timeout in milliseconds."""
 STEPS: Final = ("run", "unit", "agent", "mount", "address")
 CABLES: Final = {"network", "switch", "uplink", "cable"}
-"""Failures of what connects nodes."""
+"""The kinds of network failure."""
 
 DEVICE: Final = """\
 device {{
@@ -33,52 +33,52 @@ device {{
     }}
 }}"""
 
-TO_FENCE: Final = "the address of its management board in each node; other agents: docs/operating/amf.md"
-TO_DEVICE: Final = "corosync-qnetd on a machine that is no node, corosync-qdevice on the nodes"
-TO_LINK: Final = "addresses in a second network, by cables and a switch of their own"
+TO_FENCE: Final = "ADDRESS is each node's management controller; other agents: docs/operating/fencing.md"
+TO_DEVICE: Final = "needs corosync-qnetd on a host outside the cluster, and corosync-qdevice on the nodes"
+TO_LINK: Final = "needs addresses in a second network, with its own cables and switch"
 
 
 class Remedies:
-    """For one pair of files."""
+    """Generates remedies for one pair of configuration files."""
 
-    def __init__(self, files: Files, loaded: Loaded, subject: Subject) -> None:
+    def __init__(self, files: Files, loaded: Loaded, model: ClusterModel) -> None:
         self._files = files
         self._root = loaded.root
         self._values = loaded.values
         self._amf = loaded.amf
-        self._subject = subject
+        self._model = model
 
     def against(self, finding: Finding) -> Iterator[Remedy]:
-        """All that could help."""
-        if finding.trouble is Trouble.RESET:
+        """Yield all remedies that might fix the finding."""
+        if finding.problem is Problem.RESET:
             yield from self._faster_token(finding)
-        elif finding.trouble is Trouble.TWICE:
+        elif finding.problem is Problem.TWICE:
             yield from self._against_two(finding)
-        elif finding.trouble is Trouble.APART:
+        elif finding.problem is Problem.SEPARATED:
             yield from self._together(finding)
         elif finding.cause is not None:
             yield from _BY_CAUSE[finding.cause](self, finding)
 
-    # Who decides.
+    # Quorum and fencing.
 
     def _quorum(self, finding: Finding) -> Iterator[Remedy]:
-        kinds = {failure.kind for play in finding.plays for failure in play.failures}
+        kinds = {failure.kind for scenario in finding.scenarios for failure in scenario.failures}
         if kinds & CABLES:
             yield from self._link(finding)
         expected = self._item("quorum", "expected_votes")
         if expected:
-            yield Remedy((Edit(expected, "", replaces=True),), "the votes of the nodelist are counted then")
+            yield Remedy((Edit(expected, "", replaces=True),), "the votes in the nodelist are used instead")
         yield from self._device(finding)
         if not kinds & CABLES:
             lines = "last_man_standing: 1\nwait_for_all: 1"
-            yield Remedy(self._in_section("quorum", lines), "if nodes are lost one after the other")
+            yield Remedy(self._in_section("quorum", lines), "helps only if nodes fail one at a time")
 
     def _partner(self, finding: Finding) -> Iterator[Remedy]:
         yield from self._fence(finding)
         yield from self._device(finding)
 
     def _fence(self, finding: Finding) -> Iterator[Remedy]:
-        if self._subject.fence:
+        if self._model.fence:
             return
         command = "fence: fence_ipmilan username=USER password_script=FILE lanplus=1"
         nodes = [
@@ -87,7 +87,7 @@ class Remedies:
         yield Remedy((*self._in_section("amf", command), *nodes), TO_FENCE)
 
     def _device(self, finding: Finding) -> Iterator[Remedy]:
-        """One vote settles an even split; with those of all others together the last node goes on."""
+        """Propose a quorum device: ffsplit breaks an even split, and lms keeps the last node quorate."""
         quorum, count = self._values.one("quorum"), len(self._nodes)
         if quorum.one("device").value("model"):
             return
@@ -100,8 +100,8 @@ class Remedies:
             yield Remedy((*gone, *self._in_section("quorum", lines)), TO_DEVICE)
 
     def _trust_lease(self, finding: Finding) -> Iterator[Remedy]:
-        note = "what cannot be switched off is taken over when its lease is over"
-        if not self._subject.two_node:
+        note = "if fencing fails, services are taken over when the node's lease expires"
+        if not self._model.two_node:
             yield Remedy(self._in_section("amf", "fence_required: no"), note)
         yield from self._device(finding)
 
@@ -109,15 +109,15 @@ class Remedies:
         if not self._values.one("quorum").value("provider"):
             yield Remedy(self._in_section("quorum", "provider: corosync_votequorum"))
         if takeover := self._item("amf", "two_node_takeover"):
-            yield Remedy((Edit(takeover, "", replaces=True),), "what ran on a dead node waits for you then")
+            yield Remedy((Edit(takeover, "", replaces=True),), "failover then needs an operator")
         yield from self._without_agents(finding)
         yield from self._fence(finding)
         yield from self._device(finding)
 
-    # Links and times.
+    # Links and timeouts.
 
     def _link(self, finding: Finding) -> Iterator[Remedy]:
-        number = max(link.number for link in self._subject.links) + 1
+        number = max(link.number for link in self._model.links) + 1
         if number > 7:
             return
         edits = []
@@ -139,7 +139,7 @@ class Remedies:
         yield Remedy(tuple(edits), TO_LINK)
 
     def _faster_token(self, finding: Finding) -> Iterator[Remedy]:
-        """What two nodes need besides is written with it."""
+        """Propose shorter timeouts; for two nodes also combined with fencing or a quorum device."""
         times = []
         if len(self._nodes) > 2:
             times.append(self._in_section("totem", "token_coefficient: 125"))
@@ -148,34 +148,34 @@ class Remedies:
             gone = (Edit(consensus, "", replaces=True),) if consensus else ()
             times.append((*self._in_section("totem", f"token: {TOKEN}"), *gone))
         yield from (Remedy(edits) for edits in times)
-        for more in self._partner(finding) if self._subject.two_node else ():
+        for more in self._partner(finding) if self._model.two_node else ():
             yield from (Remedy((*edits, *more.edits), more.note) for edits in times)
 
     # Services.
 
     def _places(self, finding: Finding) -> Iterator[Remedy]:
-        """More nodes."""
+        """Propose allowing the services on all nodes."""
         edits = []
         for service in finding.services:
             have = self._places_of(service)
-            more = [name for name in self._subject.names.values() if name not in have]
+            more = [name for name in self._model.names.values() if name not in have]
             if more:
                 edits += self._of_service(service, "nodes", " ".join([*have, *more]))
         if edits:
-            yield Remedy(tuple(edits), "if it can run there")
+            yield Remedy(tuple(edits), "if the service can run on those nodes")
 
     def _places_of(self, service: str) -> list[str]:
-        group = next(one for one in self._subject.services.groups if one.label == service)
-        return [self._subject.services.units[number].node for number in group.units]
+        group = next(one for one in self._model.services.groups if one.label == service)
+        return [self._model.services.units[number].node for number in group.units]
 
     def _program(self, finding: Finding) -> Iterator[Remedy]:
-        kinds = {failure.kind for play in finding.plays for failure in play.failures}
+        kinds = {failure.kind for scenario in finding.scenarios for failure in scenario.failures}
         if "refusal" in kinds:
             yield from self._places(finding)
         if "slow start" in kinds:
             yield self._each(finding, "start", START_TIME)
         if "hang" in kinds:
-            yield self._each(finding, "check", "COMMAND", "a command that asks it something, as a user would")
+            yield self._each(finding, "check", "COMMAND", "COMMAND queries the service as a user would")
         if "busy" in kinds:
             yield self._each(finding, "every", "10s")
 
@@ -186,7 +186,7 @@ class Remedies:
 
     def _together(self, finding: Finding) -> Iterator[Remedy]:
         edits = []
-        for service, other in self._subject.related:
+        for service, other in self._model.related:
             if service not in finding.services:
                 continue
             edits += self._of_service(service, "with", other)
@@ -196,7 +196,9 @@ class Remedies:
         yield Remedy(tuple(edits))
 
     def _without_agents(self, finding: Finding) -> Iterator[Remedy]:
-        """The guard ends file systems and addresses itself, in time."""
+        """Propose built-in mounts and addresses instead of OCF agents, because the guard releases those in
+        time.
+        """
         edits = []
         for item in (item for one in finding.services if (block := self._block(one)) for item in block.items):
             name, *words = item.value.split()
@@ -213,9 +215,9 @@ class Remedies:
                 indent = indentation(self._files.amf, item.where.line)
                 edits.append(Edit(item.where.line, indent + line.strip(), replaces=True, amf=True))
         if edits:
-            yield Remedy(tuple(edits), "which are given up in time")
+            yield Remedy(tuple(edits), "built-in mounts and addresses are released before the lease expires")
 
-    # Places in the files.
+    # Locating and editing lines.
 
     @property
     def _nodes(self) -> list[Values]:
@@ -225,17 +227,17 @@ class Remedies:
         return self._root.named(name)
 
     def _item(self, section: str, key: str) -> int:
-        """Its line; 0 when it is not written."""
+        """Return the line number of a key, or 0 if it is not set."""
         items = [item for one in self._sections(section) for item in one.items if item.key == key]
         return items[-1].where.line if items else 0
 
     def _inside(self, line: int) -> str:
-        """Indentation of what stands in the section that begins there."""
+        """Return the indentation inside the section that begins at the given line."""
         here, below = (indentation(self._files.corosync, number) for number in (line, line + 1))
         return below if len(below) > len(here) else f"{here}    "
 
     def _in_section(self, name: str, lines: str) -> tuple[Edit, ...]:
-        """In the place of lines with these keys, else at the section's beginning; there may be none yet."""
+        """Return edits that set keys in a section of corosync.conf, creating the section if necessary."""
         file, sections = self._files.corosync, self._sections(name)
         if not sections:
             inside = "".join(f"    {line}\n" for line in lines.split("\n"))
@@ -257,7 +259,7 @@ class Remedies:
         return next((block for block in blocks if block.name == service), None)
 
     def _of_service(self, service: str, key: str, value: str) -> list[Edit]:
-        """In the place of all lines with this key, else above all others."""
+        """Return edits that replace a service's lines with this key, or insert the key at the top."""
         block = self._block(service)
         if block is None or any(item.where.line == block.where.line for item in block.items):
             return []

@@ -1,4 +1,4 @@
-"""The answer as text for a screen, and as data."""
+"""Formats the results of a rehearsal as text and as JSON data."""
 
 from __future__ import annotations
 
@@ -9,111 +9,111 @@ from typing import Any, Final
 from aisexec.sim.rehearsal.edits import Edit
 from aisexec.sim.rehearsal.failures import Failure, listed
 from aisexec.sim.rehearsal.files import Files
-from aisexec.sim.rehearsal.findings import Finding, Tried, Trouble
-from aisexec.sim.rehearsal.rehearsal import Answer, Times
-from aisexec.sim.rehearsal.words import all_of, headline, reason, seconds, when
+from aisexec.sim.rehearsal.findings import Finding, Problem, TestedRemedy
+from aisexec.sim.rehearsal.rehearsal import DowntimeStats, Results
+from aisexec.sim.rehearsal.wording import all_of, headline, reason, seconds, when
 
 WIDTH: Final = 100
 TWO: Final = 2
 MORE_TIME: Final = 300
-ENDS: Final = (Trouble.AWAY, Trouble.NEVER, Trouble.RESET)
+ENDS: Final = (Problem.DOWN, Problem.NEVER, Problem.RESET)
 FINDINGS_SHOWN: Final = 5
 NEWLINE: Final = b"\n"
 LINES_SHOWN: Final = 9
-"""Of one remedy; nodes after the first ones get the same."""
+"""The limit of lines shown for one remedy. The omitted ones usually repeat for further nodes."""
 
 
-def report(answer: Answer, files: Files, *, everything: bool = False) -> str:
-    """everything: more than a screen."""
-    names = answer.subject.names
-    left = f" of {answer.wanted}" if answer.runs < answer.wanted else ""
-    title = answer.subject.name or files.corosync.name
-    lines = [f"{title}: {listed(list(names.values()))}; {answer.runs}{left} failures were played", ""]
-    if files.made_up:
-        lines[1:1] = ["There is no amf.conf: a service 'app' is made up that may run on every node."]
-    if deciding := answer.subject.deciding:
-        who = listed([one.label for one in deciding])
-        lines[-1:-1] = [f"Left out, since their programs decide themselves what they do: {who}."]
-    if users := [one.label for one in answer.subject.left_out if one not in deciding]:
-        lines[-1:-1] = [f"Left out, since they need these: {listed(users)}."]
-    lines += _table(answer)
+def report(results: Results, files: Files, *, everything: bool = False) -> str:
+    """Return the text report. `everything` includes all findings and remedies (`--all`)."""
+    names = results.model.names
+    left = f" of {results.wanted}" if results.runs < results.wanted else ""
+    title = results.model.name or files.corosync.name
+    lines = [f"{title}: {listed(list(names.values()))}; {results.runs}{left} scenarios simulated", ""]
+    if files.is_dummy:
+        lines[1:1] = ["There is no amf.conf: using a dummy service 'app' that can run on any node."]
+    if self_managed := results.model.self_managed:
+        who = listed([one.label for one in self_managed])
+        lines[-1:-1] = [f"Not simulated, because their programs control their own roles: {who}."]
+    if users := [one.label for one in results.model.left_out if one not in self_managed]:
+        lines[-1:-1] = [f"Not simulated, because they depend on those: {listed(users)}."]
+    lines += _table(results)
     if everything:
-        lines += _alone(answer)
-    if not any(one.size <= 1 for one in answer.findings):
+        lines += _alone(results)
+    if not any(one.size <= 1 for one in results.findings):
         some = (
-            "No single failure" if answer.runs == answer.wanted else "None of the failures that were played"
+            "No single failure" if results.runs == results.wanted else "None of the simulated single failures"
         )
-        lines += ["", f"{some} ends a service alone."]
-    telling = [one for one in answer.findings if one.tried or one.size <= 1 or everything]
-    shown = telling if everything else telling[:FINDINGS_SHOWN]
+        lines += ["", f"{some} causes a permanent outage."]
+    important = [one for one in results.findings if one.tried or one.size <= 1 or everything]
+    shown = important if everything else important[:FINDINGS_SHOWN]
     for finding in shown:
-        lines += ["", *_finding(finding, answer, files, everything=everything)]
-    if hidden := len(answer.findings) - len(shown):
-        lines += ["", f"{hidden} more, which take several failures at once: --all"]
-    if answer.runs < answer.wanted:
-        late = f"{answer.wanted - answer.runs} failures were left out for want of time: --seconds {MORE_TIME}"
+        lines += ["", *_finding(finding, results, files, everything=everything)]
+    if hidden := len(results.findings) - len(shown):
+        lines += ["", f"{hidden} more findings need several failures at once; use --all to see them"]
+    if results.runs < results.wanted:
+        late = f"{results.wanted - results.runs} scenarios skipped (time limit); try --seconds {MORE_TIME}"
         lines += ["", late]
-    if len(names) > TWO and not answer.knows_switches:
+    if len(names) > TWO and not results.knows_switches:
         some = " ".join(list(names.values())[-2:])
-        lines += ["", f'Nodes behind one switch fail together, and no file says which: --together "{some}"']
+        lines += ["", f'If nodes share a switch, name them to test its failure: --together "{some}"']
     return "\n".join(line.rstrip() for line in lines) + "\n"
 
 
-def _table(answer: Answer) -> Iterator[str]:
-    """With the middle of all failures that are noticed, the worst one, and what ends a service."""
-    rows = [("SERVICE", "AWAY", "AT WORST", "FOR GOOD")]
-    for times in answer.times:
+def _table(results: Results) -> Iterator[str]:
+    """Yield the table of each service's median downtime, worst downtime and permanent outages."""
+    rows = [("SERVICE", "DOWNTIME", "WORST CASE", "PERMANENT OUTAGE")]
+    for times in results.times:
         worst = (
-            f"{seconds(times.worst)}, when {all_of(times.play.failures, answer.subject.names)}"
-            if times.play
+            f"{seconds(times.worst)}, when {all_of(times.scenario.failures, results.model.names)}"
+            if times.scenario
             else "0 s"
         )
-        rows.append((times.service, seconds(times.middle), worst, _smallest(answer, times)))
+        rows.append((times.service, seconds(times.median_downtime), worst, _smallest(results, times)))
     widths = [max(len(row[place]) for row in rows) for place in range(3)]
     for row in rows:
         if sum(widths) + len(row[3]) + 6 <= WIDTH:
             yield "  ".join([*(text.ljust(width) for text, width in zip(row, widths, strict=False)), row[3]])
         elif row is not rows[0]:
-            begin = f"{row[0]}: usually away for {row[1]}, at worst for {row[2]}; for good {row[3]}."
+            begin = f"{row[0]}: typical downtime {row[1]}; worst {row[2]}; permanent outage: {row[3]}."
             yield from wrap(begin, WIDTH, subsequent_indent="  ")
 
 
-def _alone(answer: Answer) -> Iterator[str]:
-    """What each failure costs."""
-    for service, longest in answer.alone.items():
-        yield from ("", f"{service} is away")
-        for failure, away in longest.items():
-            if away:
-                time = "for good" if away == float("inf") else seconds(away)
-                yield f"  {time:<8}  when {failure.text(answer.subject.names)}"
+def _alone(results: Results) -> Iterator[str]:
+    """Yield the downtime that each single failure causes."""
+    for service, longest in results.alone.items():
+        yield from ("", f"Downtime of {service}")
+        for failure, downtime in longest.items():
+            if downtime:
+                time = "forever" if downtime == float("inf") else seconds(downtime)
+                yield f"  {time:<8}  when {failure.text(results.model.names)}"
 
 
-def _smallest(answer: Answer, times: Times) -> str:
-    """Failures that end this service, the fewest."""
-    ending = [one for one in answer.findings if times.service in one.services and one.trouble in ENDS]
+def _smallest(results: Results, times: DowntimeStats) -> str:
+    """Describe the smallest set of failures that stops the service permanently."""
+    ending = [one for one in results.findings if times.service in one.services and one.problem in ENDS]
     if not ending:
-        return "never, as far as was seen"
-    plays = min(ending, key=lambda one: one.size).plays
-    smallest = min(plays, key=lambda one: len(one.failures))
-    what = all_of(smallest.failures, answer.subject.names)
+        return "none found"
+    scenarios = min(ending, key=lambda one: one.size).scenarios
+    smallest = min(scenarios, key=lambda one: len(one.failures))
+    what = all_of(smallest.failures, results.model.names)
     return f"when {what}" if what else "it does not start"
 
 
-def _finding(finding: Finding, answer: Answer, files: Files, *, everything: bool) -> Iterator[str]:
+def _finding(finding: Finding, results: Results, files: Files, *, everything: bool) -> Iterator[str]:
     yield headline(finding)
-    about = when(finding.plays, answer.subject.names)
+    about = when(finding.scenarios, results.model.names)
     why = reason(finding)
-    text = (f"when {about}" if about else "although nothing fails") + (f": {why}." if why else ".")
+    text = (f"when {about}" if about else "even without a failure") + (f": {why}." if why else ".")
     yield from wrap(text, WIDTH, initial_indent="  ", subsequent_indent="  ")
     for place, tried in enumerate(finding.tried[: None if everything else 1]):
-        yield from _remedy(tried, files, "or with" if place else "with")
+        yield from _remedy(tried, files, "alternative fix" if place else "fix")
     if everything:
         yield from (f"  aisexec-amf would say: {line}" for line in finding.reasons)
 
 
-def _remedy(tried: Tried, files: Files, word: str) -> Iterator[str]:
-    then = f"away for {seconds(tried.away)}" if tried.away else "users notice nothing"
-    yield f"  {word} these lines, as tried: {then}"
+def _remedy(tried: TestedRemedy, files: Files, word: str) -> Iterator[str]:
+    then = f"downtime {seconds(tried.downtime)}" if tried.downtime else "no downtime"
+    yield f"  {word} (simulated: {then}):"
     shown = [
         line
         for edit in sorted(tried.remedy.edits, key=lambda one: (one.amf, one.line))
@@ -127,7 +127,7 @@ def _remedy(tried: Tried, files: Files, word: str) -> Iterator[str]:
 
 
 def _edit(edit: Edit, files: Files) -> Iterator[str]:
-    """As a diff has it: - a line that goes, + one that comes behind the line of this number."""
+    """Yield an edit in diff style: - for a removed line, + for one added after the given line number."""
     file = files.amf if edit.amf else files.corosync
     place = f"      {file.name}:{edit.line}"
     if edit.replaces:
@@ -137,42 +137,45 @@ def _edit(edit: Edit, files: Files) -> Iterator[str]:
     yield from (f"{place}  + {line[margin:]}" for line in lines)
 
 
-def data(answer: Answer, files: Files) -> dict[str, Any]:
-    """For programs."""
-    names = answer.subject.names
+def data(results: Results, files: Files) -> dict[str, Any]:
+    """Return the results for the JSON output."""
+    names = results.model.names
 
-    def told(failures: Sequence[Failure]) -> list[str]:
+    def descriptions(failures: Sequence[Failure]) -> list[str]:
         return [one.text(names) for one in failures]
 
     return {
-        "cluster": answer.subject.name,
+        "cluster": results.model.name,
         "nodes": list(names.values()),
-        "left_out": [one.label for one in answer.subject.left_out],
-        "runs": answer.runs,
-        "runs_wanted": answer.wanted,
+        "left_out": [one.label for one in results.model.left_out],
+        "runs": results.runs,
+        "runs_wanted": results.wanted,
         "services": [
             {
                 "name": one.service,
-                "away_middle": round(one.middle, 2),
+                "away_middle": round(one.median_downtime, 2),
                 "away_worst": round(one.worst, 2),
                 "alone": [
-                    {"failure": failure.text(names), "away": None if away == float("inf") else round(away, 2)}
-                    for failure, away in answer.alone[one.service].items()
+                    {
+                        "failure": failure.text(names),
+                        "away": None if downtime == float("inf") else round(downtime, 2),
+                    }
+                    for failure, downtime in results.alone[one.service].items()
                 ],
-                "worst": told(one.play.failures) if one.play is not None else [],
+                "worst": descriptions(one.scenario.failures) if one.scenario is not None else [],
             }
-            for one in answer.times
+            for one in results.times
         ],
         "findings": [
             {
-                "what": finding.trouble.value,
+                "what": finding.problem.value,
                 "services": list(finding.services),
                 "why": reason(finding),
                 "twice": round(finding.seconds, 2),
-                "failures": [told(play.failures) for play in finding.plays],
+                "failures": [descriptions(scenario.failures) for scenario in finding.scenarios],
                 "remedies": [
                     {
-                        "away": round(tried.away, 2),
+                        "away": round(tried.downtime, 2),
                         "needs": tried.remedy.note,
                         "lines": [
                             {
@@ -187,6 +190,6 @@ def data(answer: Answer, files: Files) -> dict[str, Any]:
                     for tried in finding.tried
                 ],
             }
-            for finding in answer.findings
+            for finding in results.findings
         ],
     }

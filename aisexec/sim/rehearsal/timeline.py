@@ -1,4 +1,4 @@
-"""When users reached which service, and when it ran twice."""
+"""Records when each service was available, and when it ran on too many nodes."""
 
 from __future__ import annotations
 
@@ -7,59 +7,58 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 MOMENT: Final = 0.2
-"""Seconds for which two nodes may hold the same in passing."""
+"""Overlaps of up to this many seconds during a handover do not count as running twice."""
 
 
 class Span(NamedTuple):
-    """Virtual seconds."""
+    """An interval of virtual time."""
 
     begin: float
     end: float
 
     @property
     def seconds(self) -> float:
-        """How long."""
         return self.end - self.begin
 
 
 class Change(NamedTuple):
-    """From then on."""
+    """The state of a service from the time `at` on."""
 
     at: float
     reached: frozenset[int]
-    """Nodes where users find it."""
+    """The nodes on which users can reach the service."""
     held: frozenset[int]
-    """Nodes where something of it runs."""
+    """The nodes on which any part of the service runs."""
 
 
 @dataclass
 class Timeline:
-    """Of one service."""
+    """The state changes of one service."""
 
     copies: int
-    """Nodes on which it may run; 0: any number."""
+    """The number of nodes on which the service may run at once; 0 means unlimited."""
     changes: list[Change] = field(default_factory=list)
 
     def note(self, at: float, reached: frozenset[int], held: frozenset[int]) -> None:
-        """As it is from now on."""
+        """Record the service's current state, if it has changed."""
         if not self.changes or self.changes[-1][1:] != (reached, held):
             self.changes.append(Change(at, reached, held))
 
     @property
     def is_reached(self) -> bool:
-        """Now."""
+        """True if the service is available now."""
         return bool(self.changes and self.changes[-1].reached)
 
     def where(self, at: float) -> frozenset[int]:
-        """Users found it there."""
+        """Return the nodes on which the service was available at the given time."""
         return next((one.reached for one in reversed(self.changes) if one.at <= at), frozenset())
 
-    def away(self, since: float, until: float) -> list[Span]:
-        """Users found it nowhere."""
+    def downtime(self, since: float, until: float) -> list[Span]:
+        """Return the intervals in which the service was unavailable."""
         return list(_joined(self._spans(since, until, lambda one: not one.reached)))
 
     def twice(self, since: float, until: float) -> list[Span]:
-        """It ran on more nodes than it may."""
+        """Return the intervals in which the service ran on more nodes than allowed."""
         if not self.copies:
             return []
         spans = _joined(self._spans(since, until, lambda one: len(one.held) > self.copies))

@@ -1,4 +1,4 @@
-"""Elements of SVG and HTML as text, well-formed whatever the words in them are."""
+"""Builds well-formed SVG and HTML elements from arbitrary text."""
 
 from __future__ import annotations
 
@@ -6,21 +6,21 @@ import re
 from html import escape
 
 _NO_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
-"""Characters that XML 1.0 (section 2.2) has no place for."""
+"""Characters that XML 1.0 (section 2.2) forbids."""
 
 
 def words(text: str) -> str:
-    """Text that can stand in an element or in an attribute."""
+    """Escape text for use in an element or an attribute."""
     return escape(_NO_XML.sub("\N{REPLACEMENT CHARACTER}", text))
 
 
 def number(value: float) -> str:
-    """A coordinate: fine enough to be stretched a thousand times."""
+    """Format a coordinate precisely enough for a thousandfold zoom."""
     return f"{value:.3f}".rstrip("0").rstrip(".")
 
 
 def element(name: str, *inside: str, **attributes: str | float) -> str:
-    """An element around what is already markup. In attribute names _ stands for -, `cls` for class."""
+    """Return an element around existing markup. In attribute names, _ becomes - and `cls` becomes class."""
     parts = [name]
     for key, value in attributes.items():
         text = words(value) if isinstance(value, str) else number(value)
@@ -30,5 +30,5 @@ def element(name: str, *inside: str, **attributes: str | float) -> str:
 
 
 def titled(text: str) -> str:
-    """What is shown when the pointer is over the element this is in."""
+    """Return a tooltip for the enclosing element."""
     return element("title", words(text))

@@ -1,4 +1,4 @@
-"""A run as a list of moments that a person would name: what its timeline is written from."""
+"""Converts a run's history into the entries of its trace."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from aisexec.sim.cluster.history import (
     Connected,
     Delivered,
     Ended,
-    Heard,
     History,
-    Life,
+    Incarnation,
     Mark,
+    Notified,
     Process,
     ProgramDelivered,
     ProgramEnded,
@@ -36,54 +36,53 @@ from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.cpg import Reason
 
 MOMENTS_MAX = 50_000
-"""Of one run; of a longer one the middle is left out."""
+"""The limit of entries in a trace. The middle of a longer run is omitted."""
 
 RESOLUTION = 100
-"""Deliveries that nothing else of the node comes between are told together, but not for longer than
-this part of the run, so that it can be seen when nothing was delivered."""
+"""Consecutive deliveries share an entry for at most 1/RESOLUTION of the run, so that gaps stay visible."""
 
 MEMBERS_SHOWN = 12
-"""Members of a configuration or group that are spelt out."""
+"""The limit of members that are listed for a configuration or group."""
 
 BYTES_SHOWN = 16
-"""Of data in calls and answers."""
+"""Longer data in calls and responses is shown only by its size."""
 
 AGAIN = "; "
-"""Before how often a state was entered."""
+"""The separator before a state's repeat count."""
 
-ENDS = {"crash": "CRASHES", "leave": "leaves in order", "lost": "CRASHES and loses its disk"}
+ENDS = {"crash": "CRASHES", "leave": "leaves cleanly", "lost": "CRASHES and loses its disk"}
 
 
 class Moment(NamedTuple):
-    """One line of a timeline."""
+    """One entry of a trace."""
 
     at: float
-    """Virtual seconds"""
+    """The time in virtual seconds."""
     node: int | None
-    """None: all nodes, or the network between them"""
+    """The node concerned, or None for the whole cluster."""
     kind: str
-    """life, state, configuration, delivery, program, work, fault, log, verdict"""
+    """The category: life, state, configuration, delivery, program, work, fault, log or verdict."""
     text: str
-    guilty: bool = False
-    """It is evidence of the violation."""
+    is_evidence: bool = False
+    """True if the entry is evidence of the violation."""
 
 
 def moments(result: Result) -> list[Moment]:
-    """In the order in which they happened. The run must have been traced for states, faults and logs."""
+    """Return a run's entries in order. States, faults and log lines appear only if the run was traced."""
     found = _without_repetitions(_Reader(result).read())
     more = len(found) - MOMENTS_MAX
     if more <= 0:
         return found
     half = MOMENTS_MAX // 2
-    gap = Moment(found[half].at, None, "verdict", f"{more} moments are left out here")
+    gap = Moment(found[half].at, None, "verdict", f"{more} entries omitted")
     return [*found[:half], gap, *found[-half:]]
 
 
 def _without_repetitions(found: Sequence[Moment]) -> list[Moment]:
-    """A node that enters the same state for the same reason again and again does so in one line."""
+    """Collapse a node's repeated entries into the same state, for the same reason, into one line."""
     result: list[Moment] = []
     last: dict[int | None, tuple[int, int]] = {}
-    """By node: place of its last moment, and how often that was said."""
+    """For each node, the index of its last entry and that entry's repeat count."""
     for moment in found:
         place, times = last.get(moment.node, (-1, 0))
         same = place >= 0 and moment.kind == "state" == result[place].kind
@@ -99,33 +98,33 @@ def _without_repetitions(found: Sequence[Moment]) -> list[Moment]:
 
 
 def numbers(nodes: Sequence[int]) -> str:
-    """Node ids, cut short when there are many: "1 2 5"."""
+    """Format node ids as in "1 2 5", abbreviating long lists."""
     text = " ".join(map(str, nodes[:MEMBERS_SHOWN]))
     return text + (f" and {len(nodes) - MEMBERS_SHOWN} more" if len(nodes) > MEMBERS_SHOWN else "")
 
 
 def group_text(group: bytes) -> str:
-    """A group's name as people write it."""
+    """Decode a group name for display."""
     return group.decode("utf-8", "backslashreplace")
 
 
 class _Deliveries:
-    """Messages that one node delivered with nothing in between."""
+    """A batch of consecutive deliveries on one node."""
 
     def __init__(self, first: float) -> None:
         self.first = first
         self.last = first
         self.order = 0
         self.shown = ""
-        """If it is evidence, the message in the words of the violation."""
+        """The message's number as the violation names it, if the batch is evidence."""
         self.totem: list[tuple[int, int]] = []
         self.programs: dict[int, list[tuple[int, int]]] = {}
-        self.heard: dict[int, int] = {}
-        """By program that uses evs: how many messages."""
+        self.evs_messages: dict[int, int] = {}
+        """The number of messages that each EVS client received."""
 
 
 class _Reader:
-    """Goes through a history once; `order` keeps moments of one instant in their order."""
+    """Builds the entries in one pass over a history. `_order` keeps simultaneous entries in sequence."""
 
     def __init__(self, result: Result) -> None:
         self._result = result
@@ -135,13 +134,12 @@ class _Reader:
         self._found: list[tuple[float, int, Moment]] = []
         self._open: dict[int, _Deliveries] = {}
         self._order = 0
-        self._calls: dict[tuple[Life, int, int], Called] = {}
+        self._calls: dict[tuple[Incarnation, int, int], Called] = {}
         violation = result.violation
-        # Not by equality: records of different kinds can be equal as tuples.
+        # Compare by identity, because records of different types can be equal as tuples.
         self._evidence = set(map(id, violation.evidence)) if violation else set()
 
     def read(self) -> list[Moment]:
-        """All of them."""
         for item in stream(self._history):
             self._order += 1
             if isinstance(item, Mark):
@@ -162,24 +160,24 @@ class _Reader:
 
     def _record(self, record: Record) -> None:
         if isinstance(record, Delivered | ProgramDelivered) or (
-            isinstance(record, Heard) and record.event == "message"
+            isinstance(record, Notified) and record.event == "message"
         ):
             self._delivered(record)
             return
         if isinstance(record, Called):
             self._calls[record.life, record.pid, record.call] = record
-        told = self._told(record)
-        guilty = id(record) in self._evidence
-        if told is None and guilty:
-            told = "record", str(record)
-        if told is not None:
+        described = self._describe(record)
+        is_evidence = id(record) in self._evidence
+        if described is None and is_evidence:
+            described = "record", str(record)
+        if described is not None:
             self._flush(record.life[0])
-            self._add(Moment(record.at, record.life[0], *told, guilty))
+            self._add(Moment(record.at, record.life[0], *described, is_evidence))
 
-    def _told(self, record: Record) -> tuple[str, str] | None:
+    def _describe(self, record: Record) -> tuple[str, str] | None:
         match record:
             case Started(_, (_, number), ring_seq):
-                again = f", life {number + 1}" if number else ""
+                again = f", incarnation {number + 1}" if number else ""
                 disk = f"ring seq {ring_seq:x} on disk" if ring_seq else "empty disk"
                 return "life", f"starts ({disk}{again})"
             case Ended(_, _, how):
@@ -191,13 +189,13 @@ class _Reader:
                 change = "".join(f"; {word} {numbers(nodes)}" for word, nodes in changes if nodes)
                 return "configuration", f"R {ring}: {numbers(members)}{change}"
             case Synchronised(_, _, ring):
-                return "configuration", f"in step in {ring}"
+                return "configuration", f"synchronised in {ring}"
             case ProgramJoined(_, _, pid, group):
                 return "program", f"{pid} is in {group_text(group)}"
             case ProgramView(_, _, pid, members, left, joined):
                 return "program", f"{pid} sees {_view(members, left, joined)}"
             case ProgramEnded(_, _, pid, how):
-                return "program", f"{pid} ends: {how}"
+                return "program", f"{pid} ended: {how}"
             case Refused(_, _, pid, request, error):
                 return "program", f"{pid}: {request} refused: {_error(error)}"
             case Connected(_, _, pid, service):
@@ -206,27 +204,27 @@ class _Reader:
                 called = self._calls.get((life, pid, call))
                 asked = "?" if called is None else _brief(called.request, *called.about)
                 return "program", f"{pid}: {asked}: {_error(error)}{_brief('', *result)}"
-            case Heard(_, _, pid, event, content):
-                return "program", f"{pid} hears {_brief(event, *content)}"
+            case Notified(_, _, pid, event, content):
+                return "program", f"{pid} receives {_brief(event, *content)}"
         return None
 
-    def _delivered(self, record: Delivered | ProgramDelivered | Heard) -> None:
+    def _delivered(self, record: Delivered | ProgramDelivered | Notified) -> None:
         node = record.life[0]
         mine = self._open.get(node)
-        guilty = id(record) in self._evidence
-        if mine is not None and (guilty or mine.shown or record.at - mine.first > self._span):
+        is_evidence = id(record) in self._evidence
+        if mine is not None and (is_evidence or mine.shown or record.at - mine.first > self._span):
             self._flush(node)
             mine = None
         if mine is None:
             mine = self._open[node] = _Deliveries(record.at)
         mine.last, mine.order = record.at, self._order
-        if guilty:
-            message = record.content[-1] if isinstance(record, Heard) else record.message
+        if is_evidence:
+            message = record.content[-1] if isinstance(record, Notified) else record.message
             mine.shown = f" (message {message})"
         if isinstance(record, Delivered):
             mine.totem.append((record.sender, record.message))
-        elif isinstance(record, Heard):
-            mine.heard[record.pid] = mine.heard.get(record.pid, 0) + 1
+        elif isinstance(record, Notified):
+            mine.evs_messages[record.pid] = mine.evs_messages.get(record.pid, 0) + 1
         else:
             got = mine.programs.setdefault(record.pid, [])
             got.append((record.sender[1], record.message))
@@ -235,11 +233,13 @@ class _Reader:
         mine = self._open.pop(node, None)
         if mine is None:
             return
-        told = [("delivery", self._names.totem(mine.totem))] if mine.totem else []
+        described = [("delivery", self._names.totem(mine.totem))] if mine.totem else []
         for pid, messages in mine.programs.items():
-            told.append(("program", f"{pid} got {len(messages)}: {self._names.program(messages)}"))
-        told += [("program", f"{pid} hears {count} messages") for pid, count in mine.heard.items()]
-        for kind, text in told:
+            described.append(("program", f"{pid} got {len(messages)}: {self._names.program(messages)}"))
+        described += [
+            ("program", f"{pid} receives {count} messages") for pid, count in mine.evs_messages.items()
+        ]
+        for kind, text in described:
             self._add(Moment(mine.last, node, kind, text + mine.shown, bool(mine.shown)), mine.order)
 
     # Marks.
@@ -257,16 +257,16 @@ class _Reader:
         node = mark.life[0] if mark.life else None
         state = entered(mark)
         if state is not None:
-            # That it is operational is said by the regular configuration.
+            # The regular configuration already shows that the node is operational.
             if state[0] != "OPERATIONAL":
                 text = f"{state[0]}: {state[1]}" if state[1] else state[0]
-                self._say(mark.at, node, "state", text)
+                self._add_text(mark.at, node, "state", text)
             return
         priority, _, text = mark.text.partition(" ")
         if priority.isdigit() and int(priority) <= LOG_WARNING:
-            self._say(mark.at, node, "log", text)
+            self._add_text(mark.at, node, "log", text)
 
-    def _say(self, at: float, node: int | None, kind: str, text: str) -> None:
+    def _add_text(self, at: float, node: int | None, kind: str, text: str) -> None:
         if node is not None:
             self._flush(node)
         self._add(Moment(at, node, kind, text))
@@ -289,7 +289,7 @@ class _Reader:
             case "raw", [node, count, size, guarantee]:
                 text = f"sends {count} x {size} B, {guarantee}"
             case "use", _:
-                return  # the program says so itself, if it was let in
+                return  # the Connected record shows this, if the client was admitted
             case _, [node, pid, *rest] if verb in SERVICE_VERBS:
                 text = " ".join((pid, "calls", verb, *rest))
             case _:
@@ -299,33 +299,33 @@ class _Reader:
     def _fault(self, mark: Mark) -> None:
         verb = mark.text.partition(" ")[0]
         if verb in ("start", "crash", "lose", "leave"):
-            return  # the node says so itself, if it had any effect
+            return  # the node's own record shows this, if the step had an effect
         node = mark.life[0] if mark.life else None
         text = mark.text
         match mark.text.split():
             case "pause", name, seconds:
                 node, text = int(name), f"PAUSES for {seconds} s"
             case "slow", name, delay, seconds:
-                node, text = int(name), f"hears all {delay} s late for {seconds} s"
+                node, text = int(name), f"receives frames {delay} s late for {seconds} s"
             case "busy", name, turn, seconds:
-                node, text = int(name), f"looks up every {turn} s only, for {seconds} s"
+                node, text = int(name), f"polls only every {turn} s for {seconds} s"
             case "replay", count, name:
                 node, text = int(name), f"gets {count} old frames again"
-        self._say(mark.at, node, "fault", text)
+        self._add_text(mark.at, node, "fault", text)
 
     def _ends_of_faults(self) -> None:
-        """Faults end without a mark of their own; `all healed` says it for those that last till then."""
+        """Add entries for faults that end before healing, since their ends leave no mark."""
         self._order += 1
         plan, ended = self._result.plan, self._history.ended_at
         if not self._history.marks:
             return
         for span in fault_spans(plan):
             if span.end < min(plan.heal, ended) and len(span.nodes) != 1:
-                self._add(Moment(span.end, None, "fault", f"no longer {span.text}"))
+                self._add(Moment(span.end, None, "fault", f"end of {span.text}"))
         for node, times in paused(plan, self._history).items():
             for _, end in times:
                 if end < ended:
-                    self._add(Moment(end, node, "fault", "goes on"))
+                    self._add(Moment(end, node, "fault", "resumes"))
 
     def _verdict(self) -> None:
         result, history = self._result, self._history
@@ -336,7 +336,7 @@ class _Reader:
         if result.crash:
             self._add(Moment(history.ended_at, None, "verdict", result.what, True))
         if history.settled_at is not None:
-            self._add(Moment(history.settled_at, None, "verdict", "settled: all that are up are in step"))
+            self._add(Moment(history.settled_at, None, "verdict", "settled: all nodes are synchronised"))
 
     def _when_violated(self) -> float:
         violation = self._result.violation
@@ -369,7 +369,7 @@ def _reason(number: int) -> str:
 
 
 def _brief(word: str, *details: object) -> str:
-    """A call or event in few words: long data by its size."""
+    """Format a call or event briefly, showing long data only by its size."""
     words = [f"{len(d)} bytes" if isinstance(d, bytes) and len(d) > BYTES_SHOWN else str(d) for d in details]
     return " ".join((word, *words))
 

@@ -1,4 +1,4 @@
-"""Short names for the messages of a run: who sent it, and its number among the sender's."""
+"""Short names for the messages of a run, made of the sender and its serial number."""
 
 from __future__ import annotations
 
@@ -9,27 +9,27 @@ from aisexec.services.messages import EXEC_HEADER, exec_id
 from aisexec.sim.cluster.history import History, ProgramSent, Submitted
 
 RANGES_SHOWN = 6
-"""Runs of consecutive messages that are spelt out."""
+"""The limit of message ranges that are listed in one entry."""
 
-OWN_WORDS = b"message "
-"""What the workload's own messages begin with."""
+WORKLOAD_PREFIX = b"message "
+"""The prefix of workload messages."""
 
 _OF_PROGRAMS = frozenset((exec_id(SERVICE, MCAST), exec_id(SERVICE, PARTIAL_MCAST)))
 
 
-def of_services(message: bytes) -> bool:
-    """Is it what services say to each other, rather than a message of the workload?"""
-    if message.startswith(OWN_WORDS) or len(message) < EXEC_HEADER.size:
+def is_internal(message: bytes) -> bool:
+    """Return True for a service's internal message, False for a workload message."""
+    if message.startswith(WORKLOAD_PREFIX) or len(message) < EXEC_HEADER.size:
         return False
     return EXEC_HEADER.unpack(message[: EXEC_HEADER.size]).id not in _OF_PROGRAMS
 
 
 class Names:
-    """Messages of Totem are called node.number, those of programs pid#number."""
+    """Names Totem messages as node.number, and client messages as pid#number."""
 
     def __init__(self, history: History) -> None:
         self._history = history
-        self._of_services: dict[int, bool] = {}
+        self._internal: dict[int, bool] = {}
         self._serials: dict[tuple[int, int], int] = {}
         self._counts: dict[int, int] = {}
         self._program_serials: dict[tuple[int, int], int] = {}
@@ -42,11 +42,11 @@ class Names:
                 self._count(self._program_serials, self._program_counts, record.pid, record.message)
 
     def _service(self, message: int) -> bool:
-        known = self._of_services.get(message)
+        known = self._internal.get(message)
         if known is None:
             messages = self._history.messages
-            known = message < len(messages) and of_services(messages[message])
-            self._of_services[message] = known
+            known = message < len(messages) and is_internal(messages[message])
+            self._internal[message] = known
         return known
 
     @staticmethod
@@ -57,21 +57,21 @@ class Names:
             counts[sender] = serials[sender, message] = counts.get(sender, 0) + 1
 
     def totem(self, messages: Sequence[tuple[int, int]]) -> str:
-        """(sender, message) pairs in the order of delivery: "5 delivered: 1.4..1.7, 3.2; 2 of services"."""
+        """Summarise delivered (sender, message) pairs, as in "5 delivered: 1.4..1.7, 3.2; 2 internal"."""
         own = [pair for pair in messages if not self._service(pair[1])]
         others = len(messages) - len(own)
         if not own:
-            return f"{others} of services delivered"
+            return f"{others} internal delivered"
         words = _ranges(((s, self._serials.get((s, m)), m) for s, m in own), ".")
-        return f"{len(own)} delivered: {words}" + (f"; {others} of services" if others else "")
+        return f"{len(own)} delivered: {words}" + (f"; {others} internal" if others else "")
 
     def program(self, messages: Iterable[tuple[int, int]]) -> str:
-        """(pid, message) pairs: "1004#4..1004#15"."""
+        """Summarise delivered (pid, message) pairs, as in "1004#4..1004#15"."""
         return _ranges(((s, self._program_serials.get((s, m)), m) for s, m in messages), "#")
 
 
 def _ranges(messages: Iterable[tuple[int, int | None, int]], mark: str) -> str:
-    """Senders in the order in which they come first; what nobody sent is named by its identity."""
+    """Format messages as ranges for each sender. A message that was never sent shows its global number."""
     runs: dict[int, list[list[int]]] = {}
     unknown: list[str] = []
     for sender, serial, message in messages:
@@ -90,4 +90,4 @@ def _ranges(messages: Iterable[tuple[int, int | None, int]], mark: str) -> str:
     ]
     words = unknown + words
     more = len(words) - RANGES_SHOWN
-    return ", ".join(words[:RANGES_SHOWN]) + (f" and {more} more runs" if more > 0 else "")
+    return ", ".join(words[:RANGES_SHOWN]) + (f" and {more} more ranges" if more > 0 else "")

@@ -1,7 +1,7 @@
-"""A run as a picture: one lane per node, time to the right. SVG that needs nothing from elsewhere.
+"""Draws a run as a self-contained SVG, with one lane per node and time running to the right.
 
-What has a length in time is drawn in one group that is only stretched when a reader looks closer; what has
-none (marks, labels) is put at its place one by one.  `aisexec.sim.views.picture_page` makes use of that.
+Intervals are drawn in one group that zooming stretches. Marks and labels are positioned individually. The
+script of `aisexec.sim.views.picture_page` relies on this structure.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from aisexec.sim.cluster.run import Result
 from aisexec.sim.views.markup import element, number, titled, words
 from aisexec.sim.views.moments import ENDS, numbers
 from aisexec.sim.views.spans import (
-    IN_STEP,
+    SYNCHRONISED,
     SYNCHRONISING,
     FaultSpan,
     StateSpan,
@@ -28,24 +28,24 @@ from aisexec.totem.types import LOG_WARNING, RingId
 
 WIDTH = 1400.0
 LEFT, RIGHT = 76.0, 24.0
-"""Beside the plot, pixels: names of nodes, and the end of the last label."""
+"""The margins of the plot in pixels, for the node names and the last label."""
 PLOT = WIDTH - LEFT - RIGHT
 HEAD = 46.0
 ROW = 15.0
-"""A fault of the whole network."""
+"""The height of a row of network-wide faults, in pixels."""
 ROWS_MAX = 8
 FOOT = 90.0
 BINS = 700
-"""Parts of time for which deliveries are counted."""
+"""The number of time bins in which deliveries are counted."""
 MARKS_MAX = 8_000
-"""Marks and labels of one picture; what is beyond it is left out, and the picture says so."""
+"""The limit of marks and labels. The picture states how many were omitted."""
 LABEL_MAX = 30
-"""Letters; of a longer description of a fault only its verb is written."""
+"""A fault whose description has more characters than this is labelled with its verb only."""
 LETTER = 6.2
-"""About the width of one, pixels."""
+"""The approximate width of a character in pixels."""
 
 RINGS = ("#3b82c4", "#d9902f", "#2f9e77", "#b86aa8", "#6cb6dd", "#a58b2d", "#7f6fd0", "#7a9a3a")
-"""Told apart by most people with and without full colour vision; none is the red of a violation."""
+"""The ring colours. They suit most kinds of colour blindness and avoid the red of violations."""
 
 STYLE = """
 text{font:11px system-ui,sans-serif;fill:#333}
@@ -76,27 +76,26 @@ HATCH = (
 
 @dataclass
 class Lane:
-    """Where things of one node are drawn, pixels from the top."""
+    """The vertical position of one node's lane, in pixels."""
 
     top: float
     height: float
     bar: float
-    """Height of the bar of states; what is above it is for deliveries."""
+    """The height of the state bar. Deliveries are drawn above it."""
 
     @property
     def bar_top(self) -> float:
-        """Upper edge of the bar."""
         return self.top + self.height - self.bar - 2
 
 
 class Picture:
-    """One run, drawn."""
+    """The drawing of one run."""
 
     def __init__(self, result: Result) -> None:
         self.result = result
         self.history = result.history
         self.end = max(self.history.ended_at, result.virtual, 1e-9)
-        """Of the plot, virtual seconds."""
+        """The end of the time axis, in virtual seconds."""
         self.faults = fault_spans(result.plan)
         self.rows = _packed([f for f in self.faults if len(f.nodes) != 1])
         self.top = HEAD + ROW * max(1, len(self.rows)) + 20
@@ -108,14 +107,14 @@ class Picture:
         self._left_out = 0
 
     def x(self, at: float) -> float:
-        """In the stretched group."""
+        """Convert a time to an x coordinate in the stretched group."""
         return min(max(at, 0.0), self.end) / self.end * PLOT
 
     def svg(self) -> str:
-        """The whole picture as one element."""
+        """Return the picture as one SVG element."""
         bars = "".join((*self._shades(), *self._states(), *self._counts()))
         self._all_marks()
-        left_out = f"; {self._left_out} marks are left out" if self._left_out else ""
+        left_out = f"; {self._left_out} marks omitted" if self._left_out else ""
         return element(
             "svg",
             element("style", STYLE),
@@ -143,7 +142,7 @@ class Picture:
             data_bottom=self.bottom,
         )
 
-    # Around the plot.
+    # Title, node names and axis.
 
     def _clip(self) -> str:
         area = element("rect", x=LEFT, y=0.0, width=PLOT, height=self.height)
@@ -151,7 +150,7 @@ class Picture:
 
     def _title(self, more: str) -> str:
         plan, result = self.result.plan, self.result
-        outcome = result.what or "nothing wrong was found"
+        outcome = result.what or "no violation found"
         cls = "bad" if result.failed else "faint"
         shown = outcome if len(outcome) <= 190 else outcome[:189] + "\u2026"
         about = f"seed {plan.seed}, {len(plan.nodes)} nodes, {self.end:.2f} virtual seconds{more}"
@@ -175,7 +174,7 @@ class Picture:
             label = f"{i * step:g} s"
             yield element("text", label, x=x, y=self.bottom + 13, text_anchor="middle", cls="faint")
 
-    # What has a length in time.
+    # Intervals.
 
     def _bar(
         self, begin: float, end: float, top: float, height: float, cls: str, text: str, **more: str
@@ -193,7 +192,7 @@ class Picture:
         )
 
     def _shades(self) -> Iterator[str]:
-        """Faults: over the lanes that they concern, and a row each for those of more than one node."""
+        """Shade the lanes that each fault affects, and draw the rows of multi-node faults."""
         for fault in self.faults:
             text = f"{fault.text}, {fault.begin:.4f} to {fault.end:.4f} s"
             sides = _sides(fault)
@@ -219,7 +218,7 @@ class Picture:
 
     def _state(self, span: StateSpan, lane: Lane) -> str:
         times = f"{span.begin:.4f} to {span.end:.4f} s"
-        if span.state not in (SYNCHRONISING, IN_STEP) or span.ring is None:
+        if span.state not in (SYNCHRONISING, SYNCHRONISED) or span.ring is None:
             cls = span.state.lower() if span.state in ("GATHER", "COMMIT", "RECOVERY") else "gather"
             text = f"node {span.life[0]}: {span.state}, {times}"
             return self._bar(span.begin, span.end, lane.bar_top, lane.bar, cls, text)
@@ -232,7 +231,7 @@ class Picture:
         return self._colours.setdefault(ring, RINGS[len(self._colours) % len(RINGS)])
 
     def _counts(self) -> Iterator[str]:
-        """Deliveries over time, as a skyline above each bar; all lanes have one scale."""
+        """Draw a histogram of deliveries above each state bar, with one scale for all lanes."""
         counts: dict[int, Counter[int]] = {node: Counter() for node in self.lanes}
         for record in self.history.records:
             if isinstance(record, Delivered):
@@ -242,7 +241,7 @@ class Picture:
             lane, path = self.lanes[node], []
             room, wide = lane.bar_top - lane.top - 2, PLOT / BINS
             for place in sorted(found):
-                # The root, so that one message can be seen beside a thousand.
+                # The square root keeps one message visible beside a thousand.
                 tall = room * (found[place] / most) ** 0.5
                 box = f"h{number(wide)}v{number(-tall)}h{number(-wide)}z"
                 path.append(f"M{number(place * wide)} {number(lane.bar_top)}{box}")
@@ -251,10 +250,10 @@ class Picture:
                 text = f"node {node}: messages delivered, {most_here}"
                 yield element("path", titled(text), d="".join(path), cls="count d")
 
-    # What has none.
+    # Point events.
 
     def _mark(self, at: float, y: float, *inside: str, cls: str = "", until: float | None = None) -> None:
-        """`until`: a label that is only shown while it has room up to that time."""
+        """Add a mark. With `until`, it is a label that is shown only if it fits before that time."""
         if len(self._marks) >= MARKS_MAX:
             self._left_out += 1
             return
@@ -269,9 +268,9 @@ class Picture:
         self._mark(at, y, inside, cls=f"l {cls}".strip(), until=until)
 
     def _all_marks(self) -> None:
-        """The violation first, so that it is never left out."""
+        """Add all marks, starting with the violation so that it is never omitted."""
         self._phases()
-        self._guilt()
+        self._violation_marks()
         for number_, row in enumerate(self.rows):
             for fault in row:
                 text = fault.text if len(fault.text) <= LABEL_MAX else fault.verb
@@ -292,7 +291,7 @@ class Picture:
                 name = element("text", word, y=tall + 22, cls="faint", **aside)
                 self._mark(at, self.top - 10, line, name, text)
 
-    def _guilt(self) -> None:
+    def _violation_marks(self) -> None:
         result, violation = self.result, self.result.violation
         if not result.failed:
             return
@@ -314,7 +313,7 @@ class Picture:
                 self._mark(record.at, lane.bar_top + lane.bar / 2, circle)
 
     def _ring_labels(self) -> None:
-        """The name of a ring where its bar begins, when there is room."""
+        """Label each ring at the start of its bar, if there is room."""
         for node, spans in state_spans(self.history).items():
             lane = self.lanes[node]
             known: RingId | None = None
@@ -334,7 +333,8 @@ class Picture:
     def _item(self, item: object, lane: Lane) -> None:
         match item:
             case Started(at, life, ring_seq):
-                text = f"node {life[0]} starts, life {life[1] + 1}, ring seq {ring_seq:x} on disk, {at:.4f} s"
+                text = f"node {life[0]} starts, incarnation {life[1] + 1}"
+                text += f", ring seq {ring_seq:x} on disk, {at:.4f} s"
                 shape = element("path", titled(text), d="M0 -7L5 2H-5z", cls="birth")
                 self._mark(at, lane.bar_top + lane.bar / 2, shape)
             case Ended(at, life, how):
@@ -377,7 +377,7 @@ _LEGEND = (
     (_box("commit"), "commit"),
     (_box("recovery"), "recovery"),
     (_box("sync", fill=RINGS[0]), "ring, synchronising"),
-    (_box("step", fill=RINGS[0]), "ring, in step (a colour each)"),
+    (_box("step", fill=RINGS[0]), "ring, synchronised (a colour each)"),
     (_box("", fill="#888") + _box("pause"), "paused"),
     (_box("fault"), "fault"),
     (_box("side0") + element("rect", x=9.0, width=9.0, height=10.0, cls="side1"), "sides of a partition"),
@@ -392,12 +392,12 @@ _LEGEND = (
 
 
 def svg(result: Result) -> str:
-    """A file of its own. Run with trace=True, else states and warnings are not known."""
+    """Return a run as an SVG file. States and warnings appear only if the run was traced."""
     return '<?xml version="1.0" encoding="UTF-8"?>\n' + Picture(result).svg() + "\n"
 
 
 def tick_step(span: float) -> float:
-    """1, 2 or 5 times a power of ten, for about a dozen ticks."""
+    """Return a tick interval of 1, 2 or 5 times a power of ten that gives about a dozen ticks."""
     step = 10.0**-6
     while True:
         for factor in (1, 2, 5):
@@ -412,7 +412,7 @@ def _lanes(nodes: tuple[int, ...], top: float) -> dict[int, Lane]:
 
 
 def _packed(faults: list[FaultSpan]) -> list[list[FaultSpan]]:
-    """Into rows without overlaps; what finds no room is in the last."""
+    """Arrange faults in rows without overlaps. Those that do not fit go into the last row."""
     rows: list[list[FaultSpan]] = []
     for fault in faults:
         for row in rows:
@@ -428,7 +428,7 @@ def _packed(faults: list[FaultSpan]) -> list[list[FaultSpan]]:
 
 
 def _sides(fault: FaultSpan) -> dict[int, int]:
-    """Of a partition: the side each node is on."""
+    """Return the side of each node if the fault is a partition."""
     if fault.verb != "partition":
         return {}
     parts = fault.text.split()[1].split("/")

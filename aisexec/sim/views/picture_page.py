@@ -1,4 +1,4 @@
-"""The picture of a run as a web page of its own: look closer, pointer tells, layers on and off."""
+"""Wraps the picture of a run in a self-contained web page with zoom, tooltips and layers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LAYERS = (
     ("v", "views of programs"),
     ("w", "warnings"),
 )
-"""Classes of elements that can be hidden."""
+"""The CSS class and label of each layer that can be hidden."""
 
 STYLE = """
 :root{color-scheme:light dark}
@@ -128,12 +128,12 @@ draw();
 })();
 """
 
-HELP = "wheel: look closer; drag or arrow keys: move; double click or 0: all of it"
+HELP = "wheel: zoom; drag or arrow keys: pan; double click or 0: reset"
 
 
 def html(result: Result) -> str:
-    """A whole page that needs nothing from elsewhere. Run with trace=True, as for svg()."""
-    outcome = result.what or "nothing wrong was found"
+    """Return a run as an HTML page. States and warnings appear only if the run was traced."""
+    outcome = result.what or "no violation found"
     title = f"aisexec-sim, seed {result.plan.seed}"
     boxes = "".join(
         f'<label><input type="checkbox" checked data-layer="{cls}"> {words(text)}</label>'

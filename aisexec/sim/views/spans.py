@@ -1,4 +1,4 @@
-"""What lasted from when to when in a run: faults, and the states and rings of each node."""
+"""Extracts the time intervals of a run: faults, and the states and rings of each node."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import NamedTuple
 from aisexec.sim.cluster.history import (
     Ended,
     History,
-    Life,
+    Incarnation,
     Mark,
     Record,
     Regular,
@@ -21,42 +21,42 @@ from aisexec.sim.plans.plan import VERBS, Plan, Step, parameters
 from aisexec.totem.types import RingId
 
 LASTING = frozenset(verb for verb in VERBS if parameters(verb)[-1] == "SECONDS")
-"""Faults that end by themselves; their last argument says after how many seconds."""
+"""The verbs of temporary faults, whose last argument is a duration."""
 
 SYNCHRONISING = "OPERATIONAL, synchronising"
-IN_STEP = "OPERATIONAL"
-"""The services are synchronised: programs are served."""
+SYNCHRONISED = "OPERATIONAL"
+"""The state in which the services are synchronised and clients are served."""
 
 _ENTERING = re.compile(r"entering (\w+) state(?: from \d+\((.*)\))?\.$")
 
 
 class FaultSpan(NamedTuple):
-    """A fault that lasts, virtual seconds."""
+    """The interval of a temporary fault, in virtual seconds."""
 
     begin: float
     end: float
     verb: str
     text: str
-    """Without the duration: "cut 1 2"."""
+    """The step without its duration, such as "cut 1 2"."""
     nodes: tuple[int, ...]
-    """Whom it concerns; all nodes for faults of the whole network."""
+    """The affected nodes; all nodes for a network-wide fault."""
 
 
 class StateSpan(NamedTuple):
-    """A node between two changes of its state, virtual seconds."""
+    """The interval between two state changes of a node, in virtual seconds."""
 
     begin: float
     end: float
-    life: Life
+    life: Incarnation
     state: str
-    """A state of the membership protocol, SYNCHRONISING or IN_STEP."""
+    """A state of the membership protocol, SYNCHRONISING or SYNCHRONISED."""
     ring: RingId | None
-    """In the two operational states."""
+    """The node's ring in the two operational states, otherwise None."""
     members: tuple[int, ...]
 
 
 def stream(history: History) -> Iterator[Record | Mark]:
-    """Records and marks in the order in which they were made."""
+    """Yield records and marks in the order in which they were made."""
     marks, place = history.marks, 0
     for number, record in enumerate(history.records):
         while place < len(marks) and marks[place][0] <= number:
@@ -68,13 +68,13 @@ def stream(history: History) -> Iterator[Record | Mark]:
 
 
 def entered(mark: Mark) -> tuple[str, str] | None:
-    """The state that a log line says a node enters, and why."""
+    """Return the state and the reason from a Totem "entering ... state" log line, or None."""
     found = _ENTERING.search(mark.text) if mark.kind == "log" and "entering " in mark.text else None
     return (found[1], found[2] or "") if found else None
 
 
 def fault_spans(plan: Plan) -> list[FaultSpan]:
-    """In order of their begin."""
+    """Return the intervals of a plan's temporary faults, sorted by start."""
     return [_fault_span(plan, step) for step in plan.steps if step.verb in LASTING and step.at < plan.heal]
 
 
@@ -87,27 +87,27 @@ def _fault_span(plan: Plan, step: Step) -> FaultSpan:
 
 
 class _Lane:
-    """The spans of one node while they are found."""
+    """Collects the state intervals of one node."""
 
     def __init__(self) -> None:
         self.spans: list[StateSpan] = []
         self._begin = 0.0
-        self._life: Life | None = None
+        self._life: Incarnation | None = None
         self._state = ""
         self._ring: RingId | None = None
         self._members: tuple[int, ...] = ()
-        self._in_step: RingId | None = None
+        self._synchronised_ring: RingId | None = None
 
     def close(self, at: float) -> None:
-        """The state ends here; one that took no time is not worth a span."""
+        """End the current interval. Empty intervals are dropped."""
         if self._life is not None and at > self._begin:
-            ring = self._ring if self._state in (SYNCHRONISING, IN_STEP) else None
+            ring = self._ring if self._state in (SYNCHRONISING, SYNCHRONISED) else None
             members = self._members if ring else ()
             self.spans.append(StateSpan(self._begin, at, self._life, self._state, ring, members))
         self._begin = at
 
     def read(self, item: Record | Mark) -> None:
-        """What it says about the state. Log lines come behind the records of the same instant."""
+        """Update the state from a record or mark. Log lines follow the records of the same instant."""
         match item:
             case Started(at, life, _):
                 self.close(at)
@@ -120,18 +120,18 @@ class _Lane:
                 self._state, self._ring, self._members = SYNCHRONISING, ring, members
             case Synchronised(at, _, ring):
                 self.close(at)
-                self._state, self._in_step = IN_STEP, ring
+                self._state, self._synchronised_ring = SYNCHRONISED, ring
             case Mark(at):
                 state = entered(item)
                 if state is not None:
                     self.close(at)
                     self._state = state[0]
                     if self._state == "OPERATIONAL":
-                        self._state = IN_STEP if self._in_step == self._ring else SYNCHRONISING
+                        self._state = SYNCHRONISED if self._synchronised_ring == self._ring else SYNCHRONISING
 
 
 def state_spans(history: History) -> dict[int, list[StateSpan]]:
-    """By node, in order of time; there is none while a node is down."""
+    """Return each node's state intervals in order. There are none while a node is down."""
     lanes: dict[int, _Lane] = defaultdict(_Lane)
     for item in stream(history):
         if item.life is not None:
@@ -142,7 +142,7 @@ def state_spans(history: History) -> dict[int, list[StateSpan]]:
 
 
 def paused(plan: Plan, history: History) -> dict[int, list[tuple[float, float]]]:
-    """When each node did not run although it was up, without overlaps."""
+    """Return the disjoint intervals in which each running node was paused."""
     lives: dict[int, list[list[float]]] = defaultdict(list)
     for record in history.records:
         if isinstance(record, Started):

@@ -1,7 +1,6 @@
-"""The timeline of a run as text: one column per node, time at the left, one moment a line.
+"""Formats a run as a text timeline, with one column per node and one event per line.
 
-The text depends on the run alone, not on the terminal or the machine: two traces of one plan are equal
-to the last byte.
+The text does not depend on the terminal or the machine: two traces of one plan are identical.
 """
 
 from __future__ import annotations
@@ -13,20 +12,20 @@ from aisexec.sim.cluster.run import Result
 from aisexec.sim.views.moments import Moment, moments
 
 WIDTH = 150
-"""Characters of a line that columns are made for."""
+"""The default line width in characters."""
 
 COLUMN_MIN = 24
-"""Narrower ones cannot be read; the lines are longer then."""
+"""The minimum column width. Lines exceed the requested width rather than go below it."""
 
 COLUMN_MAX = 60
 
 COLUMNS_MAX = 12
-"""With more nodes a column has only the sign of their state, and what happens stands at the right."""
+"""With more nodes than this, each column shows only a state symbol, and the text goes on the right."""
 
 LEGEND = """\
   |  operational     :  gathering, committing or recovering     =  paused     (blank)  down
-  T  transitional configuration     R  regular configuration, by ring id: members; who left; who joined
-  5 delivered: 1.4..1.8   Totem messages of node 1, its fourth to eighth     1004#2  of program 1004
+  T  transitional configuration     R  regular configuration, by ring id: members; left; joined
+  5 delivered: 1.4..1.8   Totem messages 4 to 8 of node 1;    1004#2  message 2 of program 1004
   *  shows the violation
 """
 
@@ -34,7 +33,7 @@ _SIGNS = {"COMMIT": ":", "RECOVERY": ":", "GATHER": ":"}
 
 
 def trace(result: Result, *, width: int = WIDTH) -> str:
-    """The whole timeline. Run with trace=True, else states, faults and log lines are not known."""
+    """Return a run's timeline. States, faults and log lines appear only if the run was traced."""
     sheet = _Sheet(result.plan.nodes, width)
     parts = [_head(result), LEGEND, sheet.head()]
     parts.extend(sheet.line(moment) for moment in moments(result))
@@ -55,7 +54,7 @@ def _tail(result: Result) -> str:
         "",
         f"healed at {history.healed_at:.6f}, {settled} (by {history.must_settle_by:.6f} at the latest), "
         f"ended at {history.ended_at:.6f}, {result.events} events, {len(history.records)} records",
-        f"FAILED: {result.what}" if result.failed else "nothing wrong was found",
+        f"FAILED: {result.what}" if result.failed else "no violation found",
     ]
     if result.violation is not None:
         lines.extend(f"  {record}" for record in result.violation.evidence)
@@ -65,14 +64,14 @@ def _tail(result: Result) -> str:
 
 
 class _Sheet:
-    """The columns, and the state of each node from line to line."""
+    """Lays out the columns and tracks each node's state symbol."""
 
     def __init__(self, nodes: Sequence[int], width: int) -> None:
         self._nodes = tuple(nodes)
         self._place = {node: i for i, node in enumerate(self._nodes)}
         self._signs = [" "] * len(self._nodes)
         self._paused: dict[int, str] = {}
-        """By place: the sign of when it goes on."""
+        """The symbol to restore when a paused node resumes, by column."""
         self._time = -1.0
         self._narrow = len(nodes) > COLUMNS_MAX
         wanted = (width - len(_time(0.0))) // max(1, len(nodes)) - 1
@@ -80,7 +79,7 @@ class _Sheet:
         self._note = max(COLUMN_MIN, width - len(_time(0.0)) - 2 * len(nodes))
 
     def head(self) -> str:
-        """Names of the nodes; when there is only room for a sign, written downwards."""
+        """Return the column headings. Node ids are written vertically in narrow columns."""
         if not self._narrow:
             return self._row("", [f"node {node}" for node in self._nodes])
         names = [str(node) for node in self._nodes]
@@ -89,14 +88,14 @@ class _Sheet:
         return "\n".join(self._row("node" if i == 0 else "", row) for i, row in enumerate(rows))
 
     def line(self, moment: Moment) -> str:
-        """One moment; more than one line where its column is too narrow for the text."""
+        """Format one entry, wrapping it to the column width."""
         time = "" if moment.at == self._time else _time(moment.at)
         self._time = moment.at
         if moment.node is None or moment.node not in self._place:
             return self._across(time, moment)
         place = self._place[moment.node]
         self._learn(place, moment)
-        text = f"* {moment.text}" if moment.guilty else moment.text
+        text = f"* {moment.text}" if moment.is_evidence else moment.text
         if self._narrow:
             return self._noted(time, place, f"{moment.node}: {text}")
         rows = []
@@ -108,8 +107,8 @@ class _Sheet:
         return "\n".join(rows)
 
     def _across(self, time: str, moment: Moment) -> str:
-        """What concerns all nodes goes over all columns."""
-        mark = "***" if moment.guilty else "---"
+        """Format a cluster-wide entry across all columns."""
+        mark = "***" if moment.is_evidence else "---"
         return f"{time:>{len(_time(0.0))}} {mark} {moment.text} {mark}"
 
     def _noted(self, time: str, place: int, text: str) -> str:
@@ -138,7 +137,7 @@ class _Sheet:
                 if self._signs[place] not in " =":
                     self._paused[place] = self._signs[place]
                     self._signs[place] = "="
-            case "fault" if moment.text == "goes on" and place in self._paused:
+            case "fault" if moment.text == "resumes" and place in self._paused:
                 self._signs[place] = self._paused.pop(place)
 
     def _enter(self, place: int, sign: str) -> None:

@@ -1,4 +1,4 @@
-"""The command aisexec-rehearse: which files it takes, what it refuses, its exit status."""
+"""The command aisexec-rehearse: input files, argument errors and exit status."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ quorum {
     two_node: 1
 }
 """
-HURRY = ("--jobs", "1", "--seeds", "0", "--seconds", "2")
+QUICK = ("--jobs", "1", "--seeds", "0", "--seconds", "2")
 
 
 @pytest.fixture
@@ -44,19 +44,21 @@ def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return path
 
 
-def test_the_amf_conf_beside_it_is_taken(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_amf_conf_is_read_from_the_same_directory(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (file.parent / "amf.conf").write_text("service db {\n    run = /usr/bin/db\n}\n")
-    assert main(["-c", str(file), *HURRY, "--json"]) == FOUND
-    told = json.loads(capsys.readouterr().out)
-    assert [service["name"] for service in told["services"]] == ["db"]
-    assert told["runs"] <= told["runs_wanted"]
+    assert main(["-c", str(file), *QUICK, "--json"]) == FOUND
+    actual = json.loads(capsys.readouterr().out)
+    assert [service["name"] for service in actual["services"]] == ["db"]
+    assert actual["runs"] <= actual["runs_wanted"]
 
 
-def test_there_is_an_answer_in_time_and_a_picture(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["-c", "corosync.conf", *HURRY, "--picture", "worst.html"]) == FOUND
+def test_report_and_picture_are_produced_within_the_time_limit(
+    file: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main(["-c", "corosync.conf", *QUICK, "--picture", "worst.html"]) == FOUND
     text = capsys.readouterr().out
     assert "There is no amf.conf" in text
-    assert "app does not come back\n  when alpha dies" in text
+    assert "app does not recover\n  when alpha dies" in text
     assert (file.parent / "worst.html").read_text().startswith("<!DOCTYPE html>")
 
 
@@ -65,13 +67,13 @@ def test_there_is_an_answer_in_time_and_a_picture(file: Path, capsys: pytest.Cap
     [
         (["-c", "nowhere.conf"], "nowhere.conf: can't read file: No such file or directory; name another"),
         (["--amf", "nowhere.conf"], "nowhere.conf: can't read file"),
-        (["--picture", "worst.png"], "has to end in .svg or .html"),
+        (["--picture", "worst.png"], "must end in .svg or .html"),
         (["--trace", "nowhere/trace"], "no such directory"),
-        (["--together", "alpha gamma"], "there is no node gamma; there are alpha, beta"),
+        (["--together", "alpha gamma"], "unknown node gamma; choose from alpha, beta"),
         (["--takes", "app soon"], 'write it as "app start=20s stop=5s"'),
     ],
 )
-def test_what_cannot_be_meant_is_refused_at_once(
+def test_invalid_arguments_are_refused(
     file: Path, capsys: pytest.CaptureFixture[str], arguments: list[str], why: str
 ) -> None:
     assert main(["-c", str(file), *arguments]) == USAGE
@@ -86,7 +88,7 @@ def test_what_cannot_be_meant_is_refused_at_once(
         (b"", "amf.conf has no service that can be rehearsed"),
     ],
 )
-def test_errors_in_files_are_told_with_their_lines(
+def test_configuration_errors_are_reported_with_line_numbers(
     file: Path, capsys: pytest.CaptureFixture[str], amf: bytes, why: str
 ) -> None:
     (file.parent / "amf.conf").write_bytes(amf)

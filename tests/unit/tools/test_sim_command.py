@@ -1,4 +1,4 @@
-"""The command aisexec-sim: what it runs, what it says, its exit status."""
+"""The command aisexec-sim: run selection, output and exit status."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ from tests.sim.runs import hand_made
 
 @pytest.fixture(autouse=True)
 def _elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Shrunken plans go to the working directory; commands that are shown name the command."""
+    """Run in a temporary directory, where shrunk plans are written, and under the command's real name."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "argv", ["/usr/bin/aisexec-sim"])
 
 
 @pytest.fixture
 def partitions_fail(monkeypatch: pytest.MonkeyPatch) -> list[Plan]:
-    """Runs are not made: a plan with a partition in it fails."""
+    """Replace the simulation with a stub in which every plan with a partition fails."""
     asked: list[Plan] = []
 
     def fake(plan: Plan, *, trace: bool = False, mutation: str = "") -> Result:
@@ -52,16 +52,16 @@ def partitions_fail(monkeypatch: pytest.MonkeyPatch) -> list[Plan]:
 
 
 def partitioned(count: int) -> list[int]:
-    """The first seeds that have a partition in them."""
+    """Return the first seeds whose plans contain a partition."""
     seeds = (s for s in range(1, 1000) if any(step.verb == "partition" for step in make_plan(s).steps))
     return [next(seeds) for _ in range(count)]
 
 
-def test_one_run_says_how_fast_it_was(capsys: pytest.CaptureFixture[str]) -> None:
+def test_single_run_reports_its_speed(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--seed", "4"]) == OK
     out = capsys.readouterr().out
     assert re.search(r"seed 4, \d+ nodes, \d+ steps: \d+ events, .* virtual seconds in .* times real", out)
-    assert "nothing wrong was found" in out
+    assert "no violation found" in out
 
 
 def test_many_runs_in_two_processes(capsys: pytest.CaptureFixture[str]) -> None:
@@ -80,13 +80,13 @@ def test_many_runs_in_two_processes(capsys: pytest.CaptureFixture[str]) -> None:
         ([], "--seed, --seeds or --plan"),
         (["--seeds", "9-3"], "no seed in this range"),
         (["--seeds", "some"], "give a number"),
-        (["--seed", "1", "--profile", "x"], "there are all, services, mixed"),
+        (["--seed", "1", "--profile", "x"], "choose from all, services, mixed"),
         (["--seed", "1", "--mutation", "none-such"], "--list-mutations"),
         (["--seed", "1", "--picture", "x.gif"], ".svg or .html"),
         (["--seed", "1", "--trace", "no/where"], "no such directory"),
         (["--seed", "1", "--output", "nowhere"], "no such directory"),
         (["--plan", "nowhere.plan"], "No such file"),
-        (["--plan", "x.plan", "--nodes", "3"], "leave them out"),
+        (["--plan", "x.plan", "--nodes", "3"], "cannot be combined"),
     ],
 )
 def test_wrong_command_lines(arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -115,7 +115,7 @@ def test_options_are_checked(words: str) -> None:
         "seed 1\nnodes 1 2\nheal 3\n1.0 ckpt.open 1 1 name soon\n",
     ],
 )
-def test_a_plan_that_means_nothing_is_refused(text: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_plan_is_refused(text: str, capsys: pytest.CaptureFixture[str]) -> None:
     Path("bad.plan").write_text(text)
     assert main(["--plan", "bad.plan"]) == USAGE
     assert "bad.plan: " in capsys.readouterr().err
@@ -132,7 +132,7 @@ def test_a_plan_repeats_the_run_of_its_seed(capsys: pytest.CaptureFixture[str]) 
     assert Path("a.svg").read_bytes() == Path("b.svg").read_bytes()
 
 
-def test_a_trace_on_standard_output_is_alone_there(capsysbinary: pytest.CaptureFixture[bytes]) -> None:
+def test_trace_on_stdout_moves_other_output_to_stderr(capsysbinary: pytest.CaptureFixture[bytes]) -> None:
     assert main(["--seed", "4", "--trace", "-", "--picture", "x.html"]) == OK
     captured = capsysbinary.readouterr()
     assert captured.out.startswith(b"seed 4\n")
@@ -141,24 +141,24 @@ def test_a_trace_on_standard_output_is_alone_there(capsysbinary: pytest.CaptureF
 
 
 @pytest.mark.usefixtures("partitions_fail")
-def test_a_failure_is_shown_with_what_repeats_it(capsys: pytest.CaptureFixture[str]) -> None:
+def test_failure_is_reported_with_a_command_that_repeats_it(capsys: pytest.CaptureFixture[str]) -> None:
     (seed,) = partitioned(1)
     assert main(["--seed", str(seed)]) == FAILED
     out = capsys.readouterr().out
     file = f"aisexec-sim-{seed}.plan"
     assert f"seed {seed} FAILED: virtual synchrony: 1 <did> & 2 did not" in out
     assert f"repeat it: aisexec-sim --seed {seed}\n" in out
-    assert f"look at it: aisexec-sim --plan {file} --trace -\n" in out
+    assert f"view it: aisexec-sim --plan {file} --trace -\n" in out
     small = parse(Path(file).read_text())
     assert [step.verb for step in small.steps] == ["partition"]
     assert "virtual synchrony" in Path(file).read_text().splitlines()[0]
-    # The shrunken plan is a plan like any other.
+    # The shrunk plan can be run like any other.
     assert main(["--plan", file, "--no-shrink"]) == FAILED
     assert f"repeat it: aisexec-sim --plan {file}\n" in capsys.readouterr().out
 
 
 @pytest.mark.usefixtures("partitions_fail")
-def test_of_many_the_failed_are_listed_and_the_first_is_drawn(capsys: pytest.CaptureFixture[str]) -> None:
+def test_failed_seeds_are_listed_and_the_first_is_drawn(capsys: pytest.CaptureFixture[str]) -> None:
     failing = partitioned(5)
     last = failing[-1]
     arguments = ["--seeds", f"1-{last}", "--json", "--picture", "first.svg", "--trace", "first.txt"]
@@ -167,7 +167,7 @@ def test_of_many_the_failed_are_listed_and_the_first_is_drawn(capsys: pytest.Cap
     assert summary["failed"] == 5
     assert [failure["seed"] for failure in summary["failures"]] == failing
     assert {failure["property"] for failure in summary["failures"]} == {"virtual synchrony"}
-    # Only some are shrunken.
+    # Only the first three are shrunk.
     plans = [failure.get("plan") for failure in summary["failures"]]
     assert plans == [f"aisexec-sim-{seed}.plan" for seed in failing[:3]] + [None, None]
     assert Path("first.txt").read_text().startswith(f"seed {failing[0]}\n")
@@ -175,14 +175,14 @@ def test_of_many_the_failed_are_listed_and_the_first_is_drawn(capsys: pytest.Cap
 
 
 @pytest.mark.usefixtures("partitions_fail")
-def test_ends_after_so_many_failures(capsys: pytest.CaptureFixture[str]) -> None:
+def test_stops_at_the_failure_limit(capsys: pytest.CaptureFixture[str]) -> None:
     failing = partitioned(2)
     assert main(["--seeds", "900", "--failures", "2", "--no-shrink", "--json"]) == FAILED
     summary = json.loads(capsys.readouterr().out)
     assert (summary["failed"], summary["runs"]) == (2, failing[-1])
 
 
-def test_the_repeating_command_has_all_that_matters(
+def test_repeat_command_includes_all_relevant_options(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def fake(plan: Plan, *, trace: bool = False, mutation: str = "") -> Result:
@@ -197,14 +197,14 @@ def test_the_repeating_command_has_all_that_matters(
     assert f"repeat it: aisexec-sim {' '.join(arguments)}\n" in capsys.readouterr().out
 
 
-def test_profiles_can_take_turns(partitions_fail: list[Plan]) -> None:
+def test_profile_all_cycles_through_the_profiles(partitions_fail: list[Plan]) -> None:
     assert main(["--seeds", "0-7", "--profile", "all", "--no-shrink", "--failures", "0"]) in (OK, FAILED)
     names = list(PROFILES)
     expected = [make_plan(s, profile=names[s % len(names)]).text() for s in range(8)]
     assert [plan.text() for plan in partitions_fail] == expected
 
 
-def test_a_run_that_hangs_is_ended(
+def test_hanging_run_times_out(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def hang(plan: Plan, *, trace: bool = False, mutation: str = "") -> Result:
@@ -216,7 +216,7 @@ def test_a_run_that_hangs_is_ended(
     assert "FAILED: crash: aisexec.sim.main.OverdueError: more than 0.2 s" in capsys.readouterr().out
 
 
-def test_no_more_runs_are_begun_when_the_time_is_over(
+def test_no_run_starts_after_the_time_limit(
     partitions_fail: list[Plan], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(["--seeds", "1000", "--seconds", "0", "--json"]) == OK
@@ -234,7 +234,7 @@ def test_an_exception_of_a_checker_is_a_failure(
     assert "crash: ValueError: a checker fell over" in capsys.readouterr().out
 
 
-def test_interrupted_with_what_was_done_so_far(
+def test_interrupt_prints_the_totals_so_far(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     done = 0
@@ -251,7 +251,7 @@ def test_interrupted_with_what_was_done_so_far(
     assert "interrupted: 3 of 100 runs, 0 failed" in capsys.readouterr().out
 
 
-def test_interrupted_while_shrinking_the_smallest_so_far_is_kept(
+def test_interrupt_while_shrinking_writes_the_smallest_plan_so_far(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     done = 0
@@ -300,7 +300,7 @@ def children(pid: int) -> list[int]:
 
 
 @pytest.mark.parametrize(("number", "jobs"), [(signal.SIGINT, 2), (signal.SIGTERM, 1)])
-def test_a_signal_ends_all_processes(number: signal.Signals, jobs: int, tmp_path: Path) -> None:
+def test_signal_stops_all_worker_processes(number: signal.Signals, jobs: int, tmp_path: Path) -> None:
     """SIGINT as from a terminal, to the whole group; SIGTERM to the command alone."""
     ours, theirs = pty.openpty()
     arguments = [sys.executable, "-m", "aisexec.sim", "--seeds", "1000000", "--nodes", "2"]
@@ -354,7 +354,7 @@ def test_the_manual_page_has_all_options_and_steps() -> None:
 
 def test_the_guide_names_files_that_exist() -> None:
     guide = (ROOT / "docs/internals/simulation.md").read_text()
-    table = guide[guide.index("## Where things are") :]
+    table = guide[guide.index("## Source layout") :]
     named = set(re.findall(r"`(\w+\.py)`", table))
     sources = (ROOT / "aisexec/sim").rglob("*.py")
     there = {path.name: path.parent.name for path in sources}

@@ -1,4 +1,4 @@
-"""Nodes that were apart and meet again bit by bit, faster than rings can be formed."""
+"""Generates partitions that heal in stages, faster than rings can form."""
 
 from __future__ import annotations
 
@@ -8,14 +8,16 @@ from collections.abc import Mapping, Sequence
 from aisexec.sim.plans.step import Step
 
 GAPS = (0.01, 0.05, 0.1, 0.2)
-"""Seconds between two borders that fall."""
+"""The possible delays between two stages of healing, in seconds."""
 
 
-def draw_reunion(
+def draw_staged_heal(
     draw: random.Random, nodes: Sequence[int], at: float, timeout: float, consensus: float
 ) -> list[Step]:
-    """Two to five sides, for as long as it takes to form their rings; then one border after the other falls,
-    and now and then somebody is lost once more while all agree."""
+    """Split the nodes into up to five partitions, let their rings form, and then merge them pairwise.
+
+    Occasionally a node is isolated again while the new membership is being agreed.
+    """
     formed = timeout + consensus
     count = draw.choice((2, 3, 5))
     side = {node: draw.randrange(count) for node in nodes}

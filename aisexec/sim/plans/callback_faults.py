@@ -1,4 +1,4 @@
-"""What goes wrong with programs of any service, from seeds."""
+"""Generates callback faults for the clients of any service."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ import random
 
 from aisexec.sim.plans.step import Step
 
-TROUBLE_CHANCE = 0.15
-"""Of a program to crash, hang or be slow when it is called back."""
+FAULT_CHANCE = 0.15
+"""The probability that a client crashes, hangs or is slow in a callback."""
 
 CALLBACKS = (1, 1, 2, 3, 5, 20)
-"""How many callbacks away that is."""
+"""The possible numbers of callbacks until the fault occurs."""
 
 
-def draw_trouble(draw: random.Random, node: str, pid: str, begin: float, timeout: float) -> list[Step]:
-    """Of one program from its beginning on; of most none.  timeout: of the token, seconds."""
-    if draw.random() >= TROUBLE_CHANCE:
+def draw_callback_fault(draw: random.Random, node: str, pid: str, begin: float, timeout: float) -> list[Step]:
+    """Draw a callback fault for one client; most get none. `timeout` is the token timeout in seconds."""
+    if draw.random() >= FAULT_CHANCE:
         return []
     at = round(begin + timeout * draw.uniform(0.0, 3.0), 4)
     verb, count = draw.choice(("die", "hang", "lag")), str(draw.choice(CALLBACKS))

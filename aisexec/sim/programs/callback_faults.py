@@ -1,34 +1,34 @@
-"""Programs that crash, hang or take their time in a callback, whatever service it is of."""
+"""Injected faults that make a client crash, hang or lag in its callbacks."""
 
 from __future__ import annotations
 
 DIES = float("inf")
-"""Seconds that a callback takes from which a program does not come back."""
+"""The duration of a callback in which the client dies."""
 
 
-class Troubles:
-    """Of one program.  Callbacks are counted from when it is told so."""
+class CallbackFaults:
+    """The injected faults of one client. Callbacks are counted from the time of injection."""
 
     def __init__(self) -> None:
         self._dies_in = self._hangs_in = 0
-        """Callbacks from now; 0: never."""
+        """The number of callbacks until each fault occurs; 0 means never."""
         self._hang = 0.0
         self._lag = self._lags_until = 0.0
 
     def die(self, count: int) -> None:
-        """In the callback of that number, before it can answer."""
+        """Make the client die in its `count`th callback, before it can respond."""
         self._dies_in = count
 
     def hang(self, count: int, seconds: float) -> None:
-        """In the callback of that number."""
+        """Make the client hang in its `count`th callback."""
         self._hangs_in, self._hang = count, seconds
 
     def lag(self, delay: float, until: float) -> None:
-        """In each callback."""
+        """Make each callback take `delay` seconds until the given time."""
         self._lag, self._lags_until = delay, until
 
     def callback(self, now: float) -> float:
-        """It is called back: seconds until it can do something again."""
+        """Count a callback and return its duration in seconds."""
         seconds = self._lag if now < self._lags_until else 0.0
         if self._hangs_in:
             self._hangs_in -= 1

@@ -1,4 +1,4 @@
-"""What the command line says of the cluster that is in no file."""
+"""Parses `--together` and `--takes`, which describe what the configuration files do not."""
 
 from __future__ import annotations
 
@@ -7,19 +7,19 @@ from collections.abc import Sequence
 from typing import Final
 
 from aisexec.sim.rehearsal.failures import Failure
-from aisexec.sim.rehearsal.play import Habits
-from aisexec.sim.rehearsal.reading import Subject
+from aisexec.sim.rehearsal.model import ClusterModel
 from aisexec.sim.rehearsal.rehearsal import by_name
+from aisexec.sim.rehearsal.scenario import Durations
 
 LINK: Final = re.compile(r"ring(\d)(?:_addr)?")
 TIME: Final = re.compile(r"(start|stop)=(\d+(?:\.\d+)?)(ms|s|min)?")
 UNITS: Final = {None: 1.0, "ms": 0.001, "s": 1.0, "min": 60.0}
 
 
-def switches(texts: Sequence[str], subject: Subject) -> list[Failure]:
-    """Nodes behind one: it fails, or loses the others.  Raises ValueError."""
+def switches(texts: Sequence[str], model: ClusterModel) -> list[Failure]:
+    """Return the switch and uplink failures that `--together` implies. Raises ValueError."""
     found = []
-    known, links = by_name(subject), {link.number for link in subject.links}
+    known, links = by_name(model), {link.number for link in model.links}
     for text in texts:
         words = text.replace(",", " ").split()
         numbers = [int(match[1]) for word in words if (match := LINK.fullmatch(word)) and word not in known]
@@ -27,7 +27,7 @@ def switches(texts: Sequence[str], subject: Subject) -> list[Failure]:
         unknown = [name for name in names if name not in known]
         if unknown:
             raise ValueError(
-                f"--together: there is no node {unknown[0]}; there are {', '.join(subject.names.values())}"
+                f"--together: unknown node {unknown[0]}; choose from {', '.join(model.names.values())}"
             )
         nodes = tuple(dict.fromkeys(known[name] for name in names))
         if len(nodes) < 2:
@@ -36,21 +36,21 @@ def switches(texts: Sequence[str], subject: Subject) -> list[Failure]:
             raise ValueError(f"--together: no node has a ring{missing[0]}_addr")
         for link in numbers or [min(links)]:
             found += [Failure("switch", nodes, link=link)]
-            found += [Failure("uplink", nodes, link=link)] * (len(nodes) < len(subject.names))
+            found += [Failure("uplink", nodes, link=link)] * (len(nodes) < len(model.names))
     return found
 
 
-def habits(texts: Sequence[str], subject: Subject) -> tuple[Habits, ...]:
-    """Of the services' programs.  Raises ValueError."""
-    known = [group.label for group in subject.played]
+def durations(texts: Sequence[str], model: ClusterModel) -> tuple[Durations, ...]:
+    """Return the start and stop times that `--takes` gives. Raises ValueError."""
+    known = [group.label for group in model.played]
     found = []
     for text in texts:
         service, *words = text.split() or [""]
         if service not in known:
-            raise ValueError(f"--takes: there is no service {service}; there are {', '.join(known)}")
+            raise ValueError(f"--takes: unknown service {service}; choose from {', '.join(known)}")
         times = [TIME.fullmatch(word) for word in words]
         if not times or None in times:
             raise ValueError(f'--takes "{text}": write it as "{service} start=20s stop=5s", in quotes')
         values = {match[1]: float(match[2]) * UNITS[match[3]] for match in times if match}
-        found.append(Habits(service, **values))
+        found.append(Durations(service, **values))
     return tuple(found)

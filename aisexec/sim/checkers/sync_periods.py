@@ -1,0 +1,67 @@
+"""Pairs a node's snapshots of a service on entering and leaving a ring with the calls in between."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from aisexec.sim.checkers.calls import Call, ClientHistory, programs
+from aisexec.sim.checkers.index import Ring, index
+from aisexec.sim.cluster.history import Answered, History, Incarnation, Snapshot
+
+Done = tuple[ClientHistory, Call]
+
+
+@dataclass(slots=True)
+class SyncPeriod:
+    """One incarnation's time in one ring, starting when the services were synchronised."""
+
+    life: Incarnation
+    ring: Ring | None
+    begin: Snapshot
+    end: Snapshot | None = None
+    """The snapshot on leaving the ring, or None if the node went down in it."""
+    answered: list[Done] = field(default_factory=list)
+    """The calls that returned between the two snapshots, in order."""
+
+
+def sync_periods(history: History, service: str) -> list[SyncPeriod]:
+    """Return the synchronised periods of all incarnations."""
+    answers = {
+        id(call.answer): (program, call)
+        for program in programs(history, service)
+        for call in program.calls.values()
+    }
+    rings = {
+        (life, passage.ring.id): passage.ring
+        for life, passages in index(history).passages.items()
+        for passage in passages
+        if passage.ring is not None
+    }
+    found: list[SyncPeriod] = []
+    present: dict[Incarnation, SyncPeriod] = {}
+    for record in index(history).for_services:
+        if isinstance(record, Answered):
+            if record.life in present and id(record) in answers:
+                present[record.life].answered.append(answers[id(record)])
+        elif isinstance(record, Snapshot) and record.service == service:
+            if record.moment == "in step":
+                period = SyncPeriod(record.life, rings.get((record.life, record.ring)), record)
+                present[record.life] = period
+                found.append(period)
+            elif record.life in present and record.moment in ("leaving", "end"):
+                present.pop(record.life).end = record
+    return found
+
+
+def together(history: History, service: str) -> Iterator[list[Snapshot]]:
+    """Yield groups of snapshots that different nodes took at the same position in the total order."""
+    by_ring: dict[tuple[Ring | None, str], list[Snapshot]] = {}
+    latest: dict[Incarnation, Ring | None] = {}
+    for period in sync_periods(history, service):
+        latest[period.life] = period.ring
+        by_ring.setdefault((period.ring, "in step"), []).append(period.begin)
+    for record in index(history).for_services:
+        if isinstance(record, Snapshot) and record.service == service and record.moment in ("end", "rest"):
+            by_ring.setdefault((latest.get(record.life), record.moment), []).append(record)
+    yield from by_ring.values()
