@@ -1,11 +1,11 @@
-"""The compiled parts; everything else about the distribution is in setup.cfg.
+"""Builds the compiled parts. setup.cfg describes the rest of the distribution.
 
-Every `_name.pyx` under ipc/ and aisexec/ becomes a module, libais/src the library for C programs, in
-libais/lib.  CFLAGS of the environment win over ours.
+Every `_name.pyx` under ipc/ and aisexec/ becomes a module, and libais/src becomes the C library in
+libais/lib. CFLAGS from the environment take precedence.
 
-    python setup.py build_libais      # only that library, in place: quick
+    python setup.py build_libais      # builds only that library, in place
 
-Packages have names that nobody else gives a module: that in the folder `ipc` is `aisexec_ipc`.
+Some packages get a prefix to avoid name clashes: the folder `ipc` is installed as `aisexec_ipc`.
 """
 
 import os
@@ -22,26 +22,26 @@ FOLDERS = ("ipc", "aisexec")
 TOPS = ("aisexec", "guard", "ipc", "libais", "tools")
 
 NAMES = {"guard": "aisexec_guard", "ipc": "aisexec_ipc", "tools": "aisexec_tools"}
-"""Of the packages in these folders."""
+"""The package name under which each of these folders is installed."""
 EARLIER = {"ipc": "ipc/earlier"}
-"""Packages that programs know from an earlier release, and their folders."""
+"""The folders of the compatibility packages that keep old import names working."""
 
-# By Debian's names.
+# These are Debian's package names.
 COMPILER_PACKAGES = "gcc libc6-dev"
 PYTHON_PACKAGES = "python3-dev"
 
 RING = ["ipc/guard.c", "ipc/semaphore.c", "ipc/ring.c", "ipc/ring_files.c"]
 C_SOURCES = {"aisexec_ipc._ring": RING}
 
-FLAGS = ["-Wall", "-Wextra", "-Wno-unused-parameter"]  # Cython's functions have them by the dozen
+FLAGS = ["-Wall", "-Wextra", "-Wno-unused-parameter"]  # Cython generates many unused parameters.
 
 
 SONAME = "libais.so.1"
-# What programs name when they are linked, as headers are called; OpenAIS wrote the S large.
+# Programs link the library by the names of its headers. OpenAIS spelt them with a capital S.
 AIS_HEADERS = {path.stem for path in Path("libais/include").glob("sa*.h")} - {"saAis"}
 LINK_NAMES = ("ais", "evs", *AIS_HEADERS, *(name.replace("s", "S", 1) for name in AIS_HEADERS))
 
-# To write down where each line is takes a third of the compiler's time.
+# Debug information would take a third of the compile time.
 optimisation = [] if "-O" in os.environ.get("CFLAGS", "") else ["-O2", "-g0"]
 
 
@@ -80,7 +80,7 @@ CLIENT_LIBRARY = Extension(
 )
 
 
-# Commands that resource agents call by the dozen: they are done before Python has started.
+# Resource agents call these commands often, so a C program avoids Python's start-up time.
 AGENTS_COMMAND = "ocf"
 AGENTS_SOURCES = [
     *RING,
@@ -90,7 +90,7 @@ AGENTS_SOURCES = [
 
 
 def link_packages() -> None:
-    """So that Cython, mypy and a Python that is started here find those that others import."""
+    """Link the installed package names to their folders, for Cython, mypy and imports from the checkout."""
     for folder in ("guard", "ipc"):
         if not os.path.lexists(NAMES[folder]):
             os.symlink(folder, NAMES[folder])
@@ -106,12 +106,12 @@ class BuildExtensions(build_ext):
         place.mkdir(parents=True, exist_ok=True)
         super().run()
         for name in LINK_NAMES:
-            # Read by linkers; a wheel cannot hold symbolic links.
+            # These are linker scripts, because a wheel cannot hold symbolic links.
             (place / f"lib{name}.so").write_text(f"INPUT({SONAME})\n")
         self.build_command(place)
 
     def build_command(self, place: Path) -> None:
-        """Beside the library."""
+        """Build the command for resource agents, in the library's directory."""
         objects = self.compiler.compile(
             AGENTS_SOURCES,
             output_dir=os.path.join(self.build_temp, AGENTS_COMMAND),
@@ -127,7 +127,7 @@ class BuildExtensions(build_ext):
         self.parallel = self.parallel or os.cpu_count()
 
     def translate(self) -> None:
-        """Cython's part."""
+        """Translate the .pyx files to C."""
         from Cython.Build import cythonize
 
         modules = [each for each in self.extensions if each.name != CLIENT_LIBRARY.name]
@@ -138,7 +138,7 @@ class BuildExtensions(build_ext):
 
     def build_extensions(self) -> None:
         every = self.extensions
-        # It shares sources with aisexec_ipc._ring, and both put their objects in the same places.
+        # Build the library first: it shares sources and object paths with aisexec_ipc._ring.
         self.extensions = [each for each in every if each.name == CLIENT_LIBRARY.name]
         super().build_extensions()
         self.extensions = [each for each in every if each.name != CLIENT_LIBRARY.name]
@@ -152,7 +152,7 @@ class BuildExtensions(build_ext):
         return str(super().get_ext_filename(fullname))
 
     def check_needs(self) -> None:
-        """Say which package is missing before a compiler, or the lack of one, says something else."""
+        """Name the missing packages, before the build fails with a less helpful error."""
         missing = []
         compiler = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()[0]
         if shutil.which(compiler) is None:
@@ -164,15 +164,15 @@ class BuildExtensions(build_ext):
             what = " and ".join(thing for thing, _ in missing)
             packages = " ".join(package for _, package in missing)
             raise SystemExit(
-                f"error: aisexec has compiled parts, and to build them {what} is needed."
+                f"error: building aisexec needs {what}."
                 f" As root: apt-get install {packages}"
             )
 
 
 def protocol_headers() -> list[str]:
-    """Make the client library's structures from the layouts that the executive uses."""
+    """Generate the C library's structures from the daemon's message layouts."""
     here = str(Path(__file__).parent)
-    if here not in sys.path:  # pip does not put it there
+    if here not in sys.path:  # pip does not add it.
         sys.path.insert(0, here)
     from libais import protocol_header
 
@@ -180,7 +180,7 @@ def protocol_headers() -> list[str]:
 
 
 class BuildLibrary(BuildExtensions):
-    """Only the client library, in place, for work on it."""
+    """Builds only the C library, in place."""
 
     def finalize_options(self) -> None:
         super().finalize_options()
@@ -192,7 +192,7 @@ class BuildLibrary(BuildExtensions):
 
 
 def refuse_machine() -> None:
-    """The layouts of messages and rings are those of 64-bit x86 and ARM, in compiled modules, too."""
+    """Exit unless the machine is 64-bit and little-endian, which all message and ring layouts assume."""
     bits = 8 * struct.calcsize("P")
     if sys.byteorder != "little" or bits != 64:
         raise SystemExit(
@@ -213,6 +213,6 @@ def main() -> None:
     )
 
 
-# From Python 3.14 on Cython's processes import this file.
+# From Python 3.14 on, Cython's worker processes import this file.
 if __name__ == "__main__":
     main()

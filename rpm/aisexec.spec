@@ -1,11 +1,11 @@
-# `make rpm` gives the version.  Built and looked into on Debian 12 with rpm 4.18; on Fedora, RHEL and SUSE it has not
-# been installed yet.
+# `make rpm` supplies the version. This package was built and inspected on Debian 12 with rpm 4.18. It has not
+# been installed on Fedora, RHEL or SUSE.
 %{!?version_of_sources: %{error: build it with make rpm}}
 %{!?__python3: %global __python3 /usr/bin/python3}
 # The compiled modules are for one minor version.
 %global python %(%{__python3} -c 'import sys; print(".".join(map(str, sys.version_info[:2])))')
 %global home %{_prefix}/lib/aisexec
-# What is in there is for aisexec alone; it has its own bytecode and no sources of debugging information.
+# That directory is private to aisexec. It has its own bytecode and no debug information.
 %global __provides_exclude_from ^%{home}/.*$
 %global __requires_exclude_from ^%{home}/.*$
 %global __brp_mangle_shebangs_exclude_from ^%{home}/.*$
@@ -17,7 +17,7 @@
 Name: aisexec
 Version: %{version_of_sources}
 Release: 1%{?dist}
-Summary: Cluster executive, compatible with corosync 3.1
+Summary: High-availability cluster manager, compatible with corosync 3.1
 License: BSD-3-Clause
 ExclusiveArch: x86_64 aarch64 ppc64le riscv64 loongarch64
 
@@ -30,11 +30,11 @@ Provides: corosync = 3.1.7
 Conflicts: corosync
 
 %description
-Orders messages and membership across the nodes of a cluster with the Totem single-ring protocol, decides about quorum,
-and keeps configuration and statistics where local programs can read them.
+aisexec fails services over between the nodes of a cluster. It provides membership and ordered messaging with the
+Totem single-ring protocol, quorum, and a store of configuration and statistics for local programs.
 
-It takes the place of corosync: it reads the same configuration, is a member of the same ring as nodes that run
-corosync, and serves programs linked to corosync's libraries, Pacemaker among them.
+It replaces corosync: it reads the same configuration, joins the same ring as corosync nodes, and serves programs
+linked to corosync's libraries, such as Pacemaker.
 
 %install
 cd %{sources}
@@ -46,7 +46,7 @@ ln -s aisexec %{buildroot}%{_sbindir}/corosync
 /sbin/ldconfig
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || :
-    # An upgrade; whoever installs it for the first time configures it and starts it himself.
+    # Only on an upgrade. After a first installation, the administrator configures and starts the daemon.
     [ "$1" -lt 2 ] || systemctl try-restart corosync.service aisexec-exporter.service || :
 fi
 

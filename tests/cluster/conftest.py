@@ -1,4 +1,4 @@
-"""The ring that most programs of these tests run on."""
+"""Provides the shared three-node ring that most tests in this folder use."""
 
 import pytest
 

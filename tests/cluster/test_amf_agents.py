@@ -1,4 +1,4 @@
-"""OCF resource agents of Debian's package resource-agents, as steps of a service on real nodes."""
+"""Tests OCF agents from Debian's resource-agents as the steps of a service on real nodes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ pytestmark = [
     pytest.mark.skipif(shutil.which("modprobe") is None, reason="needs modprobe, as Filesystem does"),
 ]
 
-PATIENCE = 40.0
+TIMEOUT = 40.0
 
 SERVICE = """
 service db {
@@ -37,7 +37,7 @@ service db {
 """
 
 
-class Scene:
+class ServiceCluster:
     def __init__(self, directory: Path, device: str) -> None:
         self.place = directory / "place"
         self.place.mkdir()
@@ -47,15 +47,15 @@ class Scene:
             (node.directory / "amf.conf").write_text(text)
 
     def state(self, nodeid: int) -> Path:
-        """What Dummy leaves on the disk, as this node sees it."""
+        """Return the path of the Dummy agent's state file in this node's mount namespace."""
         node = self.cluster.nodes[nodeid]
         return Path(f"/proc/{node.pid}/root{self.place}/state") if node.running else self.place / "state"
 
     def wait_for(self, nodeid: int) -> None:
-        """It runs there and nowhere else."""
+        """Wait until the service runs on this node and on no other."""
         wait_until(
             lambda: [each for each in self.cluster.nodes if self.state(each).exists()] == [nodeid],
-            PATIENCE,
+            TIMEOUT,
             self.logs,
         )
 
@@ -64,26 +64,26 @@ class Scene:
 
 
 @pytest.fixture
-def scene(tmp_path: Path) -> Iterator[Scene]:
+def env(tmp_path: Path) -> Iterator[ServiceCluster]:
     need("aaa")
     with made_disk(tmp_path) as device:
-        scene = Scene(tmp_path, device)
+        env = ServiceCluster(tmp_path, device)
         try:
-            scene.cluster.start()
-            scene.wait_for(1)
-            scene.cluster.nodes[1].log.wait_for(r"db on node1: active", PATIENCE)
-            yield scene
+            env.cluster.start()
+            env.wait_for(1)
+            env.cluster.nodes[1].log.wait_for(r"db on node1: active", TIMEOUT)
+            yield env
         finally:
-            scene.cluster.close()
+            env.cluster.close()
 
 
-def test_agents_start_end_and_notice_what_has_gone(scene: Scene) -> None:
-    scene.state(1).unlink()
-    scene.wait_for(1)
-    log = scene.cluster.nodes[1].log.text(0)
+def test_agents_are_monitored_restarted_and_moved(env: ServiceCluster) -> None:
+    env.state(1).unlink()
+    env.wait_for(1)
+    log = env.cluster.nodes[1].log.text(0)
     assert "Dummy is not well: it does not run: No process state file found; it is started again" in log
-    scene.cluster.nodes[3].run([sys.executable, "-m", "tools.amf.command", "move", "db", "node2"])
-    scene.wait_for(2)
-    os.kill(scene.cluster.nodes[2].pid, signal.SIGKILL)
-    scene.cluster.nodes[2].wait()
-    scene.wait_for(1)
+    env.cluster.nodes[3].run([sys.executable, "-m", "tools.amf.command", "move", "db", "node2"])
+    env.wait_for(2)
+    os.kill(env.cluster.nodes[2].pid, signal.SIGKILL)
+    env.cluster.nodes[2].wait()
+    env.wait_for(1)

@@ -1,4 +1,4 @@
-"""A Python program that takes part, on real nodes."""
+"""Tests an AMF-aware Python application on real nodes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
 from tools.lab import Network
 
-PATIENCE = 30.0
+TIMEOUT = 30.0
 PROGRAM = Path(__file__).parents[1] / "harness" / "component.py"
 
 UNIT = """
@@ -45,7 +45,7 @@ safAmfCluster = demo {{
 """
 
 
-def test_it_is_told_its_roles_and_to_end(tmp_path: Path) -> None:
+def test_component_receives_its_roles_and_the_stop_request(tmp_path: Path) -> None:
     need("aaa")
     notes = tmp_path / "notes"
     notes.touch()
@@ -60,7 +60,7 @@ def test_it_is_told_its_roles_and_to_end(tmp_path: Path) -> None:
         return notes.read_text() + "".join(node.log.text(0) for node in cluster.nodes.values())
 
     def wait_for(*lines: str) -> None:
-        wait_until(lambda: set(lines) <= set(notes.read_text().splitlines()), PATIENCE, seen)
+        wait_until(lambda: set(lines) <= set(notes.read_text().splitlines()), TIMEOUT, seen)
 
     with Cluster("aaa", tmp_path, Settings(), Network(prefix())) as cluster:
         for node in cluster.nodes.values():

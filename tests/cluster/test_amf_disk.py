@@ -1,4 +1,4 @@
-"""A service whose disk goes along with it: three real nodes, and one disk that all of them see."""
+"""Tests a service that mounts a shared disk, on three real nodes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.skipif(not can_mount(), reason="needs root and a loop device")
 
-PATIENCE = 40.0
+TIMEOUT = 40.0
 
 SERVICE = """
 service db {
@@ -37,7 +37,7 @@ service reader {
 """
 
 
-class Scene:
+class ServiceCluster:
     def __init__(self, directory: Path, device: str) -> None:
         self.place, self.gone = directory / "place", directory / "gone"
         self.place.mkdir()
@@ -48,7 +48,7 @@ class Scene:
             (node.directory / "amf.conf").write_text(text)
 
     def writers(self) -> list[str]:
-        """Who has written to the disk, one after the other, as whoever has it sees it."""
+        """Return the sequence of nodes that wrote to the disk, read where it is mounted."""
         for node in self.cluster.nodes.values():
             log = Path(f"/proc/{node.pid}/root{self.place}/log") if node.running else self.place / "log"
             if log.exists():
@@ -56,36 +56,36 @@ class Scene:
         return []
 
     def wait_for(self, *writers: str) -> None:
-        wait_until(lambda: self.writers() == [*writers], PATIENCE, lambda: f"{self.writers()}\n{self.logs()}")
+        wait_until(lambda: self.writers() == [*writers], TIMEOUT, lambda: f"{self.writers()}\n{self.logs()}")
 
     def logs(self) -> str:
         return "\n".join(f"--- {node}\n{node.log.text(0)[-3000:]}" for node in self.cluster.nodes.values())
 
 
 @pytest.fixture
-def scene(tmp_path: Path) -> Iterator[Scene]:
+def env(tmp_path: Path) -> Iterator[ServiceCluster]:
     need("aaa")
     with made_disk(tmp_path) as device:
-        scene = Scene(tmp_path, device)
+        env = ServiceCluster(tmp_path, device)
         try:
-            scene.cluster.start()
-            scene.wait_for("node1")
-            yield scene
+            env.cluster.start()
+            env.wait_for("node1")
+            yield env
         finally:
-            scene.cluster.close()
+            env.cluster.close()
 
 
-def test_the_disk_goes_where_the_service_goes(scene: Scene) -> None:
-    """Moved, cut off, with a killed executive: who comes next finds all that the one before has written."""
-    nodes = scene.cluster.nodes
+def test_mount_follows_the_service(env: ServiceCluster) -> None:
+    """After a move, a partition and a killed daemon, the next node finds all earlier writes."""
+    nodes = env.cluster.nodes
     nodes[3].run([sys.executable, "-m", "tools.amf.command", "move", "db", "node2"])
-    scene.wait_for("node1", "node2")
-    assert scene.gone.read_text().split() == ["node1"]
-    scene.cluster.network.unplug(2)
-    scene.wait_for("node1", "node2", "node1")
-    scene.cluster.network.plug_in(2)
-    scene.cluster.wait_formed()
+    env.wait_for("node1", "node2")
+    assert env.gone.read_text().split() == ["node1"]
+    env.cluster.network.unplug(2)
+    env.wait_for("node1", "node2", "node1")
+    env.cluster.network.plug_in(2)
+    env.cluster.wait_formed()
     os.kill(nodes[1].pid, signal.SIGKILL)
     nodes[1].wait()
-    wait_until(lambda: len(scene.writers()) == 4, PATIENCE, scene.logs)
-    assert scene.gone.read_text().split() == ["node1", "node2", "node1"]
+    wait_until(lambda: len(env.writers()) == 4, TIMEOUT, env.logs)
+    assert env.gone.read_text().split() == ["node1", "node2", "node1"]

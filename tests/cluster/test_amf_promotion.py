@@ -1,4 +1,4 @@
-"""An OCF resource agent that is promoted, on real nodes: Pacemaker's example of one."""
+"""Tests a promotable OCF agent, Pacemaker's Stateful, on real nodes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ AGENT = Path("/usr/lib/ocf/resource.d/pacemaker/Stateful")
 
 pytestmark = pytest.mark.skipif(not AGENT.exists(), reason="needs the package pacemaker-resource-agents")
 
-PATIENCE = 40.0
+TIMEOUT = 40.0
 
 SERVICE = """
 service db {
@@ -28,47 +28,47 @@ service db {
 """
 
 
-class Scene:
+class ServiceCluster:
     def __init__(self, directory: Path) -> None:
         self.cluster = Cluster("aaa", directory, Settings(totem={"token": 1000, "token_coefficient": 0}))
         for node in self.cluster.nodes.values():
             (node.directory / "amf.conf").write_text(SERVICE)
 
     def file(self, nodeid: int, name: str) -> str:
-        """Of the node's own /run."""
+        """Return the content of a file in the node's /run, or "" if it does not exist."""
         file = Path(f"/proc/{self.cluster.nodes[nodeid].pid}/root/run/{name}")
         return file.read_text().strip() if file.exists() else ""
 
     def states(self) -> dict[int, str]:
-        """What the agent has noted on each node."""
+        """Return the role that the agent has recorded on each running node."""
         running = [nodeid for nodeid, node in self.cluster.nodes.items() if node.running]
         return {nodeid: state for nodeid in running if (state := self.file(nodeid, "state"))}
 
     def wait_for(self, promoted: int, *others: int) -> None:
         wanted = {promoted: "Promoted", **dict.fromkeys(others, "Unpromoted")}
-        wait_until(lambda: self.states() == wanted, PATIENCE, lambda: f"{self.states()}\n{self.logs()}")
+        wait_until(lambda: self.states() == wanted, TIMEOUT, lambda: f"{self.states()}\n{self.logs()}")
 
     def logs(self) -> str:
         return "\n".join(f"--- {node}\n{node.log.text(0)[-3000:]}" for node in self.cluster.nodes.values())
 
 
 @pytest.fixture
-def scene(tmp_path: Path) -> Iterator[Scene]:
+def env(tmp_path: Path) -> Iterator[ServiceCluster]:
     need("aaa")
-    scene = Scene(tmp_path)
+    env = ServiceCluster(tmp_path)
     try:
-        scene.cluster.start()
-        yield scene
+        env.cluster.start()
+        yield env
     finally:
-        scene.cluster.close()
+        env.cluster.close()
 
 
-def test_one_is_promoted_and_another_one_takes_over(scene: Scene) -> None:
-    scene.wait_for(1, 2, 3)
-    nodes = scene.cluster.nodes
+def test_promoted_role_moves_and_fails_over(env: ServiceCluster) -> None:
+    env.wait_for(1, 2, 3)
+    nodes = env.cluster.nodes
     nodes[3].run([sys.executable, "-m", "tools.amf.command", "move", "db", "node2"])
-    scene.wait_for(2, 1, 3)
+    env.wait_for(2, 1, 3)
     nodes[2].kill()
-    scene.wait_for(1, 3)
+    env.wait_for(1, 3)
     notified = "OCF_RESKEY_CRM_meta_notify_type=post"
-    wait_until(lambda: notified in scene.file(1, "environment"), PATIENCE, scene.logs)
+    wait_until(lambda: notified in env.file(1, "environment"), TIMEOUT, env.logs)

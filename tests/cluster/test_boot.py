@@ -1,4 +1,4 @@
-"""What starts before that which it needs: a node before its network, programs before the executive."""
+"""Tests start-up order: a daemon that starts before its network, and clients that start before it."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from libais import msg
 from tests.conftest import NewCluster, variant
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.uptime import machine_up_for
 from tests.harness.wait import wait_until
 
 JUST_STARTED = 20
-"""Seconds that the machine seems to have run for."""
+"""The faked uptime, in seconds."""
 HOUR = 3600
 
 
 def as_just_started(node: Node, monkeypatch: pytest.MonkeyPatch, hostname: str = "") -> None:
-    """The executive believes that the machine has just been started."""
+    """Make the node's daemon see a machine that has just booted."""
     head = machine_up_for(JUST_STARTED)
     if not head:
         pytest.skip("needs time namespaces (Linux 5.6, util-linux 2.36)")
@@ -34,7 +34,7 @@ def as_just_started(node: Node, monkeypatch: pytest.MonkeyPatch, hostname: str =
 
 @pytest.mark.parametrize("transport", ["udpu", variant("udp"), "knet"])
 @pytest.mark.parametrize("hostname", ["", "node1"], ids=["by its address", "by its name"])
-def test_the_address_comes_after_the_start(
+def test_daemon_waits_for_its_address_after_boot(
     new_cluster: NewCluster, monkeypatch: pytest.MonkeyPatch, transport: str, hostname: str
 ) -> None:
     cluster = new_cluster("aa", Settings(transport=transport))
@@ -46,13 +46,13 @@ def test_the_address_comes_after_the_start(
     late.launch()
     if hostname:
         cluster.wait_formed([1])
-    else:  # it does not know yet which node it is
-        wait_until(lambda: "waiting for the network" in late.output(), PATIENCE, late.output)
+    else:  # Without a matching host name, the daemon does not know yet which node it is.
+        wait_until(lambda: "waiting for the network" in late.output(), TIMEOUT, late.output)
     late.host.ip(*address)
     cluster.wait_formed()
 
 
-def test_a_machine_that_runs_for_long_is_told_at_once(
+def test_missing_address_fails_at_once_long_after_boot(
     new_cluster: NewCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = new_cluster("a")[1]
@@ -82,47 +82,48 @@ print("sent")
 SERVICES = ["cfg", "ckpt", "clm", "cmap", "cpg", "evs", "evt", "quorum", "votequorum"]
 
 
-def test_programs_wait_for_the_executive(new_cluster: NewCluster) -> None:
+def test_clients_wait_for_the_daemon(new_cluster: NewCluster) -> None:
     node = new_cluster("a")[1]
     programs = {
-        name: node.popen([sys.executable, "-c", CONNECT.format(name, PATIENCE)]) for name in SERVICES
+        name: node.popen([sys.executable, "-c", CONNECT.format(name, TIMEOUT)]) for name in SERVICES
     }
     for program in programs.values():
         assert program.stdout is not None
         assert program.stdout.readline() == "LibraryError\n"
     node.start()
-    answers = {name: program.communicate(timeout=PATIENCE)[0] for name, program in programs.items()}
+    answers = {name: program.communicate(timeout=TIMEOUT)[0] for name, program in programs.items()}
     assert answers == dict.fromkeys(SERVICES, "connected\n")
 
 
-def test_systemd_is_told_when_a_node_has_found_the_others(new_cluster, tmp_path, monkeypatch):
+def test_systemd_is_notified_after_the_node_has_joined(new_cluster, tmp_path, monkeypatch):
     cluster = new_cluster("aa")
     cluster[1].start()
     cluster.wait_formed([1])
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(str(tmp_path / "notify"))
-        systemd.settimeout(PATIENCE)
+        systemd.settimeout(TIMEOUT)
         monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
         cluster[2].start()
-        while "READY=1" not in (heard := systemd.recv(4096).decode()):
+        while "READY=1" not in (received := systemd.recv(4096).decode()):
             pass
-    assert "members 1 2" in heard
+    assert "members 1 2" in received
 
 
 @pytest.mark.parametrize("transport", ["udpu", "knet"])
-def test_a_node_that_starts_knows_what_the_others_have(new_cluster: NewCluster, transport: str) -> None:
-    """Its programs are let in when it has found them, not while it is still alone."""
+def test_starting_node_admits_clients_only_after_it_has_joined(
+    new_cluster: NewCluster, transport: str
+) -> None:
     cluster = new_cluster("aaa", Settings(transport=transport))
     late = cluster[3]
     for nodeid in (1, 2):
         cluster[nodeid].start()
     cluster.wait_formed([1, 2])
     with inside(cluster[1]):
-        messages = msg.Handle(retry_for=PATIENCE)
+        messages = msg.Handle(retry_for=TIMEOUT)
     with messages, messages.open("jobs", create=True) as queue:
         for _ in range(3):
             program = late.popen([sys.executable, "-c", SEND])
             late.start()
-            assert program.communicate(timeout=PATIENCE)[0] == "sent\n"
-            assert queue.get(timeout=PATIENCE).data == b"early"
+            assert program.communicate(timeout=TIMEOUT)[0] == "sent\n"
+            assert queue.get(timeout=TIMEOUT).data == b"early"
             late.kill()

@@ -1,4 +1,4 @@
-"""Nodes die and come back all the time while programs talk: nobody is told anything that others are not."""
+"""Kills and restarts nodes at random under traffic, and checks that all histories agree."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SEED = int(os.environ.get("AISEXEC_CHAOS_SEED", "1"))
 MIX = "aaaaa"
 SENDERS = (1, 2, 3)
 PAUSE_US = 5000
-"""Between two messages of a sender, far below the stalls that are looked for."""
+"""The pause between a sender's messages. It is far shorter than the stalls that the test measures."""
 LARGEST = 20_000
 
 # Timeouts in milliseconds; the coefficient would make the token timeout depend on the number of nodes.
@@ -29,7 +29,7 @@ CONSENSUS = 1200
 TOTEM: dict[str, object] = {"token": TOKEN, "token_coefficient": 0, "consensus": CONSENSUS}
 
 STALL_MAX = (TOKEN + CONSENSUS) / 1000 + 1.0
-"""Seconds: the loss of a node is noticed, agreed upon, and the ring has formed anew."""
+"""The longest allowed stall, in seconds: failure detection, consensus and forming the new ring."""
 
 
 @pytest.mark.timeout(SECONDS + 240)
@@ -46,7 +46,7 @@ def test_survivors_agree(new_cluster: NewCluster, tmp_path: Path) -> None:
     deaths = 0
     while time.monotonic() < end:
         begin = time.monotonic()
-        # At most two at once: of three senders there is always one left, or every pause looked like a stall.
+        # Kill at most two nodes, so that one of the three senders survives and traffic continues.
         victims = rng.sample(sorted(cluster.nodes), rng.choice([1, 1, 1, 2]))
         survivors = {node: group[node] for node in cluster.nodes if node not in victims}
         for victim in victims:

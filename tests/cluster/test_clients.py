@@ -1,4 +1,4 @@
-"""Clients come and go by the hundred, half of them without a word: the executive keeps nothing of them."""
+"""Checks that the daemon leaks nothing when hundreds of clients leave or are killed."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ pytestmark = pytest.mark.alone
 
 CLIENTS = 200
 GROUP_SIZE = 20
-"""libcpg has room for 128 members of one group."""
+"""libcpg supports at most 128 members in a group."""
 ROUNDS = 3
 TIMEOUT = 60.0
 GROWTH_MAX = 2 * 1024 * 1024
-"""Bytes that may come on top in a further round: less than a ring of one client."""
+"""The allowed memory growth after the first round, in bytes. It is less than one client's rings."""
 
 
 class Held(NamedTuple):
-    """What the executive holds on behalf of clients."""
+    """The resources that the daemon holds for its clients."""
 
     descriptors: int
     mappings_of_rings: int
@@ -38,7 +38,7 @@ def held(pid: int) -> Held:
 
 
 def one_round(node: Node, directory: Path) -> None:
-    """200 programs at once, each used; half of them leave, half are killed."""
+    """Start 200 clients and let each send. Then kill half of them and let the others leave."""
     programs = [
         HistoryProgram(node, f"clients{number // GROUP_SIZE}", directory / str(number))
         for number in range(CLIENTS)
@@ -74,5 +74,5 @@ def test_two_hundred_clients_leave_nothing(new_cluster: NewCluster, tmp_path: Pa
         wait_until(lambda: held(node.pid) == before, TIMEOUT, lambda: f"{held(node.pid)} is {before} again")
         resident.append(process.resident_bytes(node.pid))
     print(f"\nclients: resident {', '.join(f'{size / 1e6:.1f} MB' for size in resident)} after each round")
-    # The first round fills the allocator's pools; from then on they are used again.
+    # The first round fills the allocator's pools, and later rounds reuse them.
     assert resident[-1] - resident[0] < GROWTH_MAX, resident

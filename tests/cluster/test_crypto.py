@@ -1,4 +1,4 @@
-"""Rings with encryption: strangers, other keys, and traffic recorded and sent again, on real networks."""
+"""Tests encrypted rings on real networks against replays, wrong keys and unencrypted nodes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.harness.scenarios import Group, wait_traffic
 from tests.harness.wait import wait_until
 
 LINE = 15
-"""Seconds for a line to be in the log: it comes with a JOIN."""
+"""The timeout for a log line that the next JOIN message triggers, in seconds."""
 
 
 @pytest.fixture
@@ -34,20 +34,20 @@ def secured(transport: str, **totem: object) -> Settings:
 
 
 def change(node: Node, pattern: str, replacement: str) -> None:
-    """In the configuration; counts at its next start."""
+    """Replace a pattern in the node's configuration. It takes effect at the next start."""
     text, count = re.subn(pattern, replacement, node.configuration.read_text())
     assert count == 1
     node.configuration.write_text(text)
 
 
 def gathered(node: Node, since: int) -> str:
-    """Lines about a membership being looked for or formed."""
+    """Return the log lines that show a membership change starting or completing."""
     lines = node.log.text(since).splitlines()
     return "\n".join(line for line in lines if re.search("entering GATHER|A new membership", line))
 
 
-def whole(cluster: Cluster, group: Group, marks: dict[int, int]) -> None:
-    """Messages go through, and nobody has looked for a new membership."""
+def assert_undisturbed(cluster: Cluster, group: Group, marks: dict[int, int]) -> None:
+    """Send messages, and assert that no node has started a membership change since its mark."""
     group.send_all(20, 10, 2000)
     group.wait_sent()
     for nodeid, node in cluster.nodes.items():
@@ -60,10 +60,10 @@ def marks(cluster: Cluster) -> dict[int, int]:
 
 @pytest.mark.more
 @pytest.mark.parametrize("transport", ["udpu", "udp"])
-def test_recorded_traffic_changes_nothing(
+def test_replayed_traffic_changes_nothing(
     transport: str, new_cluster: NewCluster, keys: list[Path], tmp_path: Path
 ) -> None:
-    """Nodes with different libraries; everything they say is recorded, and sent again to all of them."""
+    """The nodes use different crypto libraries. Their traffic is recorded and replayed to all of them."""
     cluster = new_cluster("aaa", secured(transport, keyfile=keys[0]))
     change(cluster[2], "version: 2", "version: 2\n    crypto_model: pycryptodome")
     with Eavesdropper(cluster.network) as eavesdropper:
@@ -75,18 +75,18 @@ def test_recorded_traffic_changes_nothing(
         assert eavesdropper.find(group.name) == 0
         assert "(pycryptodome) crypto: aes256" in cluster[2].log.text()
 
-        # Into the ring it is from.
+        # Replay into the ring that was recorded.
         before = marks(cluster)
         group.send_all(0, 100, 1000, 2000)
         assert eavesdropper.replay() > 500
         wait_traffic(group.programs.values())
         group.stop_sending()
-        whole(cluster, group, before)
+        assert_undisturbed(cluster, group, before)
         assert {node.membership() for node in cluster.nodes.values()} == {ring}
         for node in cluster.nodes.values():
             assert len(re.findall("somebody replays", node.log.text(before[node.nodeid]))) <= 8
 
-        # Into a ring with a node that has forgotten everything, its ring ids too.
+        # Replay into a ring in which one node has lost its state, including its ring id.
         group.finish()
         cluster[2].kill()
         cluster.wait_formed((1, 3))
@@ -98,9 +98,9 @@ def test_recorded_traffic_changes_nothing(
         group = Group(cluster, tmp_path)
         before = marks(cluster)
         assert eavesdropper.replay() > 500
-        whole(cluster, group, before)
+        assert_undisturbed(cluster, group, before)
 
-        # Into a new ring of the same nodes.
+        # Replay into a new ring of the same nodes.
         group.finish()
         for node in cluster.nodes.values():
             node.kill()
@@ -113,7 +113,7 @@ def test_recorded_traffic_changes_nothing(
         group = Group(cluster, tmp_path)
         before = marks(cluster)
         assert eavesdropper.replay() > 500
-        whole(cluster, group, before)
+        assert_undisturbed(cluster, group, before)
         group.finish()
     for node in cluster.nodes.values():
         assert not re.search("Traceback|invalid digest", node.log.text())
@@ -123,7 +123,7 @@ def test_recorded_traffic_changes_nothing(
 def test_two_keys_make_two_rings(
     transport: str, new_cluster: NewCluster, keys: list[Path], tmp_path: Path
 ) -> None:
-    """Although every node has all of them in its nodelist."""
+    """The rings stay separate although every nodelist names all nodes."""
     cluster = new_cluster("aaaa", secured(transport, keyfile=keys[0]))
     for nodeid in (3, 4):
         change(cluster[nodeid], str(keys[0]), str(keys[1]))
@@ -132,7 +132,7 @@ def test_two_keys_make_two_rings(
     cluster.wait_formed((1, 2))
     cluster.wait_formed((3, 4))
     for node in cluster.nodes.values():
-        # The representative of the other ring looks for others all the time.
+        # The other ring's representative keeps sending merge detection messages.
         address = re.escape(cluster[3 if node.nodeid < 3 else 1].host.address)
         says = f"invalid digest... ignoring. It came from {address}, whose key differs from the key of"
         node.log.wait_for(says, LINE)
@@ -147,15 +147,15 @@ def test_two_keys_make_two_rings(
     for nodeid, node in cluster.nodes.items():
         assert not gathered(node, before[nodeid])
 
-    # With the right key it joins.
+    # With the other ring's key, the node joins that ring.
     cluster[2].stop()
     change(cluster[2], str(keys[0]), str(keys[1]))
     cluster[2].start()
     cluster.wait_formed((2, 3, 4))
 
 
-def test_unencrypted_nodes_are_told_and_named(new_cluster: NewCluster, keys: list[Path]) -> None:
-    """Nodes 1 and 2 encrypt, node 3 and stock corosync do not: two rings, and a line on every side."""
+def test_encryption_mismatch_is_logged_on_both_sides(new_cluster: NewCluster, keys: list[Path]) -> None:
+    """Nodes 1 and 2 encrypt, while node 3 and a corosync node do not. They form two rings."""
     cluster = new_cluster("aaas", secured("udpu", keyfile=keys[0]))
     for nodeid in (3, 4):
         change(cluster[nodeid], "secauth: on", "secauth: off")
@@ -163,7 +163,7 @@ def test_unencrypted_nodes_are_told_and_named(new_cluster: NewCluster, keys: lis
         node.start()
     cluster.wait_formed((1, 2))
     cluster.wait_formed((3, 4))
-    # The representatives, nodes 1 and 3, look for others all the time.
+    # The representatives, nodes 1 and 3, keep sending merge detection messages.
     for nodeid in (1, 2):
         cluster[nodeid].log.wait_for(
             r"from 10\.77\.0\.3 that cannot be used: it is not encrypted .*corosync 3", LINE

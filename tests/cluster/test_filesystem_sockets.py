@@ -1,4 +1,4 @@
-"""With libqb's file force-filesystem-sockets programs connect through paths, from another network, too."""
+"""Checks that with libqb's force-filesystem-sockets, clients connect from any network namespace."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ touch /run{file}
 mount --bind /run/etc /etc
 exec "$@"
 """
-"""An /etc of the executive's own, beside the /run that it has anyway."""
+"""This script gives the daemon a private /etc that contains libqb's marker file."""
 
 PYTHON = "from libais import cmap; print(cmap.Handle(retry_for=20).get_string('totem.cluster_name'))"
 C = """
@@ -41,11 +41,11 @@ def node(new_cluster: NewCluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[N
     monkeypatch.setattr(made, "command", lambda: command)
     yield made
     if made.running:
-        made.stop()  # which removes the sockets in /tmp
+        made.stop()  # A clean stop removes the sockets in /tmp.
 
 
 def from_another_network(node: Node, *arguments: str) -> str:
-    """With the executive's files, and the network of whoever runs the tests."""
+    """Run a command in the daemon's mount namespace and the test's network namespace."""
     command = ["nsenter", f"--mount=/proc/{node.pid}/ns/mnt", f"--wd={ROOT}", *arguments]
     done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
     return done.stdout + done.stderr
@@ -60,7 +60,7 @@ CLIENTS: dict[str, Callable[[Node], str]] = {
 
 
 def test_programs_connect_through_paths(node: Node) -> None:
-    for end in (node.kill, node.stop):  # the second time sockets are there that nobody listens on
+    for end in (node.kill, node.stop):  # The second start finds stale sockets.
         node.start()
         node.run([sys.executable, "-c", PYTHON])
         answers = {name: ask(node) for name, ask in CLIENTS.items()}

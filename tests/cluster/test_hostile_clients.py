@@ -1,4 +1,4 @@
-"""A client that breaks every rule is closed, alone: its neighbours and the executive do not notice."""
+"""Checks that the daemon disconnects a client that violates the protocol, and serves the others."""
 
 from __future__ import annotations
 
@@ -21,17 +21,18 @@ TIMEOUT = 60.0
 SENT_BEFORE = 5
 FLOOD = 200
 FLOOD_SIZE = 1_000_000
-"""Bytes; together more than is kept for a client that does not read."""
+"""The size of a flood message, in bytes. The flood exceeds the event queue limit of a client."""
 ROUNDS = 2
 GROWTH_MAX = 100 * 1024 * 1024
-"""Bytes of memory after all rounds.  In each the queue of one client alone is 64 MB; the C library may keep
-them for the next one."""
+"""The allowed memory growth over all rounds, in bytes. One client's queue reaches 64 MB in each round, and
+the allocator may keep that memory for the next.
+"""
 
 QUIET = sorted(set(ACTS) - {never_reads.__name__})
 
 
 def talk(program: HistoryProgram, count: int, size: int) -> None:
-    """The bystander sends to itself and gets it all."""
+    """Make the well-behaved client send messages, and wait until it has received them."""
     program.send(count, size, size, 1)
     program.wait_sends_done(TIMEOUT)
     last = program.sent() - 1
@@ -62,7 +63,7 @@ def test_only_the_offender_is_closed(name: str, rings: Rings, tmp_path: Path) ->
     assert output in ("closed\n", "done\n"), output
     talk(bystander, SENT_BEFORE, 100)
     wait_until(
-        # One that has just started may have had a file open.
+        # The first sample may include a file opened during start-up, or an earlier test's client.
         lambda: (
             process.descriptors(node.pid) <= descriptors
             and set(process.shared_memory_of(node.pid)) <= set(shared)
@@ -77,8 +78,8 @@ def test_only_the_offender_is_closed(name: str, rings: Rings, tmp_path: Path) ->
     bystander.quit()
 
 
-def test_client_that_never_reads(rings: Rings, tmp_path: Path) -> None:
-    """It is closed when its queue is too long; the others go on, and the memory is used again."""
+def test_client_that_never_reads_is_disconnected(rings: Rings, tmp_path: Path) -> None:
+    """Other clients continue, and the memory of the full queue is reused."""
     need(MIX)
     node = rings.get(MIX, "udpu")[1]
     bystander = HistoryProgram(node, GROUP.decode(), tmp_path)

@@ -1,4 +1,4 @@
-"""Datagrams that no node sends: dropped, logged once per kind and sender, and the ring stays as it is."""
+"""Checks that malformed datagrams are dropped, logged once per kind and sender, and change no ring."""
 
 from __future__ import annotations
 
@@ -20,12 +20,14 @@ PORT = 5405
 ROUNDS = 4
 KINDS = ("too few for a header", "is not Totem's", "not compatible", "byte order", "is unknown", "limit")
 LINES_MAX = 40
-"""Kinds of faults there are, one line each in the log's interval: not one for each datagram."""
+"""The limit allows one line for each kind of fault, and not one for each datagram."""
 GROWTH_MAX = 8 * 1024 * 1024
 
 
 @pytest.mark.parametrize("transport", ["udpu", variant("udp")])
-def test_ring_does_not_mind(transport: str, new_cluster: NewCluster, tmp_path: Path) -> None:
+def test_malformed_datagrams_do_not_disturb_the_ring(
+    transport: str, new_cluster: NewCluster, tmp_path: Path
+) -> None:
     cluster = new_cluster("aaa", Settings(transport=transport))
     ring = cluster.start()
     group = Group(cluster, tmp_path)
@@ -54,13 +56,13 @@ def test_ring_does_not_mind(transport: str, new_cluster: NewCluster, tmp_path: P
     assert process.resident_bytes(target.pid) - resident < GROWTH_MAX
 
 
-def test_stranger_is_not_heard(new_cluster: NewCluster) -> None:
-    """With udpu only the nodelist's addresses count: one line names the others."""
+def test_packets_from_an_unlisted_address_are_rejected(new_cluster: NewCluster) -> None:
+    """With udpu, only addresses in the nodelist are accepted. One log line names any other."""
     cluster = new_cluster("aaa")
     ring = cluster.start()
     target = cluster[1]
-    stranger = "10.77.0.66"
-    cluster[3].host.ip("address", "add", f"{stranger}/24", "dev", "eth0")
+    unlisted = "10.77.0.66"
+    cluster[3].host.ip("address", "add", f"{unlisted}/24", "dev", "eth0")
     mark = target.log.mark()
     script = (
         "import socket, sys\n"
@@ -68,8 +70,8 @@ def test_stranger_is_not_heard(new_cluster: NewCluster) -> None:
         "s.bind((sys.argv[1], 0))\n"
         "for _ in range(1000): s.sendto(b'hello', (sys.argv[2], 5405))\n"
     )
-    cluster[3].run([sys.executable, "-c", script, stranger, target.host.address])
-    target.log.wait_for(f"Packet rejected from {stranger}", 10, mark)
-    lines = [line for line in target.log.text(mark).splitlines() if stranger in line]
+    cluster[3].run([sys.executable, "-c", script, unlisted, target.host.address])
+    target.log.wait_for(f"Packet rejected from {unlisted}", 10, mark)
+    lines = [line for line in target.log.text(mark).splitlines() if unlisted in line]
     assert len(lines) == 1
     assert {node.membership() for node in cluster.nodes.values()} == {ring}

@@ -1,4 +1,4 @@
-"""An executive that has nothing to do costs next to nothing."""
+"""Measures the CPU time, memory and token traffic of a ring that is idle or nearly idle."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from tests.conftest import NewCluster
 from tests.harness import process
 from tests.harness.config_file import Settings
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.programs import HistoryProgram
 from tests.harness.rings import Rings
 from tests.harness.wait import wait_until
@@ -19,16 +19,16 @@ from tools.bench.executives import cpu_seconds
 pytestmark = pytest.mark.alone
 
 WINDOW = 5.0
-"""Seconds of idleness: a hundredth of it is five ticks of the kernel's accounting."""
+"""The measurement period, in seconds. One per cent of it is five ticks of the kernel's accounting."""
 CPU_MAX = 0.01
 MESSAGES = 40
 TURNS = 10
 RESIDENT_MAX = 46 * 1024 * 1024
-"""A tenth more than there is."""
+"""The limit is about a tenth above the usual size."""
 
 
-def test_idle_ring(new_cluster: NewCluster, tmp_path: Path) -> None:
-    """Three nodes with default timeouts, a member of a group on each, nobody says anything."""
+def test_idle_ring_uses_little_cpu_and_memory(new_cluster: NewCluster, tmp_path: Path) -> None:
+    """Three nodes have default timeouts and one silent group member each."""
     cluster = new_cluster("aaa", Settings(totem={}))
     cluster.start()
     programs = [HistoryProgram(node, "idle", tmp_path) for node in cluster.nodes.values()]
@@ -47,19 +47,19 @@ def test_idle_ring(new_cluster: NewCluster, tmp_path: Path) -> None:
     assert max(resident) < RESIDENT_MAX
 
 
-def test_who_speaks_now_and_then_keeps_the_token(rings: Rings, tmp_path: Path) -> None:
-    """Only for the first message he has to ask for it."""
+def test_occasional_sender_keeps_the_token(rings: Rings, tmp_path: Path) -> None:
+    """The node has to request the token only for its first message."""
     node = rings.get("aa", "udpu")[2]
     program = HistoryProgram(node, "now and then", tmp_path)
     program.wait_ready()
     before = asked(node)
     program.send(MESSAGES, 100, 100, 0, pause_us=50_000)
-    program.wait_sends_done(PATIENCE)
+    program.wait_sends_done(TIMEOUT)
     assert asked(node) - before < MESSAGES / 4
 
 
-def test_who_wants_the_token_that_rests_elsewhere_asks_once(rings: Rings, tmp_path: Path) -> None:
-    """Again only if it stays away."""
+def test_sender_requests_a_token_held_elsewhere_once(rings: Rings, tmp_path: Path) -> None:
+    """The request is repeated only if the token does not arrive."""
     nodes = rings.get("aa", "udpu")
     programs = [HistoryProgram(nodes[number], "in turn", tmp_path) for number in (1, 2)]
     for program in programs:
@@ -67,9 +67,9 @@ def test_who_wants_the_token_that_rests_elsewhere_asks_once(rings: Rings, tmp_pa
     before = sum(asked(nodes[number]) for number in (1, 2))
     for _ in range(TURNS):
         for program in programs:
-            wait_until(lambda: rests(nodes[1]), PATIENCE, "a token that rests")
+            wait_until(lambda: rests(nodes[1]), TIMEOUT, "a token that rests")
             program.send(1, 100, 100, 0)
-            program.wait_sends_done(PATIENCE)
+            program.wait_sends_done(TIMEOUT)
     assert TURNS < sum(asked(nodes[number]) for number in (1, 2)) - before < 3 * TURNS
 
 

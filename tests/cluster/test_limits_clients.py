@@ -1,8 +1,7 @@
-"""Clients that want more than their share: memory stays bounded, the others are served, the log says who.
+"""Checks that under overload by clients, memory stays bounded and other clients are served.
 
-Stated bounds
-(docs/operating/limits.md); the latency bounds are wide, as these tests run on busy machines: what
-they tell apart is waiting for the next token from waiting for everything the greedy client has sent.
+docs/operating/limits.md states the limits. The latency bounds are wide, because the tests run on busy
+machines. They distinguish waiting for the next token from waiting for the greedy client's whole backlog.
 """
 
 from __future__ import annotations
@@ -28,16 +27,16 @@ pytestmark = pytest.mark.alone
 MB = 1024 * 1024
 TIMEOUT = 60.0
 SLACK = 24 * MB
-"""Bytes of memory that may come and go beside what is measured."""
+"""The allowance for unrelated changes in memory use, in bytes."""
 
 MEDIAN_MAX, P99_MAX = 0.1, 0.9
-"""Seconds from a multicast to its delivery; while one client could fill the send queue: 0.25 and 3."""
+"""Latency limits of a multicast, in seconds. A full send queue would cause about 0.25 and 3."""
 TIMES_QUIET = 40
 QUERY_MEDIAN_MAX = 0.05
 
 CONNECTIONS = 1000
 MEMORY_PER_CONNECTION = 40 * 1024
-"""Bytes of the executive's own memory; the rings are shared memory beside."""
+"""The daemon's private memory for each connection, in bytes. The rings are shared memory and not counted."""
 RING_SIZE = 0x100000
 SMALL_RING_SIZE = 16384
 SHARED_PER_CONNECTION = 3.2 * MB
@@ -48,7 +47,7 @@ PROGRAMS = 4
 
 @pytest.fixture(scope="module")
 def ring(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Two nodes that share the processors with their programs, instead of taking them."""
+    """Provide two nodes without real-time priority, so that they share the CPUs with their clients."""
     need("aa")
     settings = Settings(system={"sched_rr": False})
     with Cluster("aa", tmp_path_factory.mktemp("ring"), settings) as cluster:
@@ -65,7 +64,7 @@ def node(ring: Cluster) -> Iterator[Node]:
 
 
 def check(what: str, quiet: Latency, busy: Latency) -> None:
-    """The others were not held up."""
+    """Assert that the latency under load is within the limits."""
     print(f"\n{what}\n    before: {quiet}\n    meanwhile: {busy}")
     assert busy.mcast.median < max(MEDIAN_MAX, TIMES_QUIET * quiet.mcast.median), busy
     assert busy.mcast.p99 < max(P99_MAX, TIMES_QUIET * quiet.mcast.p99), busy
@@ -74,7 +73,7 @@ def check(what: str, quiet: Latency, busy: Latency) -> None:
 
 @pytest.mark.parametrize("size", [64, 1400, 200_000])
 def test_flood_of_multicasts(node: Node, size: int) -> None:
-    """What does not fit stays in the ring of who floods, where it gets TRY_AGAIN."""
+    """The backlog stays in the flooding client's ring, and that client gets TRY_AGAIN."""
     probe = Probe(node, "quiet")
     quiet = probe.measure()
     resident = process.resident_bytes(node.pid)
@@ -86,26 +85,27 @@ def test_flood_of_multicasts(node: Node, size: int) -> None:
     check(f"flood of multicasts of {size} bytes: {counted}", quiet, busy)
     assert counted["sent"] > 100
     assert process.resident_bytes(node.pid) - resident < SLACK
-    if size >= RING_SIZE // 8:  # a program in Python sends no more short ones than we can take
+    # A Python client cannot send short messages faster than the daemon reads them.
+    if size >= RING_SIZE // 8:
         assert now["stats.ipcs.global.put_off"] > put_off
         assert counted["try_again"] > 0
 
 
 @pytest.mark.parametrize("kind", ["local", "iteration"])
-def test_flood_of_questions(node: Node, kind: str) -> None:
+def test_flood_of_queries(node: Node, kind: str) -> None:
     probe = Probe(node, "quiet")
     quiet = probe.measure()
     resident = process.resident_bytes(node.pid)
-    greedy = Greedy(node, "questions", kind)
+    greedy = Greedy(node, "queries", kind)
     busy = probe.measure()
     counted = greedy.end()
-    check(f"flood of questions ({kind}): {counted}", quiet, busy)
+    check(f"flood of queries ({kind}): {counted}", quiet, busy)
     assert counted["answered"] > 1000
     assert process.resident_bytes(node.pid) - resident < SLACK
 
 
 def test_never_reading_client(node: Node) -> None:
-    """It is cut off when its queue is full; the memory grows by that, and not again for the next one."""
+    """The client is disconnected when its queue is full, and the next one reuses the memory."""
     probe = Probe(node, "quiet")
     quiet = probe.measure()
     mark, resident = node.log.mark(), process.resident_bytes(node.pid)
@@ -114,7 +114,7 @@ def test_never_reading_client(node: Node) -> None:
     highest, measured = 0, [quiet]
     end = time.monotonic() + TIMEOUT
     for _ in range(2):
-        greedy = Greedy(node, "deaf", 200_000)
+        greedy = Greedy(node, "unread", 200_000)
         while f"pid {greedy.process.pid}" not in node.log.text(mark):
             assert time.monotonic() < end, f"not cut off; {node.log.text(mark)}"
             highest = max(highest, process.resident_bytes(node.pid))
@@ -135,12 +135,12 @@ def test_connecting_and_going_again_and_again(node: Node) -> None:
     greedy = Greedy(node, "churn")
     busy = probe.measure()
     counted = greedy.end()
-    check(f"connects and goes: {counted}", quiet, busy)
+    check(f"connection churn: {counted}", quiet, busy)
     assert counted["connected"] > 20
 
 
 def available_bytes() -> int:
-    """Memory of the machine that could still be used."""
+    """Return the machine's available memory."""
     for line in Path("/proc/meminfo").read_text().splitlines():
         if line.startswith("MemAvailable:"):
             return int(line.split()[1]) * 1024
@@ -148,7 +148,7 @@ def available_bytes() -> int:
 
 
 def test_thousand_connections(node: Node) -> None:
-    """All at once, with the rings of the C library where the machine has the memory; they come, stay, die."""
+    """The clients connect, stay and die together. They use full-size rings if memory allows."""
     size = RING_SIZE if available_bytes() > 2 * CONNECTIONS * SHARED_PER_CONNECTION else SMALL_RING_SIZE
     probe = Probe(node, "quiet")
     quiet = probe.measure()
@@ -179,7 +179,7 @@ with cpg.Handle(retry_for=60) as handle:
 
 @pytest.mark.more
 def test_thousands_of_groups(ring: Cluster, node: Node) -> None:
-    """Join lists with thousands of entries: the ring breaks and merges, and all know all groups again."""
+    """After a partition heals, all nodes know all groups again from join lists with thousands of entries."""
     probe = Probe(node, "quiet")
     quiet = probe.measure()
     resident = process.resident_bytes(node.pid)
@@ -211,5 +211,5 @@ def test_thousands_of_groups(ring: Cluster, node: Node) -> None:
 
 
 def groups(node: Node) -> int:
-    """Members of all groups that a node knows, by a walk over them."""
+    """Return the number of group members that the node knows, counted by iteration."""
     return int(node.run([sys.executable, "-c", COUNT], TIMEOUT))

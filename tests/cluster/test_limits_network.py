@@ -1,8 +1,8 @@
-"""A peer that floods: the ring of the others and their clients go on, memory and log stay bounded.
+"""Checks that under a flood from a peer, the ring keeps working and memory and log stay bounded.
 
-The flood comes from an address of the nodelist, so that every datagram has to be looked at.  The
-executives run with real-time priority, as they do by default: without it, on a machine with more to do
-than it can, the kernel's buffer overflows while they wait for a processor, and tokens are lost in it.
+The flood comes from an address in the nodelist, so the daemon must examine every datagram. The daemons have
+their default real-time priority. Without it, on a busy machine, the socket buffer would overflow and tokens
+would be lost.
 """
 
 from __future__ import annotations
@@ -27,21 +27,21 @@ pytestmark = pytest.mark.alone
 
 MB = 1024 * 1024
 RATES = (25_000, 12_500)
-"""Datagrams a second.  Where looking at so many takes a whole processor, tokens are lost in the kernel's
-buffer: a machine with less to give has to stand the next lower rate.
+"""The flood rates to try, in datagrams per second. A machine that needs a whole CPU for the first rate loses
+tokens in the socket buffer, and must withstand the second.
 """
 SLACK = 8 * MB
 LINES_MAX = 20
 MEDIAN_MAX, P99_MAX = 0.05, 0.9
 QUERY_MEDIAN_MAX = 0.03
 RECOVERY = 40.0
-"""Seconds for the ring to be whole again after forged membership messages."""
-STRANGER = 77
+"""The timeout for the ring to form again after forged membership messages, in seconds."""
+UNLISTED = 77
 SOURCE, TARGET = 3, 1
 
 
 def garbage(ring: RingId) -> Iterator[bytes]:
-    """Nothing of a frame, the head of one, other versions."""
+    """Yield random bytes, half of them after a valid magic number and version."""
     rng = random.Random(1)
     for _ in range(100):
         yield rng.randbytes(60)
@@ -49,46 +49,46 @@ def garbage(ring: RingId) -> Iterator[bytes]:
 
 
 def old_tokens(ring: RingId) -> Iterator[bytes]:
-    """Copies of a token that has long been here."""
+    """Yield a copy of an old token."""
     head = wire.header(wire.FrameType.ORF_TOKEN, SOURCE)
     yield wire.OrfToken(head, 0, 0, 0, 0, ring, 0, 0, 0, ()).pack()
 
 
 def hold_cancels(ring: RingId) -> Iterator[bytes]:
-    """Each asks the representative for its token."""
+    """Yield a request to release the held token."""
     head = wire.header(wire.FrameType.HOLD_CANCEL, SOURCE)
     yield wire.HOLD_CANCEL.pack(wire.HoldCancelFrame(head, ring))
 
 
 def old_messages(ring: RingId) -> Iterator[bytes]:
-    """Of our ring and from a member, delivered long ago."""
+    """Yield messages of a member that were delivered long ago."""
     for seq in range(1, 4):
         yield wire.pack_mcast_header(wire.Encapsulated.PLAIN, SOURCE, seq, 0, ring, 0) + bytes(1300)
 
 
 def long_messages(ring: RingId) -> Iterator[bytes]:
-    """In a member's name, with numbers that are to come: each is kept as long as the limits allow."""
+    """Yield oversized messages with future sequence numbers, which the daemon stores up to its limit."""
     body = bytes(FRAME_SIZE_MAX - 4096)
     for seq in range(8000, 8000 + 2 * OVERSIZED_FRAMES_MAX):
         yield wire.pack_mcast_header(wire.Encapsulated.PLAIN, SOURCE, seq, 0, ring, 0) + body
 
 
 def growing_joins(ring: RingId) -> Iterator[bytes]:
-    """From a member, with ever other nodes."""
+    """Yield JOIN messages from a member that keep naming new nodes."""
     for first in range(100, 3000, 7):
         nodes = (1, 2, 3, *range(first, first + 50))
         yield wire.Join(SOURCE, SOURCE, nodes, tuple(nodes[10:30]), ring.seq + 4).pack()
 
 
 def merge_detects(ring: RingId) -> Iterator[bytes]:
-    """Of a ring that is not there."""
-    head = wire.header(wire.FrameType.MERGE_DETECT, STRANGER)
-    yield wire.MERGE_DETECT.pack(wire.MergeDetectFrame(head, STRANGER, RingId(STRANGER, 8)))
+    """Yield a merge detection message of a ring that does not exist."""
+    head = wire.header(wire.FrameType.MERGE_DETECT, UNLISTED)
+    yield wire.MERGE_DETECT.pack(wire.MergeDetectFrame(head, UNLISTED, RingId(UNLISTED, 8)))
 
 
 def foreign_messages(ring: RingId) -> Iterator[bytes]:
-    """Of another such ring."""
-    other = STRANGER + 1
+    """Yield messages of a ring that does not exist."""
+    other = UNLISTED + 1
     for seq in range(1, 100):
         head = wire.pack_mcast_header(wire.Encapsulated.PLAIN, other, seq, 0, RingId(other, 8), 0)
         yield head + bytes(500)
@@ -112,8 +112,8 @@ def report(what: str, sent: int, quiet: Latency, busy: Latency) -> None:
     print(f"\n{what}, {sent} datagrams\n    before: {quiet}\n    meanwhile: {busy}")
 
 
-def stands(busy: Latency) -> bool:
-    """Do clients hardly notice?"""
+def is_acceptable(busy: Latency) -> bool:
+    """Return true if the latency is within the limits."""
     mcast, query = busy
     return mcast.median < MEDIAN_MAX and mcast.p99 < P99_MAX and query.median < QUERY_MEDIAN_MAX
 
@@ -143,11 +143,11 @@ def test_flood_that_changes_nothing(frames: Frames, cluster: Cluster) -> None:
         report(f"{frames.__name__} at {rate}/s", at_this_rate, quiet, busy)
         assert at_this_rate > rate // 10
         sent += at_this_rate
-        if stands(busy):
+        if is_acceptable(busy):
             break
     text = node.log.text(mark)
     assert ring_of(cluster) == ring, text
-    assert stands(busy), busy
+    assert is_acceptable(busy), busy
     assert process.resident_bytes(node.pid) - resident < SLACK
     assert len(text.splitlines()) < LINES_MAX, text
     if frames is garbage:
@@ -156,7 +156,7 @@ def test_flood_that_changes_nothing(frames: Frames, cluster: Cluster) -> None:
 
 
 def received(node: Node) -> int:
-    """Frames so far."""
+    """Return the number of frames that the node has received."""
     return counters(node)["stats.net.received_frames"]
 
 
@@ -171,7 +171,7 @@ def received(node: Node) -> int:
     ],
 )
 def test_flood_that_breaks_the_ring(frames: Frames, rate: int, growth_max: int, cluster: Cluster) -> None:
-    """Well-formed lies: nothing but authentication keeps them out.  They cost no more than their time."""
+    """Only authentication stops well-formed forgeries. The ring must recover when they end."""
     node = cluster[TARGET]
     probe = Probe(node, "quiet")
     quiet = probe.measure(50)

@@ -1,4 +1,4 @@
-"""A network that drops long packets in silence: the log names the length, and what it advises helps."""
+"""Checks the log's advice when the network silently drops long packets."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ import pytest
 from tests.conftest import NewCluster, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.node import PATIENCE
+from tests.harness.node import TIMEOUT
 from tests.harness.wait import wait_until
 
 HOLE = 1400
-"""Bytes of an IP packet; the interfaces take 1500."""
+"""The longest IP packet that the path passes, in bytes. The interfaces' MTU is 1500."""
 
 SEND = """
 from libais import cpg
@@ -50,13 +50,15 @@ def with_a_hole(new_cluster: NewCluster, mix: str, settings: Settings) -> Cluste
     ("mix", "transport", "key"),
     [variant("aa", "udpu", "netmtu"), variant("as", "udpu", "netmtu"), ("aa", "knet", "knet_mtu")],
 )
-def test_what_the_log_advises_helps(new_cluster: NewCluster, mix: str, transport: str, key: str) -> None:
-    """knet finds the length itself, unless one is configured."""
+def test_mtu_advised_in_the_log_restores_delivery(
+    new_cluster: NewCluster, mix: str, transport: str, key: str
+) -> None:
+    """knet discovers the path MTU itself unless one is configured, so the test configures one."""
     cluster = with_a_hole(new_cluster, mix, Settings(transport, {"token": 1000, key: 1500}))
     node = cluster[1]
     node.popen([sys.executable, "-c", SEND])
     advice = rf"Packets of more than (\d+) bytes get lost .* node 2 .* write '{key}: (\d+)'"
-    wait_until(lambda: re.search(advice, node.log.text()), PATIENCE, lambda: node.log.text()[-3000:])
+    wait_until(lambda: re.search(advice, node.log.text()), TIMEOUT, lambda: node.log.text()[-3000:])
     found = re.search(advice, node.log.text())
     assert found is not None
     assert found[1] == found[2] == str(HOLE)
@@ -67,4 +69,4 @@ def test_what_the_log_advises_helps(new_cluster: NewCluster, mix: str, transport
     assert receiver.stdout is not None
     assert receiver.stdout.readline() == "joined\n"
     cluster[1].run([sys.executable, "-c", SEND], 40)
-    assert receiver.communicate(timeout=PATIENCE)[0] == "20000\n"
+    assert receiver.communicate(timeout=TIMEOUT)[0] == "20000\n"

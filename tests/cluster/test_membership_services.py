@@ -1,4 +1,4 @@
-"""Cluster membership and extended virtual synchrony on a real ring, in which a stock node takes part."""
+"""Tests the CLM and EVS services on a real ring that includes a corosync node."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from libais import clm, errors, evs
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE
+from tests.harness.node import TIMEOUT
 from tests.harness.programs import compiled
 from tests.harness.rings import Rings
 
@@ -32,25 +32,25 @@ def trackers(ring: Cluster) -> Iterator[dict[int, clm.Handle]]:
         handles = {}
         for node in ring.of_kind("aisexec"):
             with inside(node):
-                handles[node.nodeid] = stack.enter_context(clm.Handle(retry_for=PATIENCE))
+                handles[node.nodeid] = stack.enter_context(clm.Handle(retry_for=TIMEOUT))
         yield handles
 
 
 @pytest.fixture
 def members(ring: Cluster) -> Iterator[dict[int, evs.Handle]]:
-    """In group "all"."""
+    """Provide an EVS handle on each aisexec node, joined to the group "all"."""
     with ExitStack() as stack:
         handles = {}
         for node in ring.of_kind("aisexec"):
             with inside(node):
-                handles[node.nodeid] = stack.enter_context(evs.Handle(retry_for=PATIENCE))
+                handles[node.nodeid] = stack.enter_context(evs.Handle(retry_for=TIMEOUT))
             handles[node.nodeid].join("all")
         yield handles
 
 
 def await_members(handle: clm.Handle, *nodeids: int) -> clm.View:
-    """The first view of these that a tracking handle is told of."""
-    for view in handle.events(PATIENCE):
+    """Return the first view with exactly these members that the tracking handle receives."""
+    for view in handle.events(TIMEOUT):
         assert isinstance(view, clm.View)
         if {node.nodeid for node in view.members} == set(nodeids):
             return view
@@ -82,7 +82,7 @@ def test_calls_of_the_membership_service(ring: Cluster, trackers: dict[int, clm.
     handle = trackers[1]
     handle.cluster_node_get_async(5, 2)
     handle.cluster_node_get_async(6, 4711)
-    found = list(itertools.islice(handle.events(PATIENCE), 2))
+    found = list(itertools.islice(handle.events(TIMEOUT), 2))
     assert found == [clm.NodeFound(5, handle.cluster_node_get(2)), clm.NodeFound(6, None)]
     with pytest.raises(errors.InvalidParamError):
         handle.cluster_node_get(4711)
@@ -100,12 +100,12 @@ def test_calls_of_the_membership_service(ring: Cluster, trackers: dict[int, clm.
 def test_messages_and_configurations_come_in_one_order(
     ring: Cluster, members: dict[int, evs.Handle]
 ) -> None:
-    """Each side of a partition goes on alone; messages before it and behind it are the same on both."""
+    """Each partition continues alone. Both receive the same messages before the split and after the merge."""
     history: dict[int, list[evs.Event]] = {nodeid: [] for nodeid in members}
 
     def listen(nodeid: int, *last: evs.Event) -> None:
         missing = set(last)
-        for event in members[nodeid].events(PATIENCE):
+        for event in members[nodeid].events(TIMEOUT):
             history[nodeid].append(event)
             missing.discard(event)
             if not missing:
@@ -113,7 +113,7 @@ def test_messages_and_configurations_come_in_one_order(
         raise AssertionError(f"node {nodeid} does not get {missing} behind {history[nodeid][-3:]}")
 
     def send(sender: int, text: str, count: int) -> evs.Event:
-        """The last of `count` messages."""
+        """Send `count` messages and return the delivery event of the last."""
         for number in range(count):
             guarantee = evs.Guarantee.SAFE if number % 2 else evs.Guarantee.AGREED
             message = f"{text} {sender} {number}".encode()
@@ -154,9 +154,9 @@ def test_messages_and_configurations_come_in_one_order(
 
 def test_limits_of_messages(members: dict[int, evs.Handle]) -> None:
     sender, receiver = members[1], members[2]
-    assert isinstance(next(receiver.events(PATIENCE)), evs.ConfigChange)
+    assert isinstance(next(receiver.events(TIMEOUT)), evs.ConfigChange)
     sender.mcast_groups(["all", b"other"], [b"x" * 100, bytes(evs.MESSAGE_MAX - 100)])
-    received = next(receiver.events(PATIENCE))
+    received = next(receiver.events(TIMEOUT))
     assert isinstance(received, evs.Deliver)
     assert received.message == b"x" * 100 + bytes(evs.MESSAGE_MAX - 100)
     with pytest.raises(errors.TooBigError):

@@ -1,4 +1,4 @@
-"""Commands for resource agents are done by a compiled program, and by Python: both say the same."""
+"""Compares the C and Python implementations of the commands that resource agents call."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ crm_mon -X
 """
 
 
-def test_both_say_the_same(tmp_path: Path) -> None:
+def test_c_and_python_commands_give_the_same_output(tmp_path: Path) -> None:
     need("a")
     python = tmp_path / "bin"
     python.mkdir()
@@ -78,7 +78,7 @@ def test_both_say_the_same(tmp_path: Path) -> None:
             return done.returncode, done.stdout, done.stderr
 
         wait_until(lambda: 'role="Promoted"' in run("crm_mon -1", python)[1], 20, "the service runs")
-        # Each line twice does no harm.
-        said = [(line, run(line, FOLDER), run(line, python)) for line in LINES.splitlines()]
-        assert [(line, one) for line, one, _ in said] == [(line, other) for line, _, other in said]
-        assert [status for _, (status, *_), _ in said].count(0) > 15
+        # Every command is idempotent, so both implementations can run it.
+        output = [(line, run(line, FOLDER), run(line, python)) for line in LINES.splitlines()]
+        assert [(line, one) for line, one, _ in output] == [(line, other) for line, _, other in output]
+        assert [status for _, (status, *_), _ in output].count(0) > 15

@@ -1,4 +1,4 @@
-"""One sender's messages arrive in their order, whatever their sizes."""
+"""Checks that a sender's messages arrive in order, whatever their sizes."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PROGRAMS = 3
 MESSAGES = 3000
 LARGEST = 65_536
 TOGETHER = 40
-"""Messages that a program sends before it looks at events."""
+"""The number of messages that a program sends before it reads events."""
 
 
 def test_mixed_sizes_on_a_ring_of_one(new_cluster: NewCluster, tmp_path: Path) -> None:
@@ -31,7 +31,7 @@ def test_mixed_sizes_on_a_ring_of_one(new_cluster: NewCluster, tmp_path: Path) -
         program.wait_ready()
     for program in programs:
         wait_until(partial(_sees, program, PROGRAMS), TRAFFIC_TIMEOUT, f"{PROGRAMS} members")
-    # One alone is taken from in other ways than several at once.
+    # The daemon reads from a single sender by a different path than from several.
     programs[0].send(MESSAGES, 1, LARGEST, 1, together=TOGETHER)
     programs[0].wait_sends_done(TRAFFIC_TIMEOUT)
     for seed, program in enumerate(programs):
@@ -65,8 +65,8 @@ def test_mixed_sizes_on_a_ring_that_breaks_and_grows_again(new_cluster: NewClust
     group.finish()
 
 
-def test_who_reads_after_each_message_is_not_cut_off(new_cluster: NewCluster) -> None:
-    """Such a program reads a little less than it sends, and sends nothing else while it is refused."""
+def test_client_that_reads_after_each_send_is_not_disconnected(new_cluster: NewCluster) -> None:
+    """Such a client reads slightly less than it sends, and reads nothing while it retries a send."""
     cluster = new_cluster("a")
     cluster.start()
     for size in (1_025_000, 400_000):

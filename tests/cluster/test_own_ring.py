@@ -1,4 +1,4 @@
-"""Three nodes of aisexec, through everything that can happen to a ring."""
+"""Runs the failure scenarios on rings of three aisexec nodes."""
 
 from __future__ import annotations
 
@@ -12,10 +12,12 @@ from tests.harness.rings import Rings
 from tests.harness.scenarios import Scenario
 
 RINGS = [("aaa", "udpu", ("total_order", "cut_and_heal-first")), ("aaa", "udp", scenarios.FRAMES)]
-"""Nodes that die are in test_chaos, too."""
+"""Other tests of `make test` cover nodes that are killed."""
 
 
 @pytest.mark.parametrize(("mix", "transport", "scenario"), scenarios.on(RINGS))
-def test_ring_stands(mix: str, transport: str, scenario: Scenario, rings: Rings, tmp_path: Path) -> None:
+def test_ring_survives_scenario(
+    mix: str, transport: str, scenario: Scenario, rings: Rings, tmp_path: Path
+) -> None:
     need(mix)
     scenarios.check(scenario, rings.get(mix, transport), tmp_path)

@@ -1,4 +1,4 @@
-"""Real networks in which one node does not hear another: it is named, and the ring stands."""
+"""Tests rings in which one node does not receive from another."""
 
 from __future__ import annotations
 
@@ -9,37 +9,37 @@ from tests.harness.config_file import Settings
 
 TOTEM: dict[str, object] = {"token": 400, "consensus": 500}
 
-NOTICED = 60
-"""Seconds until it is in the log; with these times it takes about ten."""
+LOG_TIMEOUT = 60
+"""The timeout for the log to name the fault, in seconds. With these settings it takes about ten."""
 
-MENDED = 60
-"""Seconds from the end of the fault to one ring; the longest back-off that can be reached by then."""
+MERGE_TIMEOUT = 60
+"""The timeout for the ring to merge after the fault, in seconds. It covers the longest back-off."""
 
 
-def test_link_that_works_in_one_direction(new_cluster: NewCluster) -> None:
-    """corosync#750."""
+def test_one_way_link_is_logged_and_the_ring_stays_stable(new_cluster: NewCluster) -> None:
+    """This is a regression test for corosync#750."""
     cluster = new_cluster("aaa", Settings("udpu", TOTEM))
     cluster.start()
-    cluster.faults[1].deaf_to = {3}
+    cluster.faults[1].blocked_sources = {3}
     cluster.faults[1].apply()
     for nodeid in (1, 2):
-        cluster[nodeid].log.wait_for("node 1 does not hear node 3", NOTICED)
+        cluster[nodeid].log.wait_for("node 1 does not hear node 3", LOG_TIMEOUT)
     assert cluster.wait_formed([1, 2]).members == (1, 2)
     assert cluster.wait_formed([3]).members == (3,)
     cluster.heal()
-    cluster.wait_formed(timeout=MENDED)
-    cluster[2].log.wait_for("All nodes hear each other again: 1 2 3", NOTICED)
+    cluster.wait_formed(timeout=MERGE_TIMEOUT)
+    cluster[2].log.wait_for("All nodes hear each other again: 1 2 3", LOG_TIMEOUT)
 
 
 @pytest.mark.more
 def test_stock_nodes_are_not_kept_from_merging(new_cluster: NewCluster) -> None:
-    """They disturb each ring, as they always did; when the link is mended everybody is in one."""
+    """corosync nodes keep disturbing the ring during the fault. All nodes merge once the link works."""
     cluster = new_cluster("sas", Settings("udpu", TOTEM))
     cluster.start()
-    cluster.faults[1].deaf_to = {3}
+    cluster.faults[1].blocked_sources = {3}
     cluster.faults[1].apply()
     since = cluster[2].log.mark()
     for _ in range(6):
-        since += cluster[2].log.wait_for("A new membership", NOTICED, since).end()
+        since += cluster[2].log.wait_for("A new membership", LOG_TIMEOUT, since).end()
     cluster.heal()
-    cluster.wait_formed(timeout=MENDED)
+    cluster.wait_formed(timeout=MERGE_TIMEOUT)

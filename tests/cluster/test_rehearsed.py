@@ -1,4 +1,4 @@
-"""What a rehearsal predicts of these files is what users of real nodes see, within a fifth."""
+"""Checks that aisexec-rehearse predicts the outage times of real nodes within 20 %."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ import pytest
 from aisexec.sim.rehearsal.failures import Failure
 from aisexec.sim.rehearsal.files import File, Files
 from aisexec.sim.rehearsal.play import Habits, Play, Setting, perform
-from tests.cluster.test_amf import PORT, VIRTUAL, Scene
+from tests.cluster.test_amf import PORT, VIRTUAL, WebCluster
 from tests.conftest import need, variant
-from tests.harness.answers import longest_silence
+from tests.harness.answers import longest_outage
 
-PROGRAM = f"{sys.executable} -I -S {Path(__file__).parents[1] / 'harness' / 'patient.py'}"
+PROGRAM = f"{sys.executable} -I -S {Path(__file__).parents[1] / 'harness' / 'slow_server.py'}"
 START = 2.0
-"""Seconds until the program answers."""
+"""The program's start-up time, in seconds."""
 SERVICE = f"""
 service web {{
     run = {PROGRAM} serve {PORT} {START}
@@ -34,100 +34,100 @@ service web {{
 """
 TOLERANCE = 0.2
 REPEATED = int(os.environ.get("AISEXEC_REHEARSED", "1"))
-"""How often each failure comes; the page about rehearsals has what came of three."""
+"""The number of times that each failure is injected on real nodes."""
 PLAYED = 5
-"""Each time at another moment."""
+"""The number of simulated runs. Each injects the failure at a different moment."""
 
 
 class Case(NamedTuple):
-    """A failure in the simulator, the same on real nodes, and how that is undone."""
+    """A simulated failure, the same failure on real nodes, and its repair."""
 
     failure: Failure
-    do: Callable[[Scene, int, int], None]
-    """With the node that has the service, and its program."""
-    undo: Callable[[Scene, int], None] = lambda scene, nodeid: None
+    do: Callable[[WebCluster, int, int], None]
+    """This is called with the active node's id and the program's process id."""
+    undo: Callable[[WebCluster, int], None] = lambda env, nodeid: None
 
 
-def start_again(scene: Scene, nodeid: int) -> None:
+def start_again(env: WebCluster, nodeid: int) -> None:
     for link in (0, 1):
-        scene.cluster.network.plug_in(nodeid, link)
-    scene.nodes[nodeid].start()
+        env.cluster.network.plug_in(nodeid, link)
+    env.nodes[nodeid].start()
 
 
-def cut_off(scene: Scene, nodeid: int, pid: int) -> None:
+def cut_off(env: WebCluster, nodeid: int, pid: int) -> None:
     for link in (0, 1):
-        scene.cluster.network.unplug(nodeid, link)
+        env.cluster.network.unplug(nodeid, link)
 
 
-def plug_in(scene: Scene, nodeid: int) -> None:
+def plug_in(env: WebCluster, nodeid: int) -> None:
     for link in (0, 1):
-        scene.cluster.network.plug_in(nodeid, link)
+        env.cluster.network.plug_in(nodeid, link)
 
 
 CASES = {
     "a node dies": Case(
-        Failure("node", (1,)), lambda scene, nodeid, pid: scene.lose_power(nodeid), start_again
+        Failure("node", (1,)), lambda env, nodeid, pid: env.lose_power(nodeid), start_again
     ),
     "a node is cut off": Case(Failure("cable", (1,)), cut_off, plug_in),
     "a node is restarted": Case(
-        Failure("restart", (1,)), lambda scene, nodeid, pid: scene.nodes[nodeid].stop(), start_again
+        Failure("restart", (1,)), lambda env, nodeid, pid: env.nodes[nodeid].stop(), start_again
     ),
     "the program dies": Case(
-        Failure("crash", service="web"), lambda scene, nodeid, pid: os.kill(pid, signal.SIGKILL)
+        Failure("crash", service="web"), lambda env, nodeid, pid: os.kill(pid, signal.SIGKILL)
     ),
     "the program hangs": Case(
-        Failure("hang", service="web"), lambda scene, nodeid, pid: os.kill(pid, signal.SIGUSR1)
+        Failure("hang", service="web"), lambda env, nodeid, pid: os.kill(pid, signal.SIGUSR1)
     ),
 }
 
 
 @pytest.fixture
-def scene(tmp_path: Path) -> Iterator[Scene]:
-    """A new one, as in a rehearsal: a program that has failed before is started after a pause."""
+def env(tmp_path: Path) -> Iterator[WebCluster]:
+    """Provide a new cluster for each case, because an earlier failure would add a restart back-off."""
     need("aaa")
-    scene = Scene(tmp_path)
-    for node in scene.nodes.values():
+    env = WebCluster(tmp_path)
+    for node in env.nodes.values():
         (node.directory / "amf.conf").write_text(SERVICE)
     try:
-        yield scene
+        yield env
     finally:
-        scene.close()
+        env.close()
 
 
-def predicted(scene: Scene, failure: Failure) -> list[float]:
-    configuration = scene.nodes[1].configuration.read_bytes()
+def predicted(env: WebCluster, failure: Failure) -> list[float]:
+    configuration = env.nodes[1].configuration.read_bytes()
     files = Files(File("corosync.conf", configuration), File("amf.conf", SERVICE.encode()))
     setting = Setting(files, (Habits("web", START, 0.0),))
     plays = [Play((failure,), seed) for seed in range(1, PLAYED + 1)]
     return sorted(perform(setting, play).effects[0].away for play in plays)
 
 
-def seen(scene: Scene, case: Case) -> float:
-    """Seconds for which a user got no answer."""
-    scene.cluster.wait_formed()
-    steady = scene.wait_for().asked + 1
-    before = scene.wait_for(lambda answer: answer.asked > steady)
+def seen(env: WebCluster, case: Case) -> float:
+    """Inject the failure and return the outage that a client sees, in seconds."""
+    env.cluster.wait_formed()
+    steady = env.wait_for().asked + 1
+    before = env.wait_for(lambda answer: answer.asked > steady)
     nodeid = int(before.node.removeprefix("node"))
-    case.do(scene, nodeid, before.pid)
-    after = scene.wait_for(lambda answer: answer.pid != before.pid)
-    answers = scene._observer.answers(VIRTUAL)
-    silence = longest_silence([one for one in answers if before.asked <= one.asked <= after.asked])
+    case.do(env, nodeid, before.pid)
+    after = env.wait_for(lambda answer: answer.pid != before.pid)
+    answers = env._observer.answers(VIRTUAL)
+    outage = longest_outage([one for one in answers if before.asked <= one.asked <= after.asked])
     if REPEATED > 1:
-        case.undo(scene, nodeid)
-    return silence
+        case.undo(env, nodeid)
+    return outage
 
 
 @pytest.mark.alone
 @pytest.mark.parametrize("name", [name if name.endswith("dies") else variant(name) for name in CASES])
-def test_times_are_as_predicted(scene: Scene, name: str) -> None:
+def test_times_are_as_predicted(env: WebCluster, name: str) -> None:
     case = CASES[name]
-    expected = predicted(scene, case.failure)
-    scene.cluster.start()
-    real = sorted(seen(scene, case) for _ in range(REPEATED))
+    expected = predicted(env, case.failure)
+    env.cluster.start()
+    real = sorted(seen(env, case) for _ in range(REPEATED))
     figures = f"{name}: predicted {median(expected):.2f}, at worst {expected[-1]:.2f} s;"
     figures += f" seen {median(real):.2f}, at worst {real[-1]:.2f} s"
     print(figures)
-    figures += f"\n{scene.logs()}"
+    figures += f"\n{env.logs()}"
     assert expected[0] * (1 - TOLERANCE) <= real[0], figures
     assert real[-1] <= expected[-1] * (1 + TOLERANCE), figures
     assert abs(median(real) - median(expected)) <= TOLERANCE * median(expected) or REPEATED == 1, figures

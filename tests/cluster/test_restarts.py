@@ -1,4 +1,4 @@
-"""An executive that is started anew interrupts nothing: one process serves before, meanwhile and after."""
+"""Checks that a restart of the daemon does not interrupt its services."""
 
 from __future__ import annotations
 
@@ -10,34 +10,34 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_amf import PATIENCE, Scene
+from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need, variant
 from tests.harness.node import Node
 from tests.harness.wait import wait_until
 
 TOKEN = 3000
-"""Milliseconds: a busy machine takes seconds to start an executive."""
-LONGER = 10
-"""Seconds after which a lease would have ended what runs."""
+"""The token timeout, in milliseconds. A busy machine takes seconds to start the daemon."""
+PAST_THE_LEASE = 10
+"""After this many seconds, an expired lease would have stopped the service."""
 
 
 @pytest.fixture
-def scene(tmp_path: Path) -> Iterator[Scene]:
-    """The service runs on node 1."""
+def env(tmp_path: Path) -> Iterator[WebCluster]:
+    """Provide a cluster whose service runs on node 1."""
     need("aaa")
-    scene = Scene(tmp_path, token=TOKEN)
+    env = WebCluster(tmp_path, token=TOKEN)
     try:
-        scene.cluster.start()
-        assert scene.wait_for().node == "node1"
-        wait_until(lambda: all_is_well(scene.nodes[2]), PATIENCE, "it is active, and another one stands by")
-        yield scene
+        env.cluster.start()
+        assert env.wait_for().node == "node1"
+        wait_until(lambda: is_healthy(env.nodes[2]), TIMEOUT, "one node is active and one is standby")
+        yield env
     finally:
-        scene.close()
+        env.close()
 
 
-def all_is_well(node: Node) -> bool:
+def is_healthy(node: Node) -> bool:
     program = node.popen([sys.executable, "-m", "tools.amf.command", "status"])
-    program.communicate(timeout=PATIENCE)
+    program.communicate(timeout=TIMEOUT)
     return program.returncode == 0
 
 
@@ -46,38 +46,38 @@ def amf(node: Node, *words: str) -> None:
 
 
 def restart(node: Node, number: int) -> None:
-    """As systemd does it."""
+    """Stop the daemon with a signal and start it again, as systemd does."""
     node.signal(number)
     node.wait()
     node.start()
 
 
-def goes_on(scene: Scene, during: Callable[[], object]) -> None:
-    first = scene.wait_for()
+def assert_keeps_running(env: WebCluster, during: Callable[[], object]) -> None:
+    first = env.wait_for()
     during()
-    scene.cluster.wait_formed()
+    env.cluster.wait_formed()
     joined = time.monotonic()
-    last = scene.wait_for(lambda answer: answer.asked > joined + LONGER)
-    assert (last.node, last.pid) == (first.node, first.pid), scene.logs()
-    assert scene.silence() < 0.5, scene.logs()
-    scene.answered(first.node)
+    last = env.wait_for(lambda answer: answer.asked > joined + PAST_THE_LEASE)
+    assert (last.node, last.pid) == (first.node, first.pid), env.logs()
+    assert env.outage() < 0.5, env.logs()
+    env.assert_answered(first.node)
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, variant(signal.SIGRTMIN)], ids=["killed", "restarted"])
-def test_it_is_back_within_the_lease(scene: Scene, number: int) -> None:
-    goes_on(scene, lambda: restart(scene.nodes[1], number))
-    # It is looked after as before.
-    scene.nodes[1].stop()
-    assert scene.wait_for().node == "node2"
-    scene.answered("node1", "node2")
+def test_service_keeps_running_if_the_daemon_returns_within_the_lease(env: WebCluster, number: int) -> None:
+    assert_keeps_running(env, lambda: restart(env.nodes[1], number))
+    # The re-adopted service still fails over.
+    env.nodes[1].stop()
+    assert env.wait_for().node == "node2"
+    env.assert_answered("node1", "node2")
 
 
-def test_all_are_restarted_in_maintenance_one_after_the_other(scene: Scene) -> None:
+def test_service_keeps_running_through_a_rolling_restart_in_maintenance(env: WebCluster) -> None:
     def upgrade() -> None:
-        for node in scene.nodes.values():
+        for node in env.nodes.values():
             restart(node, signal.SIGTERM)
-            scene.cluster.wait_formed()
-        amf(scene.nodes[2], "maintenance", "off")
+            env.cluster.wait_formed()
+        amf(env.nodes[2], "maintenance", "off")
 
-    amf(scene.nodes[1], "maintenance", "on")
-    goes_on(scene, upgrade)
+    amf(env.nodes[1], "maintenance", "on")
+    assert_keeps_running(env, upgrade)

@@ -1,7 +1,7 @@
-"""Two servers with one service, as pcs and crmsh write it: `two_node: 1`.
+"""Tests a service on two nodes with `two_node: 1`, as pcs and crmsh configure them.
 
-What runs goes on, whatever becomes of the other one; that one takes over when it is sure that its partner
-is off.
+The active node keeps running whatever happens to its peer. The peer takes over only when it knows that the
+active node is off.
 """
 
 from __future__ import annotations
@@ -13,89 +13,89 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_amf import PATIENCE, TAKEOVER, Scene
+from tests.cluster.test_amf import TAKEOVER, TIMEOUT, WebCluster
 from tests.conftest import need
 from tests.harness.fence import Fence
 from tests.harness.node import Node
 from tests.harness.wait import wait_until
 
-LONGER = TAKEOVER + 2
-"""Seconds after which a lease would have ended what runs."""
+PAST_THE_LEASE = TAKEOVER + 2
+"""After this many seconds, an expired lease would have stopped the service."""
 
 
 @pytest.fixture
 def extra() -> str:
-    """Further sections of corosync.conf."""
+    """Return additional sections for corosync.conf."""
     return ""
 
 
 @pytest.fixture
-def pair(tmp_path: Path, extra: str) -> Iterator[Scene]:
-    """The service runs on node 1, and `job` has a lock there."""
+def pair(tmp_path: Path, extra: str) -> Iterator[WebCluster]:
+    """Provide a two-node cluster whose service runs on node 1."""
     need("aa")
-    scene = Scene(tmp_path, extra, mix="aa", quorum={"two_node": 1})
+    env = WebCluster(tmp_path, extra, mix="aa", quorum={"two_node": 1})
     try:
-        scene.cluster.start()
-        assert scene.wait_for().node == "node1"
-        yield scene
+        env.cluster.start()
+        assert env.wait_for().node == "node1"
+        yield env
     finally:
-        scene.close()
+        env.close()
 
 
 def run_locked(node: Node, name: str, file: Path) -> None:
-    """A command that writes to a file as long as it has the lock."""
+    """Start a command that writes to a file for as long as it holds the lock."""
     script = f"while :; do date +%s.%N >{file}; sleep 0.05; done"
     node.popen([Path(sys.executable).with_name("aisexec-lck"), "run", name, "--", "sh", "-c", script])
-    wait_until(file.exists, PATIENCE, "the command runs")
+    wait_until(file.exists, TIMEOUT, "the command runs")
 
 
 def written(file: Path) -> float:
     return file.stat().st_mtime
 
 
-def goes_on(scene: Scene, job: Path) -> None:
-    """Longer than any lease, without a gap that a user would notice."""
+def assert_keeps_running(env: WebCluster, job: Path) -> None:
+    """Assert that the service and the locked command run without a gap for longer than a lease."""
     lost = time.monotonic()
-    scene.wait_for(lambda answer: answer.asked > lost + LONGER)
-    assert scene.silence() < 0.5, scene.logs()
-    scene.answered("node1")
-    assert time.time() - written(job) < 1, scene.logs()
+    env.wait_for(lambda answer: answer.asked > lost + PAST_THE_LEASE)
+    assert env.outage() < 0.5, env.logs()
+    env.assert_answered("node1")
+    assert time.time() - written(job) < 1, env.logs()
 
 
 def amf(node: Node, *words: str) -> None:
     assert node.run([sys.executable, "-m", "tools.amf.command", *words]) == ""
 
 
-def test_the_idle_node_dies(pair: Scene, tmp_path: Path) -> None:
+def test_service_keeps_running_when_the_idle_node_dies(pair: WebCluster, tmp_path: Path) -> None:
     run_locked(pair.cluster[1], "job", tmp_path / "job")
     pair.lose_power(2)
-    goes_on(pair, tmp_path / "job")
+    assert_keeps_running(pair, tmp_path / "job")
 
 
 @pytest.mark.more
-def test_the_idle_node_loses_its_cable(pair: Scene, tmp_path: Path) -> None:
+def test_service_keeps_running_when_the_idle_node_is_unplugged(pair: WebCluster, tmp_path: Path) -> None:
     run_locked(pair.cluster[1], "job", tmp_path / "job")
     pair.cluster.network.unplug(2)
-    goes_on(pair, tmp_path / "job")
+    assert_keeps_running(pair, tmp_path / "job")
     pair.cluster.network.plug_in(2)
     pair.cluster.wait_formed()
-    goes_on(pair, tmp_path / "job")
+    assert_keeps_running(pair, tmp_path / "job")
 
 
 @pytest.mark.more
-def test_the_active_node_dies_and_an_operator_says_that_it_is_off(pair: Scene) -> None:
-    """Until then nobody knows: it could be the cable."""
+def test_failover_without_fencing_waits_for_the_operator(pair: WebCluster) -> None:
+    """The surviving node cannot tell a dead peer from a broken link."""
     pair.lose_power(1)
     pair.cluster.wait_formed([2])
-    time_is_over = time.monotonic() + LONGER
-    wait_until(lambda: time.monotonic() > time_is_over, LONGER + 5, "a lease")
+    time_is_over = time.monotonic() + PAST_THE_LEASE
+    wait_until(lambda: time.monotonic() > time_is_over, PAST_THE_LEASE + 5, "a lease")
     assert not pair.answers_now()
     amf(pair.cluster[2], "gone", "node1")
     assert pair.wait_for().node == "node2"
 
 
 class TestFencing:
-    """With a command that switches the other one off."""
+    """Tests with a fence command configured."""
 
     @pytest.fixture
     def fence(self, tmp_path: Path) -> Fence:
@@ -105,7 +105,7 @@ class TestFencing:
     def extra(self, fence: Fence) -> str:
         return fence.section
 
-    def test_the_active_node_dies(self, pair: Scene, fence: Fence) -> None:
+    def test_failover_after_the_active_node_is_fenced(self, pair: WebCluster, fence: Fence) -> None:
         pair.lose_power(1)
         assert pair.wait_for().node == "node2"
         assert fence.off == ["node1"]

@@ -1,4 +1,4 @@
-"""A real executive and its watchdog device, which is a FIFO here: what is written to it at the end."""
+"""Checks what the daemon writes to its watchdog device, a FIFO here, when it exits."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def written(reader: int) -> bytes:
         return b""
 
 
-def test_only_an_end_in_good_order_stops_the_watchdog(new_cluster: NewCluster, tmp_path: Path) -> None:
+def test_only_a_clean_stop_disarms_the_watchdog(new_cluster: NewCluster, tmp_path: Path) -> None:
     device = tmp_path / "watchdog"
     os.mkfifo(device)
     reader = os.open(device, os.O_RDONLY | os.O_NONBLOCK)
@@ -30,7 +30,7 @@ def test_only_an_end_in_good_order_stops_the_watchdog(new_cluster: NewCluster, t
     node.kill()
     assert written(reader) == b""
 
-    # A configuration that is wrong never gets as far.
+    # With an invalid configuration, the daemon never opens the device.
     good = node.configuration.read_text()
     node.configuration.write_text(good.replace("transport: udpu", "transport: pigeons"))
     mark = node.log.mark()

@@ -1,4 +1,4 @@
-"""Machines with an executive each, stock corosync's or ours, one ring between them."""
+"""A cluster of isolated machines, each of which runs corosync or aisexec."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ EXECUTIVES: Mapping[str, list[str]] = {
     "s": ["corosync", "-f"],
     "a": [sys.executable, "-m", "aisexec.main", "-f"],
 }
-"""One letter for each kind of node, as `tests.harness.node.KINDS` has it."""
+"""The daemon's command line for each letter of a mix (see `tests.harness.node.KINDS`)."""
 
 T = TypeVar("T")
 
 
 class ClusterNode:
-    """A machine that runs an executive; its tools are stock's on both kinds."""
+    """A machine that runs a cluster daemon. Both kinds of nodes use corosync's tools."""
 
     def __init__(self, nodeid: int, kind: str, machine: Machine) -> None:
         self.nodeid = nodeid
@@ -43,50 +43,50 @@ class ClusterNode:
 
     @property
     def name(self) -> str:
-        """As in the nodelist, and its host name."""
+        """The node's name in the nodelist, which is also its host name."""
         return self.machine.name
 
     def start(self) -> None:
-        """Switch the machine on, if it is not, and start the executive."""
+        """Boot the machine if necessary, and start the daemon."""
         if not self.machine.up:
             self.machine.boot()
         self._executive = self.machine.daemon(EXECUTIVES[self.kind], "executive")
 
     def stop(self, number: signal.Signals = signal.SIGTERM) -> int:
-        """Let the executive leave the ring; its exit status."""
+        """Stop the daemon with a signal and return its exit status."""
         assert self._executive is not None
         return self.machine.end(self._executive, number)
 
     def kill(self) -> None:
-        """The executive is gone, the machine is not."""
+        """Kill the daemon and leave the machine running."""
         assert self._executive is not None
         self.machine.end(self._executive, signal.SIGKILL)
 
     def wait_ended(self) -> int:
-        """Wait for the executive's end; its exit status."""
+        """Wait for the daemon to exit and return its status."""
         assert self._executive is not None
         return self.machine.wait_end(self._executive)
 
     def quorum(self) -> dict[str, str]:
-        """The `Name: value` lines of corosync-quorumtool; empty while nobody answers."""
+        """Return the `Name: value` lines of corosync-quorumtool, or {} if the daemon does not answer."""
         if not self.machine.up:
             return {}
         status, output = self.machine.call(["corosync-quorumtool", "-s"])
-        # 0 is quorate, 2 is not.
+        # Status 0 means quorate, and 2 inquorate.
         if status not in (0, 2):
             return {}
         pairs = (line.split(":", 1) for line in output.splitlines() if ":" in line)
         return {name.strip(): value.strip() for name, value in pairs}
 
-    def complaints(self) -> list[str]:
-        """What an executive of ours logged that should not happen: errors, worse, and traces of Python."""
+    def logged_errors(self) -> list[str]:
+        """Return the errors and tracebacks that an aisexec daemon has logged."""
         if self.kind == "s":
             return []
         text = self.machine.path("var/log/corosync/executive").read_text(errors="replace")
         return re.findall(r"^.* (?:error|crit|alert|emerg) +\[.*|^Traceback.*", text, re.M)
 
     def log_end(self) -> str:
-        """For a failure's text."""
+        """Return the ends of the node's logs, for failure messages."""
         parts = []
         for path in ("var/log/corosync/executive", "var/log/pacemaker/pacemaker.log"):
             file = self.machine.path(path)
@@ -96,7 +96,7 @@ class ClusterNode:
 
 
 class DropInCluster:
-    """Nodes 1 to n of the kinds that the letters of `mix` say; a context manager that starts nothing."""
+    """A context manager for nodes 1 to n, of the kinds in `mix`. It does not start them."""
 
     def __init__(self, mix: str, directory: Path, settings: Settings | None = None) -> None:
         self.mix = mix
@@ -126,7 +126,7 @@ class DropInCluster:
         self.close()
 
     def close(self) -> None:
-        """Switch all machines off, remove the network."""
+        """Power off all machines and remove the network."""
         for machine in self._machines:
             machine.close()
         self.network.close()
@@ -135,39 +135,39 @@ class DropInCluster:
         return self.nodes[nodeid]
 
     def add_machine(self, number: int, name: str, directory: Path) -> Machine:
-        """One more machine at the same switch, without an executive."""
+        """Add a machine without a cluster daemon to the network."""
         machine = Machine(name, self.network.add_host(number), directory / name)
         self._machines.append(machine)
         return machine
 
     def configure(self, nodeids: Iterable[int]) -> None:
-        """Write the configuration of a cluster of these nodes to all machines."""
+        """Write a configuration that lists these nodes to all machines."""
         listed = {nodeid: self._addresses[nodeid] for nodeid in nodeids}
         text = corosync_conf(self.settings, listed, LOG, STATE)
         for node in self.nodes.values():
             node.machine.path("etc/corosync/corosync.conf").write_text(text)
 
     def start(self, nodeids: Iterable[int] | None = None) -> None:
-        """Start these nodes (all); returns when they are together."""
+        """Start these nodes (default: all) and wait until they form one ring."""
         wanted = sorted(self.nodes if nodeids is None else nodeids)
         for nodeid in wanted:
             self[nodeid].start()
         self.wait_together(wanted)
 
     def partition(self, *sides: Collection[int]) -> None:
-        """From now on nodes hear only those of their own side."""
+        """Partition the network, so that each node receives only from its own side."""
         for side in sides:
             for nodeid in side:
-                self._faults[nodeid].deaf_to = set(self.nodes) - set(side)
+                self._faults[nodeid].blocked_sources = set(self.nodes) - set(side)
                 self._faults[nodeid].apply()
 
     def heal(self) -> None:
-        """The network is without fault again."""
+        """Remove all network faults."""
         for faults in self._faults.values():
             faults.clear()
 
     def wait_together(self, nodeids: Iterable[int]) -> None:
-        """Until quorum tools on these nodes count just these nodes."""
+        """Wait until corosync-quorumtool on each of these nodes counts that many members."""
         expected = sorted(nodeids)
         self.wait_for(
             lambda: all(self[nodeid].quorum().get("Nodes") == str(len(expected)) for nodeid in expected),
@@ -176,7 +176,7 @@ class DropInCluster:
         )
 
     def wait_for(self, condition: Callable[[], T], timeout: float, what: str) -> T:
-        """As `wait_until`, with the ends of all logs in a failure's text."""
+        """Call `wait_until`, and add the ends of all logs to its failure message."""
 
         def explain() -> str:
             return "\n".join([what, *(node.log_end() for node in self.nodes.values())])

@@ -1,4 +1,4 @@
-"""PostgreSQL under application failover: a client that writes all the time, and nodes that lose power."""
+"""Helpers for PostgreSQL failover tests: a shared disk and a client that writes continuously."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ unix_socket_directories = ''
 
 @contextmanager
 def shared_disk(place: Path) -> Iterator[tuple[str, Path]]:
-    """A block device with a new database, and where it is mounted."""
+    """Yield a block device that holds a new database, and its mount point."""
     image, directory = place / "image", Path("/mnt") / f"aisexec-{os.getpid()}"
     with ExitStack() as undo:
         directory.mkdir(parents=True)
@@ -63,16 +63,16 @@ def shared_disk(place: Path) -> Iterator[tuple[str, Path]]:
 
 
 class Writer:
-    """Writes numbers, one after the other, and keeps those that the database has promised to keep."""
+    """Inserts increasing numbers, and remembers those whose commit was acknowledged."""
 
-    def __init__(self, host: Host, patience: float = 3.0) -> None:
-        """patience: seconds for an answer."""
+    def __init__(self, host: Host, timeout: float = 3.0) -> None:
+        """The second argument is the timeout of one statement, in seconds."""
         self._host = host
-        self._patience = patience
+        self._timeout = timeout
         self._number = 0
-        self.promised: list[int] = []
-        self.silence = 0.0
-        """The longest time between two promises, in seconds."""
+        self.acknowledged: list[int] = []
+        self.outage = 0.0
+        """The longest time between two acknowledged commits, in seconds."""
         self._last = time.monotonic()
 
     def ask(self, statement: str) -> str | None:
@@ -81,31 +81,31 @@ class Writer:
         entered = self._host.enter(words)
         try:
             done = subprocess.run(
-                entered, env=environment, stdout=subprocess.PIPE, text=True, timeout=self._patience
+                entered, env=environment, stdout=subprocess.PIPE, text=True, timeout=self._timeout
             )
         except subprocess.TimeoutExpired:
             return None
         return done.stdout if done.returncode == 0 else None
 
     def write(self) -> bool:
-        """One number; False: nobody knows whether it is there."""
+        """Insert the next number. Return false if the outcome is unknown."""
         self._number += 1
         if self.ask(f"insert into numbers values ({self._number})") is None:
             return False
         now = time.monotonic()
-        self.silence = max(self.silence, now - self._last)
+        self.outage = max(self.outage, now - self._last)
         self._last = now
-        self.promised.append(self._number)
+        self.acknowledged.append(self._number)
         return True
 
     def lost(self) -> set[int]:
-        """Numbers that were promised and are not there; all of them, if the database does not say."""
-        promised = set(self.promised)
-        return promised - set(map(int, (self.ask("select n from numbers") or "").split()))
+        """Return the acknowledged numbers that are missing, which is all of them if the query fails."""
+        acknowledged = set(self.acknowledged)
+        return acknowledged - set(map(int, (self.ask("select n from numbers") or "").split()))
 
 
 def switch_on(cluster: Cluster, node: Node) -> None:
-    """A machine that starts has only its own address."""
+    """Start a node after a power failure. As after a real boot, it no longer has the virtual IP."""
     node.host.ip("address", "flush", "dev", "eth0", "to", VIRTUAL)
     cluster.network.plug_in(node.nodeid)
     node.start()

@@ -1,4 +1,4 @@
-"""The Debian package, built once for each release and for each state of the sources."""
+"""Builds the Debian package, and caches it for each Debian release until the sources change."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from tests.drop_in import debian
 from tests.drop_in.sources import ROOT, copy_sources, is_newer
 
 TOOLS = {"dpkg-buildpackage": "dpkg-dev", "dh": "debhelper"}
-"""Command to Debian package."""
+"""The Debian package of each required command."""
 
-# Nothing of this checkout is built in, and nothing is left in it.
+# Build from a copy, so that the checkout stays clean.
 BUILD = """\
 apt-get install --yes --no-install-recommends make
 cp -a /run/shared /root/source
@@ -26,7 +26,7 @@ make deb
 
 
 def package_for(release: str) -> Path:
-    """The package for a release of Debian: that of AISEXEC_DEB_12 or _13, otherwise built here."""
+    """Return the package that AISEXEC_DEB_12 or AISEXEC_DEB_13 names, or else build one."""
     if given := os.environ.get(f"AISEXEC_DEB_{release}"):
         return Path(given)
     place = ROOT / "build" / "packages" / release
@@ -37,12 +37,12 @@ def package_for(release: str) -> Path:
     begun = time.time()
     built = build_here() if release == this_release() else build_on(release, place)
     shutil.copy(built, made)
-    os.utime(made, (begun, begun))  # what has changed since is not in it
+    os.utime(made, (begun, begun))  # Files changed during the build make the package outdated.
     return made
 
 
 def released_package(commit: str) -> Path:
-    """That of a commit, for this machine's release of Debian; kept in build/packages."""
+    """Return the package of an earlier commit for this Debian release. It is cached in build/packages."""
     made = ROOT / "build" / "packages" / f"{commit}.deb"
     if made.exists():
         return made
@@ -59,16 +59,16 @@ def released_package(commit: str) -> Path:
 
 
 def this_release() -> str:
-    """Empty where this is no Debian."""
+    """Return this machine's Debian release number, or "" if it does not run Debian."""
     file = Path("/etc/debian_version")
     return file.read_text().split(".")[0].strip() if file.exists() else ""
 
 
 def build_here(source: Path = ROOT) -> Path:
-    """`make deb`, as users call it."""
-    lacking = {need for command, need in TOOLS.items() if shutil.which(command) is None}
-    if lacking:
-        pytest.skip(f"needs packages: {' '.join(sorted(lacking))}")
+    """Run `make deb` and return the package."""
+    reason = {need for command, need in TOOLS.items() if shutil.which(command) is None}
+    if reason:
+        pytest.skip(f"needs packages: {' '.join(sorted(reason))}")
     unwanted = ("MAKEFLAGS", "MAKELEVEL", "PYTHON")
     environment = {name: value for name, value in os.environ.items() if name not in unwanted}
     done = subprocess.run(
@@ -79,13 +79,13 @@ def build_here(source: Path = ROOT) -> Path:
 
 
 def build_on(release: str, place: Path) -> Path:
-    """The same on a copy of that Debian, which gets what it needs by itself."""
-    if lacking := debian.missing():
-        pytest.skip(lacking)
+    """Run `make deb` in a fresh copy of that Debian release and return the package."""
+    if reason := debian.missing():
+        pytest.skip(reason)
     shutil.rmtree(place / "machine", ignore_errors=True)
     shutil.rmtree(place / "source", ignore_errors=True)
     copy_sources(place / "source")
-    # How this machine reaches a package index.
+    # Pass on this machine's package index settings.
     index = {name: value for name, value in os.environ.items() if name.startswith("PIP_")}
     output = debian.run_on(release, place / "machine", BUILD, place / "source", index)
     return place / "machine" / "upper" / "root" / "source" / output.splitlines()[-1]

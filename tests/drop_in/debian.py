@@ -1,4 +1,4 @@
-"""Machines with a Debian of their own: systemd is their first process, apt installs and purges on them."""
+"""Runs Debian containers with systemd as process 1, in which apt installs and purges packages."""
 
 from __future__ import annotations
 
@@ -23,21 +23,21 @@ OF_KIND = {
     "pcs": f"{WITH_PACEMAKER} pcs",
     "fresh": "openssh-server iputils-ping",
 }
-"""What is installed on machines of each kind."""
+"""The packages installed on each kind of machine."""
 
 MIRROR = (
     "corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils pcs logrotate liblz4-1 liblzo2-2"
     " libzstd1 libipsec-mb1 libipsec-mb2 tcpdump psmisc gcc libc6-dev pkg-config"
 )
-"""What apt finds on all of them, though they reach no network."""
+"""These packages are in every machine's apt cache, because the machines have no internet access."""
 
 COMMANDS = {"debootstrap": "debootstrap", "unshare": "util-linux", "nsenter": "util-linux"}
-"""Command to Debian package."""
+"""The Debian package of each required command."""
 
-PATIENCE = 60.0
-"""Seconds for a machine to boot, or for a command on it."""
+TIMEOUT = 60.0
+"""The timeout for a machine to boot or for a command on it, in seconds."""
 
-# $1: the root, from then on with everything that is a machine's own.  Nothing of it is seen outside.
+# Mounts a machine's private file systems below the root $1. They are invisible outside.
 MOUNTS = """\
 set -e
 root=$1
@@ -55,7 +55,7 @@ mount -t tmpfs -o mode=1777 tmpfs "$root/dev/shm"
 mount -t tmpfs -o mode=755 tmpfs "$root/run"
 """
 
-# $1: the directory with `upper` and `work`; $2: what lies below.
+# $1 is the directory for `upper` and `work`, and $2 the lower layer.
 OVERLAY = """\
 set -e
 mount --make-rprivate /
@@ -63,7 +63,7 @@ mkdir -p "$1/upper" "$1/work" "$1/root"
 mount -t overlay -o "lowerdir=$2,upperdir=$1/upper,workdir=$1/work" none "$1/root"
 """
 
-# systemd keeps its services apart in a hierarchy of control groups, and gets one of its own.
+# systemd needs its own cgroup hierarchy for its services.
 BOOT = f"""\
 {OVERLAY}
 echo "$3" >"$1/root/etc/hostname"
@@ -73,7 +73,7 @@ mount -t cgroup2 cgroup2 "$root/sys/fs/cgroup"
 exec chroot "$root" env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin /lib/systemd/systemd
 """
 
-# Without services; the network is that outside, and so are names and certificates.
+# Runs a script without systemd, with the host's network, resolver and certificates.
 CHROOT = f"""\
 {OVERLAY}
 shared=$3 script=$4
@@ -88,7 +88,7 @@ exec chroot "$root" sh -euc "$script"
 
 
 def control_groups() -> Path | None:
-    """Where control groups of version 2 are mounted."""
+    """Return the mount point of cgroup2, or None."""
     for line in Path("/proc/mounts").read_text().splitlines():
         _, place, kind, *_ = line.split()
         if kind == "cgroup2":
@@ -97,7 +97,7 @@ def control_groups() -> Path | None:
 
 
 def missing() -> str:
-    """Why there can be no such machines here; empty when there can."""
+    """Return why such machines cannot run here, or "" if they can."""
     if os.geteuid() != 0:
         return "needs root, to boot machines"
     if control_groups() is None:
@@ -107,7 +107,7 @@ def missing() -> str:
 
 
 def installed(release: str, kind: str = "corosync") -> Path:
-    """A Debian of that kind, made once and kept in build/; nobody writes into it."""
+    """Return the read-only Debian tree of that kind. It is created once and cached in build/."""
     place = ROOT / "build" / "debian" / f"{release}-{kind}"
     done = place.with_name(f"{place.name}.done")
     if done.exists():
@@ -127,21 +127,21 @@ def installed(release: str, kind: str = "corosync") -> Path:
 
 
 def _minimal(release: str) -> Path:
-    """What all kinds have in common."""
+    """Return the minimal Debian tree from which all kinds are copied."""
     place = ROOT / "build" / "debian" / release
     done = place.with_name(f"{release}.done")
     if not done.exists():
         shutil.rmtree(place, ignore_errors=True)
         place.mkdir(parents=True)
         _call(["debootstrap", "--variant=minbase", RELEASES[release], str(place)], clean_environment())
-        # What is lost when the power fails is made anew.
+        # Skip fsync in dpkg, because the tree can be recreated.
         (place / "etc/dpkg/dpkg.cfg.d/unsafe").write_text("force-unsafe-io\n")
         done.touch()
     return place
 
 
 def _known(place: Path, packages: list[str]) -> list[str]:
-    """Some have another name in each release."""
+    """Return the packages that exist in this release. Some names differ between releases."""
     command = ["chroot", str(place), "apt-cache", "pkgnames"]
     known = set(_call(command, clean_environment()).split())
     return [name for name in packages if name in known]
@@ -162,9 +162,9 @@ def _call(arguments: list[str], environment: Mapping[str, str]) -> str:
 
 
 def run_on(release: str, directory: Path, script: str, shared: Path, environment: Mapping[str, str]) -> str:
-    """Run a shell script in a copy of that Debian, which stays in `directory`; its output.
+    """Run a shell script in a copy of that Debian, which stays in `directory`, and return its output.
 
-    shared: a directory that the script finds as /run/shared.
+    shared: a directory that the script sees as /run/shared.
     """
     directory.mkdir(parents=True)
     below = installed(release, "fresh")
@@ -176,7 +176,7 @@ def run_on(release: str, directory: Path, script: str, shared: Path, environment
 
 
 class DebianMachine:
-    """A host of the test network that runs a Debian; what is written to its disk stays for the next boot."""
+    """A host of the test network that runs Debian. Its disk persists across boots."""
 
     def __init__(self, name: str, host: Host, directory: Path, release: str, kind: str = "corosync") -> None:
         self.name = name
@@ -194,7 +194,7 @@ class DebianMachine:
         return f"<machine {self.name}>"
 
     def boot(self) -> None:
-        """Returns as soon as commands can be run."""
+        """Boot the machine and wait until it can run commands."""
         self._group.mkdir()
         with (self.directory / "console").open("ab") as console:
             self._unshare = subprocess.Popen(
@@ -213,11 +213,11 @@ class DebianMachine:
                 stderr=console,
             )
         self._init = wait_until(
-            self._first_process, PATIENCE, lambda: f"{self} does not boot: {self.console()}"
+            self._first_process, TIMEOUT, lambda: f"{self} does not boot: {self.console()}"
         )
 
     def _first_process(self) -> int:
-        """Its id, once it is systemd and answers."""
+        """Return the id of process 1 once it is systemd and answers, and 0 before."""
         assert self._unshare is not None
         children = Path(f"/proc/{self._unshare.pid}/task/{self._unshare.pid}/children")
         if not children.exists() or not (pids := children.read_text().split()):
@@ -228,11 +228,11 @@ class DebianMachine:
         return self._init if self.call("systemctl show --property=Version")[0] == 0 else 0
 
     def console(self) -> str:
-        """What was printed before systemd."""
+        """Return the console output of the boot script."""
         return (self.directory / "console").read_text(errors="replace")
 
-    def call(self, script: str, timeout: float = PATIENCE, keys: str = "") -> tuple[int, str]:
-        """Run a shell script as root on it: exit status and output.  keys: what it reads."""
+    def call(self, script: str, timeout: float = TIMEOUT, keys: str = "") -> tuple[int, str]:
+        """Run a shell script as root with `keys` as its input, and return its exit status and output."""
         namespaces = ("--mount", "--pid", "--net", "--uts", "--ipc", "--cgroup", "--root", "--wd")
         done = subprocess.run(
             ["nsenter", f"--target={self._init}", *namespaces, "sh", "-euc", script],
@@ -246,33 +246,33 @@ class DebianMachine:
         )
         return done.returncode, done.stdout
 
-    def run(self, script: str, timeout: float = PATIENCE) -> str:
-        """The same; AssertionError when it fails."""
+    def run(self, script: str, timeout: float = TIMEOUT) -> str:
+        """Run a shell script, assert that it succeeds, and return its output."""
         status, output = self.call(script, timeout)
         assert status == 0, f"{script} on {self}: {status}\n{output}"
         return output
 
     def path(self, path: str) -> Path:
-        """A file of the running machine, for programs outside."""
+        """Return the path on the host of a file of the running machine."""
         return Path(f"/proc/{self._init}/root") / path.lstrip("/")
 
     def cut_power(self) -> None:
-        """All its processes are gone, at once."""
+        """Kill all of the machine's processes at once."""
         if self._unshare is None:
             return
         if self._init:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self._init, signal.SIGKILL)
         self._unshare.kill()
-        self._unshare.wait(PATIENCE)
+        self._unshare.wait(TIMEOUT)
         self._unshare = None
         self._init = 0
-        wait_until(self._without_group, PATIENCE, f"{self._group} is empty")
+        wait_until(self._without_group, TIMEOUT, f"{self._group} is empty")
 
     close = cut_power
 
     def _without_group(self) -> bool:
         for directory, _, _ in os.walk(self._group, topdown=False):
-            with contextlib.suppress(OSError):  # busy until the last process has gone
+            with contextlib.suppress(OSError):  # The cgroup is busy until its last process has exited.
                 os.rmdir(directory)
         return not self._group.exists()

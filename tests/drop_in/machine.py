@@ -1,4 +1,4 @@
-"""A whole machine on this machine: processes, files, IPC and network of its own, which can lose its power."""
+"""A lightweight container with its own processes, mounts, IPC and network, which can lose power."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from tests.harness.wait import wait_until
 from tools.lab import Host
 
 ROOT = Path(__file__).parents[2]
-PATIENCE = 20.0
-"""Seconds for a process to start or to end."""
+TIMEOUT = 20.0
+"""The timeout for a process to start or exit, in seconds."""
 
 OWN = (
     "etc/corosync",
@@ -27,12 +27,12 @@ OWN = (
     "var/log/corosync",
     "var/log/pacemaker",
 )
-"""Directories a machine has for itself; they are found below `Machine.directory`."""
+"""These directories are private to a machine. They are stored below `Machine.directory`."""
 
 OF_PACEMAKER = ("blackbox", "cib", "cores", "pengine")
-"""Below /var/lib/pacemaker."""
+"""Pacemaker's subdirectories of /var/lib/pacemaker."""
 
-# Process 1 waits for those whose parents are gone, as an init has to.
+# Process 1 must reap orphaned processes.
 INIT = """\
 import os, signal, sys
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
@@ -58,17 +58,17 @@ exec "$@"
 
 
 class Machine:
-    """Namespaces for processes, mounts, host name and System V IPC around a host of the test network.
+    """PID, mount, UTS and IPC namespaces around a host of the test network.
 
-    Its process 1 is the machine: with it the kernel kills every other process inside, all at once, and
-    nothing says goodbye.  What was written to `OWN` directories stays for the next boot, except /run.
+    Killing process 1 makes the kernel kill all other processes at once, as in a power failure. The `OWN`
+    directories persist across boots, except /run.
     """
 
     prepare: str = ""
-    """Shell commands for further mounts; `$own` is the machine's directory."""
+    """Shell commands that make additional mounts. `$own` is the machine's directory."""
 
     environment: ClassVar[Sequence[str]] = ()
-    """Arguments of env(1) for all that is started: by default it gets what this process has."""
+    """Arguments of env(1) for every program. By default, programs inherit this process's environment."""
 
     def __init__(self, name: str, host: Host, directory: Path) -> None:
         self.name = name
@@ -84,16 +84,16 @@ class Machine:
         return f"<machine {self.name}>"
 
     def path(self, path: str | Path) -> Path:
-        """Where a file of an `OWN` directory lies for programs outside."""
+        """Return the path on the host of a file in one of the `OWN` directories."""
         return self.directory / str(path).lstrip("/")
 
     @property
     def up(self) -> bool:
-        """Has it power?"""
+        """True if the machine is running."""
         return self._unshare is not None and self._unshare.poll() is None
 
     def boot(self) -> None:
-        """Make the namespaces; nothing but process 1 runs then."""
+        """Create the namespaces and start process 1."""
         assert not self.up, f"{self} is up"
         subprocess.run(["rm", "-rf", str(self.path("run"))], check=True)
         self.path("run").mkdir()
@@ -119,7 +119,7 @@ class Machine:
         self._init = int(Path(f"/proc/{pid}/task/{pid}/children").read_text())
 
     def _own_by_hacluster(self) -> None:
-        """The directories as the packages make them, with their owners."""
+        """Create Pacemaker's directories with the owners and modes that its packages set."""
         state, logs = self.path("var/lib/pacemaker"), self.path("var/log/pacemaker")
         for name in OF_PACEMAKER:
             (state / name).mkdir(exist_ok=True)
@@ -128,20 +128,20 @@ class Machine:
             path.chmod(0o750)
 
     def switch_off(self) -> None:
-        """All processes are killed; by any thread.  The one that has started them calls cut_power()."""
-        # The init of a process namespace takes no signal from inside, but this one from outside.
+        """Kill all processes. Any thread may call this, and the booting thread must then call `cut_power`."""
+        # Process 1 of a PID namespace can be killed only from outside.
         if self.up:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self._init, signal.SIGKILL)
 
     def cut_power(self) -> None:
-        """All processes are gone, at once."""
+        """Kill all processes at once and wait for them."""
         if self._unshare is None:
             return
         self.switch_off()
-        self._unshare.wait(PATIENCE)
+        self._unshare.wait(TIMEOUT)
         for program in self._programs:
-            program.wait(PATIENCE)
+            program.wait(TIMEOUT)
             for stream in (program.stdin, program.stdout):
                 if stream is not None:
                     stream.close()
@@ -154,7 +154,7 @@ class Machine:
 
     @property
     def mounts(self) -> str:
-        """As /proc/mounts has them; empty without power."""
+        """The machine's /proc/mounts, or "" if it is off."""
         try:
             return Path(f"/proc/{self._init}/mounts").read_text() if self.up else ""
         except OSError:
@@ -167,7 +167,7 @@ class Machine:
         stdout: int | IO[bytes] = subprocess.PIPE,
         environment: Mapping[str, str] | None = None,
     ) -> subprocess.Popen[str]:
-        """Start a program inside, its standard error with its standard output."""
+        """Start a program on the machine, with standard error merged into standard output."""
         assert self.up, f"{self} has no power"
         inside = ["nsenter", f"--target={self._init}", "--mount", "--pid", "--net", "--uts", "--ipc"]
         settings = [f"{name}={value}" for name, value in (environment or {}).items()]
@@ -187,48 +187,48 @@ class Machine:
         log: str,
         environment: Mapping[str, str] | None = None,
     ) -> subprocess.Popen[str]:
-        """Start a program that stays; what it prints goes to the file /var/log/corosync/`log`."""
+        """Start a long-running program whose output goes to /var/log/corosync/`log`."""
         with self.path("var/log/corosync").joinpath(log).open("ab") as stream:
             return self.popen(arguments, stdout=stream, environment=environment)
 
-    def call(self, arguments: Sequence[str | Path], timeout: float = PATIENCE) -> tuple[int, str]:
-        """Run a program to its end: exit status and output."""
+    def call(self, arguments: Sequence[str | Path], timeout: float = TIMEOUT) -> tuple[int, str]:
+        """Run a program and return its exit status and output."""
         program = self.popen(arguments)
         try:
             output, _ = program.communicate(timeout=timeout)
         except subprocess.TimeoutExpired:
             os.kill(self.inner_pid(program), signal.SIGKILL)
             output, _ = program.communicate()
-            raise AssertionError(f"{arguments[0]} does not end on {self}\n{output}") from None
+            raise AssertionError(f"{arguments[0]} did not exit on {self}\n{output}") from None
         finally:
             self._programs.remove(program)
         return program.returncode, output
 
-    def run(self, arguments: Sequence[str | Path], timeout: float = PATIENCE) -> str:
-        """Run a program to its end and return its output; AssertionError when it fails."""
+    def run(self, arguments: Sequence[str | Path], timeout: float = TIMEOUT) -> str:
+        """Run a program, assert that it succeeds, and return its output."""
         status, output = self.call(arguments, timeout)
         assert status == 0, f"{arguments[0]} on {self}: {status}\n{output}"
         return output
 
     def end(self, program: subprocess.Popen[str], number: signal.Signals = signal.SIGTERM) -> int:
-        """Send a daemon a signal and wait for its end; its exit status."""
+        """Send a signal to a daemon, wait for it to exit, and return its status."""
         os.kill(self.inner_pid(program), number)
         return self.wait_end(program)
 
     def wait_end(self, program: subprocess.Popen[str]) -> int:
-        """Wait for the end of a daemon; its exit status."""
+        """Wait for a daemon to exit and return its status."""
         try:
-            return program.wait(PATIENCE)
+            return program.wait(TIMEOUT)
         except subprocess.TimeoutExpired:
-            raise AssertionError(f"{program.args!r} does not end on {self}") from None
+            raise AssertionError(f"{program.args!r} did not exit on {self}") from None
 
     def inner_pid(self, program: subprocess.Popen[str]) -> int:
-        """Process id, outside, of a program that was started inside: nsenter stays in front of it."""
+        """Return the host's process id of a started program, which is the child of nsenter."""
         children = Path(f"/proc/{program.pid}/task/{program.pid}/children").read_text().split()
         return int(children[0]) if children else program.pid
 
-    def wait_file(self, path: str, text: str, timeout: float = PATIENCE) -> None:
-        """Wait until a file of an own directory contains `text`."""
+    def wait_file(self, path: str, text: str, timeout: float = TIMEOUT) -> None:
+        """Wait until a file in one of the `OWN` directories contains `text`."""
         file = self.path(path)
 
         def content() -> str:

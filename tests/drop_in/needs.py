@@ -1,4 +1,4 @@
-"""What a machine needs for tests with services above the executive."""
+"""Checks whether this machine has the software that the drop-in tests run on top of the daemon."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import shutil
 from tests.harness import needs
 
 SERVERS = {"systemctl": "systemd", "sshd": "openssh-server", "ssh-keygen": "openssh-client"}
-"""What machines with services need."""
+"""The commands that every machine with systemd services needs, with their Debian packages."""
 
 COMMANDS = {
     "pacemaker": {"pacemakerd": "pacemaker", "crm_mon": "pacemaker-cli-utils"},
@@ -30,13 +30,13 @@ COMMANDS = {
     "sbd": {**SERVERS, "sbd": "sbd", "pacemakerd": "pacemaker"},
     "booth": {**SERVERS, "boothd": "booth", "booth": "booth", "pacemakerd": "pacemaker"},
 }
-"""Debian package of each command, by what is tested; the tools that look at a cluster are stock's."""
+"""The required commands and their Debian packages, for each subject of a test."""
 
 
 def missing(what: str, mix: str) -> str:
-    """Why such a test cannot run here; empty when it can."""
-    lacking = needs.missing(mix + "s")
-    if lacking:
-        return lacking
+    """Return why this test cannot run here, or "" if it can. corosync's tools are always required."""
+    reason = needs.missing(mix + "s")
+    if reason:
+        return reason
     packages = {package for command, package in COMMANDS[what].items() if shutil.which(command) is None}
     return f"needs packages: {' '.join(sorted(packages))}" if packages else ""

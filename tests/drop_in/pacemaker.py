@@ -1,4 +1,4 @@
-"""Pacemaker on the nodes of a cluster: its configuration, its daemons, what crm_mon says of it."""
+"""Configures and runs Pacemaker on a test cluster, and reads its status from crm_mon."""
 
 from __future__ import annotations
 
@@ -11,24 +11,24 @@ from dataclasses import dataclass, field
 from tests.drop_in.cluster import ClusterNode, DropInCluster
 
 GROUP = ("database", "address", "website")
-"""Resources of the group, in the order they are started."""
+"""The resources of the group, in start order."""
 
-PATIENCE = 45.0
-"""Seconds until Pacemaker has done what follows from an event."""
+TIMEOUT = 45.0
+"""The timeout for Pacemaker to react to an event, in seconds."""
 
 ENVIRONMENT = {"PCMK_logfile": "/var/log/pacemaker/pacemaker.log", "PCMK_debug": "no"}
 
 OPTIONS = {
-    # There is nothing here that could switch off a machine.
+    # These machines have no fence device.
     "stonith-enabled": "false",
-    # How long a first node waits for others that might have a coordinator.
+    # The time for which the first node waits for an existing DC.
     "dc-deadtime": "3s",
     "no-quorum-policy": "stop",
 }
 
 
 def cib(options: Mapping[str, str] = OPTIONS, resources: Iterable[str] = GROUP) -> str:
-    """Pacemaker's configuration: options, and one group of ocf:pacemaker:Dummy resources."""
+    """Return a CIB with these options and one group of ocf:pacemaker:Dummy resources."""
     pairs = "".join(
         f'<nvpair id="option-{name}" name="{name}" value="{value}"/>' for name, value in options.items()
     )
@@ -47,9 +47,9 @@ def cib(options: Mapping[str, str] = OPTIONS, resources: Iterable[str] = GROUP) 
 
 @dataclass(frozen=True)
 class Status:
-    """What crm_mon says on one node.
+    """The status that crm_mon reports on one node.
 
-    placement: the nodes on which a resource is active, by resource.
+    placement: the nodes on which each resource is active.
     """
 
     online: frozenset[str] = frozenset()
@@ -61,19 +61,19 @@ class Status:
 
     @property
     def home(self) -> str:
-        """The one node where the whole group is; empty when there is none."""
+        """The one node that runs the whole group, or "" if there is none."""
         homes = {self.placement.get(name, ()) for name in GROUP}
         home = homes.pop() if len(homes) == 1 else ()
         return home[0] if len(home) == 1 else ""
 
     @property
     def idle(self) -> bool:
-        """No resource of the group is active anywhere."""
+        """True if no resource of the group is active on any node."""
         return not any(self.placement.get(name) for name in GROUP)
 
 
 def parse(text: str) -> Status:
-    """The XML of crm_mon."""
+    """Parse crm_mon's XML output."""
     root = ElementTree.fromstring(text)
     nodes = root.findall("./nodes/node")
     settled = {
@@ -100,16 +100,16 @@ def parse(text: str) -> Status:
 
 
 class Pacemaker:
-    """Pacemaker on all nodes of a cluster."""
+    """Controls Pacemaker on all nodes of a cluster."""
 
     def __init__(self, cluster: DropInCluster) -> None:
         self.cluster = cluster
         self.known: set[int] = set()
-        """Nodes where it was started."""
+        """The nodes on which Pacemaker has been started."""
         self._daemons: dict[int, subprocess.Popen[str]] = {}
 
     def configure(self, text: str = "") -> None:
-        """The same configuration on all nodes, before their first start."""
+        """Write the same CIB to all nodes, before their first start."""
         for node in self.cluster.nodes.values():
             file = node.machine.path("var/lib/pacemaker/cib/cib.xml")
             file.parent.mkdir(exist_ok=True)
@@ -118,28 +118,28 @@ class Pacemaker:
             shutil.chown(file, "hacluster", "haclient")
 
     def start(self, nodeid: int) -> None:
-        """Start it on a node whose executive runs."""
+        """Start Pacemaker on a node whose cluster daemon is running."""
         machine = self.cluster[nodeid].machine
         self.known.add(nodeid)
         self._daemons[nodeid] = machine.daemon(["pacemakerd"], "pacemakerd", ENVIRONMENT)
 
     def stop(self, nodeid: int) -> int:
-        """Let it move away what it has, and end."""
+        """Stop Pacemaker cleanly, which moves its resources away, and return its exit status."""
         return self.cluster[nodeid].machine.end(self._daemons.pop(nodeid))
 
     def status(self, node: ClusterNode) -> Status:
-        """What crm_mon says there; an empty status while it says nothing."""
+        """Return the status on this node, which is empty if crm_mon fails."""
         if not node.machine.up:
             return Status()
         code, text = node.machine.call(["crm_mon", "--output-as=xml", "--inactive"])
         return parse(text) if code == 0 else Status()
 
     def wait(
-        self, online: Iterable[int], *, running: bool = True, quorate: bool = True, timeout: float = PATIENCE
+        self, online: Iterable[int], *, running: bool = True, quorate: bool = True, timeout: float = TIMEOUT
     ) -> Status:
-        """Until crm_mon says on each of these nodes that just these are online and where the group is.
+        """Wait until exactly these nodes are online, agree on the status, and have nothing left to do.
 
-        running: the whole group on one of them, otherwise nowhere.
+        running: true if one of them must run the whole group, and false if none may.
         """
         nodes = [self.cluster[nodeid] for nodeid in online]
         names = frozenset(node.name for node in nodes)
@@ -170,6 +170,6 @@ class Pacemaker:
         return status
 
     def idle(self, node: ClusterNode, coordinator: str) -> bool:
-        """The coordinator has nothing left to carry out."""
+        """Return true if the DC has no pending actions."""
         _, state = node.machine.call(["crmadmin", "--quiet", "--status", coordinator])
         return state.strip() == "S_IDLE"

@@ -1,4 +1,4 @@
-"""A root of its own, laid over this machine's, where packages can be installed and nobody notices."""
+"""Provides an overlay of this machine's root, in which packages can be installed without a trace."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-# The upper directory is a tmpfs: what is written goes with the last process of a call, except below `keep`.
+# The upper layer is a tmpfs, so all writes except those to /run/shared vanish after the call.
 ENTER = """\
 set -e
 work=$1 shared=$2
@@ -26,14 +26,15 @@ ip link set lo up
 exec chroot "$work/root" "$@"
 """
 
-# Nothing that is installed may be started.
+# Installed packages must not start their services.
 POLICY = "printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d; chmod 755 /usr/sbin/policy-rc.d\n"
 
 
 def run(script: str, shared: Path, work: Path, timeout: float = 110.0) -> str:
-    """Run a shell script as root of the copy; its output.  AssertionError when it fails.
+    """Run a shell script as root in the overlay, assert that it succeeds, and return its output.
 
-    shared: a directory that the script finds as /run/shared; work: an empty one, for the mounts.
+    shared: a directory that the script sees as /run/shared.
+    work: an empty directory for the mounts.
     """
     done = subprocess.run(
         [
@@ -54,7 +55,7 @@ def run(script: str, shared: Path, work: Path, timeout: float = 110.0) -> str:
 
 
 def clean_environment() -> dict[str, str]:
-    """Without what leads to this checkout and its Python."""
+    """Return an environment with no reference to this checkout or its Python."""
     names: Sequence[str] = ("HOME", "TERM", "LANG")
     kept = {name: os.environ[name] for name in names if name in os.environ}
     return {**kept, "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8"}

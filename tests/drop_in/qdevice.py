@@ -1,4 +1,4 @@
-"""The quorum device of the net model: qnetd on a machine of its own, qdevice on each node."""
+"""Runs a quorum device of the model `net`: qnetd on its own machine, and qdevice on each node."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from pathlib import Path
 from tests.drop_in.cluster import DropInCluster
 
 NUMBER = 9
-"""Of qnetd's host; nodes of these clusters have smaller ones."""
+"""The host number of qnetd. The cluster's nodes have lower numbers."""
 
 ADDRESS = f"10.77.0.{NUMBER}"
 
 
 
 def configuration(algorithm: str = "ffsplit", votes: int = 1) -> str:
-    """Further lines of corosync.conf.
+    """Return the section of corosync.conf that configures the device.
 
-    algorithm: with ffsplit at most one of two equal halves gets the vote; with lms the last node that is
-    left gets the votes, as many as there are other nodes.
+    algorithm: with ffsplit, at most one of two equal partitions gets the vote. With lms, the last remaining
+    node gets as many votes as there are other nodes.
     """
     return f"""\
 quorum {{
@@ -41,7 +41,7 @@ quorum {{
 
 
 class QuorumDevice:
-    """qnetd and the qdevice daemons of a cluster that has `configuration`."""
+    """Controls qnetd and the qdevice daemons of a cluster that uses `configuration`."""
 
     def __init__(self, cluster: DropInCluster, directory: Path) -> None:
         self.cluster = cluster
@@ -53,27 +53,26 @@ class QuorumDevice:
         """Start qnetd, without TLS, and wait until it answers."""
         self.machine.boot()
         self.machine.path("run/corosync-qnetd").mkdir(exist_ok=True)
-        # It reads its settings from a directory that the others of this machine do not need.
         self.machine.daemon(["corosync-qnetd", "-f", "-s", "off"], "qnetd")
         self.cluster.wait_for(
             lambda: self.machine.call(["corosync-qnetd-tool", "-s"])[0] == 0, 20, "qnetd answers"
         )
 
     def start(self, nodeid: int) -> None:
-        """Start qdevice on a node whose executive runs."""
+        """Start qdevice on a node whose cluster daemon is running."""
         machine = self.cluster[nodeid].machine
         machine.path("run/corosync-qdevice").mkdir(exist_ok=True)
         self._daemons[nodeid] = machine.daemon(["corosync-qdevice", "-f", "-d"], "qdevice")
 
     def stop(self, nodeid: int) -> int:
-        """Let it unregister and end."""
+        """Stop the node's qdevice cleanly and return its exit status."""
         return self.cluster[nodeid].machine.end(self._daemons.pop(nodeid))
 
     def wait_votes(self, expected: Mapping[int, tuple[int, bool, str]], timeout: float = 40.0) -> None:
-        """Until quorum tools say this on each node: total votes, quorate, the device's state.
+        """Wait until each node reports the expected total votes, quorum and device state.
 
-        The state is that of the node's own entry in the list of members: A or NA for alive or not,
-        V or NV for votes or not, MW or NMW for master wins or not, NR for no device.
+        The state comes from the node's own line in the member list: A or NA (alive), V or NV (voting), MW or
+        NMW (master wins), or NR if no device is registered.
         """
         seen: dict[int, tuple[int, bool, str]] = {}
 

@@ -1,4 +1,4 @@
-"""Machines as an administrator has them: services, ssh, pcsd, and aisexec in corosync's place."""
+"""Machines with services, ssh and pcsd, on which aisexec can replace corosync."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from tests.harness.wait import wait_until
 from tools.lab import Host, Network
 
 BIN = Path(sys.executable).parent
-"""Where the commands of this checkout are."""
+"""The directory of this checkout's commands."""
 
 LAYERED = ("etc", "root", "var")
-"""Machines find there what this machine has; what they write is their own."""
+"""These directories are overlays: machines see the host's files, and their writes are private."""
 
 PASSWORD = "of-this-test"
-"""Of root and hacluster."""
+"""The password of root and hacluster on the test machines."""
 
 COMMANDS: Mapping[str, str] = {
     "/usr/sbin/corosync": "aisexec",
@@ -33,9 +33,9 @@ COMMANDS: Mapping[str, str] = {
     "/usr/sbin/corosync-quorumtool": "corosync-quorumtool",
     "/usr/bin/corosync-blackbox": "corosync-blackbox",
 }
-"""What stands in the place of stock's commands."""
+"""The aisexec command that replaces each of corosync's."""
 
-# Whoever wants to reset the machine (sbd, Pacemaker) finds only what ends in this one.
+# sysrq and watchdog devices are masked, so that sbd and Pacemaker cannot reset the host.
 PREPARE = f"""\
 for path in {" ".join(LAYERED)}; do
     layer="$own/layers/$path"
@@ -48,12 +48,12 @@ cp /usr/bin/systemctl "$own/run/systemctl"
 mount --bind {Path(__file__).with_name("systemctl.py")} /usr/bin/systemctl
 """
 
-PATIENCE = 60.0
-"""Seconds for a service to start, for Pacemaker to choose a coordinator."""
+TIMEOUT = 60.0
+"""The timeout for a service to start or for Pacemaker to elect a DC, in seconds."""
 
 
 class StockServer(Machine):
-    """A machine with files and services of its own, and stock corosync."""
+    """A machine with its own files and services that runs corosync."""
 
     prepare = PREPARE
     environment = ("-i", "HOME=/root", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "TERM=dumb")
@@ -65,11 +65,11 @@ class StockServer(Machine):
             self.path(f"layers/{path}.work").mkdir()
 
     def do(self, line: str) -> str:
-        """Type a command; its output.  AssertionError when it fails."""
+        """Run a command line, assert that it succeeds, and return its output."""
         return self.run(line.split(), timeout=120)
 
-    def wait_output(self, line: str, pattern: str, timeout: float = PATIENCE) -> str:
-        """Type a command again and again until what it prints has the pattern."""
+    def wait_output(self, line: str, pattern: str, timeout: float = TIMEOUT) -> str:
+        """Repeat a command until its output matches the pattern, and return that output."""
         seen = ""
 
         def found() -> bool:
@@ -81,19 +81,19 @@ class StockServer(Machine):
         return seen
 
     def wait_online(self, names: Iterable[str]) -> None:
-        """Until Pacemaker says here that just these nodes are online, and has somebody who coordinates."""
+        """Wait until Pacemaker has quorum and reports exactly these nodes as online."""
         listed = " ".join(sorted(names))
         self.wait_output("crm_mon -1", rf"(?s)partition with quorum.*Online: \[ {listed} \]")
 
-    def complaints(self) -> list[str]:
-        """Errors and worse in the log of an executive of ours."""
+    def logged_errors(self) -> list[str]:
+        """Return the errors and tracebacks in the daemon's log."""
         file = self.path(LOG)
         text = file.read_text(errors="replace") if file.exists() else ""
         return re.findall(r"^.* (?:error|crit|alert|emerg) +\[.*|^Traceback.*", text, re.M)
 
 
 class Server(StockServer):
-    """The same with aisexec in corosync's place, and its unit."""
+    """A machine on which aisexec's commands and unit replace corosync's."""
 
     prepare = PREPARE + "\n".join(f"mount --bind {BIN}/{ours} {path}" for path, ours in COMMANDS.items())
 
@@ -111,7 +111,7 @@ KINDS = {"s": StockServer, "a": Server}
 
 
 class Servers:
-    """Machines node1 and so on at one switch, a letter of `mix` (`KINDS`) for each; a context manager."""
+    """A context manager for machines node1 to nodeN on one switch, of the `KINDS` in `mix`."""
 
     def __init__(self, mix: str, directory: Path, links: int = 1) -> None:
         self.network = Network(prefix(), links=links)
@@ -129,7 +129,7 @@ class Servers:
             raise
 
     def _let_in(self, machine: Machine, key: Path) -> None:
-        """Root and hacluster of all machines have one key, and accept it."""
+        """Install the shared ssh key for root and hacluster, and authorise it."""
         if not key.exists():
             subprocess.run(["ssh-keygen", "-q", "-t", "rsa", "-N", "", "-f", key], check=True)
         for user, home in {"root": "root", "hacluster": "var/lib/pacemaker"}.items():
@@ -142,17 +142,17 @@ class Servers:
             subprocess.run(["chown", "-R", user, place], check=True)
 
     def start(self, *services: str) -> None:
-        """Switch all on, and start these services there."""
+        """Boot all machines and start these services on them."""
         for machine in self.machines:
             machine.boot()
             machine.run(["sh", "-c", f"printf 'root:{PASSWORD}\\nhacluster:{PASSWORD}\\n' | chpasswd"])
-            # Its package enables it, with a watchdog that nobody has here.
+            # sbd's package enables it, but these machines have no watchdog.
             machine.call(["systemctl", "disable", "sbd.service"])
             for service in services:
                 machine.do(f"systemctl start {service}")
 
     def close(self) -> None:
-        """Switch all off, remove the network."""
+        """Power off all machines and remove the network."""
         for machine in self.machines:
             machine.close()
         self.network.close()

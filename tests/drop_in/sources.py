@@ -1,4 +1,4 @@
-"""What packages and wheels are made of."""
+"""Lists and copies the source files from which packages and wheels are built."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ NO_SOURCES = ("tests/", ".")
 
 
 def sources() -> list[Path]:
-    """Seen from the top of the checkout."""
+    """Return the source files, relative to the top of the checkout."""
     listed = subprocess.run(
         ["git", "ls-files", "--cached", "--others", "--exclude-standard"],
         cwd=ROOT,
@@ -23,12 +23,12 @@ def sources() -> list[Path]:
 
 
 def copy_sources(place: Path) -> None:
-    """Building leaves things behind, and takes up what earlier builds have left."""
+    """Copy the sources, so that a build neither reuses nor leaves files in the checkout."""
     for path in sources():
         (place / path).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(ROOT / path, place / path)
 
 
 def is_newer(built: Path) -> bool:
-    """Is it there, and newer than all sources?"""
+    """Return true if the file exists and is newer than all sources."""
     return built.exists() and built.stat().st_mtime > max((ROOT / path).stat().st_mtime for path in sources())

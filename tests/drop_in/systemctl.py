@@ -1,8 +1,9 @@
 #!/usr/bin/python3 -IS
-"""systemctl(1) for machines whose first process is not systemd: what unit files say is started and stopped.
+"""A minimal systemctl(1) for test machines whose process 1 is not systemd.
 
-Runs inside, on the distribution's own Python.  Requirements, PartOf, Type, EnvironmentFile and what follows
-KillMode are obeyed; nothing is restarted by itself.  Questions about files go to the real program.
+It runs on the machine's own Python, and starts and stops units as their files describe. It honours Requires,
+PartOf, Type, EnvironmentFile and KillMode, and never restarts a unit by itself. Verbs that only concern unit
+files are passed to the real systemctl.
 """
 
 from __future__ import annotations
@@ -19,26 +20,26 @@ import time
 from pathlib import Path
 
 REAL = "/run/systemctl"
-"""The real program."""
+"""The path of the real systemctl."""
 
 STATE = Path("/run/units")
-"""A file for each unit that was started: its main process, or `exited`."""
+"""This directory has a file for each started unit, which holds its main process id or `exited`."""
 
 PLACES = ("/etc/systemd/system", "/run/systemd/system", "/lib/systemd/system")
 RESTARTED = STATE / "restarted"
-"""Names the unit that is being restarted."""
+"""This file names the unit that is being restarted."""
 
 START_TIMEOUT = 60.0
 STOP_TIMEOUT = 60.0
 
 OFFLINE = ("enable", "disable", "is-enabled", "list-unit-files", "mask", "unmask", "cat")
-"""Verbs that only look at files or make links."""
+"""These verbs only read files or create links."""
 
 IGNORED = ("daemon-reload", "reset-failed", "preset")
 
 
 class Unit:
-    """A service as its files describe it."""
+    """A service unit, parsed from its files."""
 
     def __init__(self, name: str) -> None:
         self.name = name if "." in name else f"{name}.service"
@@ -67,15 +68,15 @@ class Unit:
                     self._values[key.strip()] = []
 
     def words(self, key: str) -> list[str]:
-        """All words of all its lines."""
+        """Return the words of all lines with this key."""
         return [word for value in self._values.get(key, []) for word in value.split()]
 
     def last(self, key: str, default: str = "") -> str:
-        """The last line counts."""
+        """Return the value of the last line with this key."""
         return self._values.get(key, [default])[-1]
 
     def environment(self) -> dict[str, str]:
-        """What its programs find."""
+        """Return the environment of the unit's programs."""
         variables = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8"}
         for assignment in self._values.get("Environment", []):
             for word in shlex.split(assignment):
@@ -92,7 +93,7 @@ class Unit:
         return variables
 
     def commands(self, key: str) -> list[list[str]]:
-        """Its command lines, with variables filled in: `$X` is any number of words."""
+        """Return the command lines of a key with variables expanded. `$X` expands to any number of words."""
         variables = {**self.environment(), "MAINPID": str(self.pid() or "")}
         lines = []
         for line in self._values.get(key, []):
@@ -109,7 +110,7 @@ class Unit:
         return lines
 
     def pid(self) -> int:
-        """Its main process, if that lives."""
+        """Return the id of the main process, or 0 if it is not running."""
         with contextlib.suppress(FileNotFoundError, ValueError):
             pid = int(self.file.read_text())
             if lives(pid):
@@ -118,14 +119,14 @@ class Unit:
 
     @property
     def state(self) -> str:
-        """As `is-active` prints it."""
+        """The unit's state, as `is-active` prints it."""
         if not self.file.exists():
             return "inactive"
         return "active" if self.pid() or self.file.read_text() == "exited" else "failed"
 
 
 def lives(pid: int) -> bool:
-    """Is it there, and not only waited for?"""
+    """Return true if the process exists and is not a zombie."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
     except (FileNotFoundError, ProcessLookupError):
@@ -133,7 +134,7 @@ def lives(pid: int) -> bool:
 
 
 def wait(condition: object, timeout: float) -> bool:
-    """Until it is true."""
+    """Wait for a condition. Return false after the timeout."""
     assert callable(condition)
     end = time.monotonic() + timeout
     while not condition():
@@ -144,7 +145,8 @@ def wait(condition: object, timeout: float) -> bool:
 
 
 def start(unit: Unit) -> None:
-    """First what it requires and comes after, then itself, then what else it requires."""
+    """Start the required units that are ordered before this one, then this one, then the other required ones.
+    """
     if unit.state == "active":
         return
     before = [name for name in sorted(unit.requires) if name in unit.words("After")]
@@ -156,7 +158,7 @@ def start(unit: Unit) -> None:
 
 
 def launch(unit: Unit) -> None:
-    """Start its process and wait until it is ready, as its type says."""
+    """Start the unit's process and wait until it is ready, as defined by its Type."""
     STATE.mkdir(exist_ok=True)
     environment = unit.environment()
     for name in unit.words("RuntimeDirectory"):
@@ -199,7 +201,7 @@ def launch(unit: Unit) -> None:
 
 
 def stop(unit: Unit, stopping: frozenset[str] = frozenset()) -> list[Unit]:
-    """First who requires it, or is part of it; which units were stopped."""
+    """Stop the units that require this one or are part of it, then this one. Return all that were stopped."""
     if unit.state == "inactive" or unit.name in stopping:
         return []
     stopped = []
@@ -224,7 +226,7 @@ def stop(unit: Unit, stopping: frozenset[str] = frozenset()) -> list[Unit]:
 
 
 def main() -> int:
-    """One call of systemctl."""
+    """Carry out the command line and return the exit status."""
     options = [word for word in sys.argv[1:] if word.startswith("-")]
     verb, *names = [word for word in sys.argv[1:] if not word.startswith("-")] or ["list-units"]
     if verb in OFFLINE:

@@ -1,4 +1,4 @@
-"""Agents of Debian's package resource-agents as services: each starts, is found when it dies, and ends."""
+"""Runs servers through Debian's resource-agents, and checks that each starts, is restarted and stops."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ from tests.harness.wait import wait_until
 from tools.lab import command
 
 AGENTS = Path("/usr/lib/ocf/resource.d/heartbeat")
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 pytestmark = pytest.mark.skipif(not AGENTS.exists(), reason="needs the package resource-agents")
 
 
 class Agent(NamedTuple):
-    """One, with a server that is installed here or not."""
+    """A resource agent and the server that it manages."""
 
     name: str
     program: str
-    """Of the server."""
+    """The server's executable. The test is skipped if it is not installed."""
     parameters: str
     files: dict[str, str] = {}  # noqa: RUF012
-    """In a directory of its own, which PLACE stands for."""
+    """The files to create in the server's directory, for which PLACE stands."""
 
 
 APACHE = """
@@ -83,7 +83,9 @@ def node(tmp_path: Path) -> Iterator[Node]:
 
 
 @pytest.mark.parametrize("agent", SERVERS, ids=lambda agent: agent.name)
-def test_a_server_by_its_agent(node: Node, tmp_path: Path, agent: Agent) -> None:
+def test_server_is_started_restarted_and_stopped_by_its_agent(
+    node: Node, tmp_path: Path, agent: Agent
+) -> None:
     if shutil.which(agent.program, path="/usr/sbin:/usr/bin:/bin") is None:
         pytest.skip(f"{agent.program} is not installed")
     place = tmp_path / "place"
@@ -98,40 +100,40 @@ def test_a_server_by_its_agent(node: Node, tmp_path: Path, agent: Agent) -> None
     node.start()
 
     def pid() -> int:
-        """Of the server; 0 when it does not run."""
+        """Return the server's process id, or 0 if it is not running."""
         text = (place / "pid").read_text().strip() if (place / "pid").exists() else ""
         return int(text) if text.isdigit() and Path(f"/proc/{text}").exists() else 0
 
     def shown() -> str:
         return f"{node.log.text(0)[-3000:]}"
 
-    node.log.wait_for(r"web on node1: active", PATIENCE)
+    node.log.wait_for(r"web on node1: active", TIMEOUT)
     first = pid()
     assert first, shown()
     os.kill(first, signal.SIGKILL)
-    wait_until(lambda: pid() not in (0, first), PATIENCE, shown)
-    node.run([sys.executable, "-m", "tools.amf.command", "lock", "web"], timeout=PATIENCE)
+    wait_until(lambda: pid() not in (0, first), TIMEOUT, shown)
+    node.run([sys.executable, "-m", "tools.amf.command", "lock", "web"], timeout=TIMEOUT)
     assert not pid(), shown()
 
 
 @pytest.mark.parametrize("agent", ["heartbeat/Dummy", "heartbeat/Stateful"])
-def test_ocf_tester_is_content_with_the_commands_that_agents_find(node: Node, agent: str) -> None:
+def test_ocf_tester_passes_with_our_agent_commands(node: Node, agent: str) -> None:
     if shutil.which("ocf-tester", path="/usr/sbin:/usr/bin") is None or shutil.which("xmllint") is None:
         pytest.skip("needs packages: resource-agents libxml2-utils")
     (node.directory / "amf.conf").write_text("service idle {\nrun = /bin/sleep 1000\n}\n")
     node.start()
-    node.log.wait_for(r"idle on node1: active", PATIENCE)
+    node.log.wait_for(r"idle on node1: active", TIMEOUT)
     found = f"PATH={AGENTS_COMMANDS}:/usr/sbin:/usr/bin", f"HA_SBIN_DIR={AGENTS_COMMANDS}"
     tester = "ocf-tester", "-n", "tested", "-o", f"state={node.directory}/tested", AGENTS.parent / agent
-    said = node.run(["env", *found, f"AISEXEC_PYTHON={sys.executable}", *tester], timeout=PATIENCE)
-    assert "passed all tests" in said
+    output = node.run(["env", *found, f"AISEXEC_PYTHON={sys.executable}", *tester], timeout=TIMEOUT)
+    assert "passed all tests" in output
 
 
-def test_a_volume_group_that_is_not_there_is_named(node: Node) -> None:
-    """All that can be tried of this agent without the kernel's device mapper."""
+def test_missing_volume_group_is_named_in_the_log(node: Node) -> None:
+    """No more of this agent can be tested without the kernel's device mapper."""
     if shutil.which("lvm", path="/usr/sbin") is None:
         pytest.skip("needs package: lvm2")
     line = "agent = ocf:heartbeat:LVM-activate vgname=nowhere vg_access_mode=tagging tag=here"
     (node.directory / "amf.conf").write_text(f"service disk {{\n{line}\n}}\n")
     node.start()
-    node.log.wait_for(r"does not start: .*nowhere", PATIENCE)
+    node.log.wait_for(r"does not start: .*nowhere", TIMEOUT)

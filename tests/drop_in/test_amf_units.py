@@ -1,4 +1,4 @@
-"""Services of amf.conf on a machine with systemd: programs, and units that are its own."""
+"""Tests services of amf.conf, both programs and systemd units, on a machine with systemd."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from tests.harness.wait import wait_until
 from tools.lab import Network
 
 pytestmark = pytest.mark.timeout(1800)
-"""Building counts."""
+"""The timeout includes building the package."""
 
 RELEASE = "12"
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 CONFIGURATION = """\
 totem {{
@@ -58,7 +58,7 @@ ExecStart=/bin/sleep 100002
 """
 
 MANY = range(1, 29)
-"""Units that are ended at the same time, while systemd tidies up after the executive."""
+"""These units are stopped together while systemd cleans up after the daemon."""
 
 SERVICES = """\
 service login {
@@ -81,9 +81,9 @@ ACTIVE = "systemctl list-units --no-legend --state=active 'many@*' | wc -l"
 
 @pytest.fixture
 def machine(tmp_path: Path) -> Iterator[DebianMachine]:
-    """With both services."""
-    if lacking := debian.missing():
-        pytest.skip(lacking)
+    """Provide a machine on which all services are running."""
+    if reason := debian.missing():
+        pytest.skip(reason)
     package = package_for(RELEASE)
     with Network(prefix()) as network:
         host = network.add_host(1)
@@ -110,7 +110,7 @@ def wait_for(machine: DebianMachine, *, runs: bool) -> None:
         units = machine.run(FOREIGN).strip() == "active", int(machine.run(ACTIVE)) == runs * len(MANY)
         return (*ours, *units) == (runs, runs, runs, True)
 
-    wait_until(as_wanted, PATIENCE, lambda: explain(machine), poll=0.2)
+    wait_until(as_wanted, TIMEOUT, lambda: explain(machine), poll=0.2)
 
 
 def explain(machine: DebianMachine) -> str:
@@ -118,12 +118,12 @@ def explain(machine: DebianMachine) -> str:
 
 
 def pids(machine: DebianMachine) -> list[str]:
-    """Of what runs, here and in units."""
+    """Return the process ids of all services."""
     units = "systemctl show --value --property=MainPID foreign 'many@*'"
     return [machine.run(command) for command in (OWN, LOGIN, units)]
 
 
-def test_they_go_on_while_the_executive_is_restarted(machine: DebianMachine) -> None:
+def test_services_keep_running_while_the_daemon_restarts(machine: DebianMachine) -> None:
     before = pids(machine)
     for command in (
         "systemctl restart corosync",
@@ -134,20 +134,20 @@ def test_they_go_on_while_the_executive_is_restarted(machine: DebianMachine) -> 
         executive = "systemctl show --value --property=MainPID corosync"
         last = machine.run(executive)
         machine.run(command, 300)
-        wait_until(lambda: machine.run(executive) not in (last, "0\n"), PATIENCE, "the next executive")  # noqa: B023
+        wait_until(lambda: machine.run(executive) not in (last, "0\n"), TIMEOUT, "a new daemon process")  # noqa: B023
         is_known = "aisexec-amf | grep -q 'foreign.*active'"
-        wait_until(lambda: machine.call(is_known)[0] == 0, PATIENCE, lambda: explain(machine))  # noqa: B023
+        wait_until(lambda: machine.call(is_known)[0] == 0, TIMEOUT, lambda: explain(machine))  # noqa: B023
         assert pids(machine) == before, f"{command}\n{explain(machine)}"
 
 
-def test_systemd_says_when_a_unit_has_ended(machine: DebianMachine) -> None:
+def test_unit_failure_is_detected_through_systemd_signals(machine: DebianMachine) -> None:
     def process(unit: str) -> str:
         return machine.run(f"systemctl show --value --property=MainPID {unit}").strip()
 
     def kill(unit: str) -> None:
         last = process(unit)
         machine.run(f"systemctl kill --signal=SIGKILL {unit}")
-        # A check every 10 s would take longer for one of them.
+        # Polling every 10 s would miss this timeout for at least one unit.
         wait_until(lambda: process(unit) not in (last, "0"), 3.0, lambda: explain(machine))
 
     for number in range(1, 5):
@@ -158,11 +158,11 @@ def test_systemd_says_when_a_unit_has_ended(machine: DebianMachine) -> None:
     restarted = process("many@6")
     kill("many@7")
     assert process("many@6") == restarted
-    assert "ended" not in machine.run("aisexec-amf history many6"), "somebody has restarted it"
+    assert "ended" not in machine.run("aisexec-amf history many6"), "an operator's restart is no failure"
     assert "ended: signal" in machine.run("aisexec-amf history many7")
 
 
-def test_they_end_with_the_executive_however_that_ends(machine: DebianMachine) -> None:
+def test_services_stop_when_the_daemon_is_stopped_or_killed(machine: DebianMachine) -> None:
     groups = machine.run(f"cat /proc/$({OWN})/cgroup")
     assert "/system.slice/corosync.service/aisexec-" in groups
     assert "/session-" in machine.run(f"cat /proc/$({LOGIN})/cgroup"), "systemd-logind has moved it"
@@ -173,7 +173,7 @@ def test_they_end_with_the_executive_however_that_ends(machine: DebianMachine) -
     wait_for(machine, runs=False)
     machine.run("systemctl restart corosync")
     wait_for(machine, runs=True)
-    assert machine.call("aisexec-lck run job -- sh -c 'exit 7'")[0] == 7, "the other user of the guard"
-    machine.run("systemctl stop corosync", PATIENCE * 2)
+    assert machine.call("aisexec-lck run job -- sh -c 'exit 7'")[0] == 7, "aisexec-lck uses the guard too"
+    machine.run("systemctl stop corosync", TIMEOUT * 2)
     wait_for(machine, runs=False)
     assert "remains running" not in machine.run("journalctl --no-pager -u corosync -n 5")

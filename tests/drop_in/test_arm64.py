@@ -1,4 +1,4 @@
-"""The wheel for arm64 in a Debian of that kind, run by qemu: unit tests, and a ring of three nodes."""
+"""Tests the arm64 wheel under qemu, with unit tests and a three-node ring."""
 
 from __future__ import annotations
 
@@ -21,23 +21,23 @@ from tests.harness.wait import wait_until
 from tools.lab import Host, Network
 
 pytestmark = pytest.mark.timeout(3000)
-"""Building counts, and each instruction costs ten."""
+"""The timeout includes the build, and allows for slow emulation."""
 
 ROOT = Path(__file__).parents[2]
 PYTHON = "3.11"
-"""Of Debian 12."""
+"""The Python version of Debian 12."""
 
 EMULATOR = "qemu-aarch64-static"
 FORMATS = Path("/proc/sys/fs/binfmt_misc")
 FORMAT = Path("/usr/lib/binfmt.d/qemu-aarch64.conf")
 
 QUICK = ("tests/unit/ipc/test_layouts.py", "tests/unit/ipc/test_ring.py", "tests/unit/totem", "tests/golden")
-"""Structures, shared memory between processes, and Totem's protocol, by compiled modules."""
+"""These tests cover the compiled layouts, shared memory and Totem."""
 
 NODES = (1, 2, 3)
-PATIENCE = 300.0
+TIMEOUT = 300.0
 
-# $1: the root; $2: a directory of this call; the rest is run there.
+# $1 is the root and $2 a private directory. The remaining arguments are the command to run.
 INSIDE = """\
 mount --make-rprivate /
 root=$1 own=$2
@@ -75,7 +75,7 @@ system {{
 }}
 """
 
-# Says its name until it has heard all nodes, and they all can have heard it.
+# Sends its name until it has received all three names, and then once more for the other nodes.
 TALK = """\
 import sys, time
 from libais import cpg
@@ -99,7 +99,7 @@ def missing() -> str:
     if os.geteuid() != 0:
         return "needs root, to make a Debian for arm64"
     if platform.machine() == "aarch64":
-        return "this machine is one"
+        return "this machine is arm64 itself"
     commands = {"debootstrap": "debootstrap", EMULATOR: "qemu-user-static"}
     packages = [package for command, package in commands.items() if shutil.which(command) is None]
     return f"needs packages: {' '.join(packages)}" if packages else ""
@@ -107,9 +107,9 @@ def missing() -> str:
 
 @pytest.fixture(scope="module")
 def emulator() -> Iterator[None]:
-    """The kernel starts programs for arm64 by it; as Debian's package does where systemd runs."""
-    if lacking := missing():
-        pytest.skip(lacking)
+    """Register qemu for arm64 executables, as Debian's package does on a machine with systemd."""
+    if reason := missing():
+        pytest.skip(reason)
     mounted = (FORMATS / "register").exists()
     if not mounted:
         subprocess.run(["mount", "-t", "binfmt_misc", "none", str(FORMATS)], check=True)
@@ -126,7 +126,7 @@ def emulator() -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def root(emulator: None) -> Path:
-    """A Debian with the wheel, and what that needs.  Packages are unpacked, not set up: that is quicker."""
+    """Return an arm64 Debian tree with the wheel installed. Its packages are only unpacked, to save time."""
     place = ROOT / "build" / "debian" / "arm64"
     done = place.with_name("arm64.done")
     if not done.exists():
@@ -165,7 +165,7 @@ def test_unit_tests(root: Path, tmp_path: Path) -> None:
         shutil.copytree(ROOT / folder, own / folder, ignore=skip)
     for file in ("pyproject.toml", "setup.cfg"):
         shutil.copy(ROOT / file, own)
-    for path in (own / "tests").rglob("*.py"):  # installed, it has another name
+    for path in (own / "tests").rglob("*.py"):  # `tools` is installed as `aisexec_tools`.
         text = re.sub(r"^(\s*(?:from|import) )tools\b", r"\1aisexec_tools", path.read_text(), flags=re.M)
         path.write_text(text)
     pytest_words = ("-q", "-p", "no:cacheprovider", "--timeout=1000", *QUICK)
@@ -191,7 +191,7 @@ def test_a_ring_of_three(root: Path, tmp_path: Path) -> None:
                 (own / "authkey").write_bytes(bytes(range(128)))
                 (own / "corosync.conf").write_text(text)
                 (own / "talk.py").write_text(TALK)
-                # In one process namespace, whose first process the executive is: rings belong to process ids.
+                # The client shares the daemon's PID namespace, because rings are named by process id.
                 script = (
                     f"(python3 /own/talk.py {number} && kill $$) &"
                     " exec python3 -m aisexec.main -f -p -c /own/corosync.conf 2>/own/log"
@@ -204,9 +204,9 @@ def test_a_ring_of_three(root: Path, tmp_path: Path) -> None:
             def explain() -> str:
                 return "\n".join((tmp_path / f"node{number}/log").read_text()[-2000:] for number in NODES)
 
-            wait_until(lambda: all(one.poll() is not None for one in programs), PATIENCE, explain, poll=0.5)
-            said = [one.communicate()[0] for one in programs]
-            assert [one.returncode for one in programs] == [0, 0, 0], "\n".join([*said, explain()])
+            wait_until(lambda: all(one.poll() is not None for one in programs), TIMEOUT, explain, poll=0.5)
+            output = [one.communicate()[0] for one in programs]
+            assert [one.returncode for one in programs] == [0, 0, 0], "\n".join([*output, explain()])
             assert "Members[3]: 1 2 3" in (tmp_path / "node1/log").read_text()
         finally:
             for program in programs:

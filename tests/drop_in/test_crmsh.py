@@ -1,4 +1,4 @@
-"""crmsh: `crm cluster init` makes a cluster on aisexec, and `crm` shows, changes and stops it."""
+"""Checks that crmsh creates, shows, changes and stops a cluster that runs aisexec."""
 
 from __future__ import annotations
 
@@ -12,24 +12,24 @@ from tests.drop_in.needs import missing
 from tests.drop_in.server import Servers
 
 MIXES = os.environ.get("AISEXEC_CRMSH", "aaa").split()
-"""Kinds of nodes (s stock corosync, a aisexec); `sss` shows that the test itself is right."""
+"""The kinds of nodes (s: corosync, a: aisexec). `sss` validates the test itself."""
 
 
 @pytest.fixture
 def servers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Servers]:
-    """Machines of the kinds of `request.param`."""
+    """Provide machines of the kinds in `request.param`."""
     mix: str = request.param
-    if lacking := missing("crmsh", mix):
-        pytest.skip(lacking)
+    if reason := missing("crmsh", mix):
+        pytest.skip(reason)
     with Servers(mix, tmp_path) as servers:
         servers.start("ssh")
         yield servers
 
 
 @pytest.mark.parametrize("servers", MIXES, indirect=True)
-def test_life_of_a_cluster(servers: Servers) -> None:
+def test_crmsh_manages_the_cluster_life_cycle(servers: Servers) -> None:
     first, second, third = servers
-    # Each of the steps of `crm cluster init`, but for csync2 and sbd, which want more than a test has.
+    # Run all stages of `crm cluster init` except csync2 and sbd, which these machines cannot support.
     for stage in ("ssh", "corosync", "cluster", "admin"):
         first.do(f"crm cluster init --yes --interface eth0 --name demo {stage}")
     text = first.path("etc/corosync/corosync.conf").read_text()
@@ -38,7 +38,7 @@ def test_life_of_a_cluster(servers: Servers) -> None:
     first.wait_online(["node1"])
     first.do("crm configure property stonith-enabled=false dc-deadtime=3s")
 
-    # Its `cluster join` only adds nodes where the transport is udpu.
+    # `crm cluster join` adds nodes only with the transport udpu.
     for machine in (second, third):
         first.do(f"crm corosync add-node {machine.host.address} {machine.name}")
         first.do(f"scp /etc/corosync/authkey {machine.name}:/etc/corosync/authkey")
@@ -63,7 +63,7 @@ def test_life_of_a_cluster(servers: Servers) -> None:
     first.wait_output("crm status", r"OFFLINE: \[ node3 \]")
     first.do("crm cluster restart node2")
     first.wait_output("crm status", r"database.*Started node2")
-    assert {machine: found for machine in servers if (found := machine.complaints())} == {}
+    assert {machine: found for machine in servers if (found := machine.logged_errors())} == {}
     first.do("crm cluster stop --all")
     for machine in servers:
         _, state = machine.call(["systemctl", "is-active", "corosync"])

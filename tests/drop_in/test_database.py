@@ -1,6 +1,6 @@
-"""PostgreSQL on a disk that two servers can reach, and a client that writes all the time.
+"""Tests the failover of PostgreSQL on a shared disk between two servers, under continuous writes.
 
-AISEXEC_FAILOVERS=100 has so many nodes die, one after the other; else it is two.
+AISEXEC_FAILOVERS sets the number of failovers. The default is two.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_amf import PATIENCE, VIRTUAL
+from tests.cluster.test_amf import TIMEOUT, VIRTUAL
 from tests.conftest import need
 from tests.drop_in.database import PROGRAMS, SERVICE, Writer, shared_disk, switch_on
 from tests.harness.cluster import Cluster
@@ -51,22 +51,22 @@ def test_a_database_survives_the_death_of_each_node(tmp_path: Path, disk: tuple[
             return "\n".join(f"--- {node}\n{node.log.text(0)[-3000:]}" for node in cluster.nodes.values())
 
         def wait_served() -> None:
-            wait_until(writer.write, PATIENCE, lambda: f"the database answers\n{logs()}")
+            wait_until(writer.write, TIMEOUT, lambda: f"the database answers\n{logs()}")
 
-        wait_until(lambda: writer.ask("create table numbers (n int)") is not None, PATIENCE, logs)
-        silences = []
+        wait_until(lambda: writer.ask("create table numbers (n int)") is not None, TIMEOUT, logs)
+        outages = []
         for turn in range(FAILOVERS):
             wait_served()
-            writer.silence = 0.0
+            writer.outage = 0.0
             active = cluster[1 + turn % 2]
             lose_power(cluster, active)
             wait_served()
-            silences.append(writer.silence)
+            outages.append(writer.outage)
             switch_on(cluster, active)
             cluster.wait_formed()
             for _ in range(5):
                 wait_served()
-        print("seconds without the database:", *(f"{each:.1f}" for each in silences), file=sys.stderr)
+        print("seconds without the database:", *(f"{each:.1f}" for each in outages), file=sys.stderr)
         found = writer.ask("select n from numbers")
         assert found is not None
-        assert set(writer.promised) <= set(map(int, found.split())), logs()
+        assert set(writer.acknowledged) <= set(map(int, found.split())), logs()

@@ -1,4 +1,4 @@
-"""Debian machines move from corosync's package to ours and back, as an administrator does it."""
+"""Migrates Debian machines from corosync's package to aisexec's and back."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from tests.harness.wait import wait_until
 from tools.lab import Network
 
 pytestmark = pytest.mark.timeout(1800)
-"""Building counts."""
+"""The timeout includes building the package."""
 
 NODES = (1, 2, 3)
-PATIENCE = 90.0
-"""Seconds until all nodes are in one ring and Pacemaker says so, with all of them starting at once."""
+TIMEOUT = 90.0
+"""The timeout for all nodes to start together, form one ring and be online in Pacemaker, in seconds."""
 
 KEPT = (
     "/etc/corosync/corosync.conf",
@@ -32,7 +32,7 @@ KEPT = (
     "/var/lib/corosync/kept",
     "/var/log/corosync/kept",
 )
-"""Files that a purge of either package must not touch."""
+"""Purging either package must leave these files alone."""
 
 
 def configuration(addresses: dict[int, str]) -> str:
@@ -42,7 +42,7 @@ def configuration(addresses: dict[int, str]) -> str:
     )
     return (
         "totem {\n\tversion: 2\n\tcluster_name: moving\n\tcrypto_cipher: aes256\n\tcrypto_hash: sha256\n"
-        # Its library came with corosync's packages.
+        # corosync's packages installed the lzo2 library.
         "\tknet_compression_model: lzo2\n}\n"
         f"nodelist {{\n{nodes}}}\n"
         "quorum {\n\tprovider: corosync_votequorum\n}\n"
@@ -51,7 +51,7 @@ def configuration(addresses: dict[int, str]) -> str:
 
 
 class DebianCluster:
-    """Machines 1 to 3 at one switch, switched on."""
+    """Three booted Debian machines on one switch."""
 
     def __init__(self, release: str, directory: Path) -> None:
         self.network = Network(prefix())
@@ -82,7 +82,7 @@ class DebianCluster:
         machine.run("rm -rf /var/lib/pacemaker/cib/*; systemctl start pacemaker")
 
     def kept(self) -> list[dict[str, bytes]]:
-        """What is in those files, on each node."""
+        """Return the contents of the `KEPT` files on each node."""
         return [{name: each.path(name).read_bytes() for name in KEPT} for each in self.machines.values()]
 
     def close(self) -> None:
@@ -91,17 +91,17 @@ class DebianCluster:
         self.network.close()
 
     def on_all(self, script: str) -> list[str]:
-        return [machine.run(script, PATIENCE) for machine in self.machines.values()]
+        return [machine.run(script, TIMEOUT) for machine in self.machines.values()]
 
     def reboot(self) -> None:
-        """All at once; the services come as they are enabled."""
+        """Reboot all machines at once. Only enabled services start."""
         for machine in self.machines.values():
             machine.cut_power()
         for machine in self.machines.values():
             machine.boot()
 
     def wait_whole(self) -> None:
-        """Until each node counts all and Pacemaker has all of them online."""
+        """Wait until every node sees all nodes in the ring and online in Pacemaker."""
         names = " ".join(machine.name for machine in self.machines.values())
 
         def explain() -> str:
@@ -119,21 +119,21 @@ class DebianCluster:
                     return False
             return True
 
-        wait_until(whole, PATIENCE, explain, poll=0.5)
+        wait_until(whole, TIMEOUT, explain, poll=0.5)
 
 
 def wait_for(machine: DebianMachine, script: str, expected: str) -> None:
-    """Until the script's output has the text in it."""
+    """Wait until the script's output contains the text."""
     wait_until(
-        lambda: expected in machine.call(script)[1], PATIENCE, lambda: machine.call(script)[1], poll=0.5
+        lambda: expected in machine.call(script)[1], TIMEOUT, lambda: machine.call(script)[1], poll=0.5
     )
 
 
 @pytest.fixture
 def machine(tmp_path: Path) -> Iterator[DebianMachine]:
-    """One machine with this machine's release of Debian and a cluster of its own."""
-    if lacking := debian.missing():
-        pytest.skip(lacking)
+    """Provide a one-node cluster that runs this machine's Debian release."""
+    if reason := debian.missing():
+        pytest.skip(reason)
     if this_release() not in debian.RELEASES:
         pytest.skip(f"needs Debian {' or '.join(debian.RELEASES)}")
     with Network(prefix()) as network:
@@ -143,7 +143,7 @@ def machine(tmp_path: Path) -> Iterator[DebianMachine]:
         machine.close()
 
 
-def test_installation_beside_corosync_is_what_pacemaker_starts(
+def test_pacemaker_starts_an_installation_beside_corosyncs_package(
     machine: DebianMachine, tmp_path: Path
 ) -> None:
     image = tmp_path / "image"
@@ -160,7 +160,8 @@ def test_installation_beside_corosync_is_what_pacemaker_starts(
     machine.run("systemctl stop pacemaker corosync; systemctl daemon-reload; systemctl start pacemaker")
     assert "/usr/local/sbin/aisexec -f" in machine.run("systemctl status --no-pager corosync")
     wait_for(machine, "crm_mon -1", "Online: [ node1 ]")
-    assert "/usr/sbin/corosync-cfgtool" in rotation  # stock's: two for one log would be refused
+    # corosync's file stays: logrotate refuses two files for one log.
+    assert "/usr/sbin/corosync-cfgtool" in rotation
     machine.run("logrotate /etc/logrotate.conf")
 
 
@@ -176,9 +177,9 @@ def test_a_missing_configuration_is_a_failed_start(machine: DebianMachine) -> No
 
 @pytest.fixture(params=["12", "13"])
 def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[DebianCluster]:
-    """On each release of Debian, with our package as /root/aisexec.deb."""
-    if lacking := debian.missing():
-        pytest.skip(lacking)
+    """Provide a cluster for each Debian release, with the package in /root/aisexec.deb."""
+    if reason := debian.missing():
+        pytest.skip(reason)
     package = package_for(request.param)
     cluster = DebianCluster(request.param, tmp_path)
     for machine in cluster.machines.values():
@@ -188,7 +189,7 @@ def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[DebianCl
 
 
 def replace(machine: DebianMachine, package: str) -> None:
-    """The steps of docs/operating/moving-from-corosync.md on one node."""
+    """Carry out the steps of docs/operating/moving-from-corosync.md on one node."""
     machine.run("systemctl stop pacemaker")
     machine.run("systemctl stop corosync")
     machine.run(f"apt-get install --yes {package}")
@@ -196,7 +197,7 @@ def replace(machine: DebianMachine, package: str) -> None:
     machine.run("systemctl start pacemaker")
 
 
-def test_nothing_is_lost_on_the_way_and_back(cluster: DebianCluster) -> None:
+def test_migration_and_rollback_lose_nothing(cluster: DebianCluster) -> None:
     cluster.wait_whole()
     first = cluster.machines[1]
     first.run("crm_attribute --name cluster-recheck-interval --update 7min")
@@ -218,7 +219,7 @@ def test_nothing_is_lost_on_the_way_and_back(cluster: DebianCluster) -> None:
     assert cluster.kept() == before
 
     for machine in cluster.machines.values():
-        # corosync's package knows nothing any more of the configuration it finds, and would ask.
+        # After the purge, corosync's package no longer owns the configuration, and dpkg would prompt.
         replace(machine, "--option Dpkg::Options::=--force-confold corosync")
         cluster.wait_whole()
         assert "aisexec" not in machine.run("systemctl cat corosync")

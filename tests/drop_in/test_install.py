@@ -1,4 +1,4 @@
-"""`make install`: everything is in its place and runs from there; `make uninstall` takes it away."""
+"""Checks that `make install` produces a working installation and that `make uninstall` removes it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from aisexec.version import VERSION
 from tests.drop_in.package_root import clean_environment
 
 pytestmark = pytest.mark.timeout(1200)
-"""Building counts."""
+"""The timeout includes the build."""
 
 ROOT = Path(__file__).resolve().parents[2]
 CONFIGURATION = """\
@@ -32,14 +32,14 @@ nodelist {
 
 
 class Place:
-    """A directory that stands for a machine's root."""
+    """A directory that stands in for a machine's root."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.prefix = directory / "opt"
 
     def install(self, *words: str) -> None:
-        """Call the script, as the Makefile does."""
+        """Run tools/install as the Makefile does."""
         environment = {
             **os.environ,
             "PYTHON": "python3",
@@ -60,7 +60,7 @@ class Place:
         assert done.returncode == 0, done.stdout + done.stderr
 
     def run(self, *command: str) -> str:
-        """One of the installed commands, far from this checkout."""
+        """Run an installed command outside this checkout and return its output."""
         path = self.prefix / "sbin" / command[0]
         return subprocess.run(
             [str(path), *command[1:]],
@@ -75,7 +75,7 @@ class Place:
 
 @pytest.fixture(scope="module")
 def place(tmp_path_factory: pytest.TempPathFactory) -> Place:
-    """An installation."""
+    """Provide a fresh installation."""
     place = Place(tmp_path_factory.mktemp("place"))
     place.install()
     return place
@@ -89,11 +89,11 @@ def test_commands_run(place: Place) -> None:
     file.write_text(f"{CONFIGURATION}system {{\n    state_dir: {state}\n}}\n")
     assert "can be used" in place.run("aisexec", "-t", "-c", str(file))
     place.run("corosync-keygen", "-k", str(place.directory / "authkey"))
-    # The compiled modules are there, and whole clusters run on them.
+    # A simulated cluster shows that the compiled modules are installed and work.
     assert place.run("aisexec-sim", "--seed", "1")
 
 
-def test_settings_name_their_places(place: Place) -> None:
+def test_installed_files_contain_the_installation_paths(place: Place) -> None:
     units = place.directory / "etc/systemd/system"
     unit = (units / "corosync.service").read_text()
     assert f"ExecStart={place.prefix}/sbin/aisexec -f" in unit
@@ -108,7 +108,7 @@ def test_settings_name_their_places(place: Place) -> None:
 
 
 def test_log_rotation_follows_the_prefix(place: Place) -> None:
-    """As long as nobody has changed it; and no second file names the same log, which logrotate refuses."""
+    """An unmodified file is updated. Its old copy is removed, because logrotate refuses two for one log."""
     rotation = place.directory / "etc/logrotate.d/corosync"
     text = rotation.read_text()
     earlier = rotation.with_name("aisexec")
@@ -163,7 +163,7 @@ def test_c_programs_find_headers_and_library(place: Place) -> None:
     assert compile_and_run(place.directory, cflags, libs) == expected
 
 
-def test_what_was_changed_stays(place: Place) -> None:
+def test_modified_files_survive_reinstall_and_uninstall(place: Place) -> None:
     options = place.directory / "etc/default/aisexec"
     options.write_text('AISEXEC_OPTIONS="-p"\n')
     rotation = place.directory / "etc/logrotate.d/corosync"

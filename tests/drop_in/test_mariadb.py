@@ -1,4 +1,4 @@
-"""MariaDB by its agents, on nodes that lose power: one primary with replicas, and Galera with several."""
+"""Tests MariaDB replication and Galera through their resource agents, on nodes that lose power."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tools.lab import command
 
 AGENTS = Path("/usr/lib/ocf/resource.d/heartbeat")
 PROVIDER = Path("/usr/lib/galera/libgalera_smm.so")
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 pytestmark = [
     pytest.mark.skipif(shutil.which("mariadbd-safe") is None, reason="needs the package mariadb-server"),
@@ -88,7 +88,7 @@ mount --bind HOSTS /etc/hosts && exec unshare --uts sh -c 'hostname NAME && exec
 
 
 class Database:
-    """Nodes with a disk, a socket and a name of their own."""
+    """A three-node cluster in which each node has its own disk, socket and host name."""
 
     def __init__(self, directory: Path, service: str, settings: str) -> None:
         self.cluster = Cluster("aaa", directory / "cluster", Settings(totem={"token": 1000}))
@@ -110,7 +110,7 @@ class Database:
 
     @staticmethod
     def _first(directory: Path) -> Path:
-        """A disk with a table, that all begin with."""
+        """Create the initial disk, with one table, that is copied to all nodes."""
         disk = directory / "first"
         disk.mkdir()
         shutil.chown(disk, "mysql")
@@ -121,7 +121,7 @@ class Database:
         words = ["mariadbd", "--no-defaults", "--user=mysql", "--skip-networking", *files]
         with (disk / "log").open("w") as log, subprocess.Popen(words, stderr=log) as server:
             try:
-                wait_until((disk / "socket").exists, PATIENCE, (disk / "log").read_text)
+                wait_until((disk / "socket").exists, TIMEOUT, (disk / "log").read_text)
                 command("mariadb", "--no-defaults", socket, stdin=FIRST)
             finally:
                 server.terminate()
@@ -134,13 +134,13 @@ class Database:
 
     @staticmethod
     def ask(node: Node, statement: str) -> str | None:
-        """None: it does not answer."""
+        """Run a statement on the node and return its output, or None if it fails."""
         words = ["mariadb", "-h", "127.0.0.1", "-u", "root", "--connect-timeout=2", "-N", "-e", statement]
-        done = subprocess.run(node.host.enter(words), capture_output=True, text=True, timeout=PATIENCE)
+        done = subprocess.run(node.host.enter(words), capture_output=True, text=True, timeout=TIMEOUT)
         return done.stdout.strip() if done.returncode == 0 else None
 
     def logs(self) -> str:
-        """What explains a failure."""
+        """Return the ends of the daemon and database logs, for failure messages."""
         found = []
         for node in self.cluster.nodes.values():
             log = node.directory / "disk" / "log"
@@ -149,18 +149,18 @@ class Database:
         return "\n".join(found)
 
     def wait(self, *nodes: Node, numbers: str) -> None:
-        """Until each has these."""
+        """Wait until the table holds these numbers on each node."""
         asked = "select group_concat(n order by n) from d.t"
-        wait_until(lambda: all(self.ask(node, asked) == numbers for node in nodes), PATIENCE, self.logs)
+        wait_until(lambda: all(self.ask(node, asked) == numbers for node in nodes), TIMEOUT, self.logs)
 
     def start_again(self, node: Node) -> None:
-        """Its power is back."""
+        """Start a node after a power failure."""
         self.cluster.network.plug_in(node.nodeid)
         node.start()
 
 
 def filled(text: str, words: dict[str, str]) -> str:
-    """With what they stand for."""
+    """Return the text with its placeholders replaced."""
     for word, value in words.items():
         text = text.replace(word, value)
     return text
@@ -168,7 +168,7 @@ def filled(text: str, words: dict[str, str]) -> str:
 
 @pytest.fixture
 def directory() -> Iterator[Path]:
-    """That user mysql can reach."""
+    """Provide a directory that the user mysql can access."""
     need("aaa")
     path = Path("/tmp") / f"aisexec-mariadb-{os.getpid()}"
     path.mkdir(mode=0o755)
@@ -181,7 +181,7 @@ def test_galera_has_several_primaries(directory: Path) -> None:
     database = Database(directory, GALERA, OF_GALERA)
 
     def is_whole() -> bool:
-        """Each node has all the others, and takes statements."""
+        """Return true if every node sees the whole Galera cluster and accepts statements."""
         asked = "show status where variable_name in ('wsrep_cluster_size', 'wsrep_ready')"
         wanted = ["wsrep_cluster_size", "3", "wsrep_ready", "ON"]
         return all((database.ask(node, asked) or "").split() == wanted for node in nodes)
@@ -189,18 +189,18 @@ def test_galera_has_several_primaries(directory: Path) -> None:
     with database.cluster as cluster:
         nodes = first, second, third = list(cluster.nodes.values())
         cluster.start()
-        wait_until(is_whole, PATIENCE, database.logs)
+        wait_until(is_whole, TIMEOUT, database.logs)
         assert database.ask(second, "insert into d.t values (1)") is not None
         lose_power(cluster, third)
-        wait_until(lambda: database.ask(first, "insert into d.t values (2)") == "", PATIENCE, database.logs)
+        wait_until(lambda: database.ask(first, "insert into d.t values (2)") == "", TIMEOUT, database.logs)
         database.start_again(third)
-        wait_until(is_whole, PATIENCE, database.logs)
+        wait_until(is_whole, TIMEOUT, database.logs)
         database.wait(*nodes, numbers="1,2")
         for node in nodes:
             lose_power(cluster, node)
         for node in nodes:
             database.start_again(node)
-        wait_until(is_whole, PATIENCE, database.logs)
+        wait_until(is_whole, TIMEOUT, database.logs)
         database.wait(*nodes, numbers="1,2")
 
 
@@ -208,21 +208,21 @@ def test_a_replica_becomes_the_primary(directory: Path) -> None:
     database = Database(directory, REPLICAS, OF_REPLICAS)
 
     def primary(*nodes: Node) -> Node | None:
-        """The one that is promoted: a replica can be written to for a moment while it starts."""
+        """Return the promoted node. read_only alone is not enough: a starting replica is briefly writable."""
         asked = "select @@read_only, @@rpl_semi_sync_master_wait_no_slave"
         return next((node for node in nodes if database.ask(node, asked) == "0\t1"), None)
 
     with database.cluster as cluster:
         nodes = list(cluster.nodes.values())
         cluster.start()
-        wait_until(lambda: primary(*nodes), PATIENCE, database.logs)
+        wait_until(lambda: primary(*nodes), TIMEOUT, database.logs)
         first = primary(*nodes)
         assert first is not None
         assert database.ask(first, "insert into d.t values (1)") is not None
         database.wait(*nodes, numbers="1")
         lose_power(cluster, first)
         others = [node for node in nodes if node is not first]
-        wait_until(lambda: primary(*others), PATIENCE, database.logs)
+        wait_until(lambda: primary(*others), TIMEOUT, database.logs)
         second = primary(*others)
         assert second is not None
         assert database.ask(second, "insert into d.t values (2)") is not None

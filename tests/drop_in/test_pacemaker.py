@@ -1,4 +1,4 @@
-"""Pacemaker 2.1 on aisexec: nodes are seen, a group of resources is placed, moved and held back."""
+"""Checks that Pacemaker 2.1 on aisexec sees the nodes, and starts, moves and stops a resource group."""
 
 from __future__ import annotations
 
@@ -10,25 +10,25 @@ import pytest
 
 from tests.drop_in.cluster import DropInCluster
 from tests.drop_in.needs import missing
-from tests.drop_in.pacemaker import GROUP, PATIENCE, Pacemaker
+from tests.drop_in.pacemaker import GROUP, TIMEOUT, Pacemaker
 from tests.harness.config_file import Settings, encryption
 
 TWO = os.environ.get("AISEXEC_PACEMAKER_TWO", "ss aa as").split()
 THREE = os.environ.get("AISEXEC_PACEMAKER_THREE", "sss aaa aas").split()
-"""Kinds of nodes (s stock corosync, a aisexec): stock alone shows that the test itself is right."""
+"""The kinds of nodes (s: corosync, a: aisexec). The corosync-only mixes validate the tests themselves."""
 
 
-def check_complaints(cluster: DropInCluster) -> None:
-    """No executive of ours logged an error."""
-    assert {node: node.complaints() for node in cluster.nodes.values() if node.complaints()} == {}
+def check_no_errors(cluster: DropInCluster) -> None:
+    """Assert that no aisexec daemon logged an error."""
+    assert {node: node.logged_errors() for node in cluster.nodes.values() if node.logged_errors()} == {}
 
 
 @pytest.fixture
 def pacemaker(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Pacemaker]:
-    """Pacemaker on all nodes of a cluster of the kinds of `request.param`, started."""
+    """Provide a cluster of the kinds in `request.param`, with Pacemaker started on all nodes."""
     mix: str = request.param
-    if lacking := missing("pacemaker", mix):
-        pytest.skip(lacking)
+    if reason := missing("pacemaker", mix):
+        pytest.skip(reason)
     two: dict[str, object] = {"two_node": 1} if len(mix) == 2 else {}
     with DropInCluster(mix, tmp_path, Settings(quorum=two)) as cluster:
         cluster.start()
@@ -37,16 +37,16 @@ def pacemaker(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Pacema
         for nodeid in cluster.nodes:
             pacemaker.start(nodeid)
         yield pacemaker
-        check_complaints(cluster)
+        check_no_errors(cluster)
 
 
 def home_of(pacemaker: Pacemaker, name: str) -> int:
-    """Node id of a node's name."""
+    """Return the id of the node with this name."""
     return next(nodeid for nodeid, node in pacemaker.cluster.nodes.items() if node.name == name)
 
 
 def really_running(pacemaker: Pacemaker) -> dict[int, set[str]]:
-    """Resources by the node they run on, by what their agents (Dummy) keep there."""
+    """Return the resources that run on each node, according to the Dummy agent's state files."""
     return {
         nodeid: {path.stem.removeprefix("Dummy-") for path in node.machine.path("run").rglob("Dummy-*.state")}
         for nodeid, node in pacemaker.cluster.nodes.items()
@@ -55,7 +55,7 @@ def really_running(pacemaker: Pacemaker) -> dict[int, set[str]]:
 
 
 def check_really_running(pacemaker: Pacemaker, home: int) -> None:
-    """The whole group runs on `home` (0: nowhere), and nothing of it elsewhere."""
+    """Assert that the whole group runs on `home` (0: on no node) and nothing runs elsewhere."""
     found = really_running(pacemaker)
     assert found == {nodeid: set(GROUP) if nodeid == home else set() for nodeid in found}
 
@@ -67,18 +67,18 @@ def test_two_nodes(pacemaker: Pacemaker) -> None:
     check_really_running(pacemaker, home)
     other = 3 - home
 
-    # The machine is gone, without a word.
+    # The active machine loses power.
     cluster[home].machine.cut_power()
     assert home_of(pacemaker, pacemaker.wait([other]).home) == other
     check_really_running(pacemaker, other)
 
-    # It comes back, and takes nothing away.
+    # It rejoins, and the group does not fail back.
     cluster[home].start()
     cluster.wait_together([1, 2])
     pacemaker.start(home)
     assert home_of(pacemaker, pacemaker.wait([1, 2]).home) == other
 
-    # Stopped in order, first Pacemaker, then the executive: the other way round Pacemaker refuses.
+    # Stop Pacemaker first, because it vetoes a shutdown of the daemon.
     shut_down = ["corosync-cfgtool", "-H"]
     assert "Could not shutdown (error = 10)" in cluster[other].machine.run(shut_down)
     assert pacemaker.stop(other) == 0
@@ -99,7 +99,7 @@ def test_three_nodes(pacemaker: Pacemaker) -> None:
     second = home_of(pacemaker, pacemaker.wait(left).home)
     check_really_running(pacemaker, second)
 
-    # One of three is not quorate: it must stop what it runs, and may not start what the others ran.
+    # One node of three is inquorate, so it must stop its resources and start no others.
     first = next(nodeid for nodeid in left if nodeid != second)
     cluster[first].machine.cut_power()
     pacemaker.wait([second], running=False, quorate=False)
@@ -114,20 +114,20 @@ def test_three_nodes(pacemaker: Pacemaker) -> None:
 
 
 @pytest.mark.parametrize("pacemaker", TWO, indirect=True)
-def test_executive_is_killed(pacemaker: Pacemaker) -> None:
+def test_daemon_is_killed(pacemaker: Pacemaker) -> None:
     cluster = pacemaker.cluster
     home = home_of(pacemaker, pacemaker.wait([1, 2]).home)
     other = 3 - home
     cluster[home].kill()
     assert home_of(pacemaker, pacemaker.wait([other]).home) == other
 
-    # Pacemaker's first daemon tries to connect again, and starts the others anew.
+    # pacemakerd reconnects and restarts its subdaemons.
     cluster[home].start()
     cluster.wait_together([1, 2])
-    # What it left running there is found; what then runs twice is stopped and started once.
+    # Pacemaker finds the resources that kept running there, and recovers them to a single copy.
     cluster.wait_for(
         lambda: sorted(map(len, really_running(pacemaker).values())) == [0, len(GROUP)],
-        PATIENCE,
+        TIMEOUT,
         "the group runs once",
     )
     check_really_running(pacemaker, home_of(pacemaker, pacemaker.wait([1, 2]).home))
@@ -149,8 +149,8 @@ def test_partition(pacemaker: Pacemaker) -> None:
 
 @pytest.mark.parametrize("mix", THREE)
 def test_node_is_added(mix: str, tmp_path: Path) -> None:
-    if lacking := missing("pacemaker", mix):
-        pytest.skip(lacking)
+    if reason := missing("pacemaker", mix):
+        pytest.skip(reason)
     with DropInCluster(mix, tmp_path) as cluster:
         cluster.configure([1, 2])
         cluster.start([1, 2])
@@ -160,7 +160,7 @@ def test_node_is_added(mix: str, tmp_path: Path) -> None:
             pacemaker.start(nodeid)
         home = home_of(pacemaker, pacemaker.wait([1, 2]).home)
 
-        # The third of three in the new file: the others take it in while they run.
+        # Add node 3 to the running cluster by a reload.
         cluster.configure([1, 2, 3])
         cluster[1].machine.run(["corosync-cfgtool", "-R"])
         cluster[3].start()
@@ -170,14 +170,14 @@ def test_node_is_added(mix: str, tmp_path: Path) -> None:
 
         cluster[home].machine.cut_power()
         pacemaker.wait({1, 2, 3} - {home})
-        check_complaints(cluster)
+        check_no_errors(cluster)
 
 
 @pytest.mark.parametrize(("mix", "transport"), [("ss", "udpu"), ("sss", "knet")])
 def test_nodes_are_replaced_one_by_one(mix: str, transport: str, tmp_path: Path) -> None:
-    """From stock to ours and back, on what is in /var/lib and /etc, while the cluster goes on."""
-    if lacking := missing("pacemaker", "sa"):
-        pytest.skip(lacking)
+    """The running cluster migrates from corosync to aisexec and back, with the same /var/lib and /etc."""
+    if reason := missing("pacemaker", "sa"):
+        pytest.skip(reason)
     settings = Settings(transport=transport)
     if transport == "knet":
         settings.links = 2
@@ -196,7 +196,7 @@ def test_nodes_are_replaced_one_by_one(mix: str, transport: str, tmp_path: Path)
             for nodeid in everybody:
                 assert pacemaker.stop(nodeid) == 0
                 assert cluster[nodeid].stop() == 0
-                # In order: the others did not stop anything for want of quorum.
+                # After a clean stop, the other nodes keep quorum and their resources.
                 now = home_of(pacemaker, pacemaker.wait(set(everybody) - {nodeid}).home)
                 assert home in (now, nodeid)
                 cluster[nodeid].kind = kind
@@ -206,4 +206,4 @@ def test_nodes_are_replaced_one_by_one(mix: str, transport: str, tmp_path: Path)
                 home = home_of(pacemaker, pacemaker.wait(everybody).home)
                 assert home == now
             if kind == "a":
-                check_complaints(cluster)
+                check_no_errors(cluster)

@@ -1,4 +1,4 @@
-"""The Debian package: what is in it, that it takes corosync's place, and that what it installs works."""
+"""Checks the Debian package's contents, and that it replaces corosync and runs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.drop_in.deb import package_for, this_release
 from tests.harness import needs
 
 pytestmark = pytest.mark.timeout(1200)
-"""Building counts."""
+"""The timeout includes building the package."""
 
 ROOT = Path(__file__).resolve().parents[2]
 CONFIGURATION = """\
@@ -41,7 +41,7 @@ logging {
 }
 """
 
-# As systemd does it: the unit's command with NOTIFY_SOCKET, until it says that it is ready.
+# Runs the unit's command as systemd does, and waits for READY=1 on NOTIFY_SOCKET.
 SERVICE = """\
 import os, shlex, socket, subprocess, sys
 unit = open(sys.argv[1]).read()
@@ -66,13 +66,13 @@ print("ended")
 
 @pytest.fixture(scope="module")
 def package() -> Path:
-    """For this machine's release of Debian."""
+    """Return the package for this machine's Debian release."""
     return package_for(this_release())
 
 
 @pytest.fixture
 def work(tmp_path: Path) -> Path:
-    """Where the copy of the root is mounted, in its own namespace only."""
+    """Return the mount point for the overlay root, which is mounted in a private namespace."""
     if os.geteuid() != 0:
         pytest.skip(needs.missing("a"))
     path = tmp_path / "root"
@@ -81,14 +81,14 @@ def work(tmp_path: Path) -> Path:
 
 
 def show(package: Path, option: str) -> str:
-    """What dpkg-deb says."""
+    """Return the output of dpkg-deb with this option."""
     return subprocess.run(
         ["dpkg-deb", option, str(package)], capture_output=True, text=True, check=True
     ).stdout
 
 
 def scripts() -> set[str]:
-    """The commands that setup.cfg promises."""
+    """Return the commands that setup.cfg declares."""
     setup = configparser.ConfigParser()
     setup.read(ROOT / "setup.cfg")
     listed = setup["options.entry_points"]["console_scripts"].strip().splitlines()
@@ -125,19 +125,19 @@ def test_content(package: Path) -> None:
         "/var/log/corosync/",
     }
     assert wanted <= set(files)
-    assert "/etc/corosync/corosync.conf" not in files, "a node is in no cluster until somebody says so"
+    assert "/etc/corosync/corosync.conf" not in files, "the package must not configure a cluster"
     compiled = {path.stem for top in ("aisexec", "ipc") for path in (ROOT / top).rglob("_*.pyx")}
     shipped = {Path(name).name.split(".")[0] for name in files if name.endswith(".so")}
     assert compiled <= shipped
     assert not [name for name in files if name.endswith((".pyx", ".pxd")) and "ipc/" in name]
-    # Else every start compiles anew, and root's next one may take what an earlier version has left.
+    # Without shipped bytecode, every start compiles, and root may load stale files after an upgrade.
     modules = [name for name in files if name.startswith("/usr/lib/aisexec/lib/") and name.endswith(".py")]
     folder, name = modules[0].rsplit("/", 1)
     assert any(other.startswith(f"{folder}/__pycache__/{name[:-3]}.cpython-") for other in files)
     assert sum(name.endswith(".pyc") for name in files) >= len(modules)
 
 
-def test_nothing_leads_back_to_this_machine(package: Path, tmp_path: Path) -> None:
+def test_package_contains_no_build_paths(package: Path, tmp_path: Path) -> None:
     subprocess.run(["dpkg-deb", "-x", str(package), str(tmp_path)], check=True, timeout=60)
     found = subprocess.run(
         ["grep", "-rlF", "-e", str(ROOT), "-e", "debian/aisexec/usr", str(tmp_path)],

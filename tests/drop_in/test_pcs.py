@@ -1,4 +1,4 @@
-"""pcs: its files are taken as they are, and it drives a cluster from its first day to its last."""
+"""Checks that aisexec accepts the files that pcs writes, and that pcs can manage its clusters."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.harness import config_file
 pytestmark = pytest.mark.timeout(600)
 
 MIXES = os.environ.get("AISEXEC_PCS", "aaa").split()
-"""Kinds of nodes (s stock corosync, a aisexec); `sss` shows that the test itself is right."""
+"""The kinds of nodes (s: corosync, a: aisexec). `sss` validates the tests themselves."""
 
 NAMES = "node1 node2 node3"
 ONE_LINK = "node1 addr=10.77.0.1 node2 addr=10.77.0.2"
@@ -41,22 +41,21 @@ SETUPS = (
     f"{ONE_LINK} transport udp link mcastaddr=239.1.2.3 mcastport=5600 ttl=3",
     f"{ONE_LINK} transport udp link broadcast=1",
 )
-"""What is said behind `pcs cluster setup NAME`: each option that it knows."""
+"""Arguments for `pcs cluster setup NAME`. Together they cover all its options."""
 
 
 @pytest.fixture
 def servers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Servers]:
-    """Machines of the kinds of `request.param` with two networks, not switched on."""
+    """Provide machines of the kinds in `request.param` with two networks, not yet booted."""
     mix: str = request.param
-    if lacking := missing("pcs", mix):
-        pytest.skip(lacking)
+    if reason := missing("pcs", mix):
+        pytest.skip(reason)
     with Servers(mix, tmp_path, links=2) as servers:
         yield servers
 
 
 @pytest.mark.parametrize("servers", ["as"], indirect=True)
-def test_its_files_are_taken(servers: Servers, tmp_path: Path) -> None:
-    """Every file that it can make passes the check of both, ours and stock's."""
+def test_files_written_by_pcs_pass_the_check_of_both_daemons(servers: Servers, tmp_path: Path) -> None:
     servers.start()
     key = config_file.encryption(tmp_path)["keyfile"]
     file = "/etc/corosync/corosync.conf"
@@ -68,7 +67,7 @@ def test_its_files_are_taken(servers: Servers, tmp_path: Path) -> None:
 
 
 def set_up(servers: Servers) -> None:
-    """From nothing to a cluster with a resource."""
+    """Create a cluster with one resource through pcs."""
     servers.start("pcsd")
     first, _, third = servers
     first.do(f"pcs host auth {NAMES} -u hacluster -p {PASSWORD}")
@@ -82,14 +81,14 @@ def set_up(servers: Servers) -> None:
     first.wait_output("pcs status", r"database.*Started node")
 
 
-def check_complaints(servers: Servers) -> None:
-    """No executive of ours logged an error."""
-    assert {machine: found for machine in servers if (found := machine.complaints())} == {}
+def check_no_errors(servers: Servers) -> None:
+    """Assert that no aisexec daemon logged an error."""
+    assert {machine: found for machine in servers if (found := machine.logged_errors())} == {}
 
 
 @pytest.mark.parametrize("servers", MIXES, indirect=True)
 def test_links_timers_and_key_change(servers: Servers) -> None:
-    """All while the ring stays as it is."""
+    """None of these changes may change the ring."""
     set_up(servers)
     first, second, third = servers
     ring = first.wait_output("corosync-quorumtool -s", r"^Ring ID:").partition("Ring ID:")[2].split()[0]
@@ -103,15 +102,15 @@ def test_links_timers_and_key_change(servers: Servers) -> None:
     third.wait_output("corosync-cfgtool -s", r"(?s)\A(?!.*LINK ID 0).*LINK ID 1")
     assert ring in first.do("corosync-quorumtool -s").split()
 
-    # What is left is enough to start from.
+    # The cluster can start with only the remaining link.
     first.do("pcs cluster stop --all")
     first.do("pcs cluster start --all")
     third.wait_online(NAMES.split())
-    check_complaints(servers)
+    check_no_errors(servers)
 
 
 @pytest.mark.parametrize("servers", MIXES, indirect=True)
-def test_nodes_go_and_come_until_all_is_destroyed(servers: Servers) -> None:
+def test_nodes_are_removed_and_added_and_the_cluster_destroyed(servers: Servers) -> None:
     set_up(servers)
     first, second, third = servers
     first.do("pcs cluster stop node3")
@@ -126,13 +125,13 @@ def test_nodes_go_and_come_until_all_is_destroyed(servers: Servers) -> None:
     first.do("pcs cluster stop --all")
     first.do("pcs quorum update wait_for_all=1")
     first.do("pcs cluster start node1 node2")
-    # With this pcs 0.11 prints no status: it takes the tool's exit status 2 for an error.
+    # pcs 0.11 prints no status here, because it treats the tool's exit status 2 as an error.
     first.wait_output("corosync-quorumtool -s", r"^Quorate: +No$")
     first.do("pcs quorum unblock --force")
     first.wait_output("pcs quorum status", r"^Quorate: +Yes$")
-    check_complaints(servers)
+    check_no_errors(servers)
 
-    # killall finds the executive by its name.
+    # killall must find the daemon by its process name.
     second.do("pcs cluster kill")
     second.wait_output("systemctl is-active corosync", "failed")
     first.do("pcs cluster destroy --all")
@@ -144,10 +143,10 @@ def test_nodes_go_and_come_until_all_is_destroyed(servers: Servers) -> None:
 
 
 @pytest.mark.parametrize("servers", MIXES, indirect=True)
-def test_quorum_device_comes_and_goes(servers: Servers) -> None:
-    """The third machine serves votes; the other two take them in while they run, and do without again."""
-    if lacking := missing("qdevice", "s"):
-        pytest.skip(lacking)
+def test_quorum_device_is_added_and_removed(servers: Servers) -> None:
+    """The third machine runs qnetd for the running cluster of the other two."""
+    if reason := missing("qdevice", "s"):
+        pytest.skip(reason)
     servers.start("pcsd")
     first, second, third = servers
     first.do(f"pcs host auth {NAMES} -u hacluster -p {PASSWORD}")
@@ -159,4 +158,4 @@ def test_quorum_device_comes_and_goes(servers: Servers) -> None:
     assert "Connected clients:\t\t2" in third.do("pcs qdevice status net")
     first.do("pcs quorum device remove")
     second.wait_output("corosync-quorumtool -s", r"(?s)^Total votes: +2$.*^Flags: +2Node Quorate")
-    check_complaints(servers)
+    check_no_errors(servers)

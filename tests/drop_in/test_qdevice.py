@@ -1,4 +1,4 @@
-"""corosync-qdevice gives the vote of a corosync-qnetd to a node of ours, as it does to stock's."""
+"""Checks that corosync-qdevice and corosync-qnetd work with aisexec nodes as with corosync nodes."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ from tests.harness.config_file import Settings
 
 MIXES = os.environ.get("AISEXEC_QDEVICE_MIXES", "ss aa as").split()
 THREE = os.environ.get("AISEXEC_QDEVICE_THREE", "sss aaa aas").split()
-"""Kinds of nodes (s stock corosync, a aisexec): stock alone shows that the test itself is right."""
+"""The kinds of nodes (s: corosync, a: aisexec). The corosync-only mixes validate the tests themselves."""
 
 
 @pytest.fixture
 def device(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[QuorumDevice]:
-    """A cluster of the kinds of `request.param` with its device, all started and quorate.
+    """Provide a running, quorate cluster of the kinds in `request.param` with a quorum device.
 
-    The device has the votes that make it worth all nodes but one.
+    The device has one vote fewer than there are nodes.
     """
     mix: str = request.param
     votes = len(mix) - 1
     algorithm = "ffsplit" if votes == 1 else "lms"
-    if lacking := missing("qdevice", mix):
-        pytest.skip(lacking)
+    if reason := missing("qdevice", mix):
+        pytest.skip(reason)
     with DropInCluster(mix, tmp_path, Settings(extra=configuration(algorithm, votes))) as cluster:
         device = QuorumDevice(cluster, tmp_path)
         device.start_server()
@@ -37,7 +37,7 @@ def device(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[QuorumDev
             device.start(nodeid)
         device.wait_votes(dict.fromkeys(cluster.nodes, (len(mix) + votes, True, "A,V,NMW")))
         yield device
-        assert {node: node.complaints() for node in cluster.nodes.values() if node.complaints()} == {}
+        assert {node: node.logged_errors() for node in cluster.nodes.values() if node.logged_errors()} == {}
 
 
 @pytest.mark.parametrize("device", MIXES, indirect=True)
@@ -47,7 +47,7 @@ def test_device_keeps_the_last_node_quorate(device: QuorumDevice, lost: int) -> 
     cluster[lost].machine.cut_power()
     device.wait_votes({left: (2, True, "A,V,NMW")})
 
-    # Without the device, too, the last of three votes decides nothing.
+    # Without the device, one vote of three is not a quorum.
     device.machine.cut_power()
     device.wait_votes({left: (1, False, "A,NV,NMW")})
 
@@ -63,12 +63,12 @@ def test_device_keeps_the_last_node_quorate(device: QuorumDevice, lost: int) -> 
 def test_device_decides_a_partition(device: QuorumDevice) -> None:
     cluster = device.cluster
     cluster.partition({1}, {2})
-    # Both see the device; the algorithm prefers the lower of two equal halves.
+    # Both partitions reach qnetd, which prefers the one with the lowest node id.
     device.wait_votes({1: (2, True, "A,V,NMW"), 2: (1, False, "A,NV,NMW")})
     cluster.heal()
     device.wait_votes(dict.fromkeys((1, 2), (3, True, "A,V,NMW")))
 
-    # Its daemon leaves in order.
+    # Stop qdevice cleanly on node 2.
     assert device.stop(2) == 0
     device.wait_votes({1: (3, True, "A,V,NMW"), 2: (2, True, "NR")})
 

@@ -1,6 +1,6 @@
-"""PostgreSQL with replicas, as docs/operating/postgresql.md has it, and a client that writes all the time.
+"""Tests the PostgreSQL replication setup of docs/operating/postgresql.md under continuous writes.
 
-AISEXEC_FAILOVERS=100 has so many primaries die, one after the other; else it is two.
+AISEXEC_FAILOVERS sets the number of failovers. The default is two.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.test_amf import PATIENCE, VIRTUAL
+from tests.cluster.test_amf import TIMEOUT, VIRTUAL
 from tests.conftest import need
 from tests.drop_in.database import AS_POSTGRES, PROGRAMS, Writer, switch_on
 from tests.harness.cluster import Cluster
@@ -37,7 +37,7 @@ pytestmark = [
 
 
 def examples(nodes: list[str]) -> list[str]:
-    """The files of the page, for this network and these nodes."""
+    """Return the page's code blocks, adapted to the test network and these nodes."""
     found = re.findall(r"(?:^    .*\n|^\n(?=    ))+", PAGE.read_text(), re.M)
     texts = [re.sub("^    ", "", text, flags=re.M).strip() + "\n" for text in found]
     return [
@@ -50,7 +50,7 @@ def examples(nodes: list[str]) -> list[str]:
 
 
 class Replicas:
-    """Nodes with a disk of their own at /srv/pg."""
+    """A cluster in which each node has its own disk at /srv/pg."""
 
     def __init__(self, mix: str, directory: Path, settings: Settings) -> None:
         self.cluster = Cluster(mix, directory / "cluster", settings)
@@ -82,15 +82,15 @@ class Replicas:
 
     @staticmethod
     def _mount(node: Node, disk: Path) -> None:
-        """In its own name space."""
+        """Mount the disk in the daemon's mount namespace when it starts."""
         ours = node.command()
         script = f'mount -t tmpfs none /srv && mkdir /srv/pg && mount --bind {disk} /srv/pg && exec "$@"'
         node.command = lambda: ["sh", "-c", script, "sh", *ours]  # type: ignore[method-assign]
 
     def can_take_over(self) -> bool:
-        """A replica has all that the primary has promised, and the cluster knows it."""
+        """Return true if the status shows a standby that is synchronised with the primary."""
         node = next(iter(self.cluster.nodes.values()))
-        shown, _ = node.popen([sys.executable, "-m", "tools.amf.command"]).communicate(timeout=PATIENCE)
+        shown, _ = node.popen([sys.executable, "-m", "tools.amf.command"]).communicate(timeout=TIMEOUT)
         standbys = [line for line in shown.splitlines() if "standby" in line and "to be" not in line]
         return any("cannot take over" not in line for line in standbys)
 
@@ -101,7 +101,7 @@ class Replicas:
 
 @pytest.fixture
 def directory() -> Iterator[Path]:
-    """That user postgres can reach."""
+    """Provide a directory that the user postgres can access."""
     path = Path("/tmp") / f"aisexec-replica-{os.getpid()}"
     path.mkdir(mode=0o755)
     yield path
@@ -112,33 +112,33 @@ def directory() -> Iterator[Path]:
 def test_the_newest_replica_takes_over_and_nothing_is_lost(directory: Path, mix: str) -> None:
     need(mix)
     two = {"quorum": {"two_node": 1}, "extra": Fence(directory).section} if mix == "aa" else {}
-    scene = Replicas(mix, directory, Settings(totem={"token": 1000}, **two))
-    with scene.cluster as cluster:
+    env = Replicas(mix, directory, Settings(totem={"token": 1000}, **two))
+    with env.cluster as cluster:
         writer = Writer(cluster.network.add_host(9))
         cluster.start()
 
         def wait_served() -> None:
-            wait_until(writer.write, 2 * PATIENCE, lambda: f"the database answers\n{scene.logs()}")
+            wait_until(writer.write, 2 * TIMEOUT, lambda: f"the database answers\n{env.logs()}")
 
-        wait_until(lambda: writer.ask("create table numbers (n int)") is not None, 2 * PATIENCE, scene.logs)
-        silences = []
+        wait_until(lambda: writer.ask("create table numbers (n int)") is not None, 2 * TIMEOUT, env.logs)
+        outages = []
         for _ in range(FAILOVERS):
-            wait_until(lambda: scene.can_take_over(), 2 * PATIENCE, scene.logs)
+            wait_until(lambda: env.can_take_over(), 2 * TIMEOUT, env.logs)
             for _ in range(5):
                 wait_served()
-            writer.silence = 0.0
+            writer.outage = 0.0
             primary = primary_of(cluster)
             lose_power(cluster, primary)
             wait_served()
-            silences.append(writer.silence)
+            outages.append(writer.outage)
             switch_on(cluster, primary)
             cluster.wait_formed()
-        print("seconds without the database:", *(f"{each:.1f}" for each in silences), file=sys.stderr)
+        print("seconds without the database:", *(f"{each:.1f}" for each in outages), file=sys.stderr)
         found = writer.ask("select n from numbers")
         assert found is not None
-        assert set(writer.promised) <= set(map(int, found.split())), scene.logs()
+        assert set(writer.acknowledged) <= set(map(int, found.split())), env.logs()
 
 
 def primary_of(cluster: Cluster) -> Node:
-    """Who has the address."""
+    """Return the node that has the virtual IP."""
     return next(node for node in cluster.nodes.values() if VIRTUAL in node.host.ip("address"))

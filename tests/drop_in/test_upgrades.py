@@ -1,6 +1,6 @@
-"""Three nodes are upgraded by packages as docs/operating/upgrading.md has it, and go back again.
+"""Tests the rolling upgrade and downgrade of docs/operating/upgrading.md with Debian packages.
 
-Somebody asks a service all the time meanwhile, and Pacemaker has a resource that must not notice.
+A client polls a service throughout, and a Pacemaker resource must keep running.
 """
 
 from __future__ import annotations
@@ -20,20 +20,14 @@ from tests.drop_in.readers import NUMBERS, SUBNET, Page, Site, file_name
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.timeout(6000)
-"""Building counts."""
+"""The timeout includes building the packages."""
 
 NAMES = ("alpha", "beta", "gamma")
 THREE = "Nodes:            3"
-PATIENCE = 120.0
+TIMEOUT = 120.0
 
-FROM = {
-    "8f0331b": "0.1.0, before it had services",
-    "d3b7395": "0.1.0, whose executive ends its services with itself",
-    "80014f2": "1.0.0",
-}
-"""Commits that users have packages of, and what they are."""
-
-WITHOUT_KNET = ("8f0331b",)
+FROM = {"1fd51e7": "1.3.4"}
+"""The commit and version of each release from which a rolling upgrade is supported."""
 
 NODE = """
     node {{
@@ -65,7 +59,7 @@ service clock {{
 }}
 """
 
-# Whoever asks gets the process id.
+# Answers each datagram with its process id.
 CLOCK = f"""\
 import os, socket
 sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -76,7 +70,7 @@ while True:
     sock.sendto(str(os.getpid()).encode(), user)
 """
 
-# Twenty questions a second; notes for how long nobody has answered, if that was half a second or more.
+# Sends twenty requests per second, and prints each outage of more than half a second.
 USER = f"""\
 import socket, time
 sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -102,7 +96,7 @@ STATE = "cat /run/Dummy-kept.state"
 
 
 class User:
-    """Asks the service from another machine."""
+    """Polls the service from another host."""
 
     def __init__(self, site: Site) -> None:
         host = site.network.add_host(50)
@@ -111,13 +105,13 @@ class User:
         )
 
     def end(self) -> list[float]:
-        """For how many seconds nobody has answered, each time."""
+        """Stop polling and return the duration of each outage, in seconds."""
         self._program.terminate()
-        return [float(line) for line in self._program.communicate(timeout=PATIENCE)[0].splitlines()]
+        return [float(line) for line in self._program.communicate(timeout=TIMEOUT)[0].splitlines()]
 
 
 def install_old(site: Site, package: Path, configuration: str) -> None:
-    """As the cluster was before."""
+    """Install and start the old release on all machines."""
     for machine in site.machines.values():
         machine.run("systemctl stop pacemaker corosync; mkdir -p /root/old")
         shutil.copy(package, machine.path(f"/root/old/{file_name(package)}"))
@@ -125,20 +119,20 @@ def install_old(site: Site, package: Path, configuration: str) -> None:
         machine.path("/etc/corosync/authkey").write_bytes(bytes(range(128)))
         machine.path("/root/clock.py").write_text(CLOCK)
         machine.run("chmod 0400 /etc/corosync/authkey")
-        machine.run("apt-get install --yes /root/old/aisexec_*.deb", PATIENCE)
+        machine.run("apt-get install --yes /root/old/aisexec_*.deb", TIMEOUT)
         machine.run("rm -rf /var/lib/pacemaker/cib/*")
     for machine in site.machines.values():
-        machine.run("systemctl restart corosync; systemctl start pacemaker", PATIENCE)
+        machine.run("systemctl restart corosync; systemctl start pacemaker", TIMEOUT)
 
 
 def see(machine: DebianMachine, script: str, text: str) -> None:
-    """Until a command says it."""
+    """Wait until the script's output contains the text."""
 
     def explain() -> str:
-        log = machine.call("crm_mon -1; systemctl --failed; journalctl -n 50 --no-pager", PATIENCE)[1]
+        log = machine.call("crm_mon -1; systemctl --failed; journalctl -n 50 --no-pager", TIMEOUT)[1]
         return f"{script} on {machine} does not say {text!r}:\n{machine.call(script)[1]}\n{log}"
 
-    wait_until(lambda: text in machine.call(script, PATIENCE)[1], PATIENCE, explain, poll=0.5)
+    wait_until(lambda: text in machine.call(script, TIMEOUT)[1], TIMEOUT, explain, poll=0.5)
 
 
 def wait_whole(site: Site) -> None:
@@ -148,24 +142,20 @@ def wait_whole(site: Site) -> None:
 
 
 class Old:
-    """A cluster that runs the package of a commit, with a service, if it knows them, and one of Pacemaker."""
+    """A cluster that runs an earlier release, with one service and one Pacemaker resource."""
 
     def __init__(self, commit: str, site: Site) -> None:
         self.commit = commit
         self.site = site
-        self.ends_services = commit in ("8f0331b", "d3b7395")
-        transport = "udpu" if commit in WITHOUT_KNET else "knet"
-        configuration = CONFIGURATION.replace("transport: knet", f"transport: {transport}")
-        install_old(site, released_package(commit), configuration)
+        install_old(site, released_package(commit), CONFIGURATION)
         wait_whole(site)
         self.home = self._create_resource()
-        if commit != "8f0331b":
-            self._create_service()
+        self._create_service()
 
     def _create_resource(self) -> str:
-        """The node that it runs on."""
+        """Create the Pacemaker resource and return the node that runs it."""
         alpha = self.site.machines["alpha"]
-        alpha.run(f"pcs property set stonith-enabled=false; {RESOURCE}", PATIENCE)
+        alpha.run(f"pcs property set stonith-enabled=false; {RESOURCE}", TIMEOUT)
         see(alpha, STARTED, "is running on")
         home = alpha.run(STARTED).split()[-1]
         self.site.machines[home].run("touch -d 2020-01-01 /run/Dummy-kept.state")
@@ -178,15 +168,15 @@ class Old:
         see(self.site.machines["alpha"], "aisexec-amf", "active")
 
     def check_resource(self) -> None:
-        """Pacemaker has neither moved it nor started it again."""
+        """Assert that Pacemaker has neither moved nor restarted the resource."""
         assert self.site.machines["alpha"].run(STARTED).split()[-1] == self.home
         assert self.site.machines[self.home].run("stat --format=%y /run/Dummy-kept.state").startswith("2020")
 
 
 @pytest.fixture(scope="module", params=FROM)
 def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Old]:
-    if lacking := debian.missing():
-        pytest.skip(lacking)
+    if reason := debian.missing():
+        pytest.skip(reason)
     release = this_release()
     if release not in debian.RELEASES:
         pytest.skip(f"needs Debian {' or '.join(debian.RELEASES)}")
@@ -198,15 +188,8 @@ def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
         site.close()
 
 
-def runs_here(machine: DebianMachine) -> bool:
-    return machine.call("pgrep -f [c]lock.py")[0] == 0
-
-
-def replace(page: Page, name: str, install: str, *, ends_services: bool) -> None:
-    """The steps of the page on one node."""
-    machine = page.site.machines[name]
-    if ends_services and runs_here(machine):
-        page.type_with("aisexec-amf move SERVICE", name, {"SERVICE": "clock"})
+def replace(page: Page, name: str, install: str) -> None:
+    """Carry out the page's steps on one node."""
     page.type("pcs property set maintenance-mode=true", name)
     page.type(install, name, keys="y\n")
     page.type("aisexec -t", name)
@@ -215,25 +198,23 @@ def replace(page: Page, name: str, install: str, *, ends_services: bool) -> None
     page.type("pcs property set maintenance-mode=false", name)
 
 
-def test_nobody_notices(old: Old) -> None:
+def test_rolling_upgrade_causes_no_outage(old: Old) -> None:
     page = Page("upgrading", old.site)
     user = User(old.site)
     for name in NAMES:
         page.type("aisexec -v", name)
         page.type("apt-get install --download-only", name, keys="y\n")
-        replace(page, name, "apt-get install ./aisexec", ends_services=old.ends_services)
+        replace(page, name, "apt-get install ./aisexec")
         page.type("corosync-cmapctl runtime.aisexec.version", name)
     page.end()
     old.check_resource()
-    gaps = user.end()
-    print(f"from {FROM[old.commit]}: nobody answered for {gaps or 'no'} seconds")
-    assert len(gaps) <= (len(NAMES) if old.ends_services else 0)
+    assert user.end() == []
 
 
-def test_and_back(old: Old) -> None:
+def test_rolling_downgrade_keeps_the_resource_running(old: Old) -> None:
     page = Page("upgrading", old.site)
     for name in NAMES:
-        old.site.machines[name].run("cp /root/old/aisexec_*.deb /root/aisexec_0.1.0_amd64.deb")
-        replace(page, name, "apt-get install --allow-downgrades", ends_services=old.ends_services)
-        assert FROM[old.commit][:5] in page.type("aisexec -v", name)
+        old.site.machines[name].run("cp /root/old/aisexec_*.deb /root/aisexec_1.3.4_amd64.deb")
+        replace(page, name, "apt-get install --allow-downgrades")
+        assert FROM[old.commit] in page.type("aisexec -v", name)
     old.check_resource()

@@ -1,6 +1,6 @@
-"""A wheel for each version of Python, in an environment of its own, used by programs as people write them.
+"""Installs the wheel for each Python version in a fresh environment, and runs programs with it.
 
-The wheels stay in dist/, as those of `make wheels` do.
+The wheels are kept in dist/, like those of `make wheels`.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from tests.drop_in.package_root import clean_environment
 from tests.drop_in.sources import ROOT, is_newer
 
 pytestmark = pytest.mark.timeout(1200)
-"""Building counts."""
+"""The timeout includes the build."""
 
 VERSIONS = ("3.11", "3.12", "3.13", "3.14")
 PYENV = ".pyenv/versions/{version}.*/bin/python{version}"
-"""Below the home directory: where pyenv has those that are not on PATH."""
+"""The path of pyenv's interpreters, relative to the home directory."""
 
 INDEX = {name: value for name, value in os.environ.items() if name.startswith("PIP_")}
-"""How this machine reaches a package index."""
+"""This machine's package index settings."""
 
 CONFIGURATION = """\
 totem {
@@ -43,7 +43,7 @@ logging {
 }
 """
 
-# A module of the program's own, as many projects have one.
+# Many projects have their own module named `ipc`.
 OWN_MODULE = 'ANSWER = "my own ipc"\n'
 PROGRAM = """\
 import ipc
@@ -59,7 +59,7 @@ with cpg.Handle(waiter=GeventWaiter(), retry_for=20.0) as handle:
             break
 """
 
-# $1: configuration; $2: where the commands are; $3: where the program is.
+# $1 is the configuration, $2 the directory of the commands, and $3 that of the program.
 RUN = """\
 ip link set lo up
 mount -t tmpfs none /run
@@ -74,7 +74,7 @@ wait $!
 
 
 def interpreter(version: str) -> str | None:
-    """A Python that runs, wherever it is."""
+    """Return a working interpreter of this version from PATH or pyenv, or None."""
     on_path = shutil.which(f"python{version}")
     found = [*([on_path] if on_path else []), *map(str, Path.home().glob(PYENV.format(version=version)))]
     return next(
@@ -83,7 +83,7 @@ def interpreter(version: str) -> str | None:
 
 
 def run(*command: str | Path, cwd: Path | None = None) -> str:
-    """Its output; AssertionError when it fails."""
+    """Run a command, assert that it succeeds, and return its output."""
     done = subprocess.run(
         [*map(str, command)],
         cwd=cwd,
@@ -98,7 +98,7 @@ def run(*command: str | Path, cwd: Path | None = None) -> str:
 
 
 def wheel_for(version: str, architecture: str) -> Path:
-    """Built by tools/wheel if it is not there, or older than the sources."""
+    """Return the wheel, and build it with tools/wheel if it is missing or older than the sources."""
     tag = f"cp{version.replace('.', '')}"
 
     def found() -> list[Path]:
@@ -115,7 +115,7 @@ def wheel_for(version: str, architecture: str) -> Path:
 
 @pytest.fixture(scope="module", params=VERSIONS)
 def environment(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Where the commands of the installed wheel are."""
+    """Install the wheel in a new environment and return its bin directory."""
     python = interpreter(request.param)
     if python is None:
         pytest.skip(f"needs python{request.param}")
@@ -126,7 +126,7 @@ def environment(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPat
     return place / "bin"
 
 
-def test_programs_with_an_ipc_of_their_own(environment: Path, tmp_path: Path) -> None:
+def test_program_with_its_own_ipc_module_works(environment: Path, tmp_path: Path) -> None:
     if os.geteuid() != 0:
         pytest.skip("needs root, to make network namespaces")
     configuration = tmp_path / "corosync.conf"
@@ -139,11 +139,11 @@ def test_programs_with_an_ipc_of_their_own(environment: Path, tmp_path: Path) ->
     assert "Local node ID 1" in output
 
 
-def test_the_earlier_name_yields_to_others(environment: Path, tmp_path: Path) -> None:
+def test_legacy_ipc_package_yields_to_another_of_that_name(environment: Path, tmp_path: Path) -> None:
     python = environment / "python"
     earlier = "from ipc.waiting import GeventWaiter, ThreadWaiter; print(GeventWaiter.__module__)"
     assert run(python, "-c", earlier, cwd=tmp_path) == "aisexec_ipc.waiting\n"
-    # Installed later on the path than ours, as a package of another distribution can be.
+    # This package comes after ours on the path, as one of another distribution might.
     (tmp_path / "late" / "ipc").mkdir(parents=True)
     (tmp_path / "late" / "ipc" / "__init__.py").write_text(OWN_MODULE)
     late = f"import sys; sys.path.append({str(tmp_path / 'late')!r}); import ipc; print(ipc.ANSWER)"

@@ -1,1 +1,1 @@
-"""Two nodes that fail, with services of amf.conf and with Pacemaker."""
+"""Measures the outages of a two-node cluster under aisexec and under Pacemaker."""

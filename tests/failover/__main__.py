@@ -1,10 +1,10 @@
-"""Two servers that fail: seconds without service, with aisexec and with Pacemaker.
+"""Measures the outages of a two-node cluster under aisexec and under Pacemaker.
 
-    python -m tests.failover beside-pacemaker [ROW...]    a table of what people do to them
-    python -m tests.failover replicas [ROW...]            the same of PostgreSQL with a replica
-    python -m tests.failover database --count 100         nodes with a database die, one after the other
+    python -m tests.failover beside-pacemaker [ROW...]    a table of failures and admin actions
+    python -m tests.failover replicas [ROW...]            the same for PostgreSQL with a replica
+    python -m tests.failover database --count 100         repeated failovers of a database
 
-Needs root, and Debian's corosync, pacemaker, resource-agents and, for the database, postgresql.
+It needs root and Debian's corosync, pacemaker and resource-agents, and postgresql for the databases.
 """
 
 from __future__ import annotations
@@ -18,31 +18,31 @@ from pathlib import Path
 
 from tests.drop_in.needs import missing
 from tests.failover.database import fail_over
-from tests.failover.pair import HOPE, Ours, Pacemakers, Pair
+from tests.failover.pair import RECOVERY_TIMEOUT, Ours, Pacemakers, Pair
 from tests.failover.replicas import ROWS as OF_REPLICAS
 from tests.failover.replicas import OurReplicas, PacemakerReplicas
 from tests.failover.rows import ROWS, Row
 
 PLACE = Path("/tmp/aisexec-failover")
-"""Where user postgres can look."""
+"""The working directory, which the user postgres must be able to access."""
 
 
 def seconds_without(kind: type[Pair], row: Row) -> str:
-    """Of one new pair."""
+    """Run one row on a new pair of nodes, and return the outage as a table cell."""
     shutil.rmtree(PLACE, ignore_errors=True)
     PLACE.mkdir()
     with kind(PLACE) as pair:
         began = time.monotonic()
         row.happens(pair)
-        silence = pair.silence(began)
-        if silence is None:
-            return f"more than {HOPE:.0f}"
+        outage = pair.outage(began)
+        if outage is None:
+            return f"more than {RECOVERY_TIMEOUT:.0f}"
         lost = pair.lost()
-    return f"{silence:.1f}, and {lost} promised writes are lost" if lost else f"{silence:.1f}"
+    return f"{outage:.1f}, and {lost} acknowledged writes are lost" if lost else f"{outage:.1f}"
 
 
 def compare(rows: Iterable[Row], *kinds: type[Pair]) -> None:
-    """As lines of a table, for the documents."""
+    """Print the outage of each row under each manager as a Markdown table."""
     print("| what happens | aisexec | Pacemaker |\n|---|---|---|", flush=True)
     for row in rows:
         ours, theirs = (seconds_without(kind, row) for kind in kinds)
@@ -50,7 +50,6 @@ def compare(rows: Iterable[Row], *kinds: type[Pair]) -> None:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """The command."""
     parser = argparse.ArgumentParser(
         "tests.failover", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -64,10 +63,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         commands.add_parser(name).add_argument("rows", nargs="*", metavar="ROW", help=known)
     database = commands.add_parser("database")
     database.add_argument("--count", type=int, default=100)
-    database.add_argument("--seconds", type=float, default=float("inf"), help="begin no more after that")
+    database.add_argument("--seconds", type=float, default=float("inf"), help="stop after this time")
     arguments = parser.parse_args(argv)
-    if lacking := missing("pacemaker", "sa"):
-        parser.error(lacking)
+    if reason := missing("pacemaker", "sa"):
+        parser.error(reason)
     if arguments.command == "database":
         shutil.rmtree(PLACE, ignore_errors=True)
         PLACE.mkdir()

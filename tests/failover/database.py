@@ -1,4 +1,4 @@
-"""PostgreSQL on a disk that one node at a time may have, and nodes that fail, one after the other."""
+"""Fails PostgreSQL on a shared disk over repeatedly, and checks for lost writes and double mounts."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from typing import ClassVar
 
 from tests.drop_in.cluster import ClusterNode
 from tests.drop_in.database import PROGRAMS, SERVICE, Writer, shared_disk
-from tests.failover.pair import HOPE, VIRTUAL, Ours
+from tests.failover.pair import RECOVERY_TIMEOUT, VIRTUAL, Ours
 from tests.harness.wait import wait_until
 
 WRITTEN = 5
-"""Numbers between two failures."""
+"""The number of writes between two failures."""
 POLL = 0.02
 
 
 class DatabasePair(Ours):
-    """The service is the database."""
+    """A pair of aisexec nodes whose service is PostgreSQL."""
 
     token = 1000
     system: ClassVar[dict[str, object]] = {}
@@ -40,13 +40,13 @@ class DatabasePair(Ours):
 
     @property
     def active(self) -> ClusterNode:
-        """Who has the address."""
+        """The node that has the virtual IP."""
         nodes = self.cluster.nodes.values()
         return next(node for node in nodes if VIRTUAL in node.machine.host.ip("address"))
 
 
 class DiskWatch(threading.Thread):
-    """Looks all the time who has it mounted."""
+    """A thread that detects whether both nodes have the disk mounted at once."""
 
     def __init__(self, pair: DatabasePair) -> None:
         super().__init__(daemon=True)
@@ -62,17 +62,17 @@ class DiskWatch(threading.Thread):
 
 
 def fail_over(directory: Path, count: int, seconds: float) -> int:
-    """The active node fails `count` times, or for so long; an exit status."""
+    """Fail the active node `count` times, or until `seconds` have passed, and return an exit status."""
     end = time.monotonic() + seconds
-    silences = []
+    outages = []
     with shared_disk(directory) as disk, DatabasePair(directory, *disk) as pair:
         writer, watch = pair.writer, DiskWatch(pair)
         watch.start()
-        wait_until(lambda: writer.ask("create table numbers (n int)") is not None, HOPE, "a table")
+        wait_until(lambda: writer.ask("create table numbers (n int)") is not None, RECOVERY_TIMEOUT, "table")
         failures = itertools.cycle(
             {
                 "loses power": pair.lose_power,
-                "has no executive": lambda node: node.kill(),
+                "loses its daemon": lambda node: node.kill(),
             }.items()
         )
         for turn, (what, happens) in zip(range(count), failures, strict=False):
@@ -80,19 +80,20 @@ def fail_over(directory: Path, count: int, seconds: float) -> int:
                 break
             pair.wait_ready()
             for _ in range(WRITTEN):
-                wait_until(writer.write, HOPE, "the database answers")
-            node, writer.silence = pair.active, 0.0
+                wait_until(writer.write, RECOVERY_TIMEOUT, "the database answers")
+            node, writer.outage = pair.active, 0.0
             happens(node)
-            wait_until(lambda: pair.outlets.switched_off(node.name), HOPE, pair.explain)  # noqa: B023
-            wait_until(writer.write, HOPE, pair.explain)
-            silences.append(writer.silence)
-            print(f"{turn + 1}: {node.name} {what}: {writer.silence:.1f} s without the database", flush=True)
+            wait_until(lambda: pair.outlets.switched_off(node.name), RECOVERY_TIMEOUT, pair.explain)  # noqa: B023
+            wait_until(writer.write, RECOVERY_TIMEOUT, pair.explain)
+            outages.append(writer.outage)
+            print(f"{turn + 1}: {node.name} {what}: {writer.outage:.1f} s without the database", flush=True)
             pair.switch_on(node)
         pair.wait_ready()
         lost = writer.lost()
         watch.ends.set()
-    without = f"{median(silences):.1f} s without the database (median), {max(silences):.1f} s at most"
-    print(f"{len(silences)} failovers, {without}; {len(writer.promised)} numbers promised, {len(lost)} lost")
+    without = f"{median(outages):.1f} s without the database (median), {max(outages):.1f} s at most"
+    print(f"{len(outages)} failovers, {without}; ", end="")
+    print(f"{len(writer.acknowledged)} writes acknowledged, {len(lost)} lost")
     if watch.twice:
         print(f"both nodes had the disk at {watch.twice}", file=sys.stderr)
     return 1 if lost or watch.twice else 0

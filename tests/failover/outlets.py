@@ -1,4 +1,4 @@
-"""Power outlets of machines, and the fence agent that switches them, as both cluster managers call it."""
+"""A fake power distribution unit, and the fence agent through which both cluster managers use it."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ NAME = "fence_lab"
 
 
 class Outlets:
-    """A context manager: while it is there, what the agent is told is done."""
+    """A context manager that carries out the fence agent's requests in a thread."""
 
     def __init__(self, directory: Path, machines: Iterable[str], switch_off: Callable[[str], object]) -> None:
         self.directory = directory
@@ -68,7 +68,7 @@ class Outlets:
         agent.write_text(AGENT.replace("PLACE", str(directory)))
         agent.chmod(0o755)
         self.prepare = f"mount -t overlay -o lowerdir={programs}:/usr/sbin none /usr/sbin"
-        """On each machine, so that Pacemaker finds the agent where it looks for them."""
+        """A boot command for each machine that makes the agent appear in /usr/sbin, where Pacemaker looks."""
         self._ends = threading.Event()
         self._thread = threading.Thread(target=self._serve, daemon=True)
 
@@ -94,17 +94,17 @@ class Outlets:
         return self.directory / f"{name}.{what}"
 
     def switched_off(self, name: str) -> bool:
-        """By the agent."""
+        """Return true if the agent has fenced the machine."""
         return self._file(name, "off").exists()
 
     def switch_on(self, name: str) -> None:
-        """Before the machine boots."""
+        """Clear the machine's fenced state before it boots."""
         self._file(name, "off").unlink(missing_ok=True)
 
-    def spoil(self, how: str, value: str = "") -> None:
-        """It "fails", or is "slow" by so many seconds; until mended."""
+    def inject_fault(self, how: str, value: str = "") -> None:
+        """Make the agent fail (`how` is "fails") or take `value` seconds ("slow") until it is repaired."""
         (self.directory / how).write_text(value)
 
-    def mend(self) -> None:
+    def repair(self) -> None:
         for how in ("fails", "slow"):
             (self.directory / how).unlink(missing_ok=True)

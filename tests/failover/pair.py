@@ -1,6 +1,6 @@
-"""Two machines with one service, and a host that asks for it all the time.
+"""Two machines with one service, and a client host that polls it.
 
-Machines, network, program, fence agent and client are the same for both cluster managers.
+The machines, network, program, fence agent and client are the same for both cluster managers.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import ClassVar
 from tests.drop_in.cluster import ClusterNode, DropInCluster
 from tests.drop_in.pacemaker import Pacemaker
 from tests.failover.outlets import NAME, Outlets
-from tests.harness.answers import Answer, Observer, longest_silence
+from tests.harness.answers import Answer, Observer, longest_outage
 from tests.harness.config_file import Settings
 from tests.harness.wait import wait_until
 
@@ -25,13 +25,13 @@ PORT = 8000
 VIRTUAL = "10.77.0.100"
 WEB = f"{sys.executable} -I -S {Path(__file__).parents[1] / 'harness' / 'web.py'}"
 START = 60.0
-"""Seconds for both nodes to be ready."""
+"""The timeout for both nodes to be ready, in seconds."""
 WATCHED = 10.0
-"""Seconds after a fault, at least: longer than any lease."""
-HOPE = 60.0
-"""Seconds after which nobody waits any more."""
+"""The minimum observation time after a fault, in seconds. It is longer than any lease."""
+RECOVERY_TIMEOUT = 60.0
+"""After this many seconds, the service counts as not recovered."""
 DELAY = 5
-"""Seconds by which who has nothing to lose waits before it switches the other one off."""
+"""The fence delay of the node that runs no service, in seconds."""
 
 PROGRAM = f"""\
 #!/bin/sh
@@ -41,16 +41,16 @@ exec {WEB} serve {PORT}
 
 
 class Pair(ABC):
-    """A context manager.  The service runs on node 1 to begin with."""
+    """A context manager for the two nodes. The service starts on node 1."""
 
     kind: ClassVar[str]
-    """Of its executives, as DropInCluster has it."""
+    """The kind of both nodes, as a letter of a `DropInCluster` mix."""
     extra: ClassVar[str] = ""
     outlet: ClassVar[str] = ""
     token: ClassVar[int] = 3000
-    """Milliseconds: what corosync has if nobody says something else."""
+    """The token timeout in milliseconds, which is corosync's default."""
     system: ClassVar[dict[str, object]] = {"sched_rr": "no", "priority": "min"}
-    """Both managers have the same, and nobody else on this machine suffers."""
+    """Both managers run at the same low priority, so that they do not starve the host."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -94,20 +94,20 @@ class Pair(ABC):
 
     @property
     def prepare(self) -> str:
-        """Shell commands with which each machine boots."""
+        """The shell commands that each machine runs when it boots."""
         return self.outlets.prepare
 
     def wait_ready(self) -> None:
-        """The service is there, and both nodes could have it."""
+        """Wait until the service answers and both nodes can run it."""
 
         wait_until(lambda: self.answers_now() and self.is_ready(), START, self.explain, poll=0.2)
 
     def explain(self) -> str:
-        """What the nodes say."""
+        """Return the ends of both nodes' logs."""
         return "\n".join(node.log_end() for node in self.cluster.nodes.values())
 
     def wait_together(self) -> None:
-        """Both nodes take part again, whatever they do."""
+        """Wait until both nodes are in the ring and the manager sees them."""
         self.cluster.wait_together(self.cluster.nodes)
         wait_until(self.sees_both, START, "both take part", poll=0.2)
 
@@ -115,47 +115,47 @@ class Pair(ABC):
         return self._observer.answers()
 
     def answers_now(self) -> bool:
-        """Has it in the last half second?"""
+        """Return true if the service has answered in the last half second."""
         return any(one.asked > time.monotonic() - 0.5 for one in self.answers()[-1:])
 
-    def silence(self, since: float) -> float | None:
-        """The longest from then on, when it has been watched for long enough; None: it does not come back."""
-        while (passed := time.monotonic() - since) < HOPE:
+    def outage(self, since: float) -> float | None:
+        """Observe the service and return its longest outage after `since`, or None if it does not recover."""
+        while (passed := time.monotonic() - since) < RECOVERY_TIMEOUT:
             if passed > WATCHED and self.answers_now():
                 answers = self.answers()
-                first = next(at for at, one in enumerate(answers) if one.heard > since)
-                return longest_silence(answers[max(0, first - 1) :])
+                first = next(at for at, one in enumerate(answers) if one.received > since)
+                return longest_outage(answers[max(0, first - 1) :])
             time.sleep(0.1)
         return None
 
     def lost(self) -> int:
-        """How much is gone of what the service has promised to keep."""
+        """Return the number of acknowledged writes that the service has lost."""
         return 0
 
     @property
     def active(self) -> ClusterNode:
-        """Who answered last."""
+        """The node that answered last."""
         name = self.answers()[-1].node
         return next(node for node in self.cluster.nodes.values() if node.name == name)
 
     @property
     def idle(self) -> ClusterNode:
-        """The other one."""
+        """The node that is not active."""
         return self.cluster[3 - self.active.nodeid]
 
     def _switch_off(self, name: str) -> None:
-        # The network outlives the machine, and would answer for its addresses.
+        # The network namespace outlives the machine, and would still answer for its addresses.
         self.unplug(self._nodes[name])
         self._nodes[name].machine.switch_off()
 
-    # What people do.
+    # Faults.
 
     def lose_power(self, node: ClusterNode) -> None:
-        """At once."""
+        """Power the node off at once."""
         self._switch_off(node.name)
 
     def switch_on(self, node: ClusterNode) -> None:
-        """A machine that starts has only its own address."""
+        """Boot the node. As after a real boot, it no longer has the virtual IP."""
         node.machine.cut_power()
         node.machine.host.ip("address", "flush", "dev", "eth0", "to", VIRTUAL)
         self.outlets.switch_on(node.name)
@@ -169,50 +169,50 @@ class Pair(ABC):
         self.cluster.network.plug_in(node.nodeid)
 
     def kill_program(self) -> None:
-        """Of the service."""
+        """Kill the service's program."""
         self.active.machine.run(["pkill", "-KILL", "-f", "web.py serve"])
 
-    def lack(self, missing: bool) -> None:
-        """Something that the program needs, on both nodes."""
+    def set_prerequisite_missing(self, missing: bool) -> None:
+        """Remove or restore a prerequisite of the program on both nodes."""
         (self.directory / "missing").touch() if missing else (self.directory / "missing").unlink()
 
-    # What each manager has in its own way.
+    # Operations that depend on the cluster manager.
 
     @abstractmethod
     def configure(self) -> None:
-        """Before the machines are switched on."""
+        """Write the manager's configuration, before the machines boot."""
 
     @abstractmethod
     def begin(self) -> None:
-        """When the executives are together."""
+        """Start the manager, after the ring has formed."""
 
     @abstractmethod
     def sees_both(self) -> bool:
-        """The manager does."""
+        """Return true if the manager sees both nodes."""
 
     @abstractmethod
     def is_ready(self) -> bool:
-        """Both nodes take part, and nothing is left to do."""
+        """Return true if both nodes are online and the manager has no pending actions."""
 
     @abstractmethod
     def move(self) -> None:
-        """To the other node."""
+        """Move the service to the other node."""
 
     @abstractmethod
     def stop(self, node: ClusterNode) -> None:
-        """The cluster's programs on it, in good order."""
+        """Stop the cluster software on the node cleanly."""
 
     @abstractmethod
     def restart(self, node: ClusterNode) -> None:
-        """As an upgrade of the package does."""
+        """Restart the cluster software on the node, as a package upgrade does."""
 
     @abstractmethod
     def maintain(self, on: bool) -> None:
-        """Nothing is to be started, ended or moved."""
+        """Switch maintenance mode on or off."""
 
 
 class Ours(Pair):
-    """aisexec with amf.conf."""
+    """A pair that aisexec manages through amf.conf."""
 
     kind = "a"
     extra = f"amf {{\n    fence: {NAME}\n    fence_delay: {DELAY * 1000}\n}}\n"
@@ -220,7 +220,7 @@ class Ours(Pair):
 
     @property
     def services(self) -> str:
-        """Of amf.conf."""
+        """The text of amf.conf."""
         return (
             f"service web {{\n    address = {VIRTUAL}/24\n    run = {self.program}\n"
             f"    check = {WEB} check {PORT}\n    every = 1s\n}}\n"
@@ -289,7 +289,7 @@ FENCE = """
 
 
 class Pacemakers(Pair):
-    """Pacemaker on stock corosync."""
+    """A pair that Pacemaker manages on corosync."""
 
     kind = "s"
     resources: ClassVar[str] = GROUP

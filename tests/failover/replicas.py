@@ -1,4 +1,4 @@
-"""PostgreSQL with a replica on two nodes, by the same agent under both cluster managers."""
+"""Runs PostgreSQL with a replica on two nodes, with the same agent under both cluster managers."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from tests.harness.node import ROOT
 from tools.lab import command
 
 SIZE = 1 << 30
-"""Of each disk, in bytes."""
+"""The size of each disk, in bytes."""
 DATA = "/srv/pg/data"
 FILL = "/srv/pg/filler"
 OUR_ATTRIBUTE = str(ROOT / "libais" / "ocf" / "bin" / "crm_attribute")
-"""For agents, which need not have Pacemaker."""
+"""The crm_attribute that aisexec provides to resource agents."""
 
 
 class Replicated(Pair):
-    """Each node has a disk of its own; who asks, writes."""
+    """A pair in which each node has its own disk, and whose client writes to the database."""
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
@@ -40,7 +40,7 @@ class Replicated(Pair):
         self._ends = threading.Event()
 
     def _disk(self, image: Path) -> Path:
-        """With a new database."""
+        """Create a disk image that holds a new database."""
         _, _, keys, access, *_ = self._page
         with image.open("wb") as file:
             file.truncate(SIZE)
@@ -74,7 +74,7 @@ class Replicated(Pair):
         super().__exit__(None, None, None)
 
     def _write(self) -> None:
-        """One number after the other."""
+        """Write numbers until the pair is closed."""
         while not self._ends.is_set():
             asked = time.monotonic()
             if self.writer.write():
@@ -89,32 +89,32 @@ class Replicated(Pair):
         return len(self.writer.lost())
 
     def answers_now(self) -> bool:
-        return any(one.heard > time.monotonic() - 1.0 for one in self._answers[-1:])
+        return any(one.received > time.monotonic() - 1.0 for one in self._answers[-1:])
 
     @property
     def active(self) -> ClusterNode:
-        """Who has the address."""
+        """The node that has the virtual IP."""
         nodes = self.cluster.nodes.values()
         return next(node for node in nodes if VIRTUAL in node.machine.host.ip("address"))
 
     def follows(self, program: str, resource: str) -> bool:
-        """The other one has all that was written, and the cluster knows it."""
+        """Return true if the agent reports the replica as synchronous."""
         words = program, "-l", "reboot", "-N", self.idle.name, "-n", f"{resource}-status", "-G", "-q"
         return self.active.machine.call(words)[1].strip() == "HS:sync"
 
     def kill(self, what: str) -> None:
-        """A process of the primary."""
+        """Kill the primary's processes that match the pattern."""
         self.active.machine.run(["pkill", "-KILL", "-f", what])
 
     def fill_disk(self) -> None:
-        """Of the primary."""
+        """Fill the primary's disk."""
         machine = self.active.machine
         with suppress(AssertionError):
             machine.run(["dd", "if=/dev/zero", f"of={FILL}", "bs=1M"], timeout=60.0)
 
 
 class OurReplicas(Replicated, Ours):
-    """As docs/operating/postgresql.md has it."""
+    """The aisexec setup of docs/operating/postgresql.md."""
 
     @property
     def services(self) -> str:
@@ -168,7 +168,7 @@ exec /usr/sbin/crm_attribute.real "$@"
 
 
 class PacemakerReplicas(Replicated, Pacemakers):
-    """The same parameters and intervals."""
+    """The Pacemaker setup with the same agent parameters and intervals."""
 
     constraints = TOGETHER
 
@@ -185,9 +185,11 @@ class PacemakerReplicas(Replicated, Pacemakers):
         line = next(line for line in service.splitlines() if "agent =" in line)
         words = shlex.split(line.partition("pgsql ")[2])
         pairs = (word.partition("=") for word in words)
-        told = "".join(f'\n<nvpair id="p-{name}" name="{name}" value="{value}"/>' for name, _, value in pairs)
+        parameters = "".join(
+            f'\n<nvpair id="p-{name}" name="{name}" value="{value}"/>' for name, _, value in pairs
+        )
         address = GROUP[GROUP.index('<primitive id="address"') : GROUP.index("</primitive>")] + "</primitive>"
-        return REPLICA.replace("PARAMETERS", told) + address
+        return REPLICA.replace("PARAMETERS", parameters) + address
 
     def is_ready(self) -> bool:
         return super().is_ready() and self.follows("crm_attribute", "pgsql")
@@ -210,7 +212,7 @@ ROWS = [
     Row("disk", "the disk of the primary is full", lambda pair: pair.fill_disk()),
     Row("power", "the primary loses power", lambda pair: pair.lose_power(pair.active)),
     Row("replica", "the replica loses power", lambda pair: pair.lose_power(pair.idle)),
-    Row("cable", "the primary has no cable for 5 s", _cable),
-    Row("move", "an operator moves it", lambda pair: pair.move()),
-    Row("restart", "the executive of the primary is restarted", lambda pair: pair.restart(pair.active)),
+    Row("cable", "the primary is unplugged for 5 s", _cable),
+    Row("move", "an operator moves the primary", lambda pair: pair.move()),
+    Row("restart", "the daemon of the primary is restarted", lambda pair: pair.restart(pair.active)),
 ]

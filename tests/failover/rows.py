@@ -1,4 +1,4 @@
-"""What people do to two servers, and what happens to them."""
+"""The failures and administrative actions whose outages are measured."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from tests.failover.pair import Pair
 
 SHORT = 5.0
 LONG = 9.0
-"""Seconds that a trouble lasts."""
+"""The durations of temporary faults, in seconds."""
 
 
 class Row(NamedTuple):
-    """Of the table."""
+    """One row of the result table: its name, its description and its action."""
 
     name: str
     what: str
@@ -33,15 +33,15 @@ def _cable_of(pair: Pair, *, active: bool) -> None:
 
 
 def _fence_is_slow(pair: Pair) -> None:
-    pair.outlets.spoil("slow", str(round(LONG)))
+    pair.outlets.inject_fault("slow", str(round(LONG)))
     pair.lose_power(pair.active)
 
 
 def _fence_fails(pair: Pair) -> None:
-    pair.outlets.spoil("fails")
+    pair.outlets.inject_fault("fails")
     pair.lose_power(pair.active)
     _lasts(LONG)
-    pair.outlets.mend()
+    pair.outlets.repair()
 
 
 def _in_maintenance(happens: Callable[[Pair], object]) -> Callable[[Pair], None]:
@@ -55,22 +55,22 @@ def _in_maintenance(happens: Callable[[Pair], object]) -> Callable[[Pair], None]
 
 
 def _something_is_missing(pair: Pair) -> None:
-    pair.lack(True)
+    pair.set_prerequisite_missing(True)
     pair.kill_program()
     _lasts(SHORT)
-    pair.lack(False)
+    pair.set_prerequisite_missing(False)
 
 
 ROWS = [
     Row("idle-power", "the idle node loses power", lambda pair: pair.lose_power(pair.idle)),
-    Row("idle-cable", "the idle node has no cable for 5 s", lambda pair: _cable_of(pair, active=False)),
-    Row("idle-executive", "the executive of the idle node is killed", lambda pair: pair.idle.kill()),
+    Row("idle-cable", "the idle node is unplugged for 5 s", lambda pair: _cable_of(pair, active=False)),
+    Row("idle-executive", "the daemon of the idle node is killed", lambda pair: pair.idle.kill()),
     Row("power", "the active node loses power", lambda pair: pair.lose_power(pair.active)),
-    Row("fence-slow", "the same, and the fence takes 9 s", _fence_is_slow),
-    Row("fence-fails", "the same, and the fence fails for 9 s", _fence_fails),
-    Row("cable", "the active node has no cable for 5 s", lambda pair: _cable_of(pair, active=True)),
-    Row("executive", "the executive of the active node is killed", lambda pair: pair.active.kill()),
-    Row("restart", "the executive of the active node is restarted", lambda pair: pair.restart(pair.active)),
+    Row("fence-slow", "the same, and fencing takes 9 s", _fence_is_slow),
+    Row("fence-fails", "the same, and fencing fails for 9 s", _fence_fails),
+    Row("cable", "the active node is unplugged for 5 s", lambda pair: _cable_of(pair, active=True)),
+    Row("executive", "the daemon of the active node is killed", lambda pair: pair.active.kill()),
+    Row("restart", "the daemon of the active node is restarted", lambda pair: pair.restart(pair.active)),
     Row(
         "maintenance-restart",
         "the same in maintenance",
@@ -78,11 +78,11 @@ ROWS = [
     ),
     Row(
         "maintenance-cable",
-        "maintenance, and the idle node has no cable for 5 s",
+        "maintenance, and the idle node is unplugged for 5 s",
         _in_maintenance(lambda pair: _cable_of(pair, active=False)),
     ),
     Row("program", "the program is killed", lambda pair: pair.kill_program()),
     Row("missing", "the same, and for 5 s it cannot start anywhere", _something_is_missing),
-    Row("stop", "the active node is stopped in good order", lambda pair: pair.stop(pair.active)),
+    Row("stop", "the active node is stopped cleanly", lambda pair: pair.stop(pair.active)),
     Row("move", "an operator moves the service", lambda pair: pair.move()),
 ]

@@ -1,1 +1,2 @@
-"""Real clusters on this machine, for tests: see `cluster.Cluster` and `programs.HistoryProgram`."""
+"""Runs real clusters on this machine for tests. Start with `cluster.Cluster` and `programs.HistoryProgram`.
+"""

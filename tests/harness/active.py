@@ -1,4 +1,4 @@
-"""What may run on one node at a time: holds a file, and notes there when it begins, and if another has it.
+"""A test service that locks FILE and logs to it when it starts, stops or finds a second active copy.
 
     python active.py FILE
 """

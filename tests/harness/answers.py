@@ -1,8 +1,8 @@
-"""Who answers: asks several addresses every 10 ms, from a host of its own, and notes each answer.
+"""Polls several addresses every 10 ms from a separate host, and records which node answers.
 
     python -m tests.harness.answers PORT ADDRESS... > file
 
-What runs there is `tests/harness/web.py`.
+The server at these addresses is `tests/harness/web.py`.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from tools.lab import Host
 
 INTERVAL = 0.01
 ANSWER_TIME = 0.2
-"""Seconds; what answers later counts as silent."""
+"""The timeout of one request, in seconds. A later answer counts as none."""
 
 
 class Answer(NamedTuple):
-    """Moments are seconds, monotonic."""
+    """One answer of the server. Times are seconds on the monotonic clock."""
 
     asked: float
-    heard: float
+    received: float
     address: str
     node: str
     pid: int
@@ -59,7 +59,7 @@ def ask_for_ever(address: str, port: int) -> None:
 
 
 class Observer:
-    """On a host that nothing happens to."""
+    """Runs the polling program on a host that the test does not disturb, and reads its output."""
 
     def __init__(self, host: Host, addresses: Sequence[str], port: int, path: Path) -> None:
         self._path = path
@@ -76,7 +76,7 @@ class Observer:
         self._process.wait()
 
     def answers(self, address: str = "") -> list[Answer]:
-        """So far, in the order in which they were heard."""
+        """Return the answers received so far, in the order of their arrival."""
         with self._path.open("rb") as file:
             file.seek(self._read)
             lines = file.read().splitlines(keepends=True)
@@ -84,13 +84,13 @@ class Observer:
             lines.pop()
         self._read += sum(map(len, lines))
         self._answers += (Answer(*json.loads(line)) for line in lines)
-        self._answers.sort(key=lambda one: one.heard)
+        self._answers.sort(key=lambda one: one.received)
         return [one for one in self._answers if address in ("", one.address)]
 
     def wait_for(
         self, good: Callable[[Answer], bool], timeout: float, what: str | Callable[[], str]
     ) -> Answer:
-        """The first answer asked for from now on that is as wanted."""
+        """Return the first answer to a request made after this call for which `good` is true."""
         now = time.monotonic()
 
         def look() -> Answer | None:
@@ -101,13 +101,13 @@ class Observer:
         return found
 
 
-def longest_silence(answers: Sequence[Answer]) -> float:
-    """Seconds between an answer and the next."""
-    return max(after.heard - before.heard for before, after in itertools.pairwise(answers))
+def longest_outage(answers: Sequence[Answer]) -> float:
+    """Return the longest time between two consecutive answers, in seconds."""
+    return max(after.received - before.received for before, after in itertools.pairwise(answers))
 
 
-def actives(answers: Sequence[Answer]) -> list[str]:
-    """Nodes that answered, one after the other: two at a time would change places all the time."""
+def active_nodes(answers: Sequence[Answer]) -> list[str]:
+    """Return the sequence of nodes that answered. Two nodes active at once would alternate in it."""
     names: list[str] = []
     for answer in answers:
         if names[-1:] != [answer.node]:

@@ -1,7 +1,7 @@
-"""A switch whose links lose, repeat, delay and cut what is sent over them, packet by packet.
+"""A network switch that drops, duplicates, delays and blocks packets.
 
-`BadSwitch` takes the cables of a `tools.lab.Network` out of its bridges and leads them into a program in
-the switch's namespace, which is this module.  Faults concern UDP; the rest passes as through any switch.
+`BadSwitch` detaches the ports of a `tools.lab.Network` from their bridges and forwards packets through this
+module, which runs in the switch's namespace. Only UDP packets are dropped, duplicated or rate-limited.
 """
 
 from __future__ import annotations
@@ -31,41 +31,42 @@ ETH_P_ALL: Final = 3
 SO_SNDBUFFORCE: Final = 32
 SO_RCVBUFFORCE: Final = 33
 OFFLOAD_SIZE: Final = 10
-"""Bytes in front of each packet: what the kernel has still to do with it, as checksums."""
+"""The size of the virtio header before each packet, which describes pending offloads such as checksums."""
 PACKET_MAX: Final = 70_000
 UDP: Final = 17
 PING_SIZE: Final = 130
-"""Bytes of one of knet's that is sealed, and less than of any frame: a stock node leaves a link when a single
-one is lost, so they are lost with all others only."""
+"""Packets up to this size, such as encrypted knet pings, are never dropped at random, because corosync marks
+a link as down after one lost ping. Every Totem frame is longer.
+"""
 READ_AT_ONCE: Final = 64
 BUFFER: Final = 64 * 1048576
-"""Bytes that a port holds: with the kernel's usual 208 KB, half a token visit is lost before any fault is."""
+"""The socket buffer of a port, in bytes. The default of 208 KB would drop half of a token visit's packets."""
 
 
 @dataclass(frozen=True)
 class Faults:
-    """Of one link; chances from 0 to 1."""
+    """The faults of one link. Probabilities range from 0 to 1."""
 
     lost: float = 0.0
     repeated: float = 0.0
     late: float = 0.0
-    """Packets that others overtake ..."""
+    """The probability that a packet is delayed, so that others overtake it."""
     lateness: float = 0.01
-    """... within so many seconds."""
+    """The maximum delay, in seconds."""
     cut: Sequence[tuple[int, int]] = field(default_factory=tuple)
-    """From and to: nothing passes there; 0 is any node."""
+    """Pairs of source and destination node between which no UDP packet passes. 0 means any node."""
     rate: int = 0
-    """Bytes a second that each node gets; 0: as they come."""
+    """The bandwidth towards each node, in bytes per second. 0 means unlimited."""
 
 
 class BadSwitch:
-    """See above; a context manager that puts the cables back."""
+    """A context manager that routes a network through the faulty switch and restores it on exit."""
 
     def __init__(self, network: Network) -> None:
         self._network = network
         self._ports = [(number, link) for number in network.hosts for link in range(len(network.subnets))]
         for number, link in self._ports:
-            # The program has to see datagrams one by one.
+            # The switch must see single datagrams, not GSO batches.
             network.hosts[number].ip("link", "set", f"eth{link}", "gso_max_segs", "1")
             network.unplug(number, link)
         names = [f"port{number}.{link}" for number, link in self._ports]
@@ -77,13 +78,13 @@ class BadSwitch:
         )
 
     def set(self, link: int, faults: Faults) -> None:
-        """From now on."""
+        """Apply these faults to the link from now on."""
         assert self._program.stdin is not None
         self._program.stdin.write(json.dumps([link, asdict(faults)]) + "\n")
         self._program.stdin.flush()
 
     def close(self) -> None:
-        """A usual switch again."""
+        """Stop the switch program and attach the ports to their bridges again."""
         self._program.kill()
         self._program.communicate()
         for number, link in self._ports:
@@ -97,7 +98,7 @@ class BadSwitch:
 
 
 class Port:
-    """The end of a cable."""
+    """One port of the switch."""
 
     def __init__(self, name: str) -> None:
         number, link = name.removeprefix("port").split(".")
@@ -110,11 +111,11 @@ class Port:
         self.socket.bind((name, 0))
         self.socket.setblocking(False)
         self.free_at = 0.0
-        """When all that was sent there so far is through."""
+        """The time at which the packets queued for this port will have been sent."""
 
 
 class Switch:
-    """Takes packets from ports and sends them to others, now or later."""
+    """Forwards packets between ports, at once or after a delay."""
 
     def __init__(self, names: Iterable[str]) -> None:
         self.ports = {port.socket.fileno(): port for port in map(Port, names)}
@@ -125,15 +126,15 @@ class Switch:
 
     @property
     def next_at(self) -> float | None:
-        """When the next packet is due."""
+        """The time at which the next packet is due, or None."""
         return self._waiting[0][0] if self._waiting else None
 
     def read(self, port: Port, now: float) -> None:
-        """What has come there."""
+        """Read the packets waiting at a port and queue them for their destinations."""
         for _ in range(READ_AT_ONCE):
             try:
                 packet = port.socket.recv(PACKET_MAX)
-            except OSError:  # nothing more, or the cable is out
+            except OSError:  # No packet is waiting, or the port is down.
                 return
             target, source = packet[OFFLOAD_SIZE:][:6], packet[OFFLOAD_SIZE:][6:12]
             self._known[port.link, source] = port
@@ -158,21 +159,21 @@ class Switch:
             heapq.heappush(self._waiting, (due, next(self._serial), target, packet))
 
     def send(self, now: float) -> None:
-        """What is due."""
+        """Send the packets that are due."""
         while self._waiting and self._waiting[0][0] <= now:
             _, _, port, packet = heapq.heappop(self._waiting)
             try:
                 port.socket.send(packet)
-            except OSError:  # no room: a switch loses it, too
+            except OSError:  # The buffer is full. A real switch would drop the packet too.
                 continue
 
 
 def main(names: Sequence[str]) -> None:
-    """Until standard input ends."""
-    # A switch has a processor of its own: as long as this one is late, all links are down.
+    """Forward packets until standard input is closed."""
+    # Use real-time priority: while this process waits for the CPU, all links are down.
     os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(os.sched_get_priority_max(os.SCHED_RR)))
     switch = Switch(names)
-    orders = io.FileIO(0)  # what a buffer holds wakes nobody up
+    commands = io.FileIO(0)  # Unbuffered, because epoll does not see buffered input.
     ready = select.epoll()
     for fd in (0, *switch.ports):
         ready.register(fd, select.EPOLLIN)
@@ -183,7 +184,7 @@ def main(names: Sequence[str]) -> None:
             if fd:
                 switch.read(switch.ports[fd], time.monotonic())
                 continue
-            line = orders.readline()
+            line = commands.readline()
             if not line:
                 return
             link, faults = json.loads(line)

@@ -1,7 +1,7 @@
-"""A real browser, Debian's chromium, beside a node; without a window.
+"""Runs Debian's Chromium headless on a node's host.
 
-Run as a program it takes lines of JSON, [command, parameters] of the DevTools protocol, and answers each
-with a line.  It runs in the node's network, where chromedriver listens on loopback.
+As a program, this module reads JSON lines of the form [command, parameters] (DevTools protocol) and answers
+each with one line. It runs in the node's network namespace, where chromedriver listens on loopback.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ from tests.harness.wait import wait_until
 
 PORT = 9515
 COMMANDS = {"chromium": "chromium", "chromedriver": "chromium-driver"}
-"""Command to Debian package."""
+"""The Debian package of each required command."""
 OPTIONS = ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--hide-scrollbars"]
 
 
 def missing() -> str:
-    """Packages that there are not."""
+    """Return the names of the required packages that are not installed."""
     return " ".join(package for command, package in COMMANDS.items() if shutil.which(command) is None)
 
 
 class Browser:
-    """One page; a context manager."""
+    """A context manager that opens one page in the browser."""
 
     def __init__(self, node: Node, url: str) -> None:
         self._program = node.popen([sys.executable, "-m", "tests.harness.browser"], stdin=subprocess.PIPE)
@@ -51,7 +51,7 @@ class Browser:
         self._program.wait(20)
 
     def do(self, command: str, **parameters: Any) -> Any:
-        """Of the DevTools protocol."""
+        """Run a DevTools command and return its result."""
         assert self._program.stdin is not None
         assert self._program.stdout is not None
         self._program.stdin.write(json.dumps([command, parameters]) + "\n")
@@ -59,17 +59,17 @@ class Browser:
         return json.loads(self._program.stdout.readline())
 
     def run(self, script: str) -> Any:
-        """The value of an expression."""
+        """Evaluate a JavaScript expression and return its value."""
         answer = self.do("Runtime.evaluate", expression=script, returnByValue=True)
         assert "exceptionDetails" not in answer, answer
         return answer["result"].get("value")
 
     def text(self) -> str:
-        """All that can be read."""
+        """Return the visible text of the page."""
         return str(self.run("document.body ? document.body.innerText : ''"))
 
     def wait_for(self, words: str, timeout: float = 10.0) -> None:
-        """Until they are on the page, in small or capital letters."""
+        """Wait until the page shows `words`, ignoring case."""
         wait_until(
             lambda: words.lower() in self.text().lower(),
             timeout,
@@ -77,14 +77,14 @@ class Browser:
         )
 
     def resize(self, width: int, height: int = 900, *, dark: bool = False) -> None:
-        """As seen on another device."""
+        """Emulate another screen size and colour scheme."""
         size = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 500}
         self.do("Emulation.setDeviceMetricsOverride", **size)
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
         self.do("Emulation.setEmulatedMedia", features=[scheme])
 
     def photograph(self, path: Path) -> None:
-        """The whole page."""
+        """Save a screenshot of the whole page."""
         answer = self.do("Page.captureScreenshot", captureBeyondViewport=True)
         path.write_bytes(base64.b64decode(answer["data"]))
 
@@ -98,7 +98,7 @@ def _ask(path: str, body: object) -> Any:
 
 @contextlib.contextmanager
 def _driver() -> Iterator[str]:
-    """The path of a session."""
+    """Start chromedriver and yield the URL path of a new session."""
     process = subprocess.Popen(["chromedriver", f"--port={PORT}"], stdout=subprocess.DEVNULL)
     try:
         with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
@@ -119,7 +119,7 @@ def _driver() -> Iterator[str]:
 
 
 def main() -> None:
-    """Until the end of standard input."""
+    """Serve commands until standard input is closed."""
     with _driver() as session:
         print("ready", flush=True)
         for line in sys.stdin:

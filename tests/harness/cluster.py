@@ -1,4 +1,4 @@
-"""A whole cluster in network namespaces: nodes of chosen kinds, faults, and what their logs agree on."""
+"""A test cluster in network namespaces, with its nodes and network faults."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ from tools.lab import Network
 _serial = itertools.count()
 
 FORMATION_TIMEOUT = 40.0
-"""Seconds for a membership to form; a machine under load takes its time."""
+"""The timeout for a ring to form, in seconds. It allows for a loaded machine."""
 
 
 def prefix() -> str:
-    """Differs for every cluster of every run that may be there at the same time."""
+    """Return a namespace prefix that is unique among the clusters of all concurrent test runs."""
     return f"ax{os.getpid() % 10000}x{next(_serial)}"
 
 
 class Cluster:
-    """Nodes 1 to n, of the kinds that the letters of `mix` say; a context manager that starts nothing.
+    """A context manager for nodes 1 to n. It does not start them.
 
-    mix: `s` stock corosync, `a` aisexec, so `ssa` has node 3 as aisexec.
-    directory: where logs, configurations and state of the nodes go.
-    network: to take instead of a new one; closed with the cluster.
+    mix: one letter for each node, `s` for stock corosync and `a` for aisexec.
+    directory: holds the nodes' logs, configurations and state.
+    network: an existing network to use. It is closed with the cluster.
     """
 
     def __init__(
@@ -63,7 +63,7 @@ class Cluster:
         self.close()
 
     def close(self) -> None:
-        """End all processes, remove all namespaces."""
+        """Kill all processes and remove all namespaces."""
         for node in self.nodes.values():
             node.close()
         self.network.close()
@@ -72,11 +72,11 @@ class Cluster:
         return self.nodes[nodeid]
 
     def of_kind(self, kind: str) -> list[Node]:
-        """All nodes of a kind, `stock` or `aisexec`."""
+        """Return the nodes whose kind is `stock` or `aisexec`, as given."""
         return [node for node in self.nodes.values() if node.kind == kind]
 
     def start(self) -> Membership:
-        """Start all nodes that do not run, and wait until they are one ring."""
+        """Start all nodes that are not running, and wait until they form one ring."""
         for node in self.nodes.values():
             if not node.running:
                 node.start()
@@ -85,7 +85,7 @@ class Cluster:
     def wait_formed(
         self, members: Iterable[int] | None = None, timeout: float = FORMATION_TIMEOUT
     ) -> Membership:
-        """Wait until the logs of `members` (all) say that just these are in one and the same ring."""
+        """Wait until the logs show that exactly `members` (default: all nodes) form one ring."""
         expected = tuple(sorted(self.nodes if members is None else members))
 
         def agreed() -> Membership | None:
@@ -105,13 +105,13 @@ class Cluster:
         return membership
 
     def partition(self, *sides: Collection[int]) -> None:
-        """From now on nodes hear only those of their own side."""
+        """Partition the network, so that each node receives only from its own side."""
         for side in sides:
             for nodeid in side:
-                self.faults[nodeid].deaf_to = set(self.nodes) - set(side)
+                self.faults[nodeid].blocked_sources = set(self.nodes) - set(side)
                 self.faults[nodeid].apply()
 
     def heal(self) -> None:
-        """The network is without fault again."""
+        """Remove all network faults."""
         for faults in self.faults.values():
             faults.clear()

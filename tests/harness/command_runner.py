@@ -1,7 +1,7 @@
 """Runs many short commands on a node from one process: python -m tests.harness.command_runner < list.
 
-Reads a JSON list of {"program", "arguments", "ours", "uid", "stdin"}, writes one of {"status", "out", "err"}.
-Ours are called in a fork of this process, which has the modules loaded; others are executed.
+It reads a JSON list of {"program", "arguments", "ours", "uid", "stdin"} and writes a list of {"status",
+"out", "err"}. aisexec's tools run in a fork with their modules already imported.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ MODULES = {
 
 
 def become(step: dict[str, Any]) -> NoReturn:
-    """The command, in a process of its own."""
+    """Run the command in this forked process, and exit with its status."""
     if step.get("uid"):
         os.setgroups([])
         os.setgid(step["uid"])
@@ -44,7 +44,7 @@ def become(step: dict[str, Any]) -> NoReturn:
 
 
 def run(step: dict[str, Any]) -> dict[str, Any]:
-    """Its status, and what it wrote."""
+    """Run one command and return its exit status and output."""
     with tempfile.TemporaryFile() as given, tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
         given.write(step["stdin"].encode())
         given.seek(0)

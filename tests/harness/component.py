@@ -1,4 +1,4 @@
-"""A component that notes its roles: component.py FILE"""
+"""An AMF component that appends its roles to a file: component.py FILE"""
 
 import os
 import sys

@@ -13,16 +13,16 @@ Section = Mapping[str, object]
 
 @dataclass
 class Settings:
-    """What the nodes of one cluster have in common.
+    """The settings that all nodes of a cluster share.
 
     transport: udpu, udp or knet.
-    totem, quorum, system, logging: further keys of these sections.
-    device: section quorum.device, when it has keys.
-    votes: quorum_votes of nodes that do not have one.
-    links: between any two nodes, with transport knet.
-    outlet: what a fence is told about each node, with {name} in it.
-    extra: text behind everything else.
-    checkout: whose aisexec runs, with the Python of its .venv; None: this one's.
+    totem, quorum, system, logging: additional keys for these sections.
+    device: the keys of the section quorum.device, which is left out if empty.
+    votes: quorum_votes of the nodes that have more or less than one vote.
+    links: the number of knet links between two nodes.
+    outlet: each node's `fence` value, in which {name} stands for the node's name.
+    extra: text to append to the file.
+    checkout: the checkout whose aisexec and .venv run. None means this one.
     """
 
     transport: str = "udpu"
@@ -39,7 +39,7 @@ class Settings:
 
 
 def encryption(directory: Path, cipher: str = "aes256", digest: str = "sha256") -> dict[str, object]:
-    """Keys of section totem, with a new key file in the directory."""
+    """Create a key file in the directory and return the totem keys that enable encryption."""
     directory.mkdir(parents=True, exist_ok=True)
     keyfile = directory / "authkey"
     keyfile.write_bytes(os.urandom(256))
@@ -48,7 +48,7 @@ def encryption(directory: Path, cipher: str = "aes256", digest: str = "sha256") 
 
 
 def section(name: str, keys: Section, inner: str = "") -> str:
-    """One section of the file; values that are True and False become yes and no, None is left out."""
+    """Return one section as text. True and False become yes and no, and None is left out."""
     words = {True: "yes", False: "no"}
     plain = {
         key: words[value] if isinstance(value, bool) else value
@@ -60,12 +60,12 @@ def section(name: str, keys: Section, inner: str = "") -> str:
 
 
 def on_link(address: str, link: int) -> str:
-    """A node's address on a further link of `tools.lab.Network`."""
+    """Return the address that a node has on the given link of a `tools.lab.Network`."""
     return str(ipaddress.ip_address(address) + 256 * link)
 
 
 def corosync_conf(settings: Settings, nodes: Mapping[int, str], log: Path, state_dir: Path) -> str:
-    """The text of the file; `nodes` maps node ids to addresses."""
+    """Return the text of corosync.conf. `nodes` maps node ids to addresses."""
     totem = {"version": 2, "cluster_name": "lab", "transport": settings.transport, **settings.totem}
 
     def votes(nodeid: int) -> Section:

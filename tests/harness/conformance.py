@@ -1,4 +1,4 @@
-"""Programs that print what every call of a library answered, run on nodes of either kind."""
+"""Runs the conformance programs, which print the result of every call of a library."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ T = TypeVar("T")
 
 HEADERS = Path("/usr/include/corosync")
 PROGRAM_TIMEOUT = 60.0
-"""Seconds for a whole program."""
+"""The timeout of a whole program, in seconds."""
 
 
 def calls_left_out(program: str, header: str, prefix: str, at_least: int) -> set[str]:
-    """Functions of a library's header that the program does not call; there must be so many in it."""
+    """Return the header's functions that the program never calls. The header must declare `at_least`."""
     text = re.sub(r"/\*.*?\*/", "", (HEADERS / header).read_text(), flags=re.DOTALL)
     calls = set(re.findall(rf"\bcs_error_t\s+({prefix}\w+)\s*\(", text))
     assert len(calls) >= at_least
@@ -31,17 +31,17 @@ def calls_left_out(program: str, header: str, prefix: str, at_least: int) -> set
     return {call for call in calls if f"{call}(" not in source}
 
 
-def side_by_side(clusters: Iterable[Cluster], run: Callable[[Cluster], T]) -> list[T]:
-    """What `run` gives for each, all at the same time: most of it is waiting.
+def in_parallel(clusters: Iterable[Cluster], run: Callable[[Cluster], T]) -> list[T]:
+    """Call `run` on all clusters in parallel threads and return the results.
 
-    Processes that it starts end with it: they follow the thread that has started them.
+    Processes that `run` starts are killed when its thread ends.
     """
     with ThreadPoolExecutor() as pool:
         return list(pool.map(run, clusters))
 
 
 class Run:
-    """A program on a node, its output in a file; `ours`: linked to libais."""
+    """A conformance program on a node, with its output in a file. `ours` links it to libais."""
 
     def __init__(
         self, node: Node, path: Path, program: str, *arguments: str, ours: bool = False
@@ -53,7 +53,7 @@ class Run:
             )
 
     def wait_line(self, pattern: str) -> None:
-        """Until it has printed a line in which the pattern is found; "^waiting$" gives the test its turn."""
+        """Wait until the program has printed a line that matches the pattern."""
         found = re.compile(pattern, re.MULTILINE)
         wait_until(
             lambda: found.search(self.path.read_text()) is not None,
@@ -62,15 +62,15 @@ class Run:
         )
 
     def end(self) -> list[str]:
-        """Ask it to end."""
+        """Terminate the program and return its transcript."""
         self.process.send_signal(signal.SIGTERM)
         return self.transcript()
 
     def transcript(self) -> list[str]:
-        """All it printed, when it has come to its good end."""
+        """Wait until the program has exited successfully, and return its output lines."""
         self.process.wait(PROGRAM_TIMEOUT)
         text = self.path.read_text()
         assert self.process.returncode == 0, text
         assert text.endswith("== end\n"), text
-        # Debian's libcpg says so itself when a part of a long message has to wait.
+        # Debian's libcpg prints this line when a fragment of a long message has to wait.
         return [line for line in text.splitlines() if not line.startswith("sleep. counter=")]

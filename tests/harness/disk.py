@@ -1,4 +1,4 @@
-"""A disk with a file system: a file behind a loop device."""
+"""Provides a test disk: an ext4 image behind a loop device."""
 
 import os
 import subprocess
@@ -7,17 +7,17 @@ from contextlib import contextmanager
 from tests.harness.wait import wait_until
 
 SIZE = 16 << 20
-PATIENCE = 20
+TIMEOUT = 20
 
 
 def can_mount():
-    """Needs root and a free loop device."""
+    """Return true if this process is root and a loop device is free."""
     asked = subprocess.run(["losetup", "-f"], capture_output=True, check=False)
     return os.geteuid() == 0 and asked.returncode == 0
 
 
 def is_free(device):
-    """The kernel takes its time to forget the mounts of who has ended."""
+    """Return true if the device is unused. The kernel releases a dead process's mounts with a delay."""
     try:
         os.close(os.open(device, os.O_RDONLY | os.O_EXCL))
     except OSError:
@@ -27,7 +27,7 @@ def is_free(device):
 
 @contextmanager
 def made_disk(directory, size=SIZE):
-    """Its device.  It is whole in the end."""
+    """Yield the device of a new disk, and check its file system afterwards."""
     image = directory / "image"
     with image.open("wb") as file:
         file.truncate(size)
@@ -36,7 +36,7 @@ def made_disk(directory, size=SIZE):
     device = made.stdout.strip()
     try:
         yield device
-        wait_until(lambda: is_free(device), PATIENCE, "whoever had it has gone")
+        wait_until(lambda: is_free(device), TIMEOUT, "the device is released")
         checked = subprocess.run(["e2fsck", "-fp", device], check=False, capture_output=True, text=True)
         assert checked.returncode in (0, 1), checked.stdout
     finally:

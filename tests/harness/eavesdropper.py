@@ -1,10 +1,10 @@
-"""Records the frames of a cluster at the switch and sends them again, as somebody on the network can:
+"""Records a test cluster's frames at the switch and replays them:
 
     python -m tests.harness.eavesdropper PORT INTERFACE...
 
-Runs in the namespace of the switch; the interfaces are its ports.  Commands on standard input, one
-line each, answered by one line: `count` (datagrams recorded), `replay` (all of them, as they were,
-and those for one host also to the others), `find TEXT` (how many contain it), `quit`.
+It runs in the switch's namespace, and the interfaces are the switch's ports. It answers each command on
+standard input with one line: `count` (the number of recorded datagrams), `replay` (send all again, unicasts
+also to the other hosts), `find TEXT` (the number that contain the text) and `quit`.
 """
 
 from __future__ import annotations
@@ -19,23 +19,23 @@ from collections.abc import Iterator
 from types import TracebackType
 from typing import NamedTuple
 
-from tests.harness.node import PATIENCE, ROOT
+from tests.harness.node import ROOT, TIMEOUT
 from tools.lab import Network
 
 ETH_P_ALL = 3
-"""Frames that are bridged pass by sockets of a single protocol."""
+"""A socket bound to a single protocol does not see bridged frames."""
 ETH_P_IP = b"\x08\x00"
 PACKET_OUTGOING = 4
 ETHERNET = 14
 KEPT = 1200
-"""Frames recorded at most."""
+"""The maximum number of recorded frames."""
 PAUSE = 0.002
-"""Seconds after each batch of a replay, so that socket buffers do not overflow."""
+"""The pause after each batch of a replay, in seconds, so that socket buffers do not overflow."""
 BATCH = 20
 
 
 class Frame(NamedTuple):
-    """An Ethernet frame that came in at a port."""
+    """An Ethernet frame and the port at which it arrived."""
 
     port: str
     data: bytes
@@ -54,11 +54,11 @@ class Frame(NamedTuple):
 
     @property
     def whole(self) -> bool:
-        """No fragment of a datagram."""
+        """True if the frame holds a whole datagram and not a fragment."""
         return not int.from_bytes(self.data[ETHERNET + 6 : ETHERNET + 8], "big") & 0x3FFF
 
     def is_for(self, port: int) -> bool:
-        """UDP to that port, or a later fragment of something."""
+        """Return true for a UDP datagram to that port, and for any fragment but the first."""
         if len(self.data) < ETHERNET + 28 or self.data[12:14] != ETH_P_IP:
             return False
         if self.data[ETHERNET + 9] != socket.IPPROTO_UDP:
@@ -69,7 +69,7 @@ class Frame(NamedTuple):
         return int.from_bytes(self.data[start + 2 : start + 4], "big") == port
 
     def readdressed(self, mac: bytes, address: bytes) -> bytes:
-        """The same datagram, from the same sender, to another host."""
+        """Return the same datagram with the same sender, addressed to another host."""
         header = bytearray(self.data[ETHERNET : ETHERNET + self.ip_header])
         header[16:20] = address
         header[10:12] = b"\0\0"
@@ -80,7 +80,7 @@ class Frame(NamedTuple):
 
 
 def checksum(data: bytes) -> int:
-    """Of an IP header (RFC 1071)."""
+    """Return the checksum of an IP header (RFC 1071)."""
     total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
     while total >> 16:
         total = (total & 0xFFFF) + (total >> 16)
@@ -88,13 +88,13 @@ def checksum(data: bytes) -> int:
 
 
 class Recorder:
-    """What was heard at which port, and who is behind it."""
+    """Records frames, and learns which host is behind each port."""
 
     def __init__(self, udp_port: int, ports: list[str]) -> None:
         self.udp_port = udp_port
         self.frames: list[Frame] = []
         self.hosts: dict[bytes, tuple[str, bytes]] = {}
-        """Port and MAC address by IP address."""
+        """The port and MAC address of each IP address."""
         self.sockets: dict[str, socket.socket] = {}
         for port in ports:
             made = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL))
@@ -103,7 +103,7 @@ class Recorder:
             self.sockets[port] = made
 
     def record(self, port: str) -> None:
-        """All that waits at a port."""
+        """Record all frames that are waiting at a port."""
         try:
             while True:
                 data, (_, _, kind, *_) = self.sockets[port].recvfrom(65536)
@@ -117,7 +117,7 @@ class Recorder:
             return
 
     def replay(self) -> int:
-        """Send everything again; how many frames left."""
+        """Send all recorded frames again, and return the number sent."""
         count = 0
         for port, data in self._attacks(list(self.frames)):
             self.sockets[port].send(data)
@@ -129,7 +129,7 @@ class Recorder:
     def _attacks(self, frames: list[Frame]) -> Iterator[tuple[str, bytes]]:
         for frame in frames:
             known = self.hosts.get(frame.destination)
-            if known is None:  # to a group; also back to its sender
+            if known is None:  # A multicast goes to all ports, including its sender's.
                 yield from ((port, frame.data) for port in self.sockets)
                 continue
             yield known[0], frame.data
@@ -163,11 +163,11 @@ def main() -> None:
 
 
 class Eavesdropper:
-    """The program, at the switch of a network; a context manager."""
+    """A context manager that runs this program at the switch of a network."""
 
     def __init__(self, network: Network, port: int = 5405) -> None:
         for host in network.hosts.values():
-            # Otherwise a virtual cable carries many datagrams as one, which nobody could send again.
+            # Without this, a veth device carries GSO batches, which cannot be replayed.
             host.ip("link", "set", "eth0", "gso_max_segs", "1")
         interfaces = [f"port{number}.0" for number in network.hosts]
         command = [sys.executable, "-m", "tests.harness.eavesdropper", str(port), *interfaces]
@@ -191,15 +191,15 @@ class Eavesdropper:
         return int(self._answer())
 
     def count(self) -> int:
-        """Frames recorded so far."""
+        """Return the number of frames recorded so far."""
         return self._ask("count")
 
     def find(self, text: str) -> int:
-        """Recorded frames that contain the text."""
+        """Return the number of recorded frames that contain the text."""
         return self._ask(f"find {text}")
 
     def replay(self) -> int:
-        """Send all again, also where it was not sent before; how many frames that were."""
+        """Replay all frames, also to hosts that they were not addressed to, and return the number sent."""
         return self._ask("replay")
 
     def __enter__(self) -> Eavesdropper:
@@ -209,7 +209,7 @@ class Eavesdropper:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self._process.kill()
-        self._process.wait(PATIENCE)
+        self._process.wait(TIMEOUT)
         for stream in (self._process.stdin, self._process.stdout):
             if stream is not None:
                 stream.close()

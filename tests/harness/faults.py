@@ -1,6 +1,6 @@
-"""Faults of the network, made where frames arrive: packet filter rules in the receiver's namespace.
+"""Injects network faults with nftables rules in the receiver's namespace.
 
-They work alike for every kind of node and for unicast and multicast: the sender is told by its address.
+The rules match the source address, so they work for every kind of node, and for unicast and multicast.
 """
 
 from __future__ import annotations
@@ -12,24 +12,24 @@ from tools.lab import Host, command
 
 
 class Faults:
-    """What one host does not get; set the attributes, then `apply`.
+    """The packets that one host drops. Set the attributes, then call `apply`.
 
-    deaf_to: nodes of which nothing arrives.
-    drop_percent: of all cluster datagrams, at random.
-    longest: IP packets of more bytes vanish; 0 lets all through.  To be set for senders, too: packets
-    have to be cut before they are on the wire for the filter to see them one by one.
+    blocked_sources: the nodes whose packets are all dropped.
+    drop_percent: the share of UDP datagrams that is dropped at random.
+    longest: longer IP packets are dropped, and 0 means no limit. Set it on the senders too, because it also
+    disables GSO, which would hide single packets from the filter.
     """
 
     def __init__(self, host: Host, addresses: Mapping[int, str]) -> None:
         self._host = host
         self._addresses = addresses
-        self.deaf_to: set[int] = set()
+        self.blocked_sources: set[int] = set()
         self.drop_percent = 0
         self.longest = 0
 
     def apply(self) -> None:
-        """Replace the rules in one step."""
-        rules = [f"ip saddr {self._addresses[nodeid]} drop" for nodeid in sorted(self.deaf_to)]
+        """Replace the rules atomically."""
+        rules = [f"ip saddr {self._addresses[nodeid]} drop" for nodeid in sorted(self.blocked_sources)]
         if self.drop_percent:
             rules.append(f"meta l4proto udp numgen random mod 100 < {self.drop_percent} counter drop")
         if self.longest:
@@ -44,14 +44,14 @@ class Faults:
         self._nft("-f", "-", stdin=script)
 
     def dropped(self) -> int:
-        """Datagrams dropped at random since `apply`."""
+        """Return the number of datagrams dropped at random since `apply`."""
         return sum(map(int, re.findall(r"counter packets (\d+)", self._nft("list", "ruleset"))))
 
     def _nft(self, *arguments: str, stdin: str | None = None) -> str:
         return command("nsenter", f"--net=/run/netns/{self._host.name}", "nft", *arguments, stdin=stdin)
 
     def clear(self) -> None:
-        """No faults."""
-        self.deaf_to = set()
+        """Remove all faults."""
+        self.blocked_sources = set()
         self.drop_percent = self.longest = 0
         self.apply()

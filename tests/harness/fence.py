@@ -1,4 +1,4 @@
-"""A power switch for nodes that are off already, or are taken for it."""
+"""A fake fence device for nodes that are already off or are assumed to be."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pathlib import Path
 
 
 class Fence:
-    """A command that always succeeds."""
+    """A fence command that records the node's name and always succeeds."""
 
     def __init__(self, directory: Path) -> None:
         self._called = directory / "fenced"
@@ -14,9 +14,9 @@ class Fence:
         command.write_text(f"#!/bin/sh\necho $1 >>{self._called}\n")
         command.chmod(0o755)
         self.section = f"amf {{\n    fence: {command}\n}}\n"
-        """Of corosync.conf."""
+        """The section of corosync.conf that configures this command."""
 
     @property
     def off(self) -> list[str]:
-        """Names of the nodes that were switched off, in their order."""
+        """The names of the fenced nodes, in the order of fencing."""
         return self._called.read_text().split() if self._called.exists() else []

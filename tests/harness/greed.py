@@ -1,4 +1,4 @@
-"""Somebody who wants more than his share, and somebody else who tells what it is like meanwhile."""
+"""Overloads a node with clients or datagrams, and measures the latency of a well-behaved client."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TIMEOUT = 60.0
 
 
 class Times(NamedTuple):
-    """Seconds."""
+    """Latency statistics, in seconds."""
 
     median: float
     p99: float
@@ -28,7 +28,7 @@ class Times(NamedTuple):
 
 
 class Latency(NamedTuple):
-    """Of a multicast until its own delivery, of a question until its answer."""
+    """The latency of a multicast until its local delivery, and of a query until its response."""
 
     mcast: Times
     query: Times
@@ -46,7 +46,7 @@ def _line(program: subprocess.Popen[str]) -> str:
 
 
 class Probe:
-    """A well-behaved member of a group of its own; see latency_probe."""
+    """Runs `latency_probe`, a well-behaved client in its own group."""
 
     def __init__(self, node: Node, group: str) -> None:
         command = [sys.executable, "-m", "tests.harness.latency_probe", group]
@@ -55,7 +55,7 @@ class Probe:
         assert line == "ready", line
 
     def measure(self, count: int = 100, pause_ms: float = 1) -> Latency:
-        """Make so many round trips."""
+        """Make `count` round trips and return their latency."""
         assert self.process.stdin is not None
         self.process.stdin.write(f"{count} {pause_ms}\n")
         self.process.stdin.flush()
@@ -66,7 +66,7 @@ class Probe:
 
 
 class Greedy:
-    """See greedy_client; at work when this returns."""
+    """Runs `greedy_client`. By default the constructor waits until the client is ready."""
 
     def __init__(self, node: Node, *arguments: object, wait: bool = True) -> None:
         command = [sys.executable, "-m", "tests.harness.greedy_client", *map(str, arguments)]
@@ -76,26 +76,26 @@ class Greedy:
             self.wait_ready()
 
     def wait_ready(self) -> None:
-        """Until it is at work."""
+        """Wait until the client has started its load."""
         self.output.append(_line(self.process))
         assert self.output[-1] == "ready", self.output
 
     def wait_closed(self) -> None:
-        """Until the executive has cut it off."""
+        """Wait until the daemon has closed the client's connection."""
         self.output.append(_line(self.process))
         assert self.output[-1] == "closed", self.output
 
     def end(self) -> dict[str, int]:
-        """Let it stop; what it counted."""
+        """Stop the client and return its counters."""
         output, _ = self.process.communicate(timeout=TIMEOUT)
         assert self.process.returncode == 0, output
         words = output.split()
-        assert words[:1] != ["closed"], "the executive has cut it off"
+        assert words[:1] != ["closed"], "the daemon disconnected the client"
         return dict(zip(words[::2], map(int, words[1::2]), strict=True))
 
 
 class Flood:
-    """Datagrams from one node to another, at a rate a second; sending when this returns."""
+    """Sends `rate` datagrams per second from one test node to another until `end` is called."""
 
     def __init__(self, source: Node, target: Node, frames: Iterable[bytes], rate: int) -> None:
         program = str(compiled("udp_flood"))
@@ -110,7 +110,7 @@ class Flood:
         assert line == "ready", line
 
     def end(self) -> int:
-        """Stop; how many were sent."""
+        """Stop sending and return the number of datagrams sent."""
         self.process.send_signal(signal.SIGTERM)
         line = _line(self.process)
         self.process.wait(TIMEOUT)
@@ -120,7 +120,7 @@ class Flood:
 
 
 def counters(node: Node) -> dict[str, int]:
-    """What the executive logs at SIGUSR2."""
+    """Return the counters that the daemon logs on SIGUSR2."""
     mark = node.log.mark()
     node.signal(signal.SIGUSR2)
     node.log.wait_for("all counters that are not 0", TIMEOUT, mark)

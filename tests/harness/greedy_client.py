@@ -1,16 +1,16 @@
-"""Clients of the cpg service that want more than their share:
+"""CPG clients that overload the daemon:
 
-    python -m tests.harness.greedy_client mcasts SIZE            as fast as it can, and takes its deliveries
-    python -m tests.harness.greedy_client deaf SIZE              the same, and never takes one
-    python -m tests.harness.greedy_client questions KIND         without waiting for the answer of one
+    python -m tests.harness.greedy_client mcasts SIZE     multicast at full speed and read the deliveries
+    python -m tests.harness.greedy_client unread SIZE     the same, but never read a delivery
+    python -m tests.harness.greedy_client queries KIND    send queries without waiting for responses
     python -m tests.harness.greedy_client connections COUNT SIZE [GROUP]
-                                                 so many, with rings for messages of SIZE bytes, each in a
-                                                 group of its own (GROUP and a number) or all in none
-    python -m tests.harness.greedy_client crowd COUNT SIZE GROUP      the same, all in one group
-    python -m tests.harness.greedy_client churn                  connects and goes, again and again
+                                          open COUNT connections for messages of SIZE bytes; with GROUP,
+                                          each joins its own group, named GROUP and a number
+    python -m tests.harness.greedy_client crowd COUNT SIZE GROUP     the same, but all join one group
+    python -m tests.harness.greedy_client churn           connect and disconnect repeatedly
 
-Prints `ready` when it is at work, `closed` when the executive has cut it off, and at the end of its input
-what it counted, as `NAME NUMBER` pairs.
+It prints `ready` when the load has started, and `closed` if the daemon disconnects it. When its input is
+closed, it prints its counters as `NAME NUMBER` pairs.
 """
 
 from __future__ import annotations
@@ -50,16 +50,16 @@ from aisexec_ipc.layouts.headers import (
 )
 
 SIZE: Final = 0x100000
-PATIENCE_MS: Final = 60_000
+TIMEOUT_MS: Final = 60_000
 TRY_AGAIN: Final = 11
-"""errno value EAGAIN, with which a connection is put off."""
+"""The errno value EAGAIN, with which the daemon defers a connection."""
 PAUSE: Final = 0.001
 WATCHED: Final = 0.2
-"""Seconds for which connections are watched in one go."""
+"""The time for which one poll waits for events, in seconds."""
 
 
 class Refused(Exception):
-    """With an errno value."""
+    """The daemon refused the connection with an errno value."""
 
     def __init__(self, errno: int) -> None:
         super().__init__(os.strerror(errno))
@@ -67,7 +67,7 @@ class Refused(Exception):
 
 
 class Client:
-    """A raw connection."""
+    """A connection to the CPG service that bypasses the client library."""
 
     def __init__(self, size: int = SIZE) -> None:
         self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -87,27 +87,27 @@ class Client:
         self.requests, self.responses, self.events = (Ring.open(base, answer.max_msg_size) for base in bases)
 
     def send(self, *parts: bytes) -> bool:
-        """False when the ring is full, for which the library would return TRY_AGAIN."""
+        """Send a request. Return false if the ring is full, where the library would return TRY_AGAIN."""
         if not self.requests.write(parts):
             return False
         self.sock.send(b"\0")
         return True
 
     def ask_to_join(self, group: bytes) -> None:
-        """The answer is to come."""
+        """Send a join request without waiting for the response."""
         size = JOIN_REQUEST.size
         self.send(JOIN_REQUEST.pack(JoinRequest(CpgRequest.JOIN, size, len(group), group, self.pid, 0)))
 
     def answer(self) -> CsError:
-        """The error of the next answer."""
-        answer = self.responses.read(PATIENCE_MS)
+        """Read the next response and return its error code."""
+        answer = self.responses.read(TIMEOUT_MS)
         assert answer is not None, "no answer"
         return CsError(RESPONSE_HEADER.unpack(answer).error)
 
     pid = os.getpid()
 
     def take_events(self) -> int:
-        """Everything that is there, as the library takes it."""
+        """Read all pending events as the library does, and return their number."""
         count = 0
         try:
             while taken := len(self.sock.recv(4096, socket.MSG_DONTWAIT)):
@@ -131,13 +131,13 @@ ended = threading.Event()
 
 
 def wait_for_end() -> None:
-    """Input's end is the sign to stop."""
+    """Signal the end of the run when standard input is closed."""
     sys.stdin.read()
     ended.set()
 
 
 def until_cut_off(step: Callable[[], bool]) -> None:
-    """Again and again; `step` is False when there is nothing to be done for a moment."""
+    """Repeat `step` until the run ends or the daemon disconnects. Pause whenever it returns false."""
     print("ready", flush=True)
     try:
         while not ended.is_set():
@@ -154,8 +154,8 @@ def joined(group: bytes, size: int = SIZE) -> Client:
     return client
 
 
-def mcasts(size: str, *, deaf: bool = False) -> None:
-    """Sends as fast as the executive takes it."""
+def mcasts(size: str, *, skip_events: bool = False) -> None:
+    """Multicast as fast as the daemon accepts messages."""
     client = joined(b"greedy")
     body = bytes(int(size))
     head = MCAST_REQUEST.pack(
@@ -163,7 +163,7 @@ def mcasts(size: str, *, deaf: bool = False) -> None:
     )
 
     def step() -> bool:
-        if not deaf:
+        if not skip_events:
             counts["delivered"] += client.take_events()
         elif is_closed(client.sock):
             raise ConnectionResetError
@@ -183,12 +183,12 @@ def is_closed(sock: socket.socket) -> bool:
     return bool(poll.poll(0))
 
 
-def deaf(size: str) -> None:
-    """A member that takes no event."""
-    mcasts(size, deaf=True)
+def unread(size: str) -> None:
+    """Multicast without ever reading an event."""
+    mcasts(size, skip_events=True)
 
 
-def question(kind: str) -> bytes:
+def query(kind: str) -> bytes:
     if kind == "membership":
         size = MEMBERSHIP_GET_REQUEST.size
         return MEMBERSHIP_GET_REQUEST.pack(
@@ -204,10 +204,10 @@ def question(kind: str) -> bytes:
     return REQUEST_HEADER.pack(RequestHeader(CpgRequest.LOCAL_GET, REQUEST_HEADER.size))
 
 
-def questions(kind: str) -> None:
-    """Asks as fast as the executive answers."""
+def queries(kind: str) -> None:
+    """Send queries as fast as the daemon answers them."""
     client = joined(b"asking")
-    request = question(kind)
+    request = query(kind)
 
     def step() -> bool:
         client.take_events()
@@ -222,7 +222,7 @@ def questions(kind: str) -> None:
 
 
 def connected(size: int) -> Client:
-    """Tries until it is let in."""
+    """Connect, and retry while the daemon defers the connection."""
     while True:
         try:
             return Client(size)
@@ -236,7 +236,7 @@ def connected(size: int) -> Client:
 
 
 def connections(count: str, size: str, group: str = "", *, crowd: bool = False) -> None:
-    """Keeps them all."""
+    """Open `count` connections and keep them open."""
     clients: list[Client] = []
     try:
         for number in range(int(count)):
@@ -251,7 +251,7 @@ def connections(count: str, size: str, group: str = "", *, crowd: bool = False) 
 
 
 def join_all(clients: list[Client], groups: list[bytes]) -> None:
-    """Everybody asks at once, and again when told to try again."""
+    """Send all join requests at once, and repeat those that get TRY_AGAIN."""
     outside = list(zip(clients, groups, strict=True))
     while outside:
         for client, group in outside:
@@ -270,7 +270,7 @@ def join_all(clients: list[Client], groups: list[bytes]) -> None:
 
 
 def take_all_events(clients: list[Client], wait: float = WATCHED) -> int:
-    """Of those that have some; waits for them, for a moment."""
+    """Wait up to `wait` seconds for events, read those of all clients, and return their number."""
     by_fd = {client.sock.fileno(): client for client in clients}
     taken = 0
     with select.epoll() as poll:
@@ -283,12 +283,12 @@ def take_all_events(clients: list[Client], wait: float = WATCHED) -> int:
 
 
 def crowd(count: str, size: str, group: str) -> None:
-    """All in one group."""
+    """Open `count` connections that all join one group."""
     connections(count, size, group, crowd=True)
 
 
 def churn() -> None:
-    """Connects and goes."""
+    """Connect and disconnect repeatedly."""
 
     def step() -> bool:
         connected(SIZE).close()
@@ -302,15 +302,15 @@ def main() -> None:
     threading.Thread(target=wait_for_end, daemon=True).start()
     acts: dict[str, Callable[..., None]] = {
         "mcasts": mcasts,
-        "deaf": deaf,
-        "questions": questions,
+        "unread": unread,
+        "queries": queries,
         "connections": connections,
         "crowd": crowd,
         "churn": churn,
     }
     acts[sys.argv[1]](*sys.argv[2:])
     print(*(f"{name} {number}" for name, number in counts.items()), flush=True)
-    os._exit(0)  # the kernel is quicker than a thousand finalizers
+    os._exit(0)  # Faster than running a thousand finalisers.
 
 
 if __name__ == "__main__":

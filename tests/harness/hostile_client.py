@@ -1,8 +1,8 @@
-"""A client of the cpg service that does what no library does:
+"""A CPG client that violates the IPC protocol:
 
     python -m tests.harness.hostile_client KIND [ARGUMENT]
 
-Prints `closed` when the executive has closed the connection, `done` when the act is over otherwise.
+It prints `closed` if the daemon closes the connection, and otherwise `done` when it has finished.
 """
 
 from __future__ import annotations
@@ -47,11 +47,11 @@ from aisexec_ipc.layouts.headers import (
 )
 
 SIZE: Final = 0x100000
-PATIENCE_MS: Final = 20_000
+TIMEOUT_MS: Final = 20_000
 GROUP: Final = b"hostile"
 WILD: Final = 0xFFFFFFFF
 SEMAPHORE_OFFSET: Final = 8208
-"""Of the sem_t in a ring's header file."""
+"""The offset of the sem_t in a ring's header file."""
 
 
 def open_socket() -> socket.socket:
@@ -61,10 +61,10 @@ def open_socket() -> socket.socket:
 
 
 def wait_closed(sock: socket.socket) -> None:
-    """Until the executive has closed; whatever it sends before is thrown away."""
+    """Wait until the daemon closes the socket, and discard any data before that."""
     poll = select.poll()
     poll.register(sock, select.POLLIN)
-    while poll.poll(PATIENCE_MS):
+    while poll.poll(TIMEOUT_MS):
         try:
             if not sock.recv(65536):
                 print("closed")
@@ -72,11 +72,11 @@ def wait_closed(sock: socket.socket) -> None:
         except ConnectionError:
             print("closed")
             return
-    sys.exit("the executive keeps the connection")
+    sys.exit("the daemon did not close the connection")
 
 
 class Client:
-    """Connected by the rules; what follows is up to the act."""
+    """A correctly established connection, which the caller then misuses."""
 
     def __init__(self) -> None:
         self.sock = open_socket()
@@ -90,36 +90,36 @@ class Client:
 
     @property
     def files(self) -> list[Path]:
-        """Of its three rings."""
+        """The files of the connection's three rings."""
         return sorted(Path(self.base).parent.iterdir())
 
     def send(self, *parts: bytes) -> None:
-        """One message, whatever it is, with its byte on the socket."""
+        """Write any message to the request ring, and its wake-up byte to the socket."""
         self.requests.write(parts)
         self.sock.send(b"\0")
 
     def call(self, message: bytes) -> bytes:
-        """Send it and wait for the answer."""
+        """Send a request and return the response."""
         self.send(message)
-        answer = self.responses.read(PATIENCE_MS)
+        answer = self.responses.read(TIMEOUT_MS)
         assert answer is not None
         return answer
 
     def join(self) -> None:
-        """Become a member of the group of everybody else here."""
+        """Join the group that the test's well-behaved client is in."""
         size = JOIN_REQUEST.size
         self.call(JOIN_REQUEST.pack(JoinRequest(CpgRequest.JOIN, size, len(GROUP), GROUP, os.getpid(), 0)))
 
 
 def garbage_handshake(_: str) -> None:
-    """Something else than a set-up request."""
+    """Send random bytes in place of a connect request."""
     sock = open_socket()
     sock.send(random.Random(1).randbytes(CONNECT_REQUEST.size))
     wait_closed(sock)
 
 
 def half_open(_: str) -> None:
-    """A few hundred connections that never finish their set-up."""
+    """Open 300 connections and never complete their handshakes."""
     sockets = [open_socket() for _ in range(300)]
     for sock in sockets:
         sock.send(b"\xff")
@@ -127,21 +127,21 @@ def half_open(_: str) -> None:
 
 
 def no_header(_: str) -> None:
-    """A message too short for its header."""
+    """Send a message that is too short for a header."""
     client = Client()
     client.send(b"short")
     wait_closed(client.sock)
 
 
 def wrong_size(_: str) -> None:
-    """The header says more than there is."""
+    """Send a header that claims more bytes than the message has."""
     client = Client()
     client.send(REQUEST_HEADER.pack(RequestHeader(CpgRequest.LOCAL_GET, SIZE)))
     wait_closed(client.sock)
 
 
 def unknown_request(_: str) -> None:
-    """Ids that no version of the library has: the answer is an error, as stock's."""
+    """Send unknown request ids, and expect the same error as from corosync."""
     client = Client()
     for identifier in (13, 999, -1, 0x7FFFFFFF):
         answer = client.call(REQUEST_HEADER.pack(RequestHeader(identifier, REQUEST_HEADER.size)))
@@ -150,14 +150,14 @@ def unknown_request(_: str) -> None:
 
 
 def short_request(_: str) -> None:
-    """A known request without its fields."""
+    """Send a known request without its fields."""
     client = Client()
     client.send(REQUEST_HEADER.pack(RequestHeader(CpgRequest.JOIN, REQUEST_HEADER.size)))
     wait_closed(client.sock)
 
 
 def long_name(_: str) -> None:
-    """A group name longer than the field that holds it: there is no such group."""
+    """Query a group whose name length exceeds its field, and expect no members."""
     client = Client()
     size = MEMBERSHIP_GET_REQUEST.size
     request = MembershipGetRequest(CpgRequest.MEMBERSHIP_GET, size, WILD, GROUP)
@@ -167,7 +167,7 @@ def long_name(_: str) -> None:
 
 
 def wild_mcast(_: str) -> None:
-    """A multicast longer than the request that carries it."""
+    """Send a multicast that claims to be longer than its request."""
     client = Client()
     client.join()
     size = MCAST_REQUEST.size + 8
@@ -176,7 +176,7 @@ def wild_mcast(_: str) -> None:
 
 
 def wild_fragment(_: str) -> None:
-    """A fragment longer than the request that carries it, of an absurdly long message."""
+    """Send a fragment that claims to be longer than its request, of a message of 4 GB."""
     client = Client()
     client.join()
     head = PartialMcastRequest(CpgRequest.PARTIAL_MCAST, PARTIAL_MCAST_REQUEST.size + 8, 0, 2, WILD, WILD, 2)
@@ -185,7 +185,7 @@ def wild_fragment(_: str) -> None:
 
 
 def zero_copy_of_foreign_file(path: str) -> None:
-    """A buffer that is somebody else's file; the original would remove it."""
+    """Name another program's file as a zero-copy buffer. corosync would delete the file."""
     client = Client()
     request = ZcAllocRequest(CpgRequest.ZC_ALLOC, ZC_ALLOC_REQUEST.size, 8192, path.encode())
     client.send(ZC_ALLOC_REQUEST.pack(request))
@@ -193,7 +193,7 @@ def zero_copy_of_foreign_file(path: str) -> None:
 
 
 def zero_copy_of_nothing(_: str) -> None:
-    """A buffer at an address of the client's choice; the original would read there."""
+    """Multicast from an arbitrary buffer address. corosync would read from that address."""
     client = Client()
     client.join()
     request = ZcExecuteRequest(CpgRequest.ZC_EXECUTE, ZC_EXECUTE_REQUEST.size, 0xDEADBEEF000)
@@ -202,7 +202,7 @@ def zero_copy_of_nothing(_: str) -> None:
 
 
 def zero_copy_truncated(_: str) -> None:
-    """The file of a buffer shrinks before it is read."""
+    """Truncate the file of a zero-copy buffer before the daemon reads it."""
     client = Client()
     client.join()
     handle, name = tempfile.mkstemp(prefix="corosync_zerocopy-", dir="/dev/shm")
@@ -217,7 +217,7 @@ def zero_copy_truncated(_: str) -> None:
 
 
 def scribbled_ring(_: str) -> None:
-    """Garbage where requests are looked for."""
+    """Overwrite the request ring with random bytes."""
     client = Client()
     client.send(REQUEST_HEADER.pack(RequestHeader(CpgRequest.LOCAL_GET, REQUEST_HEADER.size)))
     data = Path(f"{client.base}-data")
@@ -229,7 +229,7 @@ def scribbled_ring(_: str) -> None:
 
 
 def truncated_files(_: str) -> None:
-    """All memory shared with the executive is taken away."""
+    """Truncate all files that are shared with the daemon."""
     client = Client()
     client.send(REQUEST_HEADER.pack(RequestHeader(CpgRequest.LOCAL_GET, REQUEST_HEADER.size)))
     for path in client.files:
@@ -239,7 +239,7 @@ def truncated_files(_: str) -> None:
 
 
 def broken_semaphore(_: str) -> None:
-    """The number of waiting requests is nonsense."""
+    """Corrupt the semaphore that counts waiting requests."""
     client = Client()
     with Path(f"{client.base}-header").open("r+b") as file:
         file.seek(SEMAPHORE_OFFSET)
@@ -249,7 +249,7 @@ def broken_semaphore(_: str) -> None:
 
 
 def dies_in_request(_: str) -> None:
-    """Dead between the message and its byte, with bytes for messages that are not there."""
+    """Send surplus wake-up bytes, then die between writing a request and sending its byte."""
     client = Client()
     client.join()
     client.sock.send(b"\0" * 100)
@@ -259,14 +259,14 @@ def dies_in_request(_: str) -> None:
 
 
 def never_reads(_: str) -> None:
-    """A member that takes no event while much is sent to it."""
+    """Join the group and never read an event."""
     client = Client()
     client.join()
     print("joined", flush=True)
     poll = select.poll()
     poll.register(client.sock, select.POLLHUP | select.POLLRDHUP)
-    if not poll.poll(PATIENCE_MS):
-        sys.exit("the executive keeps the connection")
+    if not poll.poll(TIMEOUT_MS):
+        sys.exit("the daemon did not close the connection")
     print("closed")
 
 

@@ -1,4 +1,4 @@
-"""Being on another host of a test network for a while."""
+"""Moves the calling thread into the network namespace of a test host."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ CLONE_NEWNET = 0x40000000
 
 @contextlib.contextmanager
 def inside(node: Node) -> Iterator[None]:
-    """Connections made here lead to the node's executive."""
+    """Enter the node's network namespace, so that new connections reach its daemon."""
     with inside_namespace(node.host.name):
         yield
 
 
 @contextlib.contextmanager
 def inside_namespace(name):
-    """Where the calling thread is for a while."""
+    """Enter the named network namespace for the duration of the block."""
     libc = ctypes.CDLL(None, use_errno=True)
     with open("/proc/thread-self/ns/net") as own, open(f"/run/netns/{name}") as other:
         assert libc.setns(other.fileno(), CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())

@@ -1,10 +1,10 @@
-"""A well-behaved member of a group that tells how long it has to wait:
+"""A well-behaved CPG client that measures its latency:
 
     python -m tests.harness.latency_probe GROUP
 
-Prints `ready`; for each line `COUNT PAUSE_MS` it makes so many round trips, one at a time, and prints in
-microseconds `MCAST median p99 worst QUERY median p99 worst`: from a multicast to its own delivery, and
-from a question to its answer.  Ends with its input.
+It prints `ready`. For each input line `COUNT PAUSE_MS` it makes COUNT round trips and prints `MCAST median
+p99 worst QUERY median p99 worst` in microseconds. MCAST is the time from a multicast to its local delivery,
+and QUERY from a query to its response. It exits when its input is closed.
 """
 
 from __future__ import annotations
@@ -15,30 +15,30 @@ from collections.abc import Sequence
 
 from libais import cpg
 
-PATIENCE = 60.0
-"""Seconds for one round trip."""
+TIMEOUT = 60.0
+"""The timeout of one round trip, in seconds."""
 SIZE = 64
 
 
 def summary(seconds: Sequence[float]) -> str:
-    """Median, 99th percentile and worst."""
+    """Format the median, 99th percentile and maximum in microseconds."""
     ordered = sorted(seconds)
     chosen = (ordered[len(ordered) // 2], ordered[len(ordered) * 99 // 100], ordered[-1])
     return " ".join(f"{value * 1e6:.0f}" for value in chosen)
 
 
 def round_trip(handle: cpg.Handle, number: int) -> None:
-    """Send and wait for the own delivery."""
+    """Multicast a message and wait for its local delivery."""
     message = str(number).encode().ljust(SIZE)
     handle.mcast_joined(message)
-    for event in handle.events(PATIENCE):
+    for event in handle.events(TIMEOUT):
         if isinstance(event, cpg.Deliver) and event.message == message:
             return
-    sys.exit(f"message {number} was not delivered within {PATIENCE:g} s")
+    sys.exit(f"message {number} was not delivered within {TIMEOUT:g} s")
 
 
 def main() -> None:
-    with cpg.Handle(retry_for=PATIENCE) as handle:
+    with cpg.Handle(retry_for=TIMEOUT) as handle:
         handle.join(sys.argv[1])
         round_trip(handle, -1)
         print("ready", flush=True)

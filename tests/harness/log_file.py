@@ -1,4 +1,4 @@
-"""The log of a node: waiting for lines, and the memberships that it tells of."""
+"""Reads a node's log: waits for lines and extracts memberships."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import NamedTuple
 from tests.harness.wait import wait_until
 
 NEW_RING = re.compile(r"A new membership \((\d+\.[0-9a-f]+)\) was formed")
-IN_STEP = "Completed service synchronization"
+SYNCHRONISED = "Completed service synchronization"
 MEMBERS = re.compile(r"\[QUORUM\] Members\[\d+\]:((?: \d+)*)")
 
 
@@ -21,17 +21,17 @@ class Membership(NamedTuple):
 
 
 class LogFile:
-    """A log file that grows; positions are offsets in bytes."""
+    """A growing log file. Positions are byte offsets."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
 
     def mark(self) -> int:
-        """The position where the next line will be."""
+        """Return the position at which the next line will start."""
         return self.path.stat().st_size if self.path.exists() else 0
 
     def text(self, since: int = 0) -> str:
-        """What was logged from `since` on; empty when there is no file yet."""
+        """Return the text from `since` on, or an empty string if the file does not exist yet."""
         if not self.path.exists():
             return ""
         with self.path.open("rb") as file:
@@ -39,7 +39,7 @@ class LogFile:
             return file.read().decode(errors="replace")
 
     def wait_for(self, pattern: str, timeout: float, since: int = 0) -> re.Match[str]:
-        """The first line part that matches; AssertionError with the log's end after `timeout`."""
+        """Return the first match of the pattern. After `timeout`, fail with the end of the log."""
         expression = re.compile(pattern, re.MULTILINE)
 
         def explain() -> str:
@@ -50,16 +50,16 @@ class LogFile:
         return match
 
     def memberships(self, since: int = 0) -> list[Membership]:
-        """All rings logged, each with the members that quorum reported for it first."""
+        """Return all logged rings, each with the members that the quorum service first reported for it."""
         return _memberships(self.text(since))
 
-    def present_membership(self, since: int = 0) -> Membership | None:
-        """The last ring, None when there is none yet or its services are not synchronised yet."""
+    def current_membership(self, since: int = 0) -> Membership | None:
+        """Return the latest ring, or None if there is none or its services are not synchronised yet."""
         rings = list(NEW_RING.finditer(text := self.text(since)))
         memberships = _memberships(text)
         if not rings or not memberships or memberships[-1].ring_id != rings[-1][1]:
             return None
-        return memberships[-1] if IN_STEP in text[rings[-1].end() :] else None
+        return memberships[-1] if SYNCHRONISED in text[rings[-1].end() :] else None
 
 
 def _memberships(text: str) -> list[Membership]:

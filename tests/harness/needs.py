@@ -1,4 +1,4 @@
-"""What a machine needs for tests with real clusters."""
+"""Checks whether this machine can run tests with real clusters."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ COMMANDS = {
     "setpriv": "util-linux",
     "gcc": "gcc",
 }
-"""Command to Debian package."""
+"""The Debian package of each required command."""
 
 MAIN_VARIABLE = "AISEXEC_COROSYNC_MAIN"
-"""Environment variable with the directory where a build of corosync's main branch is installed."""
+"""This environment variable names the installation prefix of corosync's main branch."""
 
 NEXT_VARIABLE = "AISEXEC_COROSYNC_NEXT"
-"""Environment variable with the directory of the sources that `tests.harness.next_corosync` builds."""
+"""This environment variable names the installation prefix for `tests.harness.next_corosync`."""
 
 CPG_HEADER = Path("/usr/include/corosync/cpg.h")
 
 
 def missing(mix: str) -> str:
-    """Why a cluster of these kinds of nodes (`tests.harness.node.KINDS`) cannot be had; empty when it can."""
+    """Return why this mix of nodes (`tests.harness.node.KINDS`) cannot run here, or "" if it can."""
     if os.geteuid() != 0:
         return "needs root, to make network namespaces"
     packages = {package for command, package in COMMANDS.items() if shutil.which(command) is None}

@@ -1,4 +1,4 @@
-"""A node of a test cluster: one executive in its host's namespace, stock corosync's or ours."""
+"""A node of a test cluster: a corosync or aisexec daemon in its own network namespace."""
 
 from __future__ import annotations
 
@@ -24,17 +24,18 @@ from tests.harness.wait import wait_until
 from tools.lab import Host
 
 ROOT = Path(__file__).parents[2]
-PATIENCE = 20.0
-"""Seconds for a process to start or to end."""
+TIMEOUT = 20.0
+"""The timeout for a process to start or exit, in seconds."""
+PATIENCE = TIMEOUT  # HANDOFF
 
 
 def python_of(checkout: Path) -> Path:
-    """The interpreter of its environment."""
+    """Return the Python interpreter of a checkout's virtual environment."""
     return checkout / ".venv" / "bin" / "python"
 
 
 class Node(ABC):
-    """Everything that can be done with a node; `log` keeps what several runs of it logged."""
+    """Controls a node's daemon and client programs. `log` covers all runs of the daemon."""
 
     kind: str
 
@@ -45,54 +46,54 @@ class Node(ABC):
         self.host = host
         self.directory = directory
         self.root = ROOT
-        """Where the executive starts."""
+        """The daemon's working directory."""
         self.state_dir = directory / "state"
         self.state_dir.mkdir(parents=True)
         self.run_dir = directory / "run"
-        """Its /run: as on a machine, it outlives the executive."""
+        """The node's /run. As on a real machine, it survives a restart of the daemon."""
         self.run_dir.mkdir()
         self.log = LogFile(directory / "log")
         self.configuration = directory / "corosync.conf"
         self.configuration.write_text(corosync_conf(settings, nodes, self.log.path, self.state_dir))
         self.started_at = 0
-        """Position in the log where the present run begins."""
+        """The position in the log at which the current run starts."""
         self._process: subprocess.Popen[bytes] | None = None
         self._pids: list[int] = []
         self._programs: list[subprocess.Popen[str]] = []
 
     @abstractmethod
     def command(self) -> list[str]:
-        """The executive's command line, in the foreground."""
+        """Return the command line that runs the daemon in the foreground."""
 
     def __repr__(self) -> str:
         return f"<{self.kind} node {self.nodeid}>"
 
-    # The executive.
+    # The daemon.
 
     @property
     def pid(self) -> int:
-        """Process id of the running executive."""
+        """The process id of the daemon."""
         assert self._process is not None, f"{self} was not started"
         return self._process.pid
 
     @property
     def running(self) -> bool:
-        """Is the executive alive (stopped by SIGSTOP counts)?"""
+        """True if the daemon's process exists, even if SIGSTOP has paused it."""
         return self._process is not None and self._process.poll() is None
 
     def start(self) -> None:
-        """Start the executive; returns when it logs, long before it has found the others."""
+        """Start the daemon and wait for its first log line, which comes before it joins a ring."""
         self.launch()
         wait_until(
             lambda: self.log.mark() > self.started_at or not self.running,
-            PATIENCE,
+            TIMEOUT,
             lambda: f"{self} logs\n{self.output()}",
         )
-        assert self.running, f"{self} ended\n{self.output()}"
+        assert self.running, f"{self} exited\n{self.output()}"
 
     def launch(self) -> None:
-        """Start the executive and wait for nothing."""
-        assert not self.running, f"{self} runs already"
+        """Start the daemon without waiting."""
+        assert not self.running, f"{self} is already running"
         self.started_at = self.log.mark()
         self._process = subprocess.Popen(
             self.host.enter(self.command(), run=self.run_dir),
@@ -105,46 +106,46 @@ class Node(ABC):
         self._pids.append(self._process.pid)
 
     def signal(self, number: int) -> None:
-        """Send the executive a signal."""
+        """Send a signal to the daemon."""
         os.kill(self.pid, number)
 
     def stop(self) -> int:
-        """Ask it to leave the ring and end (SIGTERM); returns its exit status."""
+        """Stop the daemon cleanly with SIGTERM and return its exit status."""
         self.signal(signal.SIGTERM)
         return self.wait()
 
     def kill(self) -> None:
-        """SIGKILL: the node is gone without a word."""
+        """Kill the daemon with SIGKILL and wait for it."""
         self.signal(signal.SIGKILL)
         self.wait()
 
     def wait(self) -> int:
-        """Wait for its end; the exit status, negative after a signal."""
+        """Wait for the daemon to exit and return its status, which is negative after a signal."""
         assert self._process is not None
         try:
-            return self._process.wait(PATIENCE)
+            return self._process.wait(TIMEOUT)
         except subprocess.TimeoutExpired:
-            raise AssertionError(f"{self} does not end\n{self.output()}") from None
+            raise AssertionError(f"{self} did not exit\n{self.output()}") from None
 
     def pause(self) -> None:
-        """SIGSTOP; returns when it has stopped."""
+        """Send SIGSTOP and wait until the daemon is paused."""
         self.signal(signal.SIGSTOP)
-        wait_until(lambda: process.state(self.pid) == "T", PATIENCE, f"{self} stopped")
+        wait_until(lambda: process.state(self.pid) == "T", TIMEOUT, f"{self} stopped")
 
     def resume(self) -> None:
-        """SIGCONT."""
+        """Resume the paused daemon."""
         self.signal(signal.SIGCONT)
 
     def membership(self) -> Membership | None:
-        """The ring it is in, by its log."""
-        return self.log.present_membership(self.started_at)
+        """Return the node's current ring according to its log."""
+        return self.log.current_membership(self.started_at)
 
     def output(self) -> str:
-        """The end of what it wrote to standard output and error, for a failure's text."""
+        """Return the end of the daemon's standard output and error, for failure messages."""
         path = self.directory / "output"
         return path.read_text(errors="replace")[-4000:] if path.exists() else ""
 
-    # Programs beside it.
+    # Client programs.
 
     def popen(
         self,
@@ -154,7 +155,7 @@ class Node(ABC):
         stdout: int | IO[str] = subprocess.PIPE,
         stderr: int | IO[str] | None = None,
     ) -> subprocess.Popen[str]:
-        """Start a program on this host; it is killed at the end of the test at the latest."""
+        """Start a program on this host. It is killed at the end of the test at the latest."""
         program = subprocess.Popen(
             self.host.enter([str(argument) for argument in arguments]),
             cwd=ROOT,
@@ -167,40 +168,40 @@ class Node(ABC):
         self._programs.append(program)
         return program
 
-    def run(self, arguments: Sequence[str | Path], timeout: float = PATIENCE) -> str:
-        """Run a program to its end and return its output; AssertionError when it fails."""
+    def run(self, arguments: Sequence[str | Path], timeout: float = TIMEOUT) -> str:
+        """Run a program, assert that it succeeds, and return its output."""
         program = self.popen(arguments, stderr=subprocess.STDOUT)
         try:
             output, _ = program.communicate(timeout=timeout)
         except subprocess.TimeoutExpired:
             program.kill()
             output, _ = program.communicate()
-            raise AssertionError(f"{arguments[0]} does not end on {self}\n{output}") from None
+            raise AssertionError(f"{arguments[0]} did not exit on {self}\n{output}") from None
         assert program.returncode == 0, f"{arguments[0]} on {self}: {program.returncode}\n{output}"
         return output
 
     def end_programs(self) -> None:
-        """Kill what `popen` started and still runs."""
+        """Kill the programs that `popen` started."""
         for program in self._programs:
             if program.poll() is None:
                 program.kill()
-            program.wait(PATIENCE)
+            program.wait(TIMEOUT)
             for stream in (program.stdin, program.stdout):
                 if stream is not None:
                     stream.close()
         self._programs.clear()
 
     def end_guard(self) -> None:
-        """With all that it holds, if it has outlived the executive."""
+        """Stop the node's guard and its services, if it has outlived the daemon."""
         found = find_guard(self.run_dir / f"{name_of(str(self.state_dir))}.json")
         if found is not None:
             guard = OthersProcess(found[1])
             found[0].close()
             guard.send_signal(signal.SIGQUIT)
-            guard.wait(PATIENCE)
+            guard.wait(TIMEOUT)
 
     def close(self) -> None:
-        """End everything on this host."""
+        """Kill the node's processes and remove their shared memory and cgroups."""
         self.end_programs()
         if self.running:
             self.kill()
@@ -209,12 +210,12 @@ class Node(ABC):
         if self.state_dir.exists():
             self.end_guard()
             for group in own_cgroup(name_of(str(self.state_dir))):
-                remove_cgroup(group)  # of a guard that was killed
+                remove_cgroup(group)  # Left by a guard that was killed.
             Path(ring_path(str(self.state_dir))).unlink(missing_ok=True)
 
 
 class StockNode(Node):
-    """Debian's corosync."""
+    """A node that runs Debian's corosync."""
 
     kind = "stock"
 
@@ -223,7 +224,7 @@ class StockNode(Node):
 
 
 class AisexecNode(Node):
-    """Ours, of this checkout or of the one that the settings name."""
+    """A node that runs aisexec from this checkout, or from the one that the settings name."""
 
     kind = "aisexec"
 
@@ -234,7 +235,7 @@ class AisexecNode(Node):
         self.install(settings.checkout)
 
     def install(self, checkout: Path | None) -> None:
-        """Whose executive runs from the next start on; None: this checkout's."""
+        """Run this checkout's daemon from the next start on. None means the checkout under test."""
         self.root = checkout or ROOT
         self._python = str(python_of(checkout)) if checkout else sys.executable
 
@@ -243,13 +244,13 @@ class AisexecNode(Node):
 
 
 class MainNode(Node):
-    """corosync's main branch, which no distribution has yet."""
+    """A node that runs corosync's main branch."""
 
     kind = "main"
 
     @staticmethod
     def program(name: str) -> list[str]:
-        """One of its commands with its own libraries."""
+        """Return the command line that runs one of the installation's programs with its libraries."""
         prefix = os.environ[MAIN_VARIABLE]
         return ["env", f"LD_LIBRARY_PATH={prefix}/lib", f"{prefix}/sbin/{name}"]
 
@@ -258,7 +259,7 @@ class MainNode(Node):
 
 
 class NextNode(Node):
-    """The next corosync as it is built by default, with the newest libknet."""
+    """A node that runs the development versions of corosync and libknet with default build options."""
 
     kind = "next"
 
@@ -269,4 +270,4 @@ class NextNode(Node):
 
 
 KINDS: Mapping[str, type[Node]] = {"s": StockNode, "a": AisexecNode, "m": MainNode, "n": NextNode}
-"""One letter for each kind, as in the mix `ssa`."""
+"""The node class for each letter of a mix such as `ssa`."""

@@ -1,4 +1,4 @@
-"""Programs that write to a durable checkpoint until their node is gone, and what has to be there then."""
+"""Writes to a durable checkpoint until the node fails, and checks what survives."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ import time
 from libais import ckpt
 from libais.errors import CsException
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 
 NAME = "shop.ledger"
 CONFIGURATION = "ckpt {\n    durable: shop.*\n}\n"
 
 
 class Writer(threading.Thread):
-    """One number after the other, into a section of its own."""
+    """A thread that writes increasing numbers to its own checkpoint section."""
 
     def __init__(self, node: Node, section: str, last: int = 0, pause: float = 0.0) -> None:
-        """last: the number that is there.  pause: seconds between two."""
+        """Continue after the number `last`, and wait `pause` seconds between writes."""
         super().__init__(daemon=True)
         self.section = section
         self._pause = pause
@@ -28,11 +28,11 @@ class Writer(threading.Thread):
 
     @property
     def written(self) -> int:
-        """How many numbers."""
+        """The number of acknowledged writes."""
         return self.acknowledged - self._began
 
     def run(self) -> None:
-        """Until the executive does not answer any more."""
+        """Write until a call fails."""
         try:
             while True:
                 self._mapping[self.section] = str(self.acknowledged + 1).encode()
@@ -42,20 +42,20 @@ class Writer(threading.Thread):
             self._handle.close()
 
 
-def connect(node: Node, retry_for: float = 2 * PATIENCE) -> ckpt.Handle:
-    """Calls wait for a part of the cluster that may go on."""
+def connect(node: Node, retry_for: float = 2 * TIMEOUT) -> ckpt.Handle:
+    """Return a handle whose calls retry until durable state is available."""
     with inside(node):
         return ckpt.Handle(retry_for=retry_for)
 
 
 def found(node: Node) -> dict[str, int]:
-    """The last number of each section, as a program on that node reads it."""
+    """Return the number in each section, as read on the given node."""
     with connect(node) as handle, handle.mapping(NAME) as ledger:
         return {str(section): int(value) for section, value in ledger.items()}
 
 
 def check(acknowledged: dict[str, int], node: Node) -> dict[str, int]:
-    """All is there, and at most the one more that was on its way."""
+    """Assert that each section holds its last acknowledged number or the one that was in flight."""
     numbers = found(node)
     for section, last in acknowledged.items():
         assert last <= numbers.get(section, 0) <= last + 1, f"{section}: {last} acknowledged, {numbers} found"

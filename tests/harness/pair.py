@@ -1,4 +1,4 @@
-"""Two rings that differ in nothing but the kinds of their nodes: what they do can be compared."""
+"""Runs two rings that differ only in the kinds of their nodes, for comparison."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.harness.config_file import Settings
 
 
 class Pair(NamedTuple):
-    """Rings of two nodes; `stock` has stock corosync as node 1 and aisexec as node 2, `ours` the reverse."""
+    """Two rings of two nodes. In `stock`, node 1 runs corosync and node 2 aisexec. `ours` is the reverse."""
 
     stock: Cluster
     ours: Cluster
@@ -20,7 +20,7 @@ class Pair(NamedTuple):
 
 @contextmanager
 def two_rings(directory: Path, settings: Settings | None = None) -> Iterator[Pair]:
-    """Both, formed."""
+    """Start both rings and yield them once they have formed."""
     with (
         Cluster("sa", directory / "cluster1", settings) as stock,
         Cluster("as", directory / "cluster2", settings) as ours,

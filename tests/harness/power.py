@@ -1,4 +1,4 @@
-"""A node that loses power."""
+"""Simulates a power failure of a test node."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tools.lab import command
 
 
 def lose_power(cluster: Cluster, node: Node) -> None:
-    """Its processes may end, and start others, while they are killed."""
+    """Unplug the node and kill its processes, including any that start meanwhile."""
     cluster.network.unplug(node.nodeid)
     while pids := command("ip", "netns", "pids", node.host.name).split():
         for pid in pids:

@@ -1,4 +1,4 @@
-"""The C programs of tests/c, with Debian's libraries or ours: compiled when needed, driven from tests."""
+"""Compiles and drives the C programs of tests/c, linked to Debian's libraries or to libais."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from pathlib import Path
 
 from libais import linking
 from tests.harness.history import History, parse
-from tests.harness.node import PATIENCE, ROOT, Node
+from tests.harness.node import ROOT, TIMEOUT, Node
 from tests.harness.wait import wait_until
 
 SOURCES = ROOT / "tests" / "c"
 BUILT = ROOT / "build" / "tests-c"
 OURS = frozenset(name.lower() for name in linking.LIBRARIES.values())
-"""What libais is linked by, however it is spelt."""
+"""The link names of libais, in lower case."""
 
 
 def compiled(name: str, *, ours: bool = False) -> Path:
-    """The program of tests/c/NAME.c; compiled again when its source or any header is newer.
+    """Return the program built from tests/c/NAME.c, and rebuild it if its source or a header is newer.
 
-    ours: linked to libais instead of the libraries that the source names.
+    ours: link it to libais instead of the libraries that the source names.
     """
     source = SOURCES / f"{name}.c"
     named = ["ais"] if ours else libraries(source)
@@ -44,13 +44,13 @@ def compiled(name: str, *, ours: bool = False) -> Path:
 
 
 def libraries(source: Path) -> list[str]:
-    """What to link: the line ` * Libraries: cfg cmap` in the source's head, without one libcpg."""
+    """Return the libraries in the source's ` * Libraries:` line. The default is libcpg and libm."""
     named = re.search(r"^ \* Libraries:(.*)$", source.read_text(), re.M)
     return named[1].split() if named else ["cpg", "m"]
 
 
 class HistoryProgram:
-    """cpg_history on a node; its first line says how to command it."""
+    """Runs tests/c/cpg_history.c on a node. That file describes the commands."""
 
     def __init__(self, node: Node, group: str, directory: Path) -> None:
         self.node = node
@@ -61,7 +61,7 @@ class HistoryProgram:
         while self.path.exists():
             serial += 1
             self.path = directory / f"history{node.nodeid}.{serial}"
-        self.path.touch()  # the next program on this node needs another one
+        self.path.touch()  # Reserve the name against the next program on this node.
         self._output_path = self.path.with_name(f"{self.path.name}.out")
         with self._output_path.open("w") as output:
             self.process = node.popen(
@@ -72,11 +72,11 @@ class HistoryProgram:
             )
 
     def output(self) -> str:
-        """All it printed so far."""
+        """Return the program's output so far."""
         return self._output_path.read_text()
 
-    def wait_output(self, word: str, timeout: float = PATIENCE) -> str:
-        """The rest of the first line that begins with `word`."""
+    def wait_output(self, word: str, timeout: float = TIMEOUT) -> str:
+        """Wait for a line that starts with `word`, and return the rest of it."""
 
         def line() -> list[str]:
             return [line for line in self.output().splitlines() if line.split(" ")[0] == word]
@@ -86,20 +86,20 @@ class HistoryProgram:
 
     @property
     def pid(self) -> int:
-        """Its process id, the one that CPG knows."""
+        """The program's process id, which CPG reports too."""
         return self.process.pid
 
     @property
     def member(self) -> str:
-        """As a history names it: node:pid."""
+        """The program's name in histories, in the form node:pid."""
         return f"{self.node.nodeid}:{self.pid}"
 
     def wait_ready(self) -> None:
-        """Until it has asked to join."""
+        """Wait until the program has requested to join."""
         self.wait_output("ready")
 
     def command(self, text: str) -> None:
-        """One line of input."""
+        """Send one command line to the program."""
         assert self.process.stdin is not None
         self.process.stdin.write(text + "\n")
         self.process.stdin.flush()
@@ -107,21 +107,21 @@ class HistoryProgram:
     def send(
         self, count: int, smallest: int, largest: int, seed: int, pause_us: int = 0, together: int = 1
     ) -> None:
-        """Send `count` messages (0: until `stop_sending`), `together` between two looks at events."""
+        """Send `count` messages (0: until `stop_sending`), and read events after every `together`."""
         self._sends += 1
         self.command(f"send {count} {smallest} {largest} {seed} {pause_us} {together}")
 
     def stop_sending(self) -> None:
-        """No further messages."""
+        """Make the program stop sending."""
         self.command("stop")
 
     def sent(self) -> int:
-        """Messages sent in all by the sends that are done."""
+        """Return the total number of messages sent by completed send commands."""
         totals = [line.split()[1] for line in self.output().splitlines() if line.startswith("sent ")]
         return int(totals[-1]) if totals else 0
 
     def wait_sends_done(self, timeout: float) -> None:
-        """Wait for the end of all sends that were asked for."""
+        """Wait until all send commands have completed."""
         wait_until(
             lambda: self.output().count("sent ") >= self._sends,
             timeout,
@@ -129,31 +129,31 @@ class HistoryProgram:
         )
 
     def history(self, *, complete: bool = False) -> History:
-        """What it wrote so far; `complete` when everything sent is known to have arrived."""
+        """Return the history so far. Pass `complete` if every sent message is known to have arrived."""
         history = parse(self.path.read_text(), self.path.name)
         history.complete = complete
         if self.node.kind == "stock":
             history.may_miss = len(history.events)
         return history
 
-    # Quick looks at a history that may be long, for waiting.
+    # These methods avoid parsing the history, so that polling them is cheap.
 
     def has_delivered(self, member: str, number: int) -> bool:
-        """Did it get the message of `member` with that number?"""
+        """Return true if the program has received that message of `member`."""
         return f" D {member.replace(':', ' ')} {number} " in self.path.read_text()
 
     def delivered(self) -> int:
-        """Messages it got so far."""
+        """Return the number of messages received so far."""
         return self.path.read_text().count(" D ")
 
     def members(self) -> frozenset[str]:
-        """The group as it was told last."""
+        """Return the members in the last configuration change."""
         text = self.path.read_text()
         words = text[text.rfind(" C ") :].split(maxsplit=2)
         return frozenset(words[1].split(",")) if len(words) == 3 else frozenset()
 
     def quit(self) -> None:
-        """Let it leave and end."""
+        """Make the program leave the group, and assert that it exits successfully."""
         self.command("quit")
         self.wait_output("hash")
-        assert self.process.wait(PATIENCE) == 0, self.output()
+        assert self.process.wait(TIMEOUT) == 0, self.output()

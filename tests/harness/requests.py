@@ -1,4 +1,4 @@
-"""What programs hand to an executive that a test calls itself: requests for cpg, zero-copy buffers."""
+"""Builds CPG requests and fake zero-copy buffers for tests that call the executive directly."""
 
 from aisexec_ipc.layouts import cpg
 
@@ -28,7 +28,7 @@ def fragment_request(place, fragment, total):
 
 
 class Memory:
-    """Zero-copy buffers by their paths."""
+    """Holds zero-copy buffers in memory, indexed by path."""
 
     def __init__(self):
         self.buffers = {}

@@ -1,4 +1,4 @@
-"""Clusters that are one ring, lent from test to test: forming one for each would take most of the time."""
+"""Shares running clusters between tests, because forming a ring would dominate their duration."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings, encryption
 
 WHOLE_TIMEOUT = 10.0
-"""Seconds for a cluster to be one ring after the test before; else a new one is made."""
+"""If the previous test's cluster does not form one ring within this many seconds, it is replaced."""
 
 
 class Rings:
-    """Keeps the cluster that was asked for last."""
+    """Keeps the most recently requested cluster running."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -22,7 +22,7 @@ class Rings:
         self._cluster: Cluster | None = None
 
     def get(self, mix: str, transport: str) -> Cluster:
-        """A cluster of these nodes, running, whole and without faults."""
+        """Return a running cluster of this mix that forms one ring and has no faults."""
         if self._key != (mix, transport) or not self._whole():
             self.close()
             self._serial += 1
@@ -51,13 +51,13 @@ class Rings:
         return False
 
     def end_programs(self) -> None:
-        """No program outlives its test."""
+        """Kill the client programs on all nodes."""
         if self._cluster is not None:
             for node in self._cluster.nodes.values():
                 node.end_programs()
 
     def close(self) -> None:
-        """Take the cluster down."""
+        """Remove the cluster."""
         if self._cluster is not None:
             self._cluster.close()
             self._cluster = None

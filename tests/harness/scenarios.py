@@ -1,7 +1,7 @@
-"""What a ring has to stand, whatever kinds of nodes it is made of.
+"""Failure scenarios that every ring must survive, whatever its mix of nodes.
 
-Each scenario gets a cluster whose nodes are one ring, and leaves it so.  Programs on all nodes send
-while it happens; in the end their histories have to agree (`tests.harness.history`).
+Each scenario starts and ends with all nodes in one ring. Programs on all nodes send throughout, and their
+histories must agree at the end (`tests.harness.history`).
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ from tests.harness.programs import HistoryProgram
 from tests.harness.wait import wait_until
 
 TRAFFIC_TIMEOUT = 60.0
-"""Seconds for everything sent in a scenario to arrive everywhere."""
+"""The timeout for all messages of a scenario to arrive everywhere, in seconds."""
 
-FENCE_SIZE = 24
-FENCES = 6
-FENCE_TIMEOUT = 10.0
-"""Seconds until another one is sent."""
+MARKER_SIZE = 24
+MARKER_ATTEMPTS = 6
+MARKER_TIMEOUT = 10.0
+"""The time after which a program sends its final marker message again, in seconds."""
 LOSS_PERCENT = 5
 NODE_DOWN = 3
-"""Reason of cpg_address: the node is gone."""
+"""The cpg_address reason for a member whose node has left."""
 
 _groups = itertools.count(1)
 
 
 class Group:
-    """One program on each of some nodes (all), in one group; a node that came back gets a new one."""
+    """A CPG group with one history program on each of the given nodes (default: all)."""
 
     def __init__(self, cluster: Cluster, directory: Path, nodeids: Iterable[int] | None = None) -> None:
         self.name = f"group{next(_groups)}"
@@ -46,7 +46,7 @@ class Group:
         chosen = cluster.nodes if nodeids is None else nodeids
         self.programs = {nodeid: self._start(cluster[nodeid]) for nodeid in chosen}
         self.ended: list[HistoryProgram] = []
-        """Those whose node was killed under them."""
+        """The programs whose daemon was killed."""
         self.wait_members()
 
     def _start(self, node: Node) -> HistoryProgram:
@@ -56,19 +56,19 @@ class Group:
         return self.programs[nodeid]
 
     def node_killed(self, nodeid: int) -> HistoryProgram:
-        """The program there notices and ends."""
+        """Wait until the killed node's program has noticed the loss, and return it."""
         program = self.programs.pop(nodeid)
         program.wait_output("lost")
         self.ended.append(program)
         return program
 
     def node_back(self, nodeid: int) -> None:
-        """A new program on a node that was started again."""
+        """Start a new program on a restarted node."""
         self.programs[nodeid] = self._start(self.cluster[nodeid])
         self.wait_members()
 
     def wait_members(self) -> None:
-        """Until each has just these as members of its group."""
+        """Wait until every program sees exactly the running programs as members."""
         for program in self.programs.values():
             program.wait_ready()
         members = frozenset(program.member for program in self.programs.values())
@@ -85,26 +85,26 @@ class Group:
     def send_all(
         self, count: int, smallest: int, largest: int, pause_us: int = 0, together: int = 1
     ) -> None:
-        """All start to send at once."""
+        """Make all programs start sending."""
         for nodeid, program in self.programs.items():
             program.send(count, smallest, largest, nodeid, pause_us, together)
 
     def wait_sent(self) -> None:
-        """Until all that have a count to send have sent it."""
+        """Wait until all programs have completed their send commands."""
         for program in self.programs.values():
             program.wait_sends_done(TRAFFIC_TIMEOUT)
 
     def stop_sending(self) -> None:
-        """For those that send without end."""
+        """Stop the programs that send without a count, and wait for them."""
         for program in self.programs.values():
             program.stop_sending()
         self.wait_sent()
 
     def histories(self) -> list[History]:
-        """Of all programs there were, when everything sent has arrived at those that live."""
+        """Wait until the live programs have received everything, and return the histories of all."""
         programs = list(self.programs.values())
         for program in programs:
-            _fence(program)
+            _send_marker(program)
         for receiver, sender in itertools.product(programs, programs):
             wait_until(
                 partial(receiver.has_delivered, sender.member, sender.sent() - 1),
@@ -117,7 +117,7 @@ class Group:
         ]
 
     def finish(self) -> list[History]:
-        """Compare all histories, let the programs leave; the histories, live ones first."""
+        """Assert that the histories agree, stop the programs, and return the histories, live ones first."""
         histories = self.histories()
         problems = disagreements(histories)
         assert not problems, "\n".join(problems[:20])
@@ -126,19 +126,19 @@ class Group:
         return histories
 
 
-def _fence(program: HistoryProgram) -> None:
-    """A last message; again, for a stock node that has no room at that moment drops it without a word."""
-    for _ in range(FENCES):
-        program.send(1, FENCE_SIZE, FENCE_SIZE, 0)
+def _send_marker(program: HistoryProgram) -> None:
+    """Send a final marker message. Retry, because corosync silently drops it if its queue is full."""
+    for _ in range(MARKER_ATTEMPTS):
+        program.send(1, MARKER_SIZE, MARKER_SIZE, 0)
         program.wait_sends_done(TRAFFIC_TIMEOUT)
         last = program.sent() - 1
         with suppress(AssertionError):
-            wait_until(partial(program.has_delivered, program.member, last), FENCE_TIMEOUT, "", poll=0.1)
+            wait_until(partial(program.has_delivered, program.member, last), MARKER_TIMEOUT, "", poll=0.1)
             return
 
 
 def assert_same_sequence(histories: Sequence[History], count: int) -> None:
-    """All delivered the same `count` messages in the same order."""
+    """Assert that all histories hold the same `count` messages in the same order."""
     first, *others = (history.sequence() for history in histories)
     assert len(first) == count
     for other in others:
@@ -146,7 +146,7 @@ def assert_same_sequence(histories: Sequence[History], count: int) -> None:
 
 
 def total_order(cluster: Cluster, directory: Path) -> None:
-    """1 byte to 1 MB from all nodes at once: the same messages in the same order everywhere."""
+    """Send 1 byte to 1 MB from all nodes at once, and check that all receive the same sequence."""
     group = Group(cluster, directory)
     group.send_all(300, 1, 300)
     group.wait_sent()
@@ -159,7 +159,7 @@ def total_order(cluster: Cluster, directory: Path) -> None:
 
 
 def kill_and_restart(cluster: Cluster, directory: Path, nodeid: int) -> None:
-    """A node dies without a word and comes back."""
+    """Kill a node and restart it."""
     group = Group(cluster, directory)
     group.send_all(0, 1, 20_000, pause_us=2000)
     wait_traffic(group.programs.values())
@@ -184,7 +184,7 @@ def kill_and_restart(cluster: Cluster, directory: Path, nodeid: int) -> None:
 
 
 def pause_and_resume(cluster: Cluster, directory: Path, nodeid: int) -> None:
-    """A node stands still for longer than the token timeout, and goes on where it was."""
+    """Pause a node for longer than the token timeout, then resume it."""
     group = Group(cluster, directory)
     group.send_all(0, 1, 20_000, pause_us=2000)
     wait_traffic(group.programs.values())
@@ -199,7 +199,7 @@ def pause_and_resume(cluster: Cluster, directory: Path, nodeid: int) -> None:
 
 
 def cut_and_heal(cluster: Cluster, directory: Path, nodeid: int) -> None:
-    """Two sides go on each for itself and become one again."""
+    """Partition a node from the others, then heal the partition."""
     group = Group(cluster, directory)
     group.send_all(0, 1, 20_000, pause_us=2000)
     wait_traffic(group.programs.values())
@@ -216,12 +216,12 @@ def cut_and_heal(cluster: Cluster, directory: Path, nodeid: int) -> None:
 
 
 def one_way_cut(cluster: Cluster, directory: Path, nodeid: int) -> None:
-    """A node hears nobody while all hear it; when it hears again, all is well again."""
+    """Drop all packets to a node while the others still receive from it, then heal the fault."""
     group = Group(cluster, directory)
     group.send_all(0, 1, 20_000, pause_us=2000)
     wait_traffic(group.programs.values())
     before = cluster[nodeid].log.mark()
-    cluster.faults[nodeid].deaf_to = set(cluster.nodes) - {nodeid}
+    cluster.faults[nodeid].blocked_sources = set(cluster.nodes) - {nodeid}
     cluster.faults[nodeid].apply()
     try:
         cluster[nodeid].log.wait_for("A new membership", FORMATION_TIMEOUT, before)
@@ -231,7 +231,7 @@ def one_way_cut(cluster: Cluster, directory: Path, nodeid: int) -> None:
 
 
 def lossy_node(cluster: Cluster, directory: Path, nodeid: int) -> None:
-    """One frame in twenty never arrives at a node; nobody misses a message."""
+    """Drop 5 % of the frames to a node, and check that no message is lost."""
     group = Group(cluster, directory)
     cluster.faults[nodeid].drop_percent = LOSS_PERCENT
     cluster.faults[nodeid].apply()
@@ -249,7 +249,7 @@ def lossy_node(cluster: Cluster, directory: Path, nodeid: int) -> None:
 
 
 def orderly_leave(cluster: Cluster, directory: Path, nodeid: int) -> Membership:
-    """SIGTERM: the others go on without a token timeout; the ring they form then."""
+    """Stop a node cleanly, check that no token times out, restart it, and return the interim ring."""
     rest = set(cluster.nodes) - {nodeid}
     marks = {other: cluster[other].log.mark() for other in rest}
     assert cluster[nodeid].stop() == 0
@@ -263,7 +263,7 @@ def orderly_leave(cluster: Cluster, directory: Path, nodeid: int) -> Membership:
 
 
 def end_merged(cluster: Cluster, group: Group) -> None:
-    """One ring and one group again: some more traffic, then the comparison."""
+    """Wait for the ring and the group to merge, send more traffic, and compare the histories."""
     cluster.wait_formed()
     group.wait_members()
     wait_traffic(group.programs.values())
@@ -272,7 +272,7 @@ def end_merged(cluster: Cluster, group: Group) -> None:
 
 
 def wait_traffic(programs: Iterable[HistoryProgram], messages: int = 30) -> None:
-    """Until each program got some more messages."""
+    """Wait until each program has received `messages` more messages."""
     watched = [(program, program.delivered()) for program in programs]
 
     def more(program: HistoryProgram, before: int) -> bool:
@@ -284,13 +284,13 @@ def wait_traffic(programs: Iterable[HistoryProgram], messages: int = 30) -> None
 
 
 def left_with_reason(program: HistoryProgram, member: str, reason: int) -> bool:
-    """Was the program told that `member` left, and why?"""
+    """Return true if the program was notified that `member` left for this reason."""
     changes = (event.text.split(" ") for event in program.history().events if event.kind == "C")
     return any(f"{member}:{reason}" in left.split(",") for _, _, left, _ in changes)
 
 
 class Scenario(NamedTuple):
-    """A scenario with its victim: the first node, which is the ring's representative, or the last one."""
+    """A scenario and its target: the last node, or the first, which is the ring's representative."""
 
     name: str
     run: Callable[[Cluster, Path, int], object]
@@ -313,15 +313,15 @@ SCENARIOS = [
 ALL = tuple(scenario.name for scenario in SCENARIOS)
 TO_THE_LAST = tuple(name for name in ALL if not name.endswith("first"))
 MEMBERSHIP = ("total_order", "kill_and_restart-first", "cut_and_heal-first")
-"""What needs most of what the kinds of nodes have in common."""
+"""These scenarios exercise the membership protocol between different kinds of nodes."""
 FRAMES = ("total_order", "lossy_node-last")
-"""For another transport, where only the way of the frames differs."""
+"""These scenarios suffice for another transport, which only changes how frames travel."""
 FULL_SPEED = ("total_order", "lossy_node")
 """These scenarios send without pauses, which would disturb tests that run in parallel."""
 
 
 def on(rings: Iterable[tuple[str, str, Collection[str]]]) -> list[pytest.ParameterSet]:
-    """Mix, transport, scenario: on each ring those named always run, and --all adds the rest."""
+    """Return (mix, transport, scenario) parameters. Scenarios not named for a ring need --all."""
     return [
         pytest.param(
             mix,
@@ -339,5 +339,5 @@ def on(rings: Iterable[tuple[str, str, Collection[str]]]) -> list[pytest.Paramet
 
 
 def check(scenario: Scenario, cluster: Cluster, directory: Path) -> None:
-    """Run it; AssertionError when the ring did not stand it."""
+    """Run the scenario, which raises AssertionError if the ring fails it."""
     scenario.run(cluster, directory, max(cluster.nodes) if scenario.last else min(cluster.nodes))

@@ -47,7 +47,7 @@ LONG = (
     Long("tests/cluster/test_idle.py"),
     Long("tests/cluster/test_limits_clients.py", "thousand|1400|iteration"),
     Long("tests/cluster/test_limits_network.py", "old_|hold_cancels|_messages|joins"),
-    Long("tests/cluster/test_plenty.py"),
+    Long("tests/cluster/test_many_objects.py"),
     Long("tests/cluster/test_rehearsed.py"),
     # Tests that wait for many timeouts, of features that shorter tests also cover.
     Long("tests/cluster/test_chaos.py"),

@@ -1,4 +1,4 @@
-"""A D-Bus of our own, with a small systemd on it that speaks as org.freedesktop.systemd1(5) says."""
+"""A private D-Bus with a minimal fake systemd that follows org.freedesktop.systemd1(5)."""
 
 import subprocess
 import threading
@@ -35,7 +35,7 @@ CONFIGURATION = """\
 
 
 class Bus:
-    """A dbus-daemon that only we know of."""
+    """Runs a private dbus-daemon."""
 
     def __init__(self, directory):
         self._socket = directory / "bus"
@@ -63,7 +63,7 @@ class Unit:
     starts_as: str = "active"
     job_result: str = "done"
     is_slow: bool = False
-    """Its jobs end when the test says so."""
+    """If true, the unit's jobs complete only when the test calls `Systemd.finish`."""
 
     @property
     def path(self):
@@ -72,18 +72,18 @@ class Unit:
 
 
 class Systemd:
-    """Answers in a thread of its own until it is closed."""
+    """A fake systemd that answers in its own thread until `go` is called."""
 
     def __init__(self, address, *units):
         self.units = {unit.name: unit for unit in units}
         self.heard = []
-        """Methods of the manager with their arguments."""
+        """The manager methods that were called, with their arguments."""
         self._address = address
         self._jobs = count(1)
         self.come()
 
     def come(self):
-        """After `go`: it has been executed anew."""
+        """Connect to the bus. After `go`, this simulates a re-executed systemd."""
         self._bus = open_dbus_connection(self._address)
         self._bus.send_and_get_reply(message_bus.RequestName(NAME))
         self._thread = threading.Thread(target=self._serve, args=(self._bus,), daemon=True)
@@ -95,7 +95,7 @@ class Systemd:
         self._bus.close()
 
     def _serve(self, bus):
-        with suppress(OSError):  # until it goes
+        with suppress(OSError):  # `go` shuts the socket down.
             while True:
                 message = bus.receive()
                 if message.header.message_type is MessageType.method_call:
@@ -135,20 +135,20 @@ class Systemd:
                 self.finish(unit)
 
     def finish(self, unit):
-        """Its job."""
+        """Complete the unit's job and send the signals for it."""
         job, unit.job = unit.job, 0
         unit.state = unit.wanted
         body = job, f"{PATH}/job/{job}", unit.name, unit.job_result
         self._bus.send(new_signal(DBusAddress(PATH, NAME, f"{NAME}.Manager"), "JobRemoved", "uoss", body))
-        self.tell(unit)
+        self._signal_change(unit)
 
     def becomes(self, name, state, job=0, result="success"):
-        """By itself."""
+        """Change the unit's state without a request from a client."""
         unit = self.units[name]
         unit.state, unit.job, unit.result = state, job, result
-        self.tell(unit)
+        self._signal_change(unit)
 
-    def tell(self, unit):
+    def _signal_change(self, unit):
         changed = {
             "ActiveState": ("s", unit.state),
             "Job": ("(uo)", (unit.job, f"{PATH}/job/{unit.job}" if unit.job else "/")),

@@ -1,4 +1,4 @@
-"""How long the machine has been running, as a program sees it: in a time namespace."""
+"""Fakes the machine's uptime for a program by means of a time namespace."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 def machine_up_for(seconds: float) -> list[str]:
-    """What a command line begins with for that; empty where the kernel has no time namespaces."""
+    """Return the command prefix that fakes this uptime, or [] if time namespaces are unavailable."""
     path = Path("/proc/self/timens_offsets")
     if not path.exists():
         return []

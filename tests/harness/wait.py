@@ -1,4 +1,4 @@
-"""Waiting for a condition, never for a time."""
+"""Polls for a condition, so that tests need no fixed sleeps."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import TypeVar
 T = TypeVar("T")
 
 POLL = 0.02
-"""Seconds between two looks."""
+"""The default polling interval, in seconds."""
 
 
 def wait_until(
     condition: Callable[[], T], timeout: float, what: str | Callable[[], str], poll: float = POLL
 ) -> T:
-    """The first true value of `condition`; AssertionError with `what` after `timeout` seconds."""
+    """Return the first true value of `condition`. After `timeout` seconds, fail with `what`."""
     end = time.monotonic() + timeout
     while True:
         value = condition()

@@ -1,9 +1,10 @@
-"""A small server that tells who connects the node that it runs on, and its process id.
+"""A server that answers each connection with its node's name and its process id.
 
-web.py serve PORT
-web.py check PORT [FILE]
+    web.py serve PORT
 
-FILE: gets the process id of the server that has passed.
+    web.py check PORT [FILE]
+
+A successful check writes the server's process id to FILE.
 """
 
 import contextlib

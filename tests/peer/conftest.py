@@ -1,4 +1,4 @@
-"""A ring for those who must not notice whether stock corosync or ours serves them."""
+"""Fixtures for tests that must pass against both corosync and aisexec."""
 
 import pytest
 
@@ -7,12 +7,12 @@ from tests.conftest import need, variant
 
 @pytest.fixture(scope="module", params=[variant("ss"), "aa"])
 def mix(request):
-    """The kinds of nodes; of the module, so that a ring serves all tests before the next one is made."""
+    """Return the kinds of nodes. Module scope lets one ring serve all tests before the next is started."""
     return request.param
 
 
 @pytest.fixture
 def node(mix, rings):
-    """The first node of a ring of two."""
+    """Return node 1 of a two-node ring."""
     need(mix)
     return rings.get(mix, "udpu")[1]

@@ -1,4 +1,4 @@
-"""corosync-blackbox on stock corosync and on aisexec, alive, dead, and what its successor makes of that."""
+"""Tests corosync-blackbox with corosync and aisexec, and the flight data of a daemon that died."""
 
 from __future__ import annotations
 
@@ -19,36 +19,36 @@ OURS = (sys.executable, "-m", "tools.corosync.blackbox")
 
 
 def texts(node: Node, *options: str) -> list[str]:
-    """The records that our command prints as JSON, by a program that knows the node's configuration."""
+    """Run our corosync-blackbox with the node's configuration, and return the texts of the records."""
     command = ["env", f"COROSYNC_MAIN_CONFIG_FILE={node.configuration}", *OURS, "--json", *options]
     output = node.run(command)
     return [record["text"] for record in json.loads(output[output.index("{") :])["records"]]
 
 
 @pytest.mark.parametrize("mix", ["s", "a"])
-def test_the_recording_of_a_running_executive(mix: str, new_cluster: NewCluster) -> None:
+def test_blackbox_dumps_a_running_daemon(mix: str, new_cluster: NewCluster) -> None:
     cluster = new_cluster(mix)
     cluster.start()
     node = cluster[1]
     text = node.run(OURS)
     assert "notice  [TOTEM ] " in text
     assert re.search(r"A new membership \(1\.[0-9a-f]+\) was formed\. Members joined: 1", text)
-    # The log file takes nothing below info.
+    # The log file has no messages below level info.
     assert "debug   [TOTEM ] " in text
     assert "entering OPERATIONAL state." in text
     assert "entering OPERATIONAL state." not in node.log.text()
-    # What happens later is in the next recording, however soon it is asked for.
+    # A second recording has the later records, even if it is requested at once.
     again = texts(node)
     assert len(again) > len(text.splitlines()) - 3
     assert any(line.startswith("entering OPERATIONAL") for line in again)
-    # The key does what it does without our command, and keeps its value.
+    # Setting the key directly also dumps the flight data, and the key keeps its value.
     before = (node.state_dir / "fdata").resolve().stat().st_mtime_ns
     node.run(["corosync-cmapctl", "-s", KEY, "str", "please"])
     assert (node.state_dir / "fdata").resolve().stat().st_mtime_ns > before
     assert f"{KEY} (str) = please" in node.run(["corosync-cmapctl", "-g", KEY])
 
 
-def test_what_a_dead_executive_leaves_behind(new_cluster: NewCluster) -> None:
+def test_restarted_daemon_saves_the_flight_data_of_a_dead_one(new_cluster: NewCluster) -> None:
     cluster = new_cluster("a")
     cluster.start()
     node = cluster[1]
@@ -63,7 +63,8 @@ def test_what_a_dead_executive_leaves_behind(new_cluster: NewCluster) -> None:
     node.log.wait_for(rf"The executive before this one \(process {killed}\) ended without leaving\.", 20)
     cluster.wait_formed()
     assert len(list(node.state_dir.glob(f"fdata-*-{killed}"))) >= 1
-    assert len(list(node.state_dir.glob("fdata-*"))) in (dumps, dumps + 1)  # named to the second
+    # File names have a resolution of one second.
+    assert len(list(node.state_dir.glob("fdata-*"))) in (dumps, dumps + 1)
 
     node.signal(signal.SIGSEGV)
     node.wait()

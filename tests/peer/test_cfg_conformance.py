@@ -1,4 +1,4 @@
-"""An unmodified program over Debian's libcfg cannot tell our executive from corosync."""
+"""Checks that a program using Debian's libcfg gets the same results from aisexec as from corosync."""
 
 from __future__ import annotations
 
@@ -8,32 +8,31 @@ import pytest
 
 from tests.conftest import NewCluster, need
 from tests.harness.cluster import Cluster
-from tests.harness.conformance import PROGRAM_TIMEOUT, calls_left_out, side_by_side
+from tests.harness.conformance import PROGRAM_TIMEOUT, calls_left_out, in_parallel
 from tests.harness.programs import compiled
 
 PROGRAM = "cfg_conformance"
 
 
-def test_every_call_is_made() -> None:
-    """The program covers the whole header."""
+def test_program_calls_every_function_of_the_header() -> None:
     need("a")
     assert calls_left_out(PROGRAM, "cfg.h", "corosync_cfg_", 15) == set()
 
 
 @pytest.mark.parametrize("what", ["queries", "votes"])
-def test_that_leave_the_node_as_it_is(what: str, new_cluster: NewCluster) -> None:
+def test_queries_and_shutdown_votes_match_corosync(what: str, new_cluster: NewCluster) -> None:
     def run(cluster: Cluster) -> list[str]:
         cluster.start()
         return cluster[1].run([compiled(PROGRAM), what], PROGRAM_TIMEOUT).splitlines()
 
-    stock, ours, beside_stock = side_by_side(map(new_cluster, ("ss", "aa", "as")), run)
+    stock, ours, beside_stock = in_parallel(map(new_cluster, ("ss", "aa", "as")), run)
     assert stock[-1] == "== end"
     assert ours == stock
     assert beside_stock == stock
 
 
 @pytest.mark.parametrize("how", ["plain", "agreed", "regardless", "immediate"])
-def test_that_end_the_node(how: str, new_cluster: NewCluster, tmp_path: Path) -> None:
+def test_shutdown_matches_corosync(how: str, new_cluster: NewCluster, tmp_path: Path) -> None:
     transcripts, statuses = [], []
     for mix in "sa":
         cluster = new_cluster(mix)
@@ -56,4 +55,4 @@ def test_killing_another_node(new_cluster: NewCluster) -> None:
         assert "Killed by node 1 : it is in the way" in cluster[2].log.text(0)
         cluster.wait_formed([1])
 
-    side_by_side(map(new_cluster, ("ss", "sa", "as")), run)
+    in_parallel(map(new_cluster, ("ss", "sa", "as")), run)

@@ -1,4 +1,4 @@
-"""Unmodified programs over Debian's libcmap and libsam cannot tell our executive from corosync."""
+"""Checks that programs using Debian's libcmap and libsam get the same results as from corosync."""
 
 from __future__ import annotations
 
@@ -9,29 +9,28 @@ import pytest
 
 from tests.conftest import NewCluster, need
 from tests.harness.cluster import Cluster
-from tests.harness.conformance import Run, calls_left_out, side_by_side
+from tests.harness.conformance import Run, calls_left_out, in_parallel
 
 
 @pytest.mark.parametrize("library", ["cmap", "sam"])
-def test_every_call_is_made(library: str) -> None:
-    """The program covers the whole header."""
+def test_program_calls_every_function_of_the_header(library: str) -> None:
     need("a")
     assert calls_left_out(f"{library}_conformance", f"{library}.h", f"{library}_", 10) == set()
 
 
 @pytest.mark.parametrize("library", ["cmap", "sam"])
-def test_alone(library: str, new_cluster: NewCluster, tmp_path: Path) -> None:
+def test_single_node_matches_corosync(library: str, new_cluster: NewCluster, tmp_path: Path) -> None:
     def run(cluster: Cluster) -> list[str]:
         cluster.start()
         return Run(cluster[1], tmp_path / cluster.mix, f"{library}_conformance", "alone").transcript()
 
-    stock, ours = side_by_side(map(new_cluster, "sa"), run)
+    stock, ours = in_parallel(map(new_cluster, "sa"), run)
     assert ours == stock
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
 @pytest.mark.parametrize("library", ["cmap", "cpg"])
-def test_executive_ends_under_its_client(library, number, new_cluster, tmp_path):
+def test_daemon_exit_looks_the_same_to_a_client(library, number, new_cluster, tmp_path):
     transcripts = []
     for mix in "sa":
         cluster = new_cluster(mix)
@@ -45,7 +44,7 @@ def test_executive_ends_under_its_client(library, number, new_cluster, tmp_path)
 
 
 def test_supervised_program_waits_for_quorum(new_cluster: NewCluster, tmp_path: Path) -> None:
-    """It is stopped when the quorum goes, and starts again when it comes back."""
+    """The program is stopped when quorum is lost, and restarted when it returns."""
 
     def run(cluster: Cluster) -> list[str]:
         cluster.start()
@@ -56,5 +55,5 @@ def test_supervised_program_waits_for_quorum(new_cluster: NewCluster, tmp_path: 
         cluster[2].start()
         return program.transcript()
 
-    stock, ours = side_by_side(map(new_cluster, ("ss", "as")), run)
+    stock, ours = in_parallel(map(new_cluster, ("ss", "as")), run)
     assert ours == stock

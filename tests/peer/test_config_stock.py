@@ -1,4 +1,4 @@
-"""`corosync -t` and our check take and refuse the same files, but for the differences listed here."""
+"""Checks that aisexec accepts and rejects the same files as `corosync -t`, except as listed here."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ class Case(NamedTuple):
     before: str = ""
     accepted: bool = True
     only_stock: str = ""
-    """Why we refuse what corosync takes."""
+    """The reason why aisexec rejects a file that corosync accepts."""
     only_ours: str = ""
-    """Why we take what corosync refuses."""
+    """The reason why aisexec accepts a file that corosync rejects."""
     aborts: bool = False
-    """Corosync does not refuse it but dies of an assertion."""
+    """True if corosync aborts with an assertion failure on this file."""
 
 
 def node(*lines: str) -> str:
@@ -187,7 +187,7 @@ CASES = [
     Case("name with a blank", rest="logging {\nto stderr: yes\n}", accepted=False),
     Case("value with colons and quotes", "transport: udpu\ncluster_name: \"a:b\" : c"),
     Case("no line end at the end", rest="logging {\n}"),
-    # Differences.
+    # Intended differences, and related cases.
     Case("crypto hash with udpu", f"transport: udpu\ncrypto_hash: sha1\nkey: {'k' * 200}", accepted=False,
          only_ours="corosync authenticates with knet only"),
     Case("secauth with udp", f"transport: udp\ncluster_name: x\nsecauth: on\nkey: {'k' * 200}",
@@ -226,7 +226,7 @@ CASES = [
 
 
 def configuration(case: Case, state_dir: Path) -> bytes:
-    """The file of a case: keys that a case repeats win, as they come later."""
+    """Return the case's configuration file. The case's keys come later, so they override the defaults."""
     parts = [
         case.before,
         f"system {{\nstate_dir: {state_dir}\n}}",
@@ -240,7 +240,7 @@ def configuration(case: Case, state_dir: Path) -> bytes:
 
 
 @pytest.mark.parametrize("case", CASES, ids=[case.name for case in CASES])
-def test_same_verdict(case: Case, tmp_path: Path) -> None:
+def test_file_is_accepted_or_rejected_as_by_corosync(case: Case, tmp_path: Path) -> None:
     path = tmp_path / "corosync.conf"
     path.write_bytes(configuration(case, tmp_path))
     stock = subprocess.run(
@@ -277,7 +277,7 @@ NUMBERS = {
     "heartbeat_failures_allowed": r"heartbeat_failures_allowed \((\d+)\)",
     "max_network_delay": r"max_network_delay \((\d+) ms\)",
 }
-"""How corosync logs each number when it starts with debug messages."""
+"""The pattern of each value in corosync's debug log at start."""
 
 TIMINGS = [
     (1, ""),
@@ -295,7 +295,7 @@ TIMINGS = [
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="starting corosync in a network namespace needs root")
 @pytest.mark.parametrize(("nodes", "totem"), TIMINGS)
-def test_same_numbers(nodes: int, totem: str, tmp_path: Path) -> None:
+def test_derived_timeouts_match_corosync(nodes: int, totem: str, tmp_path: Path) -> None:
     log = tmp_path / "corosync.log"
     path = tmp_path / "corosync.conf"
     listed = "".join(f"node {{\nring0_addr: 127.0.0.{i}\nnodeid: {i}\n}}\n" for i in range(1, nodes + 1))
@@ -317,7 +317,7 @@ def test_same_numbers(nodes: int, totem: str, tmp_path: Path) -> None:
 
 
 def _start_and_read(path: Path, log: Path, until: str) -> str:
-    """Corosync's log up to a text.  It runs in namespaces of its own, so that others are not disturbed."""
+    """Start corosync in private namespaces and return its log once it contains `until`."""
     private = "mount -t tmpfs none /run && mount -t tmpfs none /dev/shm && ip link set lo up"
     process = subprocess.Popen(
         ["unshare", "--net", "--mount", "sh", "-c", f"{private} && exec corosync -f -c {path}"],

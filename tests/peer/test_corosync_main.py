@@ -1,4 +1,4 @@
-"""Beside corosync's main branch: extra information of quorum devices, and clients without zero copy."""
+"""Tests with corosync's main branch, which has extra quorum device information and no zero copy."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from libais import cpg, errors, votequorum
 from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, ROOT, MainNode
+from tests.harness.node import ROOT, TIMEOUT, MainNode
 from tests.harness.wait import wait_until
 
 OURS, MAIN = 1, 2
@@ -25,24 +25,24 @@ def cluster(new_cluster: NewCluster) -> Cluster:
 
 def device(cluster: Cluster, nodeid: int) -> votequorum.Handle:
     with inside(cluster[nodeid]):
-        handle = votequorum.Handle(retry_for=PATIENCE)
+        handle = votequorum.Handle(retry_for=TIMEOUT)
     handle.qdevice_register("judge")
     return handle
 
 
 def listed(cluster: Cluster, nodeid: int) -> str:
-    """By main's own tool, on any node."""
+    """Return the node list that the main branch's corosync-quorumtool prints on the node."""
     return cluster[nodeid].run([*MainNode.program("corosync-quorumtool"), "-l"])
 
 
-def told(handle: votequorum.Handle) -> votequorum.ExtraInfoChange:
-    """The next event of the kind."""
+def next_extra_info(handle: votequorum.Handle) -> votequorum.ExtraInfoChange:
+    """Return the next ExtraInfoChange event."""
     return next(
-        event for event in handle.events(PATIENCE) if isinstance(event, votequorum.ExtraInfoChange)
+        event for event in handle.events(TIMEOUT) if isinstance(event, votequorum.ExtraInfoChange)
     )
 
 
-def test_extra_information_is_known_on_both_kinds(cluster: Cluster) -> None:
+def test_extra_device_information_reaches_both_kinds_of_nodes(cluster: Cluster) -> None:
     with device(cluster, OURS) as ours, device(cluster, MAIN) as main:
         for handle in ours, main:
             assert handle.qdevice_extra_info(OURS) == b""
@@ -50,7 +50,7 @@ def test_extra_information_is_known_on_both_kinds(cluster: Cluster) -> None:
         for own, handle, text in ((OURS, ours, b"of ours\0"), (MAIN, main, b"of main\0")):
             handle.set_qdevice_extra_info(text)
             for other in ours, main:
-                assert told(other) == votequorum.ExtraInfoChange(0, own, text)
+                assert next_extra_info(other) == votequorum.ExtraInfoChange(0, own, text)
                 assert other.qdevice_extra_info(own) == text
                 assert other.getinfo(own).flags & votequorum.InfoFlag.QDEVICE_HAS_EXTRA_INFO
         for nodeid in OURS, MAIN:
@@ -61,13 +61,13 @@ def test_extra_information_is_known_on_both_kinds(cluster: Cluster) -> None:
         for handle in ours, main:
             with pytest.raises(errors.NotExistError):
                 handle.qdevice_extra_info(77)
-        # Who comes later is told in the synchronisation.
+        # A node that joins later receives the information during synchronisation.
         cluster[MAIN].stop()
         cluster.wait_formed([OURS])
         cluster.start()
-        wait_until(lambda: "node1 [of ours]" in listed(cluster, MAIN), PATIENCE, "it knows")
+        wait_until(lambda: "node1 [of ours]" in listed(cluster, MAIN), TIMEOUT, "the information is listed")
         ours.qdevice_unregister("judge")
-        wait_until(lambda: "[of ours]" not in listed(cluster, MAIN), PATIENCE, "it is gone")
+        wait_until(lambda: "[of ours]" not in listed(cluster, MAIN), TIMEOUT, "the information is removed")
 
 
 SEND = """
@@ -84,11 +84,11 @@ print(library.cpg_finalize(handle))
 """
 
 
-def test_clients_of_a_node_without_zero_copy(cluster: Cluster) -> None:
+def test_zero_copy_calls_work_on_a_daemon_without_zero_copy(cluster: Cluster) -> None:
     with inside(cluster[OURS]):
-        receiver = cpg.Handle(retry_for=PATIENCE)
+        receiver = cpg.Handle(retry_for=TIMEOUT)
     with inside(cluster[MAIN]):
-        sender = cpg.Handle(retry_for=PATIENCE)
+        sender = cpg.Handle(retry_for=TIMEOUT)
     with receiver, sender:
         receiver.join("zero")
         sender.join("zero")
@@ -96,5 +96,5 @@ def test_clients_of_a_node_without_zero_copy(cluster: Cluster) -> None:
             buffer.data[:11] = b"from Python"
             sender.zcb_mcast_joined(buffer, 11)
         assert cluster[MAIN].run([sys.executable, "-c", SEND.format(root=ROOT)]).split() == ["1"] * 6
-        messages = (event.message for event in receiver.events(PATIENCE) if isinstance(event, cpg.Deliver))
+        messages = (event.message for event in receiver.events(TIMEOUT) if isinstance(event, cpg.Deliver))
         assert [next(messages), next(messages)] == [b"from Python", b"from C"]

@@ -1,4 +1,4 @@
-"""With stock's default timeouts the group goes on as soon after a node's death as with stock."""
+"""Checks that with default timeouts, messages resume after a node failure as soon as with corosync."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ from tests.harness.scenarios import Group, wait_traffic
 pytestmark = pytest.mark.alone
 
 TOKEN = 3.0 + 0.65
-"""Seconds, corosync.conf(5): token 3000 plus token_coefficient 650 for each node beyond two."""
+"""The default token timeout of three nodes, in seconds: 3000 ms plus a token_coefficient of 650 ms."""
 CONSENSUS = 1.2 * TOKEN
 TOLERANCE = 0.3
 PAUSE_US = 2000
 
 
 class Failover:
-    """A cluster whose programs talk, up to the death of a node and beyond."""
+    """A cluster whose programs send continuously while a node is killed."""
 
     def __init__(self, mix: str, new_cluster: NewCluster, directory: Path) -> None:
         self.cluster = new_cluster(mix, Settings(totem={}))
         self.cluster.start()
         self.group = Group(self.cluster, directory / mix)
-        # A token that is under way all the time: where it was held when the node died is not measured.
+        # Constant traffic keeps the token moving, so that the token hold time does not affect the result.
         self.group.send_all(0, 1, 500, PAUSE_US)
         wait_traffic(self.group.programs.values())
         self.killed_at = 0.0
@@ -37,13 +37,13 @@ class Failover:
         self.cluster[nodeid].kill()
 
     def stall(self, nodeid: int) -> float:
-        """Seconds that the survivors were without messages, the longest of them."""
+        """Return the longest time, in seconds, that a surviving node received no message."""
         self.group.node_killed(nodeid)
         self.cluster.wait_formed(self.group.programs)
         wait_traffic(self.group.programs.values())
         now = time.monotonic()
         self.group.stop_sending()
-        # The moment of death may lie in the middle of a pause between two messages.
+        # The node may have died during a pause between two messages.
         return max(
             program.history().longest_gap(self.killed_at, now) for program in self.group.programs.values()
         )

@@ -1,4 +1,4 @@
-"""A long message of ours that a joining node cuts in two arrives whole and once at stock nodes."""
+"""Checks that a long message interrupted by a joining node reaches corosync nodes intact and once."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ with cpg.Handle() as handle:
 
 @pytest.mark.more
 @pytest.mark.parametrize("transport", ["udpu", "udp"])
-def test_joining_node_cuts_a_message(tmp_path: Path, transport: str) -> None:
+def test_message_interrupted_by_a_joining_node_arrives_intact(tmp_path: Path, transport: str) -> None:
     with Cluster("ass", tmp_path, Settings(transport=transport)) as cluster:
         cluster[1].start()
         cluster[2].start()

@@ -1,4 +1,4 @@
-"""Transport knet beside stock corosync: links that fail, paths that swallow packets, what tools show."""
+"""Tests the knet transport with corosync nodes: link failures, path MTU, encryption and tool output."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.conftest import NewCluster, need, variant
 from tests.harness import scenarios
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings, encryption
-from tests.harness.node import PATIENCE
+from tests.harness.node import TIMEOUT
 from tests.harness.scenarios import Group, wait_traffic
 from tests.harness.wait import wait_until
 from tools.bench.executives import cpu_seconds
@@ -27,20 +27,20 @@ from tools.lab import command
 
 pytestmark = pytest.mark.alone
 
-LONG_LEASH = 10.0
-"""Seconds in which a stock node lets a link that has just come up be silent ten times as long."""
+PING_BACKOFF = 10.0
+"""For this many seconds after a link comes up, corosync applies up to ten times the ping timeout."""
 
 HOLE = 1300
-"""Bytes of the longest packet that a path lets through."""
+"""The longest packet that the faulty path passes, in bytes."""
 
 AES_KEY = 32
-"""Bytes of the key file that a cipher takes."""
+"""The number of bytes of the key file that the cipher uses."""
 
 SILENCE = 0.2
-"""Seconds that a change of the key may take from the traffic."""
+"""The longest gap in traffic that a key change may cause, in seconds."""
 
 CONVERGENCE = 5.0
-"""Seconds in which the way around has to be found."""
+"""The time within which a node must adapt to a lower path MTU, in seconds."""
 
 
 def knet(directory: Path, links: int = 1, **totem: object) -> Settings:
@@ -58,7 +58,7 @@ def test_no_failure_of_one_link_changes_the_ring(
     ring = cluster.start()
     group = Group(cluster, tmp_path)
     group.send_all(0, 1, 20_000, pause_us=2000)
-    wait_short_leash()
+    wait_backoff_over()
     for link in (0, 1):
         cluster.network.unplug(3, link)
         wait_link(cluster, link, "down")
@@ -66,8 +66,8 @@ def test_no_failure_of_one_link_changes_the_ring(
         cluster.network.plug_in(3, link)
         wait_link(cluster, link, "up")
         wait_traffic(group.programs.values())
-    if cluster[3].kind == "aisexec":  # a stock node may stop altogether (docs/protocol/knet.md, 14)
-        wait_short_leash()
+    if cluster[3].kind == "aisexec":  # A corosync node may stall completely (docs/protocol/knet.md, 14).
+        wait_backoff_over()
         fill_queue(cluster)
         wait_traffic(group.programs.values(), 300)
     group.stop_sending()
@@ -75,26 +75,26 @@ def test_no_failure_of_one_link_changes_the_ring(
     assert cluster.wait_formed() == ring
 
 
-def wait_short_leash() -> None:
-    """Until stock nodes notice the silence of a link that is up now as soon as of any other."""
+def wait_backoff_over() -> None:
+    """Wait until corosync nodes apply the normal ping timeout to the links that are up now."""
     since = time.monotonic()
-    wait_until(lambda: time.monotonic() > since + LONG_LEASH, 2 * LONG_LEASH, "links trusted no more")
+    wait_until(lambda: time.monotonic() > since + PING_BACKOFF, 2 * PING_BACKOFF, "back-off is over")
 
 
 def wait_traffic_on(cluster: Cluster, link: int) -> None:
-    """Until all nodes have taken it for their best one."""
+    """Wait until all nodes have chosen this link as their best one."""
     for node in cluster.nodes.values():
-        node.log.wait_for(rf"best link: {link} ", PATIENCE)
+        node.log.wait_for(rf"best link: {link} ", TIMEOUT)
 
 
 def fill_queue(cluster: Cluster) -> None:
-    """What node 3 sends on link 0 finds no room from now on, or comes much too late."""
+    """Throttle link 0 of node 3, so that its packets are dropped or arrive far too late."""
     narrow = ["tbf", "rate", "8kbit", "burst", "1600", "limit", "3000"]
     command("ip", "netns", "exec", cluster[3].host.name, "tc", "qdisc", "add", "dev", "eth0", "root", *narrow)
 
 
 def wait_link(cluster: Cluster, link: int, state: str) -> None:
-    """Until node 3 and the others say so of each other."""
+    """Wait until node 3 and the other nodes have logged this state for the link between them."""
     for nodeid, others in ((1, (3,)), (2, (3,)), (3, (1, 2))):
         for other in others:
             found = re.compile(rf"host: {other} link: {link} is (\w+)")
@@ -102,11 +102,11 @@ def wait_link(cluster: Cluster, link: int, state: str) -> None:
             def agrees(nodeid: int = nodeid, found: re.Pattern[str] = found) -> bool:
                 return found.findall(cluster[nodeid].log.text())[-1:] == [state]
 
-            wait_until(agrees, LONG_LEASH, f"node {nodeid}: node {other}, link {link} {state}")
+            wait_until(agrees, PING_BACKOFF, f"node {nodeid}: node {other}, link {link} {state}")
 
 
 @pytest.mark.parametrize("mix", ["sa", variant("aa")])
-def test_long_packets_vanish_and_long_messages_arrive(
+def test_long_messages_arrive_when_the_path_drops_long_packets(
     mix: str, new_cluster: NewCluster, tmp_path: Path
 ) -> None:
     need(mix)
@@ -126,14 +126,14 @@ def test_long_packets_vanish_and_long_messages_arrive(
 REFUSAL = "table inet refusal { chain input { type filter hook input priority 0; iifname eth0 reject; }; }"
 
 
-def test_a_link_is_left_when_the_network_says_that_nobody_is_there(
+def test_icmp_unreachable_takes_a_link_down_at_once(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:
     cluster = new_cluster("sa", knet(tmp_path, links=2, token=8000))
     ring = cluster.start()
     wait_traffic_on(cluster, 0)
     command("nsenter", f"--net=/run/netns/{cluster[1].host.name}", "nft", REFUSAL)
-    # Its silence would take half of the token's time.
+    # A ping timeout would take half of the token timeout.
     cluster[2].log.wait_for("host: 1 link: 0 is down", 2.0)
     assert cluster.wait_formed() == ring
 
@@ -144,7 +144,7 @@ def test_an_interface_is_taken_down_and_comes_back(new_cluster: NewCluster, tmp_
     ring = cluster.start()
     group = Group(cluster, tmp_path)
     group.send_all(0, 1, 20_000, pause_us=2000)
-    wait_short_leash()
+    wait_backoff_over()
     host = cluster[3].host
     host.ip("link", "set", "eth0", "down")
     wait_link(cluster, 0, "down")
@@ -155,14 +155,14 @@ def test_an_interface_is_taken_down_and_comes_back(new_cluster: NewCluster, tmp_
     assert sum(cpu_seconds(cluster[3].pid)) - before < 0.4
     mark = cluster[3].log.mark()
     host.ip("link", "set", "eth0", "up")
-    cluster[3].log.wait_for("best link: 0 ", LONG_LEASH, mark)
+    cluster[3].log.wait_for("best link: 0 ", PING_BACKOFF, mark)
     group.finish()
     assert cluster.wait_formed() == ring
 
 
 @pytest.mark.more
 def test_eight_links_of_both_families(new_cluster: NewCluster, tmp_path: Path) -> None:
-    """The last one, over IPv6, is enough."""
+    """The last link, which uses IPv6, is enough to keep the ring."""
     cluster = new_cluster("sa", knet(tmp_path, links=8))
     for nodeid, node in cluster.nodes.items():
         for link in range(1, 8, 2):
@@ -172,11 +172,11 @@ def test_eight_links_of_both_families(new_cluster: NewCluster, tmp_path: Path) -
     ring = cluster.start()
     group = Group(cluster, tmp_path)
     group.send_all(0, 1, 20_000, pause_us=2000)
-    wait_short_leash()
+    wait_backoff_over()
     for link in range(7):
         cluster.network.unplug(2, link)
     for node in cluster.nodes.values():
-        node.log.wait_for("best link: 7 ", LONG_LEASH)
+        node.log.wait_for("best link: 7 ", PING_BACKOFF)
     wait_traffic(group.programs.values())
     group.stop_sending()
     group.finish()
@@ -187,19 +187,21 @@ MOVING = re.compile(r"(\((?:u32|u64)\) = )\d+")
 NODES = re.compile(r"(node|nodeid: +|node ID |10\.77\.\d\.)(\d)")
 
 
-def test_tools_show_of_our_node_what_they_show_of_stocks(new_cluster: NewCluster, tmp_path: Path) -> None:
+def test_stock_tools_show_the_same_links_on_both_kinds_of_nodes(
+    new_cluster: NewCluster, tmp_path: Path
+) -> None:
     need("sa")
     cluster = new_cluster("sa", knet(tmp_path, links=2))
     cluster.start()
 
     def lines(nodeid: int, *command: str) -> list[str]:
-        """Of node 2 as node 1 has them."""
+        """Return the command's output, with node 2's view rewritten as node 1's."""
         text = MOVING.sub(r"\1n", cluster[nodeid].run(command))
         if nodeid == 2:
             text = NODES.sub(lambda found: f"{found[1]}{3 - int(found[2])}", text)
         return sorted(text.splitlines())
 
-    # Both are still looking for the path's MTU when the ring has formed.
+    # Path MTU discovery is still running when the ring has formed.
     for option in "-n", "-s":
         tool = ("corosync-cfgtool", option)
         wait_until(lambda tool=tool: lines(2, *tool) == lines(1, *tool), 30.0, f"the same output of {tool}")
@@ -225,10 +227,9 @@ def test_tools_show_of_our_node_what_they_show_of_stocks(new_cluster: NewCluster
         variant("saa", "none", "none", "nss"),
     ],
 )
-def test_all_algorithms(
+def test_total_order_with_each_cipher_and_hash(
     mix: str, cipher: str, digest: str, model: str, new_cluster: NewCluster, tmp_path: Path
 ) -> None:
-    """Messages of up to 1 MB from all nodes at once."""
     totem = {**encryption(tmp_path, cipher, digest), "crypto_model": model, "token": 1000}
     cluster = new_cluster(mix, Settings(transport="knet", totem=totem))
     cluster.start()
@@ -241,7 +242,7 @@ def test_all_algorithms(
 def test_compressed_frames_are_read_on_both_sides(
     model: str, new_cluster: NewCluster, tmp_path: Path
 ) -> None:
-    # With level 0, which is the default, stock's bzip2 sends everything as it is.
+    # At the default level 0, corosync's bzip2 does not compress.
     level = 1 if model == "bzip2" else 0
     cluster = new_cluster(
         "sa", knet(tmp_path, knet_compression_model=model, knet_compression_level=level)
@@ -257,7 +258,7 @@ def test_compressed_frames_are_read_on_both_sides(
 
 
 def test_key_and_cipher_are_changed_under_load(new_cluster: NewCluster, tmp_path: Path) -> None:
-    """Each node starts a reload once; then the cipher."""
+    """Each node initiates one key change. Then the cipher changes."""
     cluster = new_cluster("ssa", knet(tmp_path))
     ring = cluster.start()
     group = Group(cluster, tmp_path)
@@ -276,10 +277,10 @@ def test_key_and_cipher_are_changed_under_load(new_cluster: NewCluster, tmp_path
 
 
 def check_change(cluster: Cluster, group: Group, nodeid: int, cipher: str) -> None:
-    """A reload by this node, which changes how packets are sealed, does not disturb the traffic."""
+    """Reload from this node and assert that the new key or cipher causes no gap in traffic."""
     began, mark = time.monotonic(), cluster[3].log.mark()
     reload(cluster, nodeid)
-    cluster[3].log.wait_for(f"sealed with another key now: nss/{cipher}/sha256", PATIENCE, mark)
+    cluster[3].log.wait_for(f"sealed with another key now: nss/{cipher}/sha256", TIMEOUT, mark)
     wait_traffic(group.programs.values(), 300)
     times = [event.time for event in group[3].history().events if event.kind == "D" and event.time > began]
     assert max(later - earlier for earlier, later in itertools.pairwise(times)) < SILENCE
@@ -287,7 +288,7 @@ def check_change(cluster: Cluster, group: Group, nodeid: int, cipher: str) -> No
 
 @pytest.mark.more
 def test_an_old_key_is_nowhere_in_memory(new_cluster: NewCluster, tmp_path: Path) -> None:
-    """CVE-2026-15811 of libknet."""
+    """This is a regression test for libknet's CVE-2026-15811."""
     cluster = new_cluster("aa", knet(tmp_path))
     cluster.start()
     key = tmp_path / "authkey"
@@ -298,11 +299,11 @@ def test_an_old_key_is_nowhere_in_memory(new_cluster: NewCluster, tmp_path: Path
         reload(cluster, nodeid)
         for node in cluster.nodes.values():
             gone = partial(lambda node, secret: not memory_holds(node.pid, secret), node, old)
-            wait_until(gone, PATIENCE, f"no old key in {node}")
+            wait_until(gone, TIMEOUT, f"no old key in {node}")
 
 
 def memory_holds(pid: int, secret: bytes) -> bool:
-    """In what the process may write to."""
+    """Return true if the process's writable anonymous memory contains the secret."""
     with Path(f"/proc/{pid}/maps").open() as maps, Path(f"/proc/{pid}/mem").open("rb", 0) as memory:
         for line in maps:
             place, rights, _, _, inode = line.split()[:5]
@@ -326,7 +327,7 @@ def test_encryption_is_switched_on_and_off(new_cluster: NewCluster, tmp_path: Pa
         for node, text in open_files.items():
             node.configuration.write_text(text.replace("totem {\n", "totem {\n" + added))
         reload(cluster, 1)
-        cluster[3].log.wait_for(f"sealed with another key now: {how}", PATIENCE)
+        cluster[3].log.wait_for(f"sealed with another key now: {how}", TIMEOUT)
         wait_traffic(group.programs.values(), 300)
     group.stop_sending()
     group.finish()
@@ -334,7 +335,7 @@ def test_encryption_is_switched_on_and_off(new_cluster: NewCluster, tmp_path: Pa
 
 
 def new_key(directory: Path) -> None:
-    """Another content of the key file that all nodes share."""
+    """Write a new key to the key file that all nodes share."""
     path = directory / "authkey"
     path.chmod(0o600)
     path.write_bytes(os.urandom(256))
@@ -342,7 +343,7 @@ def new_key(directory: Path) -> None:
 
 
 def reload(cluster: Cluster, nodeid: int) -> None:
-    """As the administrator does it."""
+    """Reload the configuration with corosync-cfgtool -R."""
     assert "Done" in cluster[nodeid].run(["corosync-cfgtool", "-R"])
 
 
@@ -373,21 +374,21 @@ def test_a_link_is_added_and_the_old_one_removed(new_cluster: NewCluster, tmp_pa
     output = cluster[3].popen(["corosync-cfgtool", "-R"], stderr=subprocess.STDOUT).communicate()[0]
     assert "CS_ERR_INVALID_PARAM" in output
     refused = "has different address for link 1 (addr changed from 10.77.1.2 to 10.77.1.9)"
-    cluster[3].log.wait_for(re.escape(refused), PATIENCE)
+    cluster[3].log.wait_for(re.escape(refused), TIMEOUT)
 
 
 TAKEN = "import socket as s; a = s.socket(type=s.SOCK_DGRAM); a.bind(('10.77.1.2', 5406)); print(1); input()"
 
 
 def reload_by_our_tool(cluster: Cluster, nodeid: int) -> tuple[int, str]:
-    """Exit status and output."""
+    """Reload with aisexec's corosync-cfgtool, and return its exit status and output."""
     command = [sys.executable, "-m", "tools.corosync.cfgtool", "-R"]
     program = cluster[nodeid].popen(command, stderr=subprocess.STDOUT)
-    output, _ = program.communicate(timeout=PATIENCE)
+    output, _ = program.communicate(timeout=TIMEOUT)
     return program.returncode, output
 
 
-def test_a_link_that_cannot_be_opened_is_told_to_who_reloads(
+def test_reload_reports_a_link_that_cannot_be_opened(
     new_cluster: NewCluster, tmp_path: Path
 ) -> None:
     cluster = new_cluster("sa", knet(tmp_path, links=2))
@@ -406,7 +407,7 @@ def test_a_link_that_cannot_be_opened_is_told_to_who_reloads(
     other.kill()
     other.wait()
     assert reload_by_our_tool(cluster, 2) == (0, "Reloading corosync.conf...\nDone\n")
-    cluster[2].log.wait_for("host: 1 link: 1 is up", LONG_LEASH)
+    cluster[2].log.wait_for("host: 1 link: 1 is up", PING_BACKOFF)
     assert cluster.wait_formed() == ring
 
 
@@ -417,13 +418,13 @@ alg_section = algorithms
 [algorithms]
 default_properties = fips=yes
 """
-"""Without a FIPS module libcrypto refuses everything then."""
+"""With this configuration and no FIPS module, libcrypto refuses every algorithm."""
 
 
-def test_an_algorithm_that_libcrypto_refuses(
+def test_algorithm_refused_by_libcrypto_is_a_configuration_error(
     new_cluster: NewCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It is an error of the file, at the start and at a reload, which changes nothing on any node then."""
+    """The error appears at start and on reload. The failed reload changes no node."""
     strict = tmp_path / "openssl.cnf"
     strict.write_text(STRICT)
     monkeypatch.setenv("OPENSSL_CONF", str(strict))
@@ -440,7 +441,7 @@ def test_an_algorithm_that_libcrypto_refuses(
     assert cluster.wait_formed() == ring
     test = [sys.executable, "-m", "aisexec.main", "-t", "-c", cluster[1].configuration]
     program = cluster[1].popen(test, stderr=subprocess.STDOUT)
-    assert "packets cannot be sealed: OpenSSL" in program.communicate(timeout=PATIENCE)[0]
+    assert "packets cannot be sealed: OpenSSL" in program.communicate(timeout=TIMEOUT)[0]
     assert program.returncode
     cluster[1].stop()
     cluster[1].launch()

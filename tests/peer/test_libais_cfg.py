@@ -1,4 +1,4 @@
-"""libais.cfg as a client of stock corosync and of ours."""
+"""Tests libais.cfg as a client of corosync and of aisexec."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from libais import cfg, cmap, errors
 from libais.cfg import ShutdownFlag, ShutdownReply
 from tests.conftest import NewCluster, variant
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 
 
 def connect(node: Node, shutdown: cfg.ShutdownCallback | None = None) -> cfg.Handle:
     with inside(node):
-        return cfg.Handle(shutdown, retry_for=PATIENCE)
+        return cfg.Handle(shutdown, retry_for=TIMEOUT)
 
 
 @pytest.fixture
@@ -26,7 +26,7 @@ def handle(node: Node) -> Iterator[cfg.Handle]:
         yield connected
 
 
-def test_state(node: Node, handle: cfg.Handle) -> None:
+def test_node_and_link_status(node: Node, handle: cfg.Handle) -> None:
     own = node.host.address
     other = own.rpartition(".")[0] + ".2"
     assert handle.local_get() == 1
@@ -44,7 +44,7 @@ def test_state(node: Node, handle: cfg.Handle) -> None:
     assert not handle.node_status_get(99).reachable
 
 
-def test_what_is_refused(handle: cfg.Handle) -> None:
+def test_invalid_calls_are_refused(handle: cfg.Handle) -> None:
     with pytest.raises(errors.NotExistError, match="kill_node 99"):
         handle.kill_node(99, "nobody")
     with pytest.raises(errors.NameTooLongError):
@@ -66,14 +66,14 @@ def test_reload_and_reopen(node: Node, handle: cfg.Handle) -> None:
         handle.reopen_log_files()
         assert node.log.path.exists()
     finally:
-        # The harness reads the log from where it was.
+        # Restore the log, which the harness reads by position.
         moved.write_bytes(moved.read_bytes() + node.log.path.read_bytes())
         moved.replace(node.log.path)
         handle.reopen_log_files()
 
 
 def in_background(call: Callable[[], object]) -> Callable[[], BaseException | None]:
-    """Begin a call that waits for an answer; the result waits for its end and gives its exception."""
+    """Start a blocking call in a thread, and return a function that joins it and returns its exception."""
     raised: list[BaseException | None] = []
 
     def run() -> None:
@@ -88,7 +88,7 @@ def in_background(call: Callable[[], object]) -> Callable[[], BaseException | No
     thread.start()
 
     def result() -> BaseException | None:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
         assert not thread.is_alive()
         return raised[0]
 
@@ -102,14 +102,14 @@ def test_an_objection_prevents_a_shutdown(node: Node, handle: cfg.Handle) -> Non
         friend.trackstart()
         result = in_background(handle.try_shutdown)
         for tracker, reply in ((objector, ShutdownReply.NO), (friend, ShutdownReply.YES)):
-            assert next(tracker.events(PATIENCE)) == cfg.Shutdown(ShutdownFlag.REQUEST)
+            assert next(tracker.events(TIMEOUT)) == cfg.Shutdown(ShutdownFlag.REQUEST)
             tracker.replyto_shutdown(reply)
         assert isinstance(result(), errors.BusyError)
         friend.trackstop()
     assert node.running
 
 
-def test_silence_prevents_a_shutdown(node: Node, handle: cfg.Handle) -> None:
+def test_unanswered_request_prevents_a_shutdown(node: Node, handle: cfg.Handle) -> None:
     asked: list[cfg.Shutdown] = []
     with inside(node), cmap.Handle() as keys:
         keys.set_uint32("cfg.shutdown_timeout", 1500)
@@ -121,8 +121,8 @@ def test_silence_prevents_a_shutdown(node: Node, handle: cfg.Handle) -> None:
             with pytest.raises(errors.ExistError):
                 handle.try_shutdown()
             assert isinstance(result(), errors.BusyError)
-            # Having asked for the shutdown, it is told of the end; the other one is not.
-            assert next(keen.events(PATIENCE)) == cfg.Shutdown(ShutdownFlag.REQUEST, timed_out=True)
+            # Only the client that requested the shutdown is notified of the timeout.
+            assert next(keen.events(TIMEOUT)) == cfg.Shutdown(ShutdownFlag.REQUEST, timed_out=True)
             silent.local_get()
             silent.dispatch()
         keys.delete("cfg.shutdown_timeout")
@@ -141,7 +141,7 @@ def test_killing_and_shutting_down(kind: str, new_cluster: NewCluster) -> None:
         with connect(cluster[3]) as third, connect(cluster[3]) as objector:
             objector.trackstart()
             result = in_background(lambda: third.try_shutdown(ShutdownFlag.REGARDLESS))
-            assert next(objector.events(PATIENCE)) == cfg.Shutdown(ShutdownFlag.REGARDLESS)
+            assert next(objector.events(TIMEOUT)) == cfg.Shutdown(ShutdownFlag.REGARDLESS)
             objector.replyto_shutdown(ShutdownReply.NO)
             assert result() is None
         assert cluster[3].wait() == 0

@@ -1,4 +1,4 @@
-"""libais.cmap as a client of stock corosync and of ours."""
+"""Tests libais.cmap as a client of corosync and of aisexec."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 from libais import cmap, cpg, errors
 from libais.cmap import TrackEvent, ValueType
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import wait_until
 
 NUMBERS = [
@@ -34,7 +34,7 @@ NUMBERS = [
 
 def connect(node: Node, map: cmap.Map = cmap.Map.ICMAP) -> cmap.Handle:
     with inside(node):
-        return cmap.Handle(map, retry_for=PATIENCE)
+        return cmap.Handle(map, retry_for=TIMEOUT)
 
 
 @pytest.fixture
@@ -52,16 +52,16 @@ def stats(node: Node) -> Iterator[cmap.Handle]:
 
 
 def take(handle: cmap.Handle, count: int) -> list[cmap.Notification]:
-    """The next `count` notifications."""
+    """Return the next `count` notifications."""
     changes = []
-    for change in handle.events(PATIENCE):
+    for change in handle.events(TIMEOUT):
         changes.append(change)
         if len(changes) == count:
             return changes
     raise AssertionError(f"only {len(changes)} of {count} changes came: {changes}")
 
 
-def test_every_type_comes_back(handle: cmap.Handle) -> None:
+def test_every_type_round_trips(handle: cmap.Handle) -> None:
     for name, value, kind in NUMBERS:
         getattr(handle, f"set_{name}")("test.key", value)
         assert getattr(handle, f"get_{name}")("test.key") == value
@@ -95,14 +95,16 @@ def test_long_values(handle: cmap.Handle) -> None:
         (1, ValueType.STRING),
     ],
 )
-def test_what_does_not_fit_is_refused(handle: cmap.Handle, value: cmap.Plain, kind: ValueType) -> None:
+def test_value_that_does_not_fit_its_type_is_refused(
+    handle: cmap.Handle, value: cmap.Plain, kind: ValueType
+) -> None:
     with pytest.raises(errors.InvalidParamError):
         handle.set("test.key", value, kind)
     with pytest.raises(errors.NotExistError):
         handle.get("test.key")
 
 
-def test_wrong_keys(handle: cmap.Handle) -> None:
+def test_invalid_missing_and_read_only_keys_raise(handle: cmap.Handle) -> None:
     for bad in ("ab", "no blanks", "k" * 256, "umlaut.\u00e4"):
         with pytest.raises(errors.NameTooLongError):
             handle.set_uint8(bad, 1)
@@ -147,11 +149,11 @@ def test_adjusting_is_atomic(node: Node, handle: cmap.Handle) -> None:
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
     assert handle.get_uint32("test.count") == 600
 
 
-def test_walking(handle: cmap.Handle) -> None:
+def test_iteration_is_sorted_and_allows_deletion(handle: cmap.Handle) -> None:
     for key in ("test.b", "test.B", "test.a", "test.a/x", "test.a.x", "testing"):
         handle.set_uint16(key, 1)
     expected = ["test.B", "test.a", "test.a.x", "test.a/x", "test.b"]
@@ -240,7 +242,7 @@ def test_tracking_with_asyncio(handle: cmap.Handle) -> None:
     async def watch() -> list[str]:
         handle.track_add("test.", prefix=True)
         keys = []
-        async with contextlib.aclosing(handle.aevents(PATIENCE)) as changes:  # type: ignore[type-var]
+        async with contextlib.aclosing(handle.aevents(TIMEOUT)) as changes:  # type: ignore[type-var]
             await asyncio.to_thread(handle.set_uint8, "test.one", 1)
             await asyncio.to_thread(handle.set_uint8, "test.two", 1)
             async for change in changes:
@@ -254,9 +256,9 @@ def test_tracking_with_asyncio(handle: cmap.Handle) -> None:
 
 def test_statistics(node: Node, stats: cmap.Handle) -> None:
     sent = stats.get_uint64("stats.srp.mcast_tx")
-    with inside(node), cpg.Handle(retry_for=PATIENCE) as member:
+    with inside(node), cpg.Handle(retry_for=TIMEOUT) as member:
         member.join("counted")
-        wait_until(lambda: stats.get_uint64("stats.srp.mcast_tx") > sent, PATIENCE, "the join is counted")
+        wait_until(lambda: stats.get_uint64("stats.srp.mcast_tx") > sent, TIMEOUT, "the join is counted")
     own = [entry for entry in stats.iteration("stats.ipcs.") if entry.key.endswith(".requests")]
     assert own
     before = stats.get_uint64("stats.ipcs.global.active")
@@ -276,7 +278,7 @@ def test_new_connections_are_tracked_in_the_statistics(node: Node, stats: cmap.H
     stats.track_add("stats.ipcs.", TrackEvent.ADD | TrackEvent.DELETE | TrackEvent.PREFIX)
     with connect(node):
         # Connections of earlier tests may still be closing.
-        added = next(change for change in stats.events(PATIENCE) if change.event != TrackEvent.DELETE)
+        added = next(change for change in stats.events(TIMEOUT) if change.event != TrackEvent.DELETE)
     assert added.event == TrackEvent.ADD
     assert added.key.startswith("stats.ipcs.service0.")
 

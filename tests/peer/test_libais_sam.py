@@ -1,4 +1,4 @@
-"""libais.sam with the executive: keys of a supervised process, and quorum, on stock's node and on ours."""
+"""Tests the cmap keys and quorum policy of libais.sam with corosync and with aisexec."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 from libais import cmap
 from tests.conftest import NewCluster, need, variant
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.rings import Rings
 from tests.harness.wait import wait_until
 
@@ -30,19 +30,19 @@ def say(*words):
 
 @pytest.fixture(scope="module", params=[variant("s"), "a"])
 def kind(request: pytest.FixtureRequest) -> str:
-    """Of all nodes."""
+    """Return the kind of all nodes in the test."""
     return str(request.param)
 
 
 @pytest.fixture
 def node(kind: str, rings: Rings) -> Node:
-    """The only one of its ring."""
+    """Return the node of a one-node ring."""
     need(kind)
     return rings.get(kind, "udpu")[1]
 
 
 class Program:
-    """Runs under supervision on a node; `keys` are those of its supervisor."""
+    """A program under SAM supervision on a node. `keys` returns its supervisor's cmap keys."""
 
     def __init__(self, node: Node, path: Path, program: str) -> None:
         self.path = path
@@ -56,13 +56,13 @@ class Program:
         self.connect(node)
 
     def connect(self, node: Node) -> None:
-        """To the executive, for the keys."""
+        """Connect to the daemon's cmap."""
         with inside(node):
-            self._keys = cmap.Handle(retry_for=PATIENCE)
+            self._keys = cmap.Handle(retry_for=TIMEOUT)
 
-    def wait_said(self, line: str) -> None:
-        """Until it has said so."""
-        wait_until(lambda: line in self.lines(), PATIENCE, lambda: f"{line}: {self.lines()}")
+    def wait_line(self, line: str) -> None:
+        """Wait until the program has printed this line."""
+        wait_until(lambda: line in self.lines(), TIMEOUT, lambda: f"{line}: {self.lines()}")
 
     def lines(self) -> list[str]:
         return self.path.read_text().splitlines()
@@ -71,18 +71,18 @@ class Program:
         return dict(self._keys.mapping(f"resources.process.{self.process.pid}."))
 
     def wait_state(self, state: str) -> None:
-        """Until the key says so."""
-        wait_until(lambda: self.keys().get("state") == state, PATIENCE, lambda: f"{state}: {self.keys()}")
+        """Wait until the `state` key has this value."""
+        wait_until(lambda: self.keys().get("state") == state, TIMEOUT, lambda: f"{state}: {self.keys()}")
 
-    def go_on(self) -> None:
-        """It waits for a line of input now and then."""
+    def proceed(self) -> None:
+        """Send the input line that the program waits for between steps."""
         assert self.process.stdin is not None
         self.process.stdin.write("go on\n")
         self.process.stdin.flush()
 
     def wait(self) -> int:
-        """The exit status."""
-        return self.process.wait(PATIENCE)
+        """Wait for the program and return its exit status."""
+        return self.process.wait(TIMEOUT)
 
     def close(self) -> None:
         self._keys.close()
@@ -107,33 +107,33 @@ def test_keys_follow_the_process(node: Node, tmp_path: Path) -> None:
         handle.finalize()
         """,
     )
-    program.wait_said("registered 1")
+    program.wait_line("registered 1")
     assert dict(program.keys(), last_updated=0) == {
         "last_updated": 0,
         "poll_period": 30_000,
         "recovery": "restart",
         "state": "stopped",
     }
-    program.go_on()
+    program.proceed()
     program.wait_state("running")
-    first = wait_until(lambda: program.keys()["last_updated"], PATIENCE, "last_updated is set")
-    program.go_on()
-    program.wait_said("registered 2")
+    first = wait_until(lambda: program.keys()["last_updated"], TIMEOUT, "last_updated is set")
+    program.proceed()
+    program.wait_line("registered 2")
     program.wait_state("stopped")
-    program.go_on()
+    program.proceed()
     program.wait_state("running")
     assert isinstance(first, int)
-    wait_until(lambda: program.keys()["last_updated"] > first, PATIENCE, "a newer last_updated")
-    program.go_on()
+    wait_until(lambda: program.keys()["last_updated"] > first, TIMEOUT, "a newer last_updated")
+    program.proceed()
     program.wait_state("stopped")
-    program.go_on()
+    program.proceed()
     assert program.wait() == 0
     assert program.keys() == {}
     program.close()
 
 
 @pytest.mark.parametrize("end", ["os._exit(3)", "handle.mark_failed(); time.sleep(60)"])
-def test_a_failure_that_is_final_stays_visible(node: Node, tmp_path: Path, end: str) -> None:
+def test_final_failure_stays_in_cmap(node: Node, tmp_path: Path, end: str) -> None:
     policy = "RESTART" if "mark" in end else "QUIT"
     program = Program(
         node,
@@ -151,7 +151,9 @@ def test_a_failure_that_is_final_stays_visible(node: Node, tmp_path: Path, end: 
     program.close()
 
 
-def test_quorum_and_a_new_executive(kind: str, new_cluster: NewCluster, tmp_path: Path) -> None:
+def test_supervision_follows_quorum_and_survives_a_daemon_restart(
+    kind: str, new_cluster: NewCluster, tmp_path: Path
+) -> None:
     cluster = new_cluster(kind * 2)
     cluster[1].start()
     cluster.wait_formed([1])
@@ -180,15 +182,15 @@ def test_quorum_and_a_new_executive(kind: str, new_cluster: NewCluster, tmp_path
     )
     program.wait_state("waiting for quorum")
     cluster[2].start()
-    program.wait_said("started 1")
+    program.wait_line("started 1")
     program.wait_state("running")
     cluster[2].kill()
-    program.wait_said("warned 1")
+    program.wait_line("warned 1")
     program.wait_state("waiting for quorum")
     program.close()
     cluster[1].kill()
     cluster.start()
-    program.wait_said("started 2")
+    program.wait_line("started 2")
     program.connect(cluster[1])
     program.wait_state("running")
     assert program.keys()["poll_period"] == 20_000

@@ -1,4 +1,4 @@
-"""libais.cpg as a client of Debian's corosync 3.1.7, one node in a network namespace of its own."""
+"""Tests libais.cpg as a client of Debian's corosync, on one node in its own network namespace."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from libais import cpg, errors
 from tests.harness.inside import inside_namespace
 from tests.harness.wait import wait_until
 
-PATIENCE = 20.0
+TIMEOUT = 20.0
 ROOT = Path(__file__).parents[2]
 
 CONFIGURATION = """\
@@ -50,7 +50,7 @@ logging {{
 
 
 def missing() -> str:
-    """What these tests need and this machine does not have."""
+    """Return why these tests cannot run on this machine, or "" if they can."""
     if shutil.which("corosync") is None:
         return "corosync is not installed (apt install corosync)"
     if shutil.which("ip") is None or shutil.which("unshare") is None:
@@ -85,10 +85,10 @@ class StockNode:
         )
 
     def wait_ready(self) -> None:
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + TIMEOUT
         while True:
             try:
-                self.handle(retry_for=PATIENCE).close()
+                self.handle(retry_for=TIMEOUT).close()
                 return
             except errors.LibraryError:
                 assert self.process.poll() is None, self.explain("corosync ended")
@@ -105,13 +105,13 @@ class StockNode:
         with inside_namespace(self.namespace):
             return cpg.Handle(
                 retry_for=retry_for,
-                connect_timeout=PATIENCE,
+                connect_timeout=TIMEOUT,
                 initial_totem_confchg=initial_totem_confchg,
                 waiter=waiter,
             )
 
     def python(self, program: str) -> subprocess.Popen[str]:
-        """Runs a Python program beside the node."""
+        """Start a Python program in the node's network namespace."""
         return subprocess.Popen(
             ["nsenter", f"--net=/run/netns/{self.namespace}", sys.executable, "-c", textwrap.dedent(program)],
             env={**os.environ, "PYTHONPATH": str(ROOT)},
@@ -146,8 +146,8 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[StockNode]:
 
 
 @pytest.fixture
-def mortal(tmp_path: Path) -> Iterator[StockNode]:
-    """A node that the test may kill."""
+def disposable(tmp_path: Path) -> Iterator[StockNode]:
+    """Provide a node that the test may kill."""
     started = StockNode(tmp_path, f"cl-{os.getpid()}-1")
     try:
         started.wait_ready()
@@ -157,9 +157,9 @@ def mortal(tmp_path: Path) -> Iterator[StockNode]:
 
 
 def take(handle: cpg.Handle, count: int) -> list[cpg.Event]:
-    """The next `count` events."""
+    """Return the next `count` events."""
     events = []
-    for event in handle.events(PATIENCE):
+    for event in handle.events(TIMEOUT):
         events.append(event)
         if len(events) == count:
             return events
@@ -167,9 +167,9 @@ def take(handle: cpg.Handle, count: int) -> list[cpg.Event]:
 
 
 def take_messages(handle: cpg.Handle, count: int) -> list[bytes]:
-    """The next `count` messages; other events in between are left out."""
+    """Return the next `count` messages, and skip other events."""
     messages: list[bytes] = []
-    for event in handle.events(PATIENCE):
+    for event in handle.events(TIMEOUT):
         if isinstance(event, cpg.Deliver):
             messages.append(event.message)
             if len(messages) == count:
@@ -179,7 +179,7 @@ def take_messages(handle: cpg.Handle, count: int) -> list[bytes]:
 
 def join(handle: cpg.Handle, group: str) -> cpg.ConfigChange:
     handle.join(group)
-    for event in handle.events(PATIENCE):
+    for event in handle.events(TIMEOUT):
         if isinstance(event, cpg.ConfigChange):
             return event
     raise AssertionError("no configuration change came")
@@ -190,7 +190,7 @@ JOINED = cpg.Process(1, os.getpid(), cpg.Reason.JOIN)
 LEFT = cpg.Process(1, os.getpid(), cpg.Reason.LEAVE)
 
 
-def test_life_of_a_member(node: StockNode) -> None:
+def test_join_send_and_leave(node: StockNode) -> None:
     with node.handle(initial_totem_confchg=True) as handle:
         assert handle.local_get() == 1
         assert handle.membership_get("life") == ()
@@ -243,7 +243,7 @@ def test_iteration(node: StockNode) -> None:
 
 def test_messages_of_every_size_arrive_whole_and_in_order(node: StockNode) -> None:
     sizes = [0, 1, 63, 1000, 65536, 1047551, 1047552, 1047553, 2 * 1047552, 2_500_000, 5]
-    with node.handle(retry_for=PATIENCE) as handle:
+    with node.handle(retry_for=TIMEOUT) as handle:
         join(handle, "sizes")
         sent = [bytes([size % 251]) * size for size in sizes]
         for message in sent:
@@ -253,11 +253,11 @@ def test_messages_of_every_size_arrive_whole_and_in_order(node: StockNode) -> No
 
 
 def test_two_processes_see_the_same_order(node: StockNode) -> None:
-    with node.handle(retry_for=PATIENCE) as one, node.handle(retry_for=PATIENCE) as two:
+    with node.handle(retry_for=TIMEOUT) as one, node.handle(retry_for=TIMEOUT) as two:
         join(one, "order")
         with pytest.raises(errors.ExistError, match="already a member"):
             two.join("order")
-        # Another group is another matter; it is not told of this one's messages.
+        # The same process may join another group, which does not receive this group's messages.
         join(two, "disorder")
         two.mcast_joined(b"elsewhere")
         assert take_messages(two, 1) == [b"elsewhere"]
@@ -288,11 +288,11 @@ def test_two_processes_see_the_same_order(node: StockNode) -> None:
         for number in range(500):
             one.mcast_joined(b"parent %d" % number)
         digest = hashlib.sha256(b"".join(take_messages(one, 1000))).hexdigest()
-        output, _ = child.communicate(timeout=PATIENCE)
+        output, _ = child.communicate(timeout=TIMEOUT)
         assert output.strip() == digest
 
 
-def test_death_of_a_member_is_told_with_its_reason(node: StockNode) -> None:
+def test_death_of_a_member_is_reported_with_its_reason(node: StockNode) -> None:
     with node.handle() as handle:
         join(handle, "mourning")
         child = node.python(
@@ -316,7 +316,7 @@ def test_death_of_a_member_is_told_with_its_reason(node: StockNode) -> None:
 
 def test_zero_copy(node: StockNode) -> None:
     before = set(Path("/dev/shm").glob("corosync_zerocopy-*"))
-    with node.handle(retry_for=PATIENCE) as handle:
+    with node.handle(retry_for=TIMEOUT) as handle:
         with handle.zcb_alloc(10) as buffer, pytest.raises(errors.NotExistError):
             handle.zcb_mcast_joined(buffer)
         join(handle, "zero")
@@ -339,7 +339,7 @@ def test_zero_copy(node: StockNode) -> None:
         handle.zcb_free(big)
     # Tests in other workers have such files for a moment, too.
     created = set(Path("/dev/shm").glob("corosync_zerocopy-*")) - before
-    wait_until(lambda: not any(path.exists() for path in created), PATIENCE, f"{created} are removed")
+    wait_until(lambda: not any(path.exists() for path in created), TIMEOUT, f"{created} are removed")
 
 
 def test_callbacks(node: StockNode) -> None:
@@ -364,7 +364,7 @@ def test_callbacks(node: StockNode) -> None:
 
 def test_several_threads_share_a_handle(node: StockNode) -> None:
     each, senders = 200, 4
-    with node.handle(retry_for=PATIENCE) as handle:
+    with node.handle(retry_for=TIMEOUT) as handle:
         join(handle, "threads")
 
         def send(sender: int) -> None:
@@ -380,7 +380,7 @@ def test_several_threads_share_a_handle(node: StockNode) -> None:
             thread.start()
         messages = take_messages(handle, senders * (each + each // 50))
         for thread in threads:
-            thread.join(PATIENCE)
+            thread.join(TIMEOUT)
             assert not thread.is_alive()
     for sender in range(senders):
         mine = [message for message in messages if message.startswith(b"%d " % sender)]
@@ -391,9 +391,9 @@ def test_several_threads_share_a_handle(node: StockNode) -> None:
                 assert long.split(b" ", 2)[2] == bytes([sender]) * 1_100_000
 
 
-def test_flood_is_held_back_and_complete(node: StockNode) -> None:
+def test_flood_is_throttled_and_loses_nothing(node: StockNode) -> None:
     count = 20_000
-    with node.handle(retry_for=PATIENCE) as handle:
+    with node.handle(retry_for=TIMEOUT) as handle:
         join(handle, "flood")
 
         def send() -> None:
@@ -403,11 +403,11 @@ def test_flood_is_held_back_and_complete(node: StockNode) -> None:
         sender = threading.Thread(target=send)
         sender.start()
         messages = take_messages(handle, count)
-        sender.join(PATIENCE)
+        sender.join(TIMEOUT)
     assert messages == [number.to_bytes(4, "big") for number in range(count)]
 
 
-def test_stranger_is_refused_and_told_why(node: StockNode) -> None:
+def test_unauthorised_user_is_refused_with_advice(node: StockNode) -> None:
     program = """
         import os
         from libais import cpg, errors
@@ -419,23 +419,23 @@ def test_stranger_is_refused_and_told_why(node: StockNode) -> None:
         except errors.AccessError as error:
             print("refused:", error)
         """
-    output, _ = node.python(program).communicate(timeout=PATIENCE)
+    output, _ = node.python(program).communicate(timeout=TIMEOUT)
     assert output.startswith("refused: cpg_initialize: uid 65534 gid 65534"), output
     assert "uidgid" in output
 
 
 def test_connections_leave_nothing_behind(node: StockNode) -> None:
-    def litter() -> tuple[int, int]:
+    def resources() -> tuple[int, int]:
         directories = len(list(Path("/dev/shm").glob(f"qb-{node.process.pid}-*")))
         return directories, len(os.listdir("/proc/self/fd"))
 
     gc.collect()
-    before = litter()
+    before = resources()
     for _ in range(50):
         with node.handle() as handle:
             handle.local_get()
     # `before` may include connections of earlier tests that the daemon had not closed yet.
-    wait_until(lambda: all(map(operator.le, litter(), before)), PATIENCE, lambda: f"{litter()} <= {before}")
+    wait_until(lambda: all(map(operator.le, resources(), before)), TIMEOUT, f"at most {before}")
 
 
 def timed(action: Callable[[], object]) -> float:
@@ -446,20 +446,20 @@ def timed(action: Callable[[], object]) -> float:
 
 
 @pytest.mark.parametrize("waiter", [ThreadWaiter(), GeventWaiter()])
-def test_death_of_the_executive_is_an_error_everywhere(mortal: StockNode, waiter: Waiter) -> None:
-    handle = mortal.handle(waiter=waiter)
-    calling = mortal.handle(waiter=waiter)
+def test_every_call_fails_after_the_daemon_dies(disposable: StockNode, waiter: Waiter) -> None:
+    handle = disposable.handle(waiter=waiter)
+    calling = disposable.handle(waiter=waiter)
     join(handle, "doom")
-    assert list(Path("/dev/shm").glob(f"qb-{mortal.process.pid}-{os.getpid()}-*"))
-    # A stopped executive leaves the call waiting; then it dies.
-    mortal.process.send_signal(signal.SIGSTOP)
+    assert list(Path("/dev/shm").glob(f"qb-{disposable.process.pid}-{os.getpid()}-*"))
+    # The calls block on the paused daemon, which is then killed.
+    disposable.process.send_signal(signal.SIGSTOP)
     results: list[float] = []
     if isinstance(waiter, GeventWaiter):
         caller: gevent.Greenlet[..., float] = gevent.spawn(timed, calling.local_get)
         waiting: gevent.Greenlet[..., float] = gevent.spawn(timed, lambda: list(handle.events()))
         gevent.idle()  # Returns when both greenlets are blocked.
-        mortal.process.kill()
-        mortal.process.wait()
+        disposable.process.kill()
+        disposable.process.wait()
         results = [caller.get(timeout=5.0), waiting.get(timeout=5.0)]
     else:
         threads = [
@@ -468,8 +468,8 @@ def test_death_of_the_executive_is_an_error_everywhere(mortal: StockNode, waiter
         ]
         for thread in threads:
             thread.start()
-        mortal.process.kill()
-        mortal.process.wait()
+        disposable.process.kill()
+        disposable.process.wait()
         for thread in threads:
             thread.join(5.0)
     assert len(results) == 2
@@ -482,12 +482,12 @@ def test_death_of_the_executive_is_an_error_everywhere(mortal: StockNode, waiter
         lambda: handle.leave("doom"),
         lambda: handle.zcb_alloc(100),
         handle.finalize,
-        mortal.handle,
+        disposable.handle,
     ):
         assert timed(action) < 2.0
     calling.close()
-    # Nobody else would remove what a killed executive left.
-    assert not list(Path("/dev/shm").glob(f"qb-{mortal.process.pid}-{os.getpid()}-*"))
+    # The client must remove the rings that a killed daemon has left.
+    assert not list(Path("/dev/shm").glob(f"qb-{disposable.process.pid}-{os.getpid()}-*"))
 
 
 def test_asyncio(node: StockNode) -> None:
@@ -507,11 +507,11 @@ def test_asyncio(node: StockNode) -> None:
 
     async def main() -> list[bytes]:
         messages: list[bytes] = []
-        with node.handle(retry_for=PATIENCE) as handle:
+        with node.handle(retry_for=TIMEOUT) as handle:
             await asyncio.to_thread(handle.join, "asyncio")
             ticker = asyncio.create_task(tick())
             sender: asyncio.Task[None] | None = None
-            async for event in handle.aevents(PATIENCE):
+            async for event in handle.aevents(TIMEOUT):
                 if isinstance(event, cpg.ConfigChange):
                     sender = asyncio.create_task(send(handle))
                 elif isinstance(event, cpg.Deliver):
@@ -520,7 +520,7 @@ def test_asyncio(node: StockNode) -> None:
                         break
             assert sender is not None
             await sender
-            # Nothing more comes: the timeout ends the iteration, the loop runs on.
+            # The timeout ends the iteration without blocking the event loop.
             before = ticks
             assert [event async for event in handle.aevents(0.05)] == []
             assert ticks > before
@@ -543,13 +543,13 @@ def test_asyncio_sees_the_handle_closed_and_refuses_two_readers(node: StockNode)
         with pytest.raises(RuntimeError, match="another task"):
             await read()
         handle.close()
-        assert await asyncio.wait_for(reader, PATIENCE) == []
+        assert await asyncio.wait_for(reader, TIMEOUT) == []
 
     asyncio.run(main())
 
 
 def test_gevent_without_patching(node: StockNode) -> None:
-    with node.handle(retry_for=PATIENCE, waiter=GeventWaiter()) as handle:
+    with node.handle(retry_for=TIMEOUT, waiter=GeventWaiter()) as handle:
         join(handle, "gevent")
         turns = 0
 
@@ -564,7 +564,7 @@ def test_gevent_without_patching(node: StockNode) -> None:
         for number in range(300):
             handle.mcast_joined(b"%d" % number)
         handle.mcast_joined(b"x" * 2_500_000)
-        messages = reader.get(timeout=PATIENCE)
+        messages = reader.get(timeout=TIMEOUT)
         before = turns
         assert list(handle.events(0.05)) == []
         assert turns > before
@@ -614,5 +614,5 @@ def test_gevent_with_patching(node: StockNode) -> None:
         print("good")
         """
     )
-    output, _ = child.communicate(timeout=PATIENCE)
+    output, _ = child.communicate(timeout=TIMEOUT)
     assert output.strip() == "good", output

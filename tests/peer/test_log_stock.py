@@ -1,4 +1,4 @@
-"""Our log lines equal corosync's, byte for byte, in every format logging{} can ask for."""
+"""Checks that log lines equal corosync's byte for byte, in every format that `logging` can select."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ TEXT = "totemip_parse: IPv4 address of 127.0.0.1 resolved as 127.0.0.1"
     ("timestamp", "fileline", "function"),
     list(product(("off", "on", "hires"), ("on", "off"), ("on", "off"))),
 )
-def test_same_line(
+def test_log_line_matches_corosync(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, timestamp: str, fileline: str, function: str
 ) -> None:
     theirs, ours, path = tmp_path / "theirs", tmp_path / "ours", tmp_path / "corosync.conf"
@@ -69,7 +69,7 @@ def test_same_line(
 
 
 def _time_of(line: str) -> float:
-    """Seconds since the epoch of a line's time stamp; half a millisecond more, against rounding."""
+    """Return the line's timestamp in seconds since the epoch, plus 0.5 ms against rounding errors."""
     match = re.match(r"(\w{3} \d\d \d\d:\d\d:\d\d)(?:\.(\d{3}))?", line)
     if match is None:
         return time.time()
@@ -78,6 +78,6 @@ def _time_of(line: str) -> float:
 
 
 def _with_time_of(line: str, other: str, timestamp: str) -> str:
-    """The line with another's time stamp: libqb may write the two a moment apart."""
+    """Return `line` with the timestamp of `other`, because libqb may write the two a moment apart."""
     width = {"off": 0, "on": 15, "hires": 19}[timestamp]
     return other[:width] + line[width:]

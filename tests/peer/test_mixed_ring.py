@@ -1,4 +1,4 @@
-"""aisexec and Debian's corosync 3.1.7 in one ring, through everything that can happen to it."""
+"""Runs the failure scenarios on rings that mix aisexec and Debian's corosync."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from tests.harness.rings import Rings
 from tests.harness.scenarios import Scenario
 
 MIXES = os.environ.get("AISEXEC_TEST_MIXES", "ssa aas").split()
-"""Kinds of nodes 1, 2, 3 (s stock, a aisexec); the first is the ring's representative."""
+"""The kinds of nodes 1 to 3 (s: corosync, a: aisexec). Node 1 is the ring's representative."""
 
 UDP_MIXES = os.environ.get("AISEXEC_TEST_UDP_MIXES", MIXES[-1]).split()
 
 KNET_MIXES = os.environ.get("AISEXEC_TEST_KNET_MIXES", MIXES[0]).split()
-"""Encrypted with aes256 and sha256."""
+"""These rings are encrypted with aes256 and sha256."""
 
 RINGS = [
     (MIXES[0], "udpu", scenarios.TO_THE_LAST),
@@ -29,6 +29,8 @@ RINGS = [
 
 
 @pytest.mark.parametrize(("mix", "transport", "scenario"), scenarios.on(RINGS))
-def test_ring_stands(mix: str, transport: str, scenario: Scenario, rings: Rings, tmp_path: Path) -> None:
+def test_ring_survives_scenario(
+    mix: str, transport: str, scenario: Scenario, rings: Rings, tmp_path: Path
+) -> None:
     need(mix)
     scenarios.check(scenario, rings.get(mix, transport), tmp_path)

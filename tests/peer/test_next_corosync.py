@@ -1,4 +1,4 @@
-"""Beside the next corosync as its authors build it, with the newest libknet (tests.harness.next_corosync)."""
+"""Tests with the development versions of corosync and libknet (see tests.harness.next_corosync)."""
 
 from __future__ import annotations
 
@@ -20,8 +20,7 @@ pytestmark = pytest.mark.alone
 
 
 @pytest.mark.parametrize("mix", ["na", "nsa", "nna"])
-def test_one_ring(mix: str, new_cluster: NewCluster, tmp_path: Path) -> None:
-    """Messages of all lengths from all nodes at once, and a node that dies and comes back."""
+def test_total_order_and_restart_in_a_mixed_ring(mix: str, new_cluster: NewCluster, tmp_path: Path) -> None:
     need(mix)
     cluster = new_cluster(mix, Settings(transport="knet", totem={"token": 1000, **encryption(tmp_path)}))
     cluster.start()
@@ -30,14 +29,14 @@ def test_one_ring(mix: str, new_cluster: NewCluster, tmp_path: Path) -> None:
 
 
 SLOW = 6_000_000
-"""Bytes a second of a link: of two that frames take in turn, the next frame overtakes the end of the last."""
+"""A link bandwidth, in bytes per second, at which a frame overtakes the end of one on the other link."""
 
 
 @pytest.mark.parametrize("mode", ["active", "rr"])
 def test_none_of_our_frames_is_lost_on_several_slow_links(
     mode: str, new_cluster: NewCluster, tmp_path: Path
 ) -> None:
-    """libknet gives a frame up when a datagram of an earlier one comes between its own."""
+    """libknet discards a frame if a fragment of an earlier frame arrives between its fragments."""
     need("na")
     totem = {"token": 1000, "link_mode": mode, **encryption(tmp_path)}
     cluster = new_cluster("na", Settings(transport="knet", links=2, totem=totem))
@@ -45,7 +44,7 @@ def test_none_of_our_frames_is_lost_on_several_slow_links(
         for link in (0, 1):
             switch.set(link, Faults(rate=SLOW))
         cluster.start()
-        for nodeid, other in ((1, 2), (2, 1)):  # the next corosync does not log each link that comes up
+        for nodeid, other in ((1, 2), (2, 1)):  # The next corosync does not log every link that comes up.
             up = f"stats.knet.node{other}.link1.connected (u8) = 1"
             wait_until(partial(is_shown, up, cluster[nodeid]), 20.0, f"{up} on node {nodeid}")
         group = scenarios.Group(cluster, tmp_path)
@@ -56,12 +55,12 @@ def test_none_of_our_frames_is_lost_on_several_slow_links(
 
 
 def is_shown(text: str, node: Node) -> bool:
-    """Among its statistics."""
+    """Return true if the node's statistics contain the text."""
     return text in node.run(["corosync-cmapctl", "-m", "stats"])
 
 
-def test_a_file_without_words_about_encryption(new_cluster: NewCluster, tmp_path: Path) -> None:
-    """There it means an encrypted ring, here an open one; who writes `secauth: on` is understood by both."""
+def test_file_without_crypto_settings_needs_secauth_on(new_cluster: NewCluster, tmp_path: Path) -> None:
+    """The next corosync encrypts by default and aisexec does not. Both understand `secauth: on`."""
     need("na")
     totem = {"token": 1000, "keyfile": encryption(tmp_path)["keyfile"]}
     cluster = new_cluster("na", Settings(transport="knet", totem=totem))
@@ -77,5 +76,5 @@ def test_a_file_without_words_about_encryption(new_cluster: NewCluster, tmp_path
 
 
 def check(run: Callable[..., str], configuration: Path) -> str:
-    """What `aisexec -t` says."""
+    """Return the output of `aisexec -t`."""
     return run([sys.executable, "-m", "aisexec.main", "-t", "-c", configuration])

@@ -1,4 +1,4 @@
-"""libais.quorum and .votequorum, our corosync-quorumtool and aisexec-top, on stock and on aisexec nodes."""
+"""Tests libais.quorum, libais.votequorum, corosync-quorumtool and aisexec-top on both kinds of nodes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.conftest import NewCluster, need, variant
-from tests.harness.node import PATIENCE, ROOT, Node
+from tests.harness.node import ROOT, TIMEOUT, Node
 from tests.harness.pair import Pair, two_rings
 from tests.harness.wait import wait_until
 
@@ -30,7 +30,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 
 
 def run(node: Node, ours: bool, commands: Sequence[Sequence[str]]) -> list[dict[str, Any]]:
-    """Our corosync-quorumtool or stock's, one after another; "=" in front waits for a line of -s."""
+    """Run aisexec's or corosync's quorumtool once per command. ["=", TEXT] waits for TEXT in its status."""
     steps = []
     for arguments in commands:
         step = {"program": TOOL, "arguments": arguments, "ours": ours, "stdin": ""}
@@ -48,7 +48,7 @@ def run(node: Node, ours: bool, commands: Sequence[Sequence[str]]) -> list[dict[
 
 
 def document(node: Node, *arguments: str) -> tuple[int, Any]:
-    """Exit status and JSON of our tool."""
+    """Run aisexec's quorumtool and return its exit status and JSON output."""
     result = run(node, True, [[*arguments, "--json"]])[0]
     return result["status"], json.loads(result["out"])
 
@@ -83,7 +83,7 @@ COMMANDS: list[list[str]] = [
 ]
 
 
-def test_our_quorumtool_says_what_stocks_does(pair: Pair) -> None:
+def test_quorumtool_output_matches_corosync(pair: Pair) -> None:
     for cluster in pair:
         node = cluster[1]
         results = [run(node, side, COMMANDS) for side in (False, True)]
@@ -102,7 +102,7 @@ def test_wrong_options_are_refused_as_by_stock(pair: Pair) -> None:
     )
 
 
-def test_without_an_executive(pair: Pair) -> None:
+def test_tools_fail_without_a_daemon(pair: Pair) -> None:
     switch = pair.stock.network.switch
     for module in ("tools.corosync.quorumtool", "tools.top.command"):
         arguments = ["--once"] if module == "tools.top.command" else []
@@ -115,25 +115,26 @@ def test_without_an_executive(pair: Pair) -> None:
 
 def test_json_and_what_if(pair: Pair) -> None:
     for cluster in pair:
-        status, told = document(cluster[1], "-s")
+        status, report = document(cluster[1], "-s")
         assert status == 0
-        assert (told["provider"], told["quorate"], told["local_nodeid"]) == ("corosync_votequorum", True, 1)
-        assert [(node["nodeid"], node["name"], node["local"]) for node in told["nodes"]] == [
+        assert report["provider"] == "corosync_votequorum"
+        assert (report["quorate"], report["local_nodeid"]) == (True, 1)
+        assert [(node["nodeid"], node["name"], node["local"]) for node in report["nodes"]] == [
             (1, "node1", True),
             (2, "node2", False),
         ]
-        assert told["votequorum"]["flags"] == ["quorate"]
-        status, told = document(cluster[1], "--what-if", "node2")
-        assert (status, told["remaining"]["quorate"], told["cut_off"]["quorate"]) == (2, False, False)
-        status, told = document(cluster[1], "--what-if", "node2,nobody")
+        assert report["votequorum"]["flags"] == ["quorate"]
+        status, report = document(cluster[1], "--what-if", "node2")
+        assert (status, report["remaining"]["quorate"], report["cut_off"]["quorate"]) == (2, False, False)
+        status, report = document(cluster[1], "--what-if", "node2,nobody")
         assert status == 1
-        assert "known are: node1 (1), node2 (2)" in told["error"]["text"]
-        status, told = document(cluster[1], "-e", "99")
-        assert (status, told["error"]["name"]) == (1, "CS_ERR_INVALID_PARAM")
+        assert "known are: node1 (1), node2 (2)" in report["error"]["text"]
+        status, report = document(cluster[1], "-e", "99")
+        assert (status, report["error"]["name"]) == (1, "CS_ERR_INVALID_PARAM")
 
 
-def test_every_call_of_the_libraries(pair: Pair) -> None:
-    """The last one on these rings, because it leaves other votes behind."""
+def test_every_library_call_matches_corosync(pair: Pair) -> None:
+    """This must be the last test on these rings, because it changes their votes."""
     programs = [cluster[1].popen([*PYTHON, "tests.harness.quorum_transcript"]) for cluster in pair]
     stock, ours = (program.communicate(timeout=60)[0].splitlines() for program in programs)
     assert [program.returncode for program in programs] == [0, 0]
@@ -142,7 +143,7 @@ def test_every_call_of_the_libraries(pair: Pair) -> None:
 
 
 class Top:
-    """aisexec-top --json, and its latest line."""
+    """Runs aisexec-top --json and reads its latest line."""
 
     def __init__(self, node: Node, path: Path) -> None:
         self.path = path
@@ -155,21 +156,21 @@ class Top:
         return found
 
     def wait(self, text: str) -> dict[str, Any]:
-        def told() -> bool:
+        def report() -> bool:
             return any(text in event["text"] for event in self.latest()["events"])
 
-        wait_until(told, PATIENCE, lambda: f"{text!r} in {self.latest()}")
+        wait_until(report, TIMEOUT, lambda: f"{text!r} in {self.latest()}")
         return self.latest()
 
 
 def displays(path: Path, number: int) -> bool:
-    """Has the monitor shown the status that often?"""
+    """Return true if the monitor has printed the status exactly `number` times."""
     return path.read_text().count("(local)") == number
 
 
 @pytest.mark.parametrize("mix", ["sa", variant("as")])
 def test_top_and_monitor_follow_a_ring(mix: str, new_cluster: NewCluster, tmp_path: Path) -> None:
-    """A node dies, comes back, leaves in order; then the executive that is watched ends."""
+    """A node dies, rejoins and leaves cleanly. Then the monitored daemon exits."""
     need("sa")
     cluster = new_cluster(mix)
     cluster.start()
@@ -182,7 +183,7 @@ def test_top_and_monitor_follow_a_ring(mix: str, new_cluster: NewCluster, tmp_pa
             monitors.append(cluster[1].popen([*command, "-m"], stdout=output, stderr=subprocess.STDOUT))
     texts = [tmp_path / name for name in ("stock", "ours")]
     for path in texts:
-        wait_until(partial(displays, path, 1), PATIENCE, path.read_text)
+        wait_until(partial(displays, path, 1), TIMEOUT, path.read_text)
     cluster[2].kill()
     lost = top.wait("quorum LOST")
     assert re.search("did not answer|no answer", lost["nodes"][1]["left"]["why"])
@@ -195,9 +196,9 @@ def test_top_and_monitor_follow_a_ring(mix: str, new_cluster: NewCluster, tmp_pa
     cluster.wait_formed([1])
     top.wait("node2 left: in order")
     for path in texts:
-        wait_until(partial(displays, path, 4), PATIENCE, path.read_text)
+        wait_until(partial(displays, path, 4), TIMEOUT, path.read_text)
     cluster[1].stop()
     top.wait("the executive is gone")
-    assert [monitor.wait(PATIENCE) for monitor in monitors] == [1, 1]
+    assert [monitor.wait(TIMEOUT) for monitor in monitors] == [1, 1]
     shown = [re.sub(r"^(Date: +).*", r"\1*", path.read_text(), flags=re.M) for path in texts]
     assert shown[1] == shown[0]

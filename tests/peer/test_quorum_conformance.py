@@ -1,4 +1,4 @@
-"""Unmodified programs over Debian's libquorum and libvotequorum cannot tell our executive from corosync."""
+"""Checks that programs using Debian's libquorum and libvotequorum get the same results as from corosync."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from tests.conftest import NewCluster, need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.conformance import HEADERS, PROGRAM_TIMEOUT, Run, calls_left_out, side_by_side
+from tests.harness.conformance import HEADERS, PROGRAM_TIMEOUT, Run, calls_left_out, in_parallel
 from tests.harness.node import Node
 from tests.harness.wait import wait_until
 
@@ -21,15 +21,14 @@ WITHOUT_PROVIDER = Settings(quorum={"provider": None})
 
 
 def wait_ready(node: Node) -> None:
-    """Until programs are let in; a log without a provider has no members."""
+    """Wait until the daemon accepts clients. Without a quorum provider it logs no members to wait for."""
     wait_until(lambda: READY in node.log.text(0), PROGRAM_TIMEOUT, f"{node} is ready")
 
 
 @pytest.mark.parametrize(
     ("program", "header"), [(QUORUM, "quorum.h"), (VOTEQUORUM, "votequorum.h")]
 )
-def test_every_call_is_made(program: str, header: str) -> None:
-    """The program covers the whole header."""
+def test_program_calls_every_function_of_the_header(program: str, header: str) -> None:
     if not (HEADERS / header).exists():
         pytest.skip(f"needs packages: lib{header.removesuffix('.h')}-dev")
     assert calls_left_out(program, header, "", 10) == set()
@@ -44,7 +43,7 @@ def test_every_call_is_made(program: str, header: str) -> None:
     ],
     ids=["alone", "device", "no provider"],
 )
-def test_alone(
+def test_single_node_matches_corosync(
     runs: list[tuple[str, str]], settings: Settings, new_cluster: NewCluster, tmp_path: Path
 ) -> None:
     need("s")
@@ -57,18 +56,18 @@ def test_alone(
             transcript += Run(cluster[1], tmp_path / f"{cluster.mix}.{program}", program, mode).transcript()
         return transcript
 
-    stock, ours = side_by_side([new_cluster(mix, settings) for mix in "sa"], run)
+    stock, ours = in_parallel([new_cluster(mix, settings) for mix in "sa"], run)
     assert ours == stock
 
 
 def by_connection(views: list[str]) -> list[str]:
-    """What came on one connection behind each other: between the two there is no order."""
+    """Group the lines by connection, because the order between two connections is undefined."""
     return sorted(views, key=lambda line: line.startswith("  model 0"))
 
 
 @pytest.mark.more
-def test_two_nodes(new_cluster: NewCluster, tmp_path: Path) -> None:
-    """Orders change both nodes; views and votes are told while a node dies, leaves and comes back."""
+def test_two_nodes_match_corosync(new_cluster: NewCluster, tmp_path: Path) -> None:
+    """Vote changes reach both nodes, and clients are notified when a node dies, rejoins and leaves."""
     transcripts = []
     for kinds in ("ss", "sa", "as", "aa"):
         cluster = new_cluster(kinds, Settings(totem={"token": 500}, quorum={"last_man_standing": 1}))
@@ -95,7 +94,9 @@ def test_two_nodes(new_cluster: NewCluster, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("program", [QUORUM, VOTEQUORUM])
-def test_executive_ends_under_its_client(program: str, new_cluster: NewCluster, tmp_path: Path) -> None:
+def test_daemon_exit_looks_the_same_to_a_client(
+    program: str, new_cluster: NewCluster, tmp_path: Path
+) -> None:
     transcripts = []
     for mix in "sa":
         cluster = new_cluster(mix)

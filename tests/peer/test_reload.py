@@ -1,4 +1,4 @@
-"""Reloading the configuration of running nodes, ours and corosync's, with stock's corosync-cfgtool -R."""
+"""Tests configuration reloads with corosync's corosync-cfgtool -R, on aisexec and mixed rings."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from tests.conftest import NewCluster, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import wait_until
 
 INVALID_PARAM = 7
@@ -19,20 +19,20 @@ RESTART = "takes effect when the executive is restarted"
 
 
 def reload(node: Node) -> tuple[int, str]:
-    """Exit status and all output of corosync-cfgtool -R."""
+    """Run corosync-cfgtool -R and return its exit status and output."""
     program = node.popen(["corosync-cfgtool", "-R"], stderr=subprocess.STDOUT)
-    output, _ = program.communicate(timeout=PATIENCE)
+    output, _ = program.communicate(timeout=TIMEOUT)
     return program.returncode, output
 
 
 def edit(cluster: Cluster, change: Callable[[str], str]) -> None:
-    """Change the files of all nodes."""
+    """Apply a change to the configuration files of all nodes."""
     for node in cluster.nodes.values():
         node.configuration.write_text(change(node.configuration.read_text()))
 
 
 def replace(old: str, new: str) -> Callable[[str], str]:
-    """A change that must be possible."""
+    """Return a change that replaces `old`, which must occur in the file."""
 
     def change(text: str) -> str:
         assert old in text
@@ -42,17 +42,17 @@ def replace(old: str, new: str) -> Callable[[str], str]:
 
 
 def value(node: Node, key: str) -> str:
-    """Of a key of cmap."""
+    """Return the value of a cmap key."""
     return node.run(["corosync-cmapctl", "-g", key]).strip().partition(" = ")[2]
 
 
 def wait_value(node: Node, key: str, wanted: str) -> None:
-    """Nodes that corosync or another node has ordered to reload are in no hurry."""
-    wait_until(lambda: value(node, key) == wanted, PATIENCE, lambda: f"{key} is {value(node, key)} on {node}")
+    """Wait until the cmap key has this value. Other nodes reload after the command has returned."""
+    wait_until(lambda: value(node, key) == wanted, TIMEOUT, lambda: f"{key} is {value(node, key)} on {node}")
 
 
 def wait_log(node: Node, text: str) -> None:
-    wait_until(lambda: text in node.log.text(0), PATIENCE, lambda: f"{text!r} in\n{node.log.text(0)[-3000:]}")
+    wait_until(lambda: text in node.log.text(0), TIMEOUT, lambda: f"{text!r} in\n{node.log.text(0)[-3000:]}")
 
 
 TOKEN = "runtime.config.totem.token"
@@ -79,8 +79,10 @@ def test_timeouts_change_on_all_nodes(mix: str, asked: int, new_cluster: NewClus
 @pytest.mark.parametrize(
     ("mix", "broken"), [("aaa", 1), variant("aaa", 3), variant("saa", 2), variant("saa", 3)]
 )
-def test_one_broken_file_and_nothing_changes_anywhere(mix: str, broken: int, new_cluster: NewCluster) -> None:
-    """Node 2 is asked; it is of our kind, so corosync's nodes are not even told."""
+def test_one_invalid_file_prevents_the_reload_on_all_nodes(
+    mix: str, broken: int, new_cluster: NewCluster
+) -> None:
+    """The reload starts on node 2, which runs aisexec, so corosync nodes never receive the request."""
     cluster = new_cluster(mix)
     cluster.start()
     edit(cluster, replace("token: 1000", "token: 700"))
@@ -103,8 +105,7 @@ def test_one_broken_file_and_nothing_changes_anywhere(mix: str, broken: int, new
         wait_value(node, TOKEN, "1350")
 
 
-def test_a_broken_file_beside_corosync_concerns_that_node_only(new_cluster: NewCluster) -> None:
-    """When corosync is asked, each node is for itself, as among nodes of corosync."""
+def test_invalid_file_affects_only_its_node_when_corosync_initiates(new_cluster: NewCluster) -> None:
     cluster = new_cluster("sa")
     cluster.start()
     edit(cluster, replace("token: 1000", "token: 700"))
@@ -118,7 +119,7 @@ def test_a_broken_file_beside_corosync_concerns_that_node_only(new_cluster: NewC
 
 def wait_expected_votes(node: Node, votes: int) -> None:
     wanted = f"Expected votes:   {votes}\n"
-    wait_until(lambda: wanted in node.popen(["corosync-quorumtool"]).communicate()[0], PATIENCE, wanted)
+    wait_until(lambda: wanted in node.popen(["corosync-quorumtool"]).communicate()[0], TIMEOUT, wanted)
 
 
 NODE_3 = 'node {{\n    nodeid: 3\n    name: node3\n    ring0_addr: {}\n}}\n'
@@ -128,7 +129,7 @@ NODE_3 = 'node {{\n    nodeid: 3\n    name: node3\n    ring0_addr: {}\n}}\n'
     ("mix", "transport"),
     [variant("aaa", "udpu"), variant("asa", "udpu"), variant("aas", "udpu"), ("aas", "udp")],
 )
-def test_a_node_is_added_and_taken_away(mix: str, transport: str, new_cluster: NewCluster) -> None:
+def test_node_is_added_and_removed(mix: str, transport: str, new_cluster: NewCluster) -> None:
     add_and_take_away(new_cluster(mix, Settings(transport=transport)))
 
 
@@ -141,7 +142,7 @@ def test_a_node_is_added_to_an_encrypted_ring(new_cluster: NewCluster, tmp_path:
 
 
 def add_and_take_away(cluster: Cluster) -> None:
-    """Node 3 of three."""
+    """Add node 3 to a running two-node ring by a reload, then remove it again."""
     section = NODE_3.format(cluster[3].host.address)
     edit(cluster, lambda text: text.replace(section, ""))
     cluster[1].start()
@@ -177,13 +178,13 @@ def test_an_address_that_changes_is_an_error(new_cluster: NewCluster) -> None:
     wait_log(cluster[1], "node 2 has another address, 10.77.0.99")
 
 
-def test_log_and_users_change_too(new_cluster: NewCluster) -> None:
+def test_reload_changes_logging_and_uidgid(new_cluster: NewCluster) -> None:
     cluster = new_cluster("a")
     node = cluster[1]
     cluster.start()
     as_nobody = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups", "corosync-cfgtool"]
     program = node.popen([*as_nobody, "-a", "1"], stderr=subprocess.STDOUT)
-    assert "error" in program.communicate(timeout=PATIENCE)[0]
+    assert "error" in program.communicate(timeout=TIMEOUT)[0]
     logfile = node.directory / "log2"
     edit(cluster, replace(f"logfile: {node.log.path}", f"logfile: {logfile}\n    debug: on"))
     directory = node.directory / "uidgid.d"
@@ -191,14 +192,14 @@ def test_log_and_users_change_too(new_cluster: NewCluster) -> None:
     (directory / "nobody").write_text("uidgid {\n    uid: 65534\n}\n")
     assert reload(node)[0] == 0
     assert node.host.address in node.run([*as_nobody, "-a", "1"])
-    wait_until(logfile.exists, PATIENCE, "the new log file")
+    wait_until(logfile.exists, TIMEOUT, "the new log file")
     node.run(["corosync-cfgtool", "-L"])
     reopening = "debug   [CFG   ] Reopening logging files"
-    wait_until(lambda: reopening in logfile.read_text(), PATIENCE, "debug lines")
+    wait_until(lambda: reopening in logfile.read_text(), TIMEOUT, "debug lines")
     (directory / "nobody").unlink()
     assert reload(node)[0] == 0
     program = node.popen([*as_nobody, "-a", "1"], stderr=subprocess.STDOUT)
-    assert "error" in program.communicate(timeout=PATIENCE)[0]
+    assert "error" in program.communicate(timeout=TIMEOUT)[0]
 
 
 def test_a_program_changes_a_timeout_in_cmap(new_cluster: NewCluster) -> None:
@@ -222,7 +223,7 @@ def test_a_program_changes_a_timeout_in_cmap(new_cluster: NewCluster) -> None:
     assert transcripts[0] == transcripts[1]
 
 
-def test_a_log_file_that_cannot_be_written(new_cluster: NewCluster) -> None:
+def test_unwritable_log_file_fails_the_reload(new_cluster: NewCluster) -> None:
     cluster = new_cluster("a")
     cluster.start()
     node = cluster[1]

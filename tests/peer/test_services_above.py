@@ -1,4 +1,4 @@
-"""One short look at each of what stands on the executive; tests/drop_in goes on from there."""
+"""Smoke tests of Pacemaker and the quorum device on aisexec. tests/drop_in has the full tests."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ MIX = "as"
 
 
 def test_pacemaker_moves_a_group_of_resources(tmp_path: Path) -> None:
-    if lacking := missing("pacemaker", MIX):
-        pytest.skip(lacking)
+    if reason := missing("pacemaker", MIX):
+        pytest.skip(reason)
     with DropInCluster(MIX, tmp_path, Settings(quorum={"two_node": 1})) as cluster:
         cluster.start()
         pacemaker = Pacemaker(cluster)
@@ -29,12 +29,12 @@ def test_pacemaker_moves_a_group_of_resources(tmp_path: Path) -> None:
         pacemaker.wait([1, 2])
         cluster[2].machine.cut_power()
         assert pacemaker.wait([1]).home == "node1"
-        assert cluster[1].complaints() == []
+        assert cluster[1].logged_errors() == []
 
 
 def test_quorum_device_gives_its_vote(tmp_path: Path) -> None:
-    if lacking := missing("qdevice", MIX):
-        pytest.skip(lacking)
+    if reason := missing("qdevice", MIX):
+        pytest.skip(reason)
     with DropInCluster(MIX, tmp_path, Settings(extra=configuration())) as cluster:
         device = QuorumDevice(cluster, tmp_path)
         device.start_server()
@@ -44,4 +44,4 @@ def test_quorum_device_gives_its_vote(tmp_path: Path) -> None:
         device.wait_votes(dict.fromkeys(cluster.nodes, (3, True, "A,V,NMW")))
         cluster[2].machine.cut_power()
         device.wait_votes({1: (2, True, "A,V,NMW")})
-        assert cluster[1].complaints() == []
+        assert cluster[1].logged_errors() == []

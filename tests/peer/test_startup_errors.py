@@ -1,4 +1,4 @@
-"""Whoever cannot start says in one line why, and ends with the status that stock corosync ends with."""
+"""Checks that a daemon that cannot start logs the reason once and exits with corosync's status."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from tests.harness.node import Node
 from tests.harness.uptime import machine_up_for
 
 HOUR = 3600
-"""Seconds: a machine that is just starting is waited for."""
+"""The faked uptime, in seconds. On a machine that has just booted, the daemon would wait for the network."""
 
 TIMEOUT = 60.0
-"""Seconds; a port that is taken is tried again for a while."""
+"""The timeout in seconds. The daemon retries a port that is in use for a while."""
 
 HOLD_PORT = """
 import socket, sys
@@ -41,7 +41,7 @@ sys.stdin.read()
 
 
 def replace(node: Node, pattern: str, replacement: str) -> None:
-    """Change the node's configuration; the pattern has to be there."""
+    """Replace a pattern, which must occur, in the node's configuration."""
     text, count = re.subn(pattern, replacement, node.configuration.read_text(), count=1)
     assert count == 1
     node.configuration.write_text(text)
@@ -92,7 +92,7 @@ def short_key(node: Node) -> None:
 
 
 def hold(node: Node, script: str) -> None:
-    """Something else has it; it ends with the test."""
+    """Start a program that holds a port or socket name until the test ends."""
     holder = node.popen([sys.executable, "-c", script, node.host.address], stdin=subprocess.PIPE)
     assert holder.stdout is not None
     assert holder.stdout.readline() == "held\n"
@@ -107,10 +107,10 @@ def name_taken(node: Node) -> None:
 
 
 class Case(NamedTuple):
-    """What is wrong, and what our line about it has to name."""
+    """A start-up fault, and the pattern that aisexec's error line must match."""
 
-    spoil: Callable[[Node], None]
-    says: str
+    inject: Callable[[Node], None]
+    pattern: str
 
 
 CASES = [
@@ -130,7 +130,7 @@ CASES = [
 
 
 def end_of(node: Node) -> tuple[int, list[str]]:
-    """Exit status and lines of an executive that is to fail."""
+    """Run a daemon that is expected to fail, and return its exit status and output lines."""
     process = subprocess.run(
         node.host.enter([*machine_up_for(HOUR), *node.command()], private_run=True),
         capture_output=True,
@@ -141,16 +141,18 @@ def end_of(node: Node) -> tuple[int, list[str]]:
     return process.returncode, (process.stderr + process.stdout).splitlines()
 
 
-@pytest.mark.parametrize("case", CASES, ids=lambda case: case.spoil.__name__)
-def test_same_status_and_one_line(case: Case, new_cluster: NewCluster) -> None:
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case.inject.__name__)
+def test_exit_status_matches_corosync_and_the_reason_is_logged_once(
+    case: Case, new_cluster: NewCluster
+) -> None:
     nodes = [new_cluster(mix)[1] for mix in "sa"]
     for node in nodes:
-        case.spoil(node)
+        case.inject(node)
     with ThreadPoolExecutor() as pool:
         (stock_status, stock_lines), (status, lines) = pool.map(end_of, nodes)
     assert status == stock_status, "\n".join([*stock_lines, "---", *lines])
     final = [line for line in lines if "Trying again" not in line]
-    assert len([line for line in final if re.search(case.says, line)]) == 1, "\n".join(lines)
+    assert len([line for line in final if re.search(case.pattern, line)]) == 1, "\n".join(lines)
     assert not any("Traceback" in line for line in lines)
 
 
@@ -166,7 +168,7 @@ def test_all_errors_of_a_file_at_once(new_cluster: NewCluster) -> None:
         assert len(found) == 1, "\n".join(lines)
 
 
-def test_second_executive_of_a_node(new_cluster: NewCluster) -> None:
+def test_second_daemon_on_a_node_is_refused(new_cluster: NewCluster) -> None:
     cluster = new_cluster("a")
     cluster.start()
     status, lines = end_of(cluster[1])

@@ -1,9 +1,8 @@
-"""Stock corosync's tools against aisexec and against stock corosync in the same state: the same output.
+"""Checks that corosync's tools print the same for aisexec as for corosync in the same state.
 
-Two rings of two nodes with the same configuration, node 1 stock in the first and aisexec in the second,
-node 2 the other way round.  Every option of the tools' man pages that has a meaning with udpu is used on
-node 1 of both.  What may differ is in OWN_KEYS, STOCK_KEYS and MOVING, each with its reason; an entry that
-is not needed any more is an error, too.
+Two rings of two nodes have the same configuration. Node 1 runs corosync in the first ring and aisexec in the
+second, and node 2 runs the other daemon. Every option that applies to udpu is run on node 1 of both.
+OWN_KEYS, STOCK_KEYS and MOVING list the allowed differences, and an unused entry fails a test.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ import pytest
 
 from aisexec.services.registry import SERVICES
 from tests.conftest import need
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.pair import Pair, two_rings
 from tests.harness.wait import wait_until
 
@@ -30,7 +29,7 @@ CFG = "corosync-cfgtool"
 CPG = "corosync-cpgtool"
 
 STOCK_KEYS: dict[str, str] = {}
-"""Lines of corosync-cmapctl that only stock has, and why."""
+"""The corosync-cmapctl lines that only corosync has, each with its reason."""
 
 COUNTED = [*(kind.subsystem.lower() for kind in SERVICES), "gc", "loop", "net", "recorder", "sync", "log"]
 
@@ -43,7 +42,7 @@ OWN_KEYS = {
     r"stats\.srp\.(dropped\.|broken_pairs_seen |exclu|surveys )": "counters of our own",
     r"stats\.srp\.token_hold_us_": "a histogram of our own",
 }
-"""Lines that only aisexec has, and why."""
+"""The lines that only aisexec has, each with its reason."""
 
 MOVING = {
     r"^(Date: +).*": "the time of day",
@@ -59,11 +58,11 @@ MOVING = {
     r"(last_updated \(u64\) = )\d+": "a time",
     r"^(resources\.system\.\S+\.current \(\w+\) = ).*": "what the monitoring service measured last",
 }
-"""What is blotted out on both sides; the group in front of it stays."""
+"""These patterns are masked on both sides, except for their first group."""
 
 
 class Result(NamedTuple):
-    """What a command did."""
+    """The exit status and output of a command."""
 
     command: str
     status: int
@@ -80,12 +79,12 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 
 @pytest.fixture(scope="module")
 def used() -> set[str]:
-    """Patterns that were needed."""
+    """Collect the patterns that have matched in this module's tests."""
     return set()
 
 
 def run(node: Node, commands: Sequence[Sequence[str]], stdin: str = "") -> list[Result]:
-    """Stock's commands, one after another."""
+    """Run corosync's commands on the node in sequence."""
     steps = [
         {"program": program, "arguments": arguments, "ours": False, "stdin": stdin}
         for program, *arguments in commands
@@ -99,8 +98,8 @@ def run(node: Node, commands: Sequence[Sequence[str]], stdin: str = "") -> list[
     ]
 
 
-def blotted(text: str, used: set[str]) -> str:
-    """Without what moves by itself."""
+def masked(text: str, used: set[str]) -> str:
+    """Return the text with the values in MOVING masked."""
     for pattern in MOVING:
         text, found = re.subn(pattern, r"\1*", text, flags=re.M)
         if found:
@@ -109,7 +108,7 @@ def blotted(text: str, used: set[str]) -> str:
 
 
 def without(text: str, patterns: dict[str, str], used: set[str]) -> str:
-    """Without the lines that only one side has."""
+    """Return the text without the lines that match the patterns."""
     lines = []
     for line in text.splitlines(keepends=True):
         dropped = [pattern for pattern in patterns if re.match(pattern, line)]
@@ -120,17 +119,17 @@ def without(text: str, patterns: dict[str, str], used: set[str]) -> str:
 
 
 def compare(stock: Result, ours: Result, used: set[str]) -> None:
-    """Same status and text, but for what is listed."""
+    """Assert that status and output are equal, apart from the listed differences."""
     expected = stock._replace(
-        out=blotted(without(stock.out, STOCK_KEYS, used), used), err=blotted(stock.err, used)
+        out=masked(without(stock.out, STOCK_KEYS, used), used), err=masked(stock.err, used)
     )
-    found = ours._replace(out=blotted(without(ours.out, OWN_KEYS, used), used), err=blotted(ours.err, used))
+    found = ours._replace(out=masked(without(ours.out, OWN_KEYS, used), used), err=masked(ours.err, used))
     assert found.out.splitlines() == expected.out.splitlines(), stock.command
     assert found == expected
 
 
 def alike(pair: Pair, used: set[str], commands: Sequence[Sequence[str]], stdin: str = "") -> list[Result]:
-    """The commands on node 1 of both rings do the same; returns what they did on stock."""
+    """Assert that the commands behave alike on node 1 of both rings, and return corosync's results."""
     stock = run(pair.stock[1], commands, stdin)
     ours = run(pair.ours[1], commands, stdin)
     for expected, result in zip(stock, ours, strict=True):
@@ -138,7 +137,7 @@ def alike(pair: Pair, used: set[str], commands: Sequence[Sequence[str]], stdin: 
     return stock
 
 
-def test_quorumtool_shows(pair: Pair, used: set[str]) -> None:
+def test_quorumtool_shows_the_same_status(pair: Pair, used: set[str]) -> None:
     options = ["", "-s", "-l", "-sp", "-lp", "-sH", "-lH", "-si", "-li", "-sa", "-lai", "-h", "-V", "-x"]
     commands = [[QUORUM, *([option] if option else [])] for option in options]
     commands += [[QUORUM, option, "-o", order] for option in ("-s", "-l") for order in "ani"]
@@ -147,16 +146,16 @@ def test_quorumtool_shows(pair: Pair, used: set[str]) -> None:
     assert "Quorate:          Yes\n" in results[0].out
 
 
-def test_quorumtool_sets(pair: Pair, used: set[str]) -> None:
+def test_quorumtool_sets_votes_alike(pair: Pair, used: set[str]) -> None:
     commands = [
         [QUORUM, "-v", "3"],
-        *settled("Total votes:      4"),
+        *after_waiting_for("Total votes:      4"),
         [QUORUM, "-v", "2", "-n", "2"],
-        *settled("Total votes:      5"),
+        *after_waiting_for("Total votes:      5"),
         [QUORUM, "-e", "1"],
         [QUORUM, "-e", "99"],
         [QUORUM, "-e", "6"],
-        *settled("Expected votes:   6"),
+        *after_waiting_for("Expected votes:   6"),
         [QUORUM, "-v", "1", "-n", "99"],
         [QUORUM, "-v", "x"],
         [QUORUM, "-n", "0"],
@@ -164,21 +163,21 @@ def test_quorumtool_sets(pair: Pair, used: set[str]) -> None:
         [QUORUM, "-f"],
         [QUORUM, "-v", "1"],
         [QUORUM, "-e", "5"],
-        *settled("Expected votes:   5"),
+        *after_waiting_for("Expected votes:   5"),
         [QUORUM, "-v", "1"],
-        *settled("Total votes:      3"),
+        *after_waiting_for("Total votes:      3"),
         [QUORUM, "-e", "3"],
-        *settled("Expected votes:   3"),
+        *after_waiting_for("Expected votes:   3"),
         [QUORUM, "-v", "1", "-n", "2"],
-        *settled("Total votes:      2"),
+        *after_waiting_for("Total votes:      2"),
         [QUORUM, "-e", "2"],
-        *settled("Expected votes:   2"),
+        *after_waiting_for("Expected votes:   2"),
     ]
     alike(pair, used, commands)
 
 
-def settled(line: str) -> list[list[str]]:
-    """Votes are set by messages: wait for what they lead to, then look."""
+def after_waiting_for(line: str) -> list[list[str]]:
+    """Return commands that wait for a status line and then print the status. Votes change asynchronously."""
     wait = f"until {QUORUM} -s | grep -q '{line}'; do sleep 0.02; done"
     return [["timeout", "5", "sh", "-c", wait], [QUORUM, "-s"]]
 
@@ -191,11 +190,11 @@ handle.qdevice_register("judge")
 
 
 def test_quorumtool_and_a_quorum_device(pair: Pair, used: set[str]) -> None:
-    """Registered, but nobody polls for it."""
+    """The device is registered but never polled."""
     for cluster in pair:
         cluster[1].run([sys.executable, "-c", DEVICE])
     commands = [[QUORUM, option] for option in ("-s", "-l", "-lp", "-lH", "-f", "-f")]
-    results = alike(pair, used, [*commands, *settled("Flags:            Quorate $")])
+    results = alike(pair, used, [*commands, *after_waiting_for("Flags:            Quorate $")])
     assert "Flags:            Quorate Qdevice \n" in results[0].out
     assert "         1          1  NA,NV,NMW node1 (local)\n" in results[1].out
 
@@ -235,7 +234,7 @@ def test_a_reload_of_a_broken_file(pair: Pair, used: set[str]) -> None:
         for expected, result in zip(stock[:2], ours[:2], strict=True):
             compare(expected, result, used)
         assert ours[0].status != 0
-        # Stock forgets about a reload that fails so early: its keys say it was good, and still goes on.
+        # After such an early failure, corosync's keys still report success and a reload in progress.
         assert [result.out for result in stock[2:]] == ["1\n", "1\n"]
         assert [result.out for result in ours[2:]] == ["7\n", "0\n"]
     finally:
@@ -290,19 +289,19 @@ def test_cmapctl_writes(pair: Pair, used: set[str], tmp_path: Path) -> None:
 
 
 class Watching:
-    """A command that goes on by itself, and what it wrote so far."""
+    """Runs a long-lived command and reads its output so far."""
 
     def __init__(self, node: Node, command: Sequence[str], path: Path) -> None:
         self.path = path
         with path.open("w") as output:
-            # Without a terminal they would keep what they say.
+            # Without a terminal, the tools would buffer their output.
             self.process = node.popen(["stdbuf", "-oL", *command], stdin=subprocess.PIPE, stdout=output)
 
     def text(self) -> str:
         return self.path.read_text()
 
     def wait(self, what: str, times: int = 1) -> None:
-        wait_until(lambda: self.text().count(what) >= times, PATIENCE, lambda: f"{what!r} in\n{self.text()}")
+        wait_until(lambda: self.text().count(what) >= times, TIMEOUT, lambda: f"{what!r} in\n{self.text()}")
 
     @property
     def stdin(self) -> IO[str]:
@@ -332,7 +331,7 @@ def test_cmapctl_tracks(pair: Pair, used: set[str], tmp_path: Path) -> None:
             each.wait("create> track.one (u8) = 9\n")
             each.stdin.write("q\n")
             each.stdin.flush()
-            assert each.process.wait(PATIENCE) == 0
+            assert each.process.wait(TIMEOUT) == 0
         run(cluster[1], [[CMAP, "-d", "track.one"]])
         texts.append([each.text() for each in watching])
     assert texts[1] == texts[0]
@@ -356,7 +355,7 @@ def test_cpgtool(pair: Pair, used: set[str]) -> None:
     commands = [[CPG], [CPG, "-n"], [CPG, "-e"], [CPG, "-ne"], [CPG, "-d", ","], [CPG, "-h"], [CPG, "-x"]]
     alike(pair, used, commands)
     for cluster in pair:
-        # A member on each node.
+        # Start a member on each node.
         for node in cluster.nodes.values():
             program = node.popen([sys.executable, "-c", MEMBERS], stdin=subprocess.PIPE)
             assert program.stdout is not None
@@ -380,8 +379,8 @@ except CsException:
 """
 
 
-def test_a_node_killed_and_the_executive_shut_down(pair: Pair, used: set[str], tmp_path: Path) -> None:
-    """Last, because the rings do not outlive it: quorumtool -m, cfgtool -k and -H, and what is left."""
+def test_cfgtool_kills_a_node_and_shuts_down_the_daemon(pair: Pair, used: set[str], tmp_path: Path) -> None:
+    """This must be the last test that uses the rings, because it stops their nodes."""
     watching = []
     for number, cluster in enumerate(pair):
         watching.append(Watching(cluster[1], [QUORUM, "-m"], tmp_path / f"monitor{number}"))
@@ -414,13 +413,13 @@ def test_a_node_killed_and_the_executive_shut_down(pair: Pair, used: set[str], t
         assert cluster[1].wait() == 0
     texts = []
     for each in watching:
-        assert each.process.wait(PATIENCE) == 1
-        texts.append(blotted(each.text(), used))
+        assert each.process.wait(TIMEOUT) == 1
+        texts.append(masked(each.text(), used))
     assert texts[1] == texts[0]
     alike(pair, used, [[QUORUM, "-s"], [CFG, "-s"], [CMAP], [CPG]])
 
 
-def test_every_difference_listed_is_one(pair: Pair, used: set[str]) -> None:
+def test_every_listed_difference_occurs(pair: Pair, used: set[str]) -> None:
     if len(used) == 0:
         pytest.skip("the tests before this one did not run")
     assert {*STOCK_KEYS, *OWN_KEYS, *MOVING} - used == set()

@@ -1,4 +1,4 @@
-"""Our corosync-cmapctl, -cfgtool and -cpgtool beside stock's: same words, same exit codes."""
+"""Checks that our corosync-cmapctl, -cfgtool and -cpgtool have corosync's output and exit statuses."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from libais import cfg, errors
 from tests.conftest import NewCluster, variant
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import wait_until
 
 CMAP = "corosync-cmapctl"
@@ -29,7 +29,7 @@ NOBODY = 65534
 
 
 class Result(NamedTuple):
-    """What a command did."""
+    """The exit status and output of a command."""
 
     command: str
     status: int
@@ -40,7 +40,7 @@ class Result(NamedTuple):
 def run(
     node: Node, ours: bool, commands: Sequence[Sequence[str]], stdin: str = "", uid: int = 0
 ) -> list[Result]:
-    """The commands one after another on a node, ours or stock's."""
+    """Run the commands on a node in sequence, with aisexec's or corosync's tools."""
     steps = [
         {"program": program, "arguments": arguments, "ours": ours, "uid": uid, "stdin": stdin}
         for program, *arguments in commands
@@ -55,12 +55,12 @@ def run(
 
 
 def run_one(node: Node, *command: str) -> Result:
-    """One of ours."""
+    """Run one command with aisexec's tool."""
     return run(node, True, [command])[0]
 
 
 def same(node: Node, commands: Sequence[Sequence[str]], stdin: str = "") -> None:
-    """Stock's and ours do the same with all of them, beginning in the same state."""
+    """Assert that both sets of tools give the same results. The commands must restore the initial state."""
     stock = run(node, False, commands, stdin)
     ours = run(node, True, commands, stdin)
     assert [result for result in stock if result.status not in (0, 1, 7)] == []
@@ -97,7 +97,7 @@ def test_reading_keys(node: Node) -> None:
         [CMAP, "-m", "stats", "-d", "stats.srp.mcast_tx"],
         [CMAP, "-C", "totem"],
     ]
-    # Counters of messages move with time.
+    # Message counters change over time.
     moving = re.compile(r"^(runtime\.services\.\S+\.[rt]x \(u64\) = )\d+$", re.M)
     stock, ours = (run(node, side, everything) for side in (False, True))
     for expected, result in zip(stock[1:], ours[1:], strict=True):
@@ -253,7 +253,7 @@ def test_links_and_nodes(node: Node) -> None:
 
 
 def test_reload(node: Node) -> None:
-    """With the file as it is, and with one that is wrong."""
+    """Reload a valid file and an invalid one."""
     same(node, [[CFG, "-R"], [CFG, "--reload"]])
     text = node.configuration.read_text()
     try:
@@ -264,7 +264,7 @@ def test_reload(node: Node) -> None:
         assert ours.status > 1
         first, *reasons = ours.err.splitlines()
         assert first == stock.err.strip()
-        # Stock's executive does not tell where, and has a grammar of its own.
+        # corosync's daemon does not report the position of the error.
         assert len(reasons) == (1 if node.kind == "aisexec" else 0)
         for reason in reasons:
             assert reason.startswith(f"{node.configuration}:{len(text.splitlines()) + 1}: ")
@@ -303,28 +303,27 @@ def test_groups(node: Node) -> None:
 
 
 class Tracking:
-    """corosync-cmapctl -t or -T, which goes on until it is told to stop."""
+    """Runs corosync-cmapctl -t or -T until `finish` is called."""
 
     def __init__(self, node: Node, ours: bool, arguments: Sequence[str], path: Path) -> None:
         self.path = path
-        # Stock's tool keeps what it says until its end, when that is no terminal.
+        # Without a terminal, corosync's tool buffers its output until it exits.
         start = [sys.executable, "-m", "tools.corosync.cmapctl"] if ours else ["stdbuf", "-oL", CMAP]
         with path.open("w") as output:
             self.process = node.popen([*start, *arguments], stdin=subprocess.PIPE, stdout=output)
-        wait_until(lambda: self.path.read_text(), PATIENCE, f"{arguments} begins")
+        wait_until(lambda: self.path.read_text(), TIMEOUT, f"{arguments} begins")
 
     @property
     def stdin(self) -> IO[str]:
-        """To stop it."""
         assert self.process.stdin is not None
         return self.process.stdin
 
     def finish(self, last: str) -> str:
-        """Everything it said, once it has said the last thing."""
-        wait_until(lambda: last in self.path.read_text(), PATIENCE, lambda: self.path.read_text())
+        """Wait for the text `last`, stop the tool, and return all its output."""
+        wait_until(lambda: last in self.path.read_text(), TIMEOUT, lambda: self.path.read_text())
         self.stdin.write("q\n")
         self.stdin.flush()
-        assert self.process.wait(PATIENCE) == 0
+        assert self.process.wait(TIMEOUT) == 0
         return self.path.read_text()
 
 
@@ -387,17 +386,17 @@ def test_json(node: Node) -> None:
 
 
 def test_links_of_knet(new_cluster: NewCluster) -> None:
-    """Of stock corosync, which alone has them."""
+    """Both tools query corosync nodes here."""
     cluster = new_cluster("ss", Settings(transport="knet"))
     cluster.start()
     wait_until(
-        lambda: "connected" in run_one(cluster[1], CFG, "-n").out, PATIENCE, "the other node is connected"
+        lambda: "connected" in run_one(cluster[1], CFG, "-n").out, TIMEOUT, "the other node is connected"
     )
     commands = [[CFG, "-s"], [CFG, "-sb"], [CFG, "-n"], [CFG, "-a", "2"]]
-    # knet goes on finding out how long a packet may be.
+    # Path MTU discovery is still changing the output.
     wait_until(
         lambda: run(cluster[1], False, commands) == run(cluster[1], True, commands),
-        PATIENCE,
+        TIMEOUT,
         lambda: f"equal: {run(cluster[1], False, commands)} {run(cluster[1], True, commands)}",
     )
 
@@ -415,12 +414,12 @@ NO_EXECUTIVE = [
 ]
 
 
-def test_without_an_executive(new_cluster: NewCluster) -> None:
+def test_tools_fail_alike_without_a_daemon(new_cluster: NewCluster) -> None:
     stock, ours = (run(new_cluster("s")[1], side, NO_EXECUTIVE) for side in (False, True))
     assert ours == stock
 
 
-def test_users_who_are_not_allowed(node: Node) -> None:
+def test_unauthorised_user_is_refused_alike(node: Node) -> None:
     commands = [[CMAP], [CMAP, "-s", "t.k", "u8", "1"], [CFG, "-s"], [CFG, "-R"], [CFG, "-H"], [CPG]]
     stock, ours = (run(node, side, commands, uid=NOBODY) for side in (False, True))
     assert "CS_ERR_ACCESS" in stock[0].err
@@ -435,7 +434,7 @@ def test_shutdown(kind: str, new_cluster: NewCluster) -> None:
     with inside(cluster[1]), cfg.Handle() as handle:
 
         def object_to_everything() -> None:
-            with contextlib.suppress(errors.LibraryError):  # the executive's end
+            with contextlib.suppress(errors.LibraryError):  # The daemon exits.
                 for _ in handle.events():
                     handle.replyto_shutdown(cfg.ShutdownReply.NO)
 
@@ -450,7 +449,7 @@ def test_shutdown(kind: str, new_cluster: NewCluster) -> None:
             forced = run_one(cluster[1], CFG, "-H", "--force")
         finally:
             handle.close()
-            thread.join(PATIENCE)
+            thread.join(TIMEOUT)
     assert forced[1:] == (0, "Shutting down corosync\n", "")
     assert cluster[1].wait() == 0
     stock, ours = (run(cluster[node], node == 2, [[CFG, "-H"]]) for node in (3, 2))
@@ -460,7 +459,6 @@ def test_shutdown(kind: str, new_cluster: NewCluster) -> None:
 
 @pytest.mark.parametrize("name", [CMAP, CFG, CPG])
 def test_help_names_every_option_of_stock(name: str, new_cluster: NewCluster) -> None:
-    """In words of our own."""
     node = new_cluster("s")[1]
     stock, ours, ours_long = (
         run(node, side, [[name, option]])[0]

@@ -1,1 +1,1 @@
-"""votequorum before judges: corosync-vqsim, and stock nodes in the same ring."""
+"""Compares votequorum with corosync-vqsim and with corosync nodes in the same ring."""

@@ -1,4 +1,4 @@
-"""The same story in a ring of stock nodes and in a mixed one: what each node knows after each step."""
+"""Runs a scenario on a corosync ring and on a mixed ring, and compares each node's view after each step."""
 
 from __future__ import annotations
 
@@ -18,39 +18,39 @@ from tests.harness.wait import wait_until
 
 PROGRAM = "votequorum_conformance"
 SETTLE_TIMEOUT = 20.0
-"""Seconds until all nodes of a side know the same."""
+"""The timeout for all nodes of a partition to agree, in seconds."""
 TOKEN = {"token": 500}
 LAST_MAN_WINDOW = 1000
 """Milliseconds."""
 
 View = tuple[str, ...]
-"""What libvotequorum says of nodes 1 to n."""
+"""The lines that libvotequorum reports for nodes 1 to n."""
 Views = dict[int, View]
-"""By the node that says so."""
-Telling = list[tuple[str, Views]]
-"""Step by step."""
-OPINION = re.compile(r" (?:highest|total|quorum)=\d+")
+"""The view of each node, by node id."""
+Transcript = list[tuple[str, Views]]
+"""The name of each step and the views after it."""
+SHARED_FIELDS = re.compile(r" (?:highest|total|quorum)=\d+")
 
 
-class Stage:
-    """A cluster and what is done to it."""
+class Runner:
+    """Performs the steps of a scenario on a cluster and records the views."""
 
-    def __init__(self, cluster: Cluster, calm: float, script: Telling | None) -> None:
-        """calm: seconds without change that make a state final; script: what is to come, if it is known."""
+    def __init__(self, cluster: Cluster, calm: float, script: Transcript | None) -> None:
+        """A view is final after `calm` seconds without change, or when it equals the expected `script`."""
         self.cluster = cluster
         self.nodes = sorted(cluster.nodes)
-        self.telling: Telling = []
+        self.transcript: Transcript = []
         self._calm = calm
         self._script = script
         self._devices: dict[int, subprocess.Popen[str]] = {}
 
-    # Looking.
+    # Observation.
 
     def view(self, nodeid: int) -> View:
-        """What a node knows.
+        """Return a node's view.
 
-        How many votes it thinks that another one expects depends on the order in which they met, and
-        means nothing beyond the highest.
+        The expected votes of other nodes are left out. They depend on the order in which the nodes joined,
+        and only their maximum matters.
         """
         text = self.cluster[nodeid].run([compiled(PROGRAM), "state", str(self.nodes[-1])], SETTLE_TIMEOUT)
         lines = [line.strip() for line in text.splitlines()]
@@ -58,8 +58,8 @@ class Stage:
         own = f" node={nodeid} "
         return tuple(line if own in line else re.sub(r" expected=\d+", "", line) for line in lines)
 
-    def look(self, what: str, *sides: Collection[int], of_one_opinion: bool = True) -> None:
-        """Wait until no node knows anything new and sides are of one opinion; keep what each knows."""
+    def observe(self, what: str, *sides: Collection[int], must_agree: bool = True) -> None:
+        """Wait until the views are final and each partition agrees, and record them."""
         nodes = [nodeid for side in sides for nodeid in side]
         last: Views = {}
         since = time.monotonic()
@@ -69,205 +69,205 @@ class Stage:
             views = {nodeid: self.view(nodeid) for nodeid in nodes}
             if views != last:
                 last, since = views, time.monotonic()
-            agreed = all(len({_opinion(views[nodeid]) for nodeid in side}) == 1 for side in sides)
-            return (agreed or not of_one_opinion) and time.monotonic() - since > self._calm
+            agreed = all(len({_shared_part(views[nodeid]) for nodeid in side}) == 1 for side in sides)
+            return (agreed or not must_agree) and time.monotonic() - since > self._calm
 
-        def as_told() -> bool:
+        def is_as_expected() -> bool:
             nonlocal last
             last = {nodeid: self.view(nodeid) for nodeid in nodes}
-            return last == told
+            return last == expected
 
         if self._script is None:
             wait_until(calm, SETTLE_TIMEOUT, lambda: f"{what}: the same on all nodes: {_lines(last)}")
         else:
-            step, told = self._script[len(self.telling)]
+            step, expected = self._script[len(self.transcript)]
             assert step == what
             wait_until(
-                as_told,
+                is_as_expected,
                 SETTLE_TIMEOUT,
-                lambda: f"{what}: as among stock nodes: {_lines(told)}\nbut it is {_lines(last)}",
+                lambda: f"{what}: as among stock nodes: {_lines(expected)}\nbut it is {_lines(last)}",
             )
-        self.telling.append((what, last))
+        self.transcript.append((what, last))
 
-    # Doing.
+    # Steps.
 
     def start(self) -> None:
-        """All nodes."""
+        """Start all nodes."""
         self.cluster.start()
-        self.look("start", self.nodes)
+        self.observe("start", self.nodes)
 
     def without(self, what: str, nodeid: int) -> None:
-        """The others after a node has gone."""
+        """Record the views of the remaining nodes after one has gone."""
         rest = [n for n in self.nodes if n != nodeid]
         self.cluster.wait_formed(rest)
-        self.look(f"{what} {nodeid}", rest)
+        self.observe(f"{what} {nodeid}", rest)
 
     def kill(self, nodeid: int) -> None:
-        """SIGKILL."""
+        """Kill a node."""
         self.cluster[nodeid].kill()
         self.without("kill", nodeid)
 
     def leave(self, nodeid: int) -> None:
-        """SIGTERM."""
+        """Stop a node cleanly."""
         self.cluster[nodeid].stop()
         self.without("leave", nodeid)
 
-    def rejoin(self, nodeid: int, *, of_one_opinion: bool = True) -> None:
-        """Start it again."""
+    def rejoin(self, nodeid: int, *, must_agree: bool = True) -> None:
+        """Restart a node."""
         self.cluster[nodeid].start()
         self.cluster.wait_formed()
-        self.look(f"rejoin {nodeid}", self.nodes, of_one_opinion=of_one_opinion)
+        self.observe(f"rejoin {nodeid}", self.nodes, must_agree=must_agree)
 
     def partition(self, *sides: Collection[int]) -> None:
-        """Sides that do not hear each other."""
+        """Partition the network into these sides."""
         self.cluster.partition(*sides)
         for side in sides:
             self.cluster.wait_formed(side)
-        self.look(f"partition {sides}", *sides)
+        self.observe(f"partition {sides}", *sides)
 
     def merge(self) -> None:
-        """All hear all again."""
+        """Heal the partition."""
         self.cluster.heal()
         self.cluster.wait_formed()
-        self.look("merge", self.nodes)
+        self.observe("merge", self.nodes)
 
     def tool(self, nodeid: int, *command: str) -> None:
-        """A stock tool on a node."""
+        """Run one of corosync's tools on a node."""
         self.cluster[nodeid].run(command)
-        self.look(f"{nodeid}: {' '.join(command)}", self.nodes)
+        self.observe(f"{nodeid}: {' '.join(command)}", self.nodes)
 
     def reload(self, nodeid: int, old: str, new: str) -> None:
-        """Another configuration on all nodes, and the order to read it."""
+        """Change the configuration of all nodes and reload it."""
         for node in self.cluster.nodes.values():
             node.configuration.write_text(node.configuration.read_text().replace(old, new))
         self.tool(nodeid, "corosync-cfgtool", "-R")
 
     def device(self, nodeid: int) -> None:
-        """A quorum device that votes on a node."""
+        """Start a quorum device that votes on this node."""
         self._devices[nodeid] = self.cluster[nodeid].popen([compiled(PROGRAM), "poll", "judge"])
-        self.look(f"device of {nodeid}", self.nodes)
+        self.observe(f"device of {nodeid}", self.nodes)
 
     def no_device(self, nodeid: int) -> None:
-        """It unregisters."""
+        """Unregister the node's quorum device."""
         device = self._devices.pop(nodeid)
         device.send_signal(signal.SIGTERM)
         device.wait(SETTLE_TIMEOUT)
-        self.look(f"no device of {nodeid}", self.nodes)
+        self.observe(f"no device of {nodeid}", self.nodes)
 
 
-def _opinion(view: View) -> str:
-    """What nodes in one ring have in common."""
+def _shared_part(view: View) -> str:
+    """Return the part of a view on which the nodes of one ring must agree."""
     quorate = {bool(int(flags) & InfoFlag.QUORATE) for flags in re.findall(r" flags=(\d+)", "".join(view))}
-    return f"{OPINION.findall(view[0])} {quorate}"
+    return f"{SHARED_FIELDS.findall(view[0])} {quorate}"
 
 
 def _lines(views: Views) -> str:
     return "".join(f"\n node {nodeid}:\n  " + "\n  ".join(view) for nodeid, view in views.items())
 
 
-def everything(stage: Stage) -> None:
-    """Kill, rejoin, leave, rejoin, partition, merge."""
-    last, half = stage.nodes[-1], len(stage.nodes) // 2
-    stage.start()
-    stage.kill(last)
-    stage.rejoin(last)
-    stage.leave(stage.nodes[0])
-    stage.rejoin(stage.nodes[0])
-    stage.partition(stage.nodes[:half], stage.nodes[half:])
-    stage.merge()
+def usual_failures(runner: Runner) -> None:
+    """Kill a node, stop a node and split the ring, and recover after each."""
+    last, half = runner.nodes[-1], len(runner.nodes) // 2
+    runner.start()
+    runner.kill(last)
+    runner.rejoin(last)
+    runner.leave(runner.nodes[0])
+    runner.rejoin(runner.nodes[0])
+    runner.partition(runner.nodes[:half], runner.nodes[half:])
+    runner.merge()
 
 
-def halves(stage: Stage) -> None:
-    """Partitions of all sorts."""
-    first, *middle, last = stage.nodes
-    stage.start()
-    stage.partition([first], [*middle, last])
-    stage.merge()
-    stage.partition([first, *middle], [last])
-    stage.merge()
-    everything(stage)
+def halves(runner: Runner) -> None:
+    """Partition the first node, then the last, and then run all the usual failures."""
+    first, *middle, last = runner.nodes
+    runner.start()
+    runner.partition([first], [*middle, last])
+    runner.merge()
+    runner.partition([first, *middle], [last])
+    runner.merge()
+    usual_failures(runner)
 
 
-def orders(stage: Stage) -> None:
-    """An operator changes votes."""
-    stage.start()
-    stage.tool(1, "corosync-quorumtool", "-e", str(2 * len(stage.nodes) - 1))
-    stage.tool(2, "corosync-quorumtool", "-e", str(len(stage.nodes)))
-    stage.tool(1, "corosync-quorumtool", "-n", "2", "-v", "3")
-    stage.tool(2, "corosync-quorumtool", "-n", "1", "-v", "2")
-    stage.kill(2)
-    # It has forgotten the orders, and without quorum there is nobody whom it would believe.
-    stage.rejoin(2, of_one_opinion=False)
+def orders(runner: Runner) -> None:
+    """Change votes with corosync-quorumtool."""
+    runner.start()
+    runner.tool(1, "corosync-quorumtool", "-e", str(2 * len(runner.nodes) - 1))
+    runner.tool(2, "corosync-quorumtool", "-e", str(len(runner.nodes)))
+    runner.tool(1, "corosync-quorumtool", "-n", "2", "-v", "3")
+    runner.tool(2, "corosync-quorumtool", "-n", "1", "-v", "2")
+    runner.kill(2)
+    # The restarted node has lost the changes, and does not adopt the votes of an inquorate ring.
+    runner.rejoin(2, must_agree=False)
 
 
-def reloads(stage: Stage) -> None:
-    """The configuration changes while all run."""
+def reloads(runner: Runner) -> None:
+    """Change the quorum configuration by reloads."""
     provider = "provider: corosync_votequorum\n"
-    stage.start()
-    stage.reload(1, provider, provider + "expected_votes: 5\n")
-    stage.reload(2, "expected_votes: 5\n", "")
-    stage.reload(1, "nodeid: 1\n", "nodeid: 1\nquorum_votes: 3\n")
-    stage.reload(2, provider, provider + "two_node: 1\n")
-    stage.reload(1, "two_node: 1\n", "")
-    stage.kill(2)
+    runner.start()
+    runner.reload(1, provider, provider + "expected_votes: 5\n")
+    runner.reload(2, "expected_votes: 5\n", "")
+    runner.reload(1, "nodeid: 1\n", "nodeid: 1\nquorum_votes: 3\n")
+    runner.reload(2, provider, provider + "two_node: 1\n")
+    runner.reload(1, "two_node: 1\n", "")
+    runner.kill(2)
 
 
-def late(stage: Stage) -> None:
-    """Waiting for all, and not waiting any longer."""
-    first, *others = stage.nodes
+def late(runner: Runner) -> None:
+    """Start without the first node, and cancel wait_for_all."""
+    first, *others = runner.nodes
     for nodeid in others:
-        stage.cluster[nodeid].start()
-    stage.cluster.wait_formed(others)
-    stage.look("without the first", others)
-    stage.cluster[others[0]].run(["corosync-cmapctl", "-s", "quorum.cancel_wait_for_all", "u8", "1"])
-    stage.look("not waiting", others)
-    stage.rejoin(first)
-    stage.kill(others[-1])
-    stage.rejoin(others[-1])
+        runner.cluster[nodeid].start()
+    runner.cluster.wait_formed(others)
+    runner.observe("without the first", others)
+    runner.cluster[others[0]].run(["corosync-cmapctl", "-s", "quorum.cancel_wait_for_all", "u8", "1"])
+    runner.observe("not waiting", others)
+    runner.rejoin(first)
+    runner.kill(others[-1])
+    runner.rejoin(others[-1])
 
 
-def one_after_another(stage: Stage) -> None:
-    """Each goes when the votes have been counted anew without the one before, and all come back."""
-    stage.start()
-    present = list(stage.nodes)
+def one_after_another(runner: Runner) -> None:
+    """Kill nodes one at a time, wait for the votes to be recalculated after each, and restart them."""
+    runner.start()
+    present = list(runner.nodes)
     while len(present) > 2:
-        stage.cluster[present.pop()].kill()
-        stage.cluster.wait_formed(present)
-        stage.look(f"down to {len(present)}", present)
-    for nodeid in stage.nodes[2:]:
+        runner.cluster[present.pop()].kill()
+        runner.cluster.wait_formed(present)
+        runner.observe(f"down to {len(present)}", present)
+    for nodeid in runner.nodes[2:]:
         present.append(nodeid)
-        stage.cluster[nodeid].start()
-        stage.cluster.wait_formed(present)
-        stage.look(f"up to {len(present)}", present)
+        runner.cluster[nodeid].start()
+        runner.cluster.wait_formed(present)
+        runner.observe(f"up to {len(present)}", present)
 
 
-def leaving(stage: Stage) -> None:
-    """Clean leaves one after another."""
-    stage.start()
-    present = list(stage.nodes)
+def leaving(runner: Runner) -> None:
+    """Stop the nodes cleanly, one at a time."""
+    runner.start()
+    present = list(runner.nodes)
     while len(present) > 1:
-        stage.cluster[present.pop()].stop()
-        stage.cluster.wait_formed(present)
-        stage.look(f"down to {len(present)}", present)
+        runner.cluster[present.pop()].stop()
+        runner.cluster.wait_formed(present)
+        runner.observe(f"down to {len(present)}", present)
 
 
-def devices(stage: Stage) -> None:
-    """Quorum devices on all nodes, while nodes go and come and the ring parts."""
-    last, half = stage.nodes[-1], len(stage.nodes) // 2
-    stage.start()
-    for nodeid in stage.nodes:
-        stage.device(nodeid)
-    stage.partition(stage.nodes[:half], stage.nodes[half:])
-    stage.merge()
-    stage.no_device(1)
-    stage.kill(last)
+def devices(runner: Runner) -> None:
+    """Partition the ring and kill a node while all nodes have quorum devices."""
+    last, half = runner.nodes[-1], len(runner.nodes) // 2
+    runner.start()
+    for nodeid in runner.nodes:
+        runner.device(nodeid)
+    runner.partition(runner.nodes[:half], runner.nodes[half:])
+    runner.merge()
+    runner.no_device(1)
+    runner.kill(last)
 
 
 @dataclass(frozen=True)
 class Feature:
-    """A configuration and its story."""
+    """A quorum configuration and the scenario that tests it."""
 
-    story: Callable[[Stage], None]
+    scenario: Callable[[Runner], None]
     sizes: tuple[int, ...]
     quorum: dict[str, Any] = field(default_factory=dict)
     device: dict[str, Any] = field(default_factory=dict)
@@ -275,7 +275,7 @@ class Feature:
     calm: float = 0.5
 
     def settings(self) -> Settings:
-        """For the cluster."""
+        """Return the cluster's settings."""
         return Settings(totem=dict(TOKEN), quorum=self.quorum, device=self.device, votes=self.votes)
 
 
@@ -283,14 +283,14 @@ LMS = {"last_man_standing": 1, "last_man_standing_window": LAST_MAN_WINDOW}
 DEVICE = {"model": "net", "votes": 1, "timeout": 2000, "sync_timeout": 3000}
 
 FEATURES = {
-    "plain": Feature(everything, (2, 3, 4)),
-    "votes": Feature(everything, (3, 4), votes={1: 3, 2: 2}),
-    "expected_votes": Feature(everything, (3,), {"expected_votes": 5}),
+    "plain": Feature(usual_failures, (2, 3, 4)),
+    "votes": Feature(usual_failures, (3, 4), votes={1: 3, 2: 2}),
+    "expected_votes": Feature(usual_failures, (3,), {"expected_votes": 5}),
     "orders": Feature(orders, (2, 3)),
     "reload": Feature(reloads, (2, 3)),
-    "two_node": Feature(everything, (2,), {"two_node": 1}),
-    "two_node, not waiting": Feature(everything, (2,), {"two_node": 1, "wait_for_all": 0}),
-    "wait_for_all": Feature(everything, (2, 3, 4), {"wait_for_all": 1}),
+    "two_node": Feature(usual_failures, (2,), {"two_node": 1}),
+    "two_node, not waiting": Feature(usual_failures, (2,), {"two_node": 1, "wait_for_all": 0}),
+    "wait_for_all": Feature(usual_failures, (2, 3, 4), {"wait_for_all": 1}),
     "wait_for_all, cancelled": Feature(late, (3, 4), {"wait_for_all": 1}),
     "tie breaker lowest": Feature(halves, (2, 4), {"auto_tie_breaker": 1}),
     "tie breaker highest": Feature(
@@ -301,19 +301,19 @@ FEATURES = {
     "last man standing": Feature(one_after_another, (3, 4), {**LMS, "wait_for_all": 1}, calm=2.0),
     "last man, tie breaker": Feature(one_after_another, (4,), {**LMS, "auto_tie_breaker": 1}, calm=2.0),
     "downscale": Feature(leaving, (3, 4), {"allow_downscale": 1}),
-    "tracking": Feature(everything, (3,), {"expected_votes_tracking": 1}),
+    "tracking": Feature(usual_failures, (3,), {"expected_votes_tracking": 1}),
     "device": Feature(devices, (2, 4), device=DEVICE),
 }
 
 
 def mixes(size: int) -> list[str]:
-    """All that have both kinds, and ours alone."""
+    """Return all mixes of this size that have at least one aisexec node."""
     kinds = [format(number, f"0{size}b").replace("0", "s").replace("1", "a") for number in range(1, 2**size)]
     return sorted(kinds)
 
 
-def tell(feature: Feature, cluster: Cluster, script: Telling | None = None) -> Telling:
-    """The story on a cluster; with the telling of stock nodes it has to come out the same."""
-    stage = Stage(cluster, feature.calm, script)
-    feature.story(stage)
-    return stage.telling
+def run_scenario(feature: Feature, cluster: Cluster, script: Transcript | None = None) -> Transcript:
+    """Run the feature's scenario and return its transcript, which must equal `script` if that is given."""
+    runner = Runner(cluster, feature.calm, script)
+    feature.scenario(runner)
+    return runner.transcript

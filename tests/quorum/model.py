@@ -1,9 +1,8 @@
-"""Our votequorum in the circumstances that corosync-vqsim makes: no Totem, and a virtual clock.
+"""Runs aisexec's votequorum under the conditions of corosync-vqsim, on a virtual clock.
 
-vqsim is a process that forks one process a node.  It tells the nodes of a partition of their members,
-and passes each message of a node on to all nodes of its partition.  A node sends its votes 10 ms later
-and counts at once, without waiting for the others' (which then come in as changes).  Which of two
-nodes is first is chance there, and comes from a seed here.
+vqsim forks one process for each node and has no Totem. The parent tells each node the members of its
+partition, and forwards each message to all of them. A node sends its votes 10 ms later and counts at once,
+without waiting for the others' votes. The order of simultaneous events is random in vqsim, and seeded here.
 """
 
 from __future__ import annotations
@@ -29,14 +28,14 @@ from tests.unit.services.support import StageContext
 PARTITIONS = 16
 SYNC_DELAY = 0.010
 HOP = 0.0002
-"""Seconds that a message takes between two processes at most."""
+"""The longest delay of a message between two processes, in seconds."""
 DEVICE_NAME = b"VQsim_qdevice"
 DEVICE_CLIENT = Client(1, 1, 0, 0)
 
 
 
 class Context(StageContext):
-    """What a service may do: its messages go to the parent."""
+    """A service context that sends the service's messages to the modelled parent process."""
 
     def __init__(self, world: World, nodeid: int) -> None:
         super().__init__(nodeid)
@@ -61,7 +60,7 @@ class Context(StageContext):
 
 
 class Node:
-    """A process of vqsim."""
+    """Models one node process of vqsim."""
 
     def __init__(self, world: World, nodeid: int, place: int, options: QuorumOptions) -> None:
         self.world = world
@@ -69,7 +68,7 @@ class Node:
         self.place = place
         self.running = True
         self.channel = {"to": 0.0, "from": 0.0}
-        """When the last message arrived, by direction: none overtakes another."""
+        """The arrival time of the last message in each direction, which keeps messages in order."""
         self.context = context = Context(world, nodeid)
         context.node = self
         self._quorum = Recorder(context, self)
@@ -81,12 +80,12 @@ class Node:
         self._polling: object | None = None
 
     def begin(self) -> None:
-        """The process starts."""
+        """Start the node's services."""
         self._service.start()
         self._sync((self.nodeid,), RingId(self.nodeid, 1))
 
     def sync(self, members: tuple[int, ...], ring_id: RingId) -> None:
-        """The parent says who is in the partition."""
+        """Handle the parent's message that lists the partition's members."""
         if self.running:
             self._sync(members, ring_id)
 
@@ -108,14 +107,14 @@ class Node:
         self.world.at(self.world.now + delay + self.world.hop(), due)
 
     def deliver(self, sender: int, message: bytes) -> None:
-        """A message of the partition."""
+        """Deliver a message from a node of the partition."""
         if self.running:
             self._messages[int.from_bytes(message[:2], "little")].handler(sender, message)
 
-    # The quorum device that vqsim imitates.
+    # The quorum device that vqsim simulates.
 
     def device(self, on: bool) -> None:
-        """Command qdevice."""
+        """Carry out vqsim's command `qdevice`."""
         if not on:
             self._poll(0)
             self._polling = None
@@ -150,7 +149,7 @@ class Node:
 
 
 class Recorder(Quorum):
-    """Keeps what vqsim shows."""
+    """Records the quorum state that vqsim's `show` would print."""
 
     def __init__(self, context: Context, node: Node) -> None:
         super().__init__(context, provider=True)
@@ -161,7 +160,7 @@ class Recorder(Quorum):
 
 
 class World:
-    """The parent process, and time."""
+    """Models vqsim's parent process and the clock."""
 
     def __init__(self, options: Callable[[int], QuorumOptions], seed: int) -> None:
         self._options = options
@@ -175,15 +174,15 @@ class World:
     # Time.
 
     def at(self, due: float, action: Callable[[], object]) -> None:
-        """Do something later."""
+        """Schedule an action."""
         heapq.heappush(self._heap, (due, next(self._serial), action))
 
     def hop(self) -> float:
-        """How long something takes that should take no time."""
+        """Return a random delay for one message between processes."""
         return self._chance.uniform(0, HOP)
 
     def settle(self, seconds: float) -> None:
-        """Let time go by."""
+        """Advance the clock and run the actions that fall due."""
         end = self.now + seconds
         while self._heap and self._heap[0][0] <= end:
             self.now, _, action = heapq.heappop(self._heap)
@@ -198,7 +197,7 @@ class World:
         self.at(arrival, action)
 
     def from_node(self, node: Node, message: bytes) -> None:
-        """To everybody in the partition that the node is in when the parent reads it."""
+        """Forward a message to the partition that the sender is in when the parent reads it."""
 
         def read() -> None:
             for other in self._partitions[node.place]:
@@ -221,12 +220,12 @@ class World:
     # Commands.
 
     def run(self, command: str) -> None:
-        """One command of a script."""
+        """Run one command of a script."""
         name, *words = command.split()
         getattr(self, f"_{name}")(words)
 
     def up(self, place: int, nodeids: Sequence[int]) -> None:
-        """Start nodes."""
+        """Start nodes in a partition."""
         for nodeid in nodeids:
             node = Node(self, nodeid, place, self._options(nodeid))
             self._partitions[place].append(node)
@@ -270,7 +269,7 @@ class World:
         return next(node for nodes in self._partitions for node in nodes if node.nodeid == nodeid)
 
     def show(self) -> list[str]:
-        """As the program prints it."""
+        """Return the state of all nodes in the format of vqsim's `show`."""
         lines = []
         for place, nodes in enumerate(self._partitions):
             for node in nodes:

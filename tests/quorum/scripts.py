@@ -1,4 +1,4 @@
-"""Random clusters and what happens to them, in corosync-vqsim's words; a seed gives them back."""
+"""Generates a random cluster and a sequence of corosync-vqsim commands from a seed."""
 
 from __future__ import annotations
 
@@ -10,27 +10,27 @@ LAST_MAN_WINDOW = 60
 """Milliseconds."""
 DEVICE_TIMEOUT = 300
 DEVICE_SYNC_TIMEOUT = 400
-"""Longer than the time between two polls: the first one on a new ring always comes within it."""
+"""This is longer than the polling interval, so the first poll on a new ring always arrives in time."""
 NODES_MAX = 8
 
 
 @dataclass(frozen=True)
 class Script:
-    """One cluster: what it is configured like, and the commands after all nodes have started."""
+    """A cluster's configuration, and the commands to run after all its nodes have started."""
 
     seed: int
     feature: str
     nodes: tuple[int, ...]
-    """Of the nodelist; all are up in partition 0 at first."""
+    """The node ids in the nodelist. All start in partition 0."""
     votes: Mapping[int, int]
-    """Those that differ from 1."""
+    """The votes of the nodes that do not have exactly one."""
     quorum: Mapping[str, object]
     device: Mapping[str, object] = field(default_factory=dict)
     commands: tuple[str, ...] = ()
 
     @property
     def settle_time(self) -> float:
-        """Seconds after a command until nothing can change any more."""
+        """The time after a command, in seconds, within which the state can still change."""
         if self.device:
             return (2 * DEVICE_TIMEOUT + DEVICE_SYNC_TIMEOUT) / 1000
         if "last_man_standing" in self.quorum:
@@ -39,7 +39,7 @@ class Script:
 
 
 def make_script(seed: int) -> Script:
-    """The script of a seed."""
+    """Return the script for a seed."""
     chance = random.Random(seed)
     feature = chance.choice(list(FEATURES))
     return FEATURES[feature](chance, seed, feature)
@@ -131,15 +131,15 @@ FEATURES = {
 }
 
 
-class _Story:
-    """Where the nodes are while a script is being made up."""
+class _Generator:
+    """Generates commands, and tracks each node's partition so that they are valid."""
 
     def __init__(self, chance: random.Random, script: Script) -> None:
         self._chance = chance
         self._where = dict.fromkeys(script.nodes, 0)
         self._gone: list[int] = []
         self._script = script
-        self._has_stranger = bool(script.device)
+        self._has_unlisted = bool(script.device)
 
     def command(self) -> str:
         kinds = ["down", "down", "split", "split", "join", "join", "up", "up"]
@@ -160,9 +160,9 @@ class _Story:
         return f"down {nodeid}"
 
     def _up(self) -> str | None:
-        if not self._has_stranger and self._chance.random() < 0.1:
-            self._has_stranger = True
-            self._gone.append(99)  # not in the nodelist: there may be more nodes than expected
+        if not self._has_unlisted and self._chance.random() < 0.1:
+            self._has_unlisted = True
+            self._gone.append(99)  # An unlisted node, so that there can be more nodes than expected.
         if not self._gone:
             return None
         some = self._chance.sample(self._gone, self._chance.randint(1, len(self._gone)))
@@ -194,6 +194,6 @@ class _Story:
 
 
 def _finished(chance: random.Random, script: Script) -> Script:
-    story = _Story(chance, script)
-    commands = tuple(story.command() for _ in range(chance.randint(4, 10)))
+    generator = _Generator(chance, script)
+    commands = tuple(generator.command() for _ in range(chance.randint(4, 10)))
     return replace(script, commands=commands)

@@ -1,8 +1,8 @@
-"""Votes, quorum, flags and expected votes are the same on stock and our nodes of a ring, whatever happens.
+"""Checks that mixed rings report the same votes, quorum and flags as corosync rings.
 
-The same story is told on a ring of stock nodes first.  A few stories run always; AISEXEC_QUORUM_MATRIX=1
-runs every feature on every mix of 2 to 4 nodes (an hour or two), AISEXEC_QUORUM_MATRIX=WORD the features
-with that word in their name.
+Each scenario runs on a corosync ring first. One runs by default. AISEXEC_QUORUM_MATRIX=1 runs every feature
+on every mix of 2 to 4 nodes (an hour or two), and AISEXEC_QUORUM_MATRIX=WORD the features whose name has
+WORD.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from collections.abc import Iterator
 import pytest
 
 from tests.conftest import NewCluster, need
-from tests.quorum.mixed import FEATURES, Telling, mixes, tell
+from tests.quorum.mixed import FEATURES, Transcript, mixes, run_scenario
 
 MATRIX = os.environ.get("AISEXEC_QUORUM_MATRIX", "")
 ALWAYS = [("wait_for_all", "sa")]
 
 
-def stories() -> Iterator[tuple[str, str]]:
-    """Features and mixes to run."""
+def cases() -> Iterator[tuple[str, str]]:
+    """Yield the features and mixes to run."""
     if not MATRIX:
         yield from ALWAYS
         return
@@ -31,20 +31,20 @@ def stories() -> Iterator[tuple[str, str]]:
 
 
 @pytest.fixture(scope="module")
-def tellings() -> dict[tuple[str, int], Telling]:
-    """What stock nodes make of a story, by feature and number of nodes."""
+def transcripts() -> dict[tuple[str, int], Transcript]:
+    """Cache the transcripts of corosync rings, by feature and number of nodes."""
     return {}
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize(("name", "mix"), list(stories()))
-def test_as_among_stock_nodes(
-    name: str, mix: str, new_cluster: NewCluster, tellings: dict[tuple[str, int], Telling]
+@pytest.mark.parametrize(("name", "mix"), list(cases()))
+def test_mixed_ring_matches_a_corosync_ring(
+    name: str, mix: str, new_cluster: NewCluster, transcripts: dict[tuple[str, int], Transcript]
 ) -> None:
     need("s")
     feature, size = FEATURES[name], len(mix)
-    if (name, size) not in tellings:
+    if (name, size) not in transcripts:
         cluster = new_cluster("s" * size, feature.settings())
-        tellings[name, size] = tell(feature, cluster)
+        transcripts[name, size] = run_scenario(feature, cluster)
         cluster.close()
-    tell(feature, new_cluster(mix, feature.settings()), tellings[name, size])
+    run_scenario(feature, new_cluster(mix, feature.settings()), transcripts[name, size])

@@ -1,6 +1,6 @@
-"""corosync-vqsim decides about quorum as we do, over random scripts.
+"""Checks on random scripts that aisexec decides quorum as corosync-vqsim does.
 
-A few run always; AISEXEC_VQSIM=600 runs so many (seeds 0 to 599), AISEXEC_VQSIM_SEED=N just that one.
+AISEXEC_VQSIM=600 runs seeds 0 to 599 instead of the default 24, and AISEXEC_VQSIM_SEED=N runs one seed.
 """
 
 from __future__ import annotations
@@ -12,17 +12,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.quorum.judge import disagreement
+from tests.quorum.compare import disagreement
 from tests.quorum.scripts import FEATURES, make_script
 from tests.quorum.vqsim import PROGRAM
 
 SCRIPTS = int(os.environ.get("AISEXEC_VQSIM", "24"))
 AT_ONCE = 12
-"""vqsim mostly waits."""
+"""vqsim mostly waits, so many instances can run in parallel."""
 
 
 def seeds() -> list[int]:
-    """Of the scripts to run."""
+    """Return the seeds of the scripts to run."""
     if one := os.environ.get("AISEXEC_VQSIM_SEED"):
         return [int(one)]
     return list(range(SCRIPTS))

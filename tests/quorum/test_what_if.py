@@ -1,4 +1,4 @@
-"""corosync-quorumtool --what-if against votequorum itself: what it says is what happens."""
+"""Checks the predictions of corosync-quorumtool --what-if against votequorum itself."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 from aisexec.services.votequorum.state import Ballot, NodeState
 from aisexec_ipc.votes import TieBreaker
-from tests.quorum.judge import SETTLED, options_of
+from tests.quorum.compare import SETTLED, options_of
 from tests.quorum.model import Node, World
 from tests.quorum.scripts import FEATURES, LAST_MAN_WINDOW, Script, make_script
 from tools.corosync.what_if import Side, Situation, Verdict, Voter, consider, settle
@@ -23,12 +23,12 @@ BEFORE_THE_WINDOW = LAST_MAN_WINDOW / 2000
 
 
 def ballot_of(node: Node) -> Ballot:
-    """What a node of the model counts with."""
+    """Return the vote state of a modelled node."""
     return node._service.ballot
 
 
 def situation_of(node: Node) -> Situation:
-    """What the tool would learn from the node."""
+    """Return the situation that the tool would read from this node."""
     ballot = ballot_of(node)
     voters = {voter.nodeid: voter for voter in ballot.roll if voter.state is NodeState.MEMBER}
     members = tuple(
@@ -55,12 +55,12 @@ def situation_of(node: Node) -> Situation:
 
 
 def nodes_of(world: World, place: int) -> list[Node]:
-    """Of a partition."""
+    """Return the nodes in a partition."""
     return world._partitions[place]
 
 
 def agreed(nodes: list[Node]) -> Situation | None:
-    """The situation, if all of them see the same."""
+    """Return the situation if all nodes see the same one, and otherwise None."""
     first = situation_of(nodes[0])
     return first if all(situation_of(node) == first for node in nodes) else None
 
@@ -70,15 +70,16 @@ def happens(nodes: list[Node], side: Side) -> bool:
 
 
 @pytest.mark.parametrize("feature", [name for name in FEATURES if name != "device"])
-def test_what_it_says_happens(feature: str, tmp_path: Path) -> None:
-    """In random clusters after random histories some nodes are cut off."""
+def test_prediction_matches_votequorum(feature: str, tmp_path: Path) -> None:
+    """Random nodes are partitioned from random clusters after random histories."""
     scripts = [script for seed in range(SEEDS) if (script := make_script(seed)).feature == feature]
     judged = sum(cut(script, tmp_path, chance=random.Random(script.seed)) for script in scripts)
     assert judged > len(scripts) / 2
 
 
 def cut(script: Script, directory: Path, chance: random.Random) -> bool:
-    """False when there is nothing to predict: no partition of which all nodes see the same."""
+    """Partition some nodes and check the prediction. Return false if there is no agreed partition to split.
+    """
     world = World(options_of(script, directory), script.seed)
     world.up(0, script.nodes)
     world.settle(SETTLED)
@@ -93,23 +94,23 @@ def cut(script: Script, directory: Path, chance: random.Random) -> bool:
     verdict = consider(situation, [voter.name for voter in gone])
     world.run(f"split {ELSEWHERE}:{','.join(str(voter.nodeid) for voter in gone)}")
     world.settle(BEFORE_THE_WINDOW)
-    story = f"seed {script.seed} {dict(script.quorum)} {situation} without {[voter.nodeid for voter in gone]}"
+    case = f"seed {script.seed} {dict(script.quorum)} {situation} without {[voter.nodeid for voter in gone]}"
     remaining, elsewhere = nodes_of(world, places[0]), nodes_of(world, ELSEWHERE)
-    assert happens(remaining, verdict.remaining), story
+    assert happens(remaining, verdict.remaining), case
     assert verdict.cut_off is not None
-    assert happens(elsewhere, verdict.cut_off), story
+    assert happens(elsewhere, verdict.cut_off), case
     if verdict.remaining.quorate:
-        assert {ballot_of(node).quorum for node in remaining} == {verdict.remaining.needed}, story
+        assert {ballot_of(node).quorum for node in remaining} == {verdict.remaining.needed}, case
     world.settle(SETTLED)
     if verdict.remaining.quorate:
         after = settle(situation, verdict.remaining)
         found = {(ballot_of(node).us.expected_votes, ballot_of(node).quorum) for node in remaining}
-        assert found == {(after.expected_votes, after.quorum)}, story
+        assert found == {(after.expected_votes, after.quorum)}, case
     return True
 
 
-def test_a_shrinking_cluster_one_by_one(tmp_path: Path) -> None:
-    """last_man_standing, with time for its window after each."""
+def test_last_man_standing_prediction_node_by_node(tmp_path: Path) -> None:
+    """The window expires after each node has gone."""
     script = Script(0, "lms", (1, 2, 3, 4, 5), {}, {"last_man_standing": 1, "last_man_standing_window": 60})
     world = World(options_of(script, tmp_path), 1)
     world.up(0, script.nodes)
@@ -126,8 +127,8 @@ def test_a_shrinking_cluster_one_by_one(tmp_path: Path) -> None:
     assert [step.side.quorate for step in verdict.one_by_one] == [True, True, True, False]
 
 
-def test_a_cluster_shut_down_node_by_node(tmp_path: Path) -> None:
-    """allow_downscale: fewer votes are expected, but quorum stays above half of the configured ones."""
+def test_allow_downscale_prediction_node_by_node(tmp_path: Path) -> None:
+    """The expected votes fall, but quorum stays above half of the configured votes."""
     script = Script(0, "downscale", (1, 2, 3, 4, 5), {}, {"allow_downscale": 1})
     world = World(options_of(script, tmp_path), 1)
     world.up(0, script.nodes)
@@ -180,7 +181,7 @@ def text(verdict: Verdict) -> str:
     return "\n".join(explain(verdict))
 
 
-def test_words() -> None:
+def test_explanation_texts() -> None:
     one = text(consider(THREE, ["n3"]))
     assert "n3 goes, the rest (n1 and n2) is quorate" in one
     assert "no further node may go" in one
@@ -197,7 +198,7 @@ def test_words() -> None:
     assert "no node is left" in text(consider(THREE, ["1", "2", "3"]))
 
 
-def test_a_quorum_device_is_reckoned_both_ways() -> None:
+def test_prediction_covers_both_votes_of_a_quorum_device() -> None:
     verdict = consider(WITH_DEVICE, ["n2"])
     assert verdict.remaining.quorate is None
     assert (verdict.remaining.with_device, verdict.remaining.without_device) == (True, False)

@@ -1,4 +1,4 @@
-"""corosync-vqsim: corosync's own votequorum, one process a node, without a network."""
+"""Drives corosync-vqsim, which runs corosync's votequorum with one process per node and no network."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from tests.quorum.scripts import Script
 
 PROGRAM = "corosync-vqsim"
 END_OF_SHOW = "#autofence"
-PATIENCE = 20.0
-"""Seconds for an answer of the program."""
+TIMEOUT = 20.0
+"""The timeout for an answer from vqsim, in seconds."""
 CONFIGURATION = "c.conf"
-"""A longer path than seven characters is refused by the program (sizeof of a sizeof)."""
+"""vqsim refuses a path of more than seven characters, because of a misplaced sizeof."""
 
 
 def address(place: int) -> str:
-    """Of a node in the nodelist."""
+    """Return the address of the node at this position in the nodelist."""
     return f"192.0.2.{place + 1}"
 
 
 def configuration(script: Script, state_dir: Path) -> str:
-    """corosync.conf of a script's cluster."""
+    """Return the corosync.conf for a script's cluster."""
     nodes = "".join(
         f"    node {{\n        nodeid: {nodeid}\n        ring0_addr: {address(place)}\n"
         f"        quorum_votes: {script.votes.get(nodeid, 1)}\n    }}\n"
@@ -44,7 +44,7 @@ def configuration(script: Script, state_dir: Path) -> str:
 
 
 class Vqsim:
-    """The program on a script's cluster; a context manager."""
+    """A context manager that runs vqsim with a script's configuration."""
 
     def __init__(self, script: Script, directory: Path) -> None:
         state = directory / "state"
@@ -71,8 +71,8 @@ class Vqsim:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         try:
-            self._say("exit")
-            self._process.wait(PATIENCE)
+            self._send("exit")
+            self._process.wait(TIMEOUT)
         except (BrokenPipeError, subprocess.TimeoutExpired):
             self._process.kill()
             self._process.wait()
@@ -82,21 +82,21 @@ class Vqsim:
         self._selector.close()
 
     def settle(self, seconds: float) -> None:
-        """Until nothing has been printed for so long."""
+        """Wait until vqsim has printed nothing for this long."""
         last = time.monotonic()
         while (rest := last + seconds - time.monotonic()) > 0:
             if self._read(rest):
                 last = time.monotonic()
 
     def run(self, command: str) -> None:
-        """One command."""
-        self._say(command)
+        """Send one command."""
+        self._send(command)
 
     def show(self) -> list[str]:
-        """The state of all nodes, one a line."""
+        """Return the state of all nodes, one line for each."""
         self._text = ""
-        self._say("show")
-        deadline = time.monotonic() + PATIENCE
+        self._send("show")
+        deadline = time.monotonic() + TIMEOUT
         while END_OF_SHOW not in self._text:
             assert time.monotonic() < deadline, f"no answer: {self._text}"
             self._read(0.1)
@@ -104,7 +104,7 @@ class Vqsim:
         first = next((i for i, line in enumerate(lines) if line.endswith("show")), -1)
         return [line for line in lines[first + 1 :] if line and not line.startswith("#")]
 
-    def _say(self, line: str) -> None:
+    def _send(self, line: str) -> None:
         assert self._process.stdin is not None
         self._process.stdin.write(line.encode() + b"\n")
         self._process.stdin.flush()

@@ -1,6 +1,6 @@
-"""What users of a release rely on, as lines of text: `python -m tests.released.surface --write`.
+"""Lists the public interface of a release: `python -m tests.released.surface --write`.
 
-Commands with their options, keys of the configuration files, calls for Python and C, metrics.
+It covers commands and their options, configuration keys, Python and C calls, and metrics.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ FILE = Path(__file__).with_name("surface.txt")
 
 
 def surface() -> set[str]:
-    """Of the sources as they are."""
+    """Return the public interface of the current sources."""
     return {*_commands(), *_keys(), *_python(), *_headers(), *_metrics()}
 
 
 def recorded() -> tuple[str, set[str]]:
-    """The version that was released last, and what it had."""
+    """Return the last released version and its recorded interface."""
     version, *lines = FILE.read_text().splitlines()
     return version, set(lines)
 
@@ -36,7 +36,7 @@ def recorded() -> tuple[str, set[str]]:
 def _commands() -> Iterator[str]:
     for page in (ROOT / "docs" / "man").glob("*.8"):
         yield f"command {page.stem}"
-        # Examples name options of other commands, too.
+        # Read only headings, because examples also name options of other commands.
         headings = re.findall(r"^\.(?:B|BI|BR|TP)\b.*$", page.read_text().replace("\\-", "-"), re.MULTILINE)
         for option in re.findall(r"(?<![\w-])--?[a-zA-Z][\w-]*", "\n".join(headings)):
             yield f"command {page.stem} {option}"

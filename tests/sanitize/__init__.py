@@ -1,1 +1,1 @@
-"""The compiled modules under AddressSanitizer and UndefinedBehaviorSanitizer: `make sanitize`."""
+"""Tests the compiled modules with AddressSanitizer and UndefinedBehaviorSanitizer (`make sanitize`)."""

@@ -1,9 +1,9 @@
-"""Runs what feeds the compiled modules with bytes from outside, under the sanitizers.
+"""Runs the tests that feed external input to the compiled modules, under the sanitizers.
 
     python -m tests.sanitize [--short] [pytest arguments...]
 
-The twins of the compiled modules, the rings of the clients, the fuzzed decoders and simulated clusters.
---short takes a part of it.  Arguments for pytest replace the tests, and no clusters are simulated then.
+These are the twin tests, the IPC ring tests, the fuzz targets and simulated clusters. --short runs a subset.
+Arguments for pytest replace that selection, and no clusters are simulated then.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ LONG: Final = (
     "tests/golden",
 )
 MEMORY: Final = "tests/unit/ipc/test_server.py::test_two_hundred_connections_leave_nothing"
-"""Measures memory, of which AddressSanitizer keeps what was freed."""
+"""This test is left out because it measures memory, and AddressSanitizer retains freed blocks."""
 LONG_SEEDS: Final = "1-40"
 
 WHERE: Final = """\
@@ -54,11 +54,11 @@ for path in sorted(path for top in ("aisexec_ipc", "aisexec") for path in pathli
     if b"__asan_init" not in pathlib.Path(module.__file__).read_bytes():
         sys.exit(f"{module.__file__} is not instrumented")
 """
-"""For otherwise one could test the wrong modules and find nothing."""
+"""This script verifies that the imported modules are the instrumented ones."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Exit status: 0; 1 when something was found or a test failed; 2 when it cannot be built."""
+    """Return 0 on success, 1 if a sanitizer reports or a test fails, and 2 if the build fails."""
     parser = argparse.ArgumentParser(prog="python -m tests.sanitize", description=__doc__)
     parser.add_argument("--short", action="store_true", help="less than a minute")
     parser.add_argument("--keep", type=Path, default=KEPT, help="where to build, default .sanitize")
@@ -83,9 +83,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def commands(copy: Path, *, short: bool, rest: Sequence[str]) -> list[list[str]]:
-    """What is run, one after the other."""
+    """Return the commands to run, in order."""
     python = [sys.executable]
-    # Reports on stderr must not be lost with the process.
+    # --capture=sys keeps a report on stderr from being lost when the process aborts.
     pytest = [*python, "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider", "--durations=3", "--capture=sys"]
     found = [[*python, "-c", WHERE]]
     if rest:

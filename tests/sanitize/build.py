@@ -1,4 +1,4 @@
-"""Compiles with the sanitizers, and the environment in which the result runs."""
+"""Compiles the modules with the sanitizers, and provides the environment in which they run."""
 
 from __future__ import annotations
 
@@ -17,19 +17,18 @@ FLAGS: Final = (
     "-fsanitize=address,undefined",
     "-fno-sanitize-recover=undefined",
     "-fno-omit-frame-pointer",
-    # Compiles three times as fast as -O1 -g; lines are all that a report needs.
+    # This compiles three times as fast as -O1 -g, and a report needs only line numbers.
     "-O0",
     "-g1",
 )
 RUNTIMES: Final = ("libasan.so", "libubsan.so")
 STATUS: Final = 99
-"""Exit status of a process in which a sanitizer has found something."""
+"""The exit status of a process in which a sanitizer has found an error."""
 BUILD_TIMEOUT: Final = 600.0
-"""Seconds."""
 
 
 class SanitizeError(Exception):
-    """It cannot be built; says what is missing or what the compiler said."""
+    """The build failed. The message names the missing tool or holds the compiler's output."""
 
 
 @cache
@@ -44,7 +43,7 @@ def _runtime(name: str) -> str:
 
 
 def missing() -> str:
-    """What has to be installed first; empty when nothing."""
+    """Return what must be installed first, or "" if nothing is missing."""
     try:
         import Cython  # noqa: F401
     except ModuleNotFoundError:
@@ -56,9 +55,9 @@ def missing() -> str:
 
 
 def build(directory: Path) -> Path:
-    """The root of an instrumented copy of the source tree in `directory`; SanitizeError."""
-    if lacking := missing():
-        raise SanitizeError(lacking)
+    """Build an instrumented copy of the source tree in `directory` and return its root."""
+    if reason := missing():
+        raise SanitizeError(reason)
     directory.mkdir(parents=True, exist_ok=True)
     with (directory / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -82,25 +81,25 @@ def _build(directory: Path) -> Path:
 
 
 def environment(reports: Path) -> dict[str, str]:
-    """For programs that import the instrumented modules.
+    """Return the environment for programs that import the instrumented modules.
 
-    What AddressSanitizer finds is written to `reports`.*, what the other one finds to stderr.
+    AddressSanitizer writes its reports to `reports`.*, and UndefinedBehaviorSanitizer to stderr.
     """
     common = f"halt_on_error=1:exitcode={STATUS}"
-    # Python does not give back all its memory at its end.
-    # SIGBUS is what a client sends us that truncates its rings: ipc/guard.c and its tests see to it.
+    # Leak detection is off because Python does not free all memory at exit. SIGBUS is left to ipc/guard.c,
+    # which handles clients that truncate their rings.
     address = f"log_path={reports}:detect_leaks=0:handle_sigbus=0:allocator_may_return_null=1"
     return {
         **os.environ,
-        # greenlet throws C++ exceptions, which have to be known before the sanitizer looks for them.
+        # greenlet throws C++ exceptions, so libstdc++ must be loaded when the sanitizer starts.
         "LD_PRELOAD": f"{_runtime('libasan.so')} {_runtime('libstdc++.so.6')}",
         "ASAN_OPTIONS": f"{common}:{address}",
         "UBSAN_OPTIONS": f"{common}:print_stacktrace=1",
         # For tests that compile a program over the client library.
         "AISEXEC_CORE_FLAGS": " ".join(FLAGS),
-        # Python's own allocator would hide where one object ends and the next begins.
+        # Python's own allocator would hide the boundaries between objects.
         "PYTHONMALLOC": "malloc",
-        # The sanitizers do not bear the way in which it loads its modules.
+        # The sanitizers do not support RTLD_DEEPBIND.
         "PYCRYPTODOME_DISABLE_DEEPBIND": "1",
         "HYPOTHESIS_STORAGE_DIRECTORY": str(reports.parent / "hypothesis"),
     }

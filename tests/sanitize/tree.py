@@ -1,4 +1,4 @@
-"""A copy of the source tree, so that instrumented modules never take the place of the usual ones."""
+"""Maintains a copy of the source tree, so that instrumented modules never replace the normal ones."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ ROOT: Final = Path(__file__).resolve().parents[2]
 FOLDERS: Final = ("aisexec", "docs", "etc", "guard", "ipc", "libais", "tests", "tools")
 FILES: Final = ("README.md", "LICENSE", "pyproject.toml", "setup.cfg", "setup.py")
 MADE: Final = (".so", ".c")
-"""Endings of what the build puts beside a .pyx."""
+"""The suffixes of the files that the build puts beside a .pyx file."""
 
 
 def sources() -> Iterator[Path]:
-    """Relative paths of all that is written by hand."""
+    """Yield the relative paths of all files that are not generated."""
     yield from map(Path, FILES)
     for folder in FOLDERS:
         for path in (ROOT / folder).rglob("*"):
@@ -24,12 +24,12 @@ def sources() -> Iterator[Path]:
 
 
 def generated(path: Path) -> bool:
-    """Compiled, or made from a .pyx beside it, which need not be there any more."""
+    """Return true for a compiled library or a C file from Cython, even if its .pyx file is gone."""
     return ".so" in path.suffixes or (path.suffix == ".c" and path.name.startswith("_"))
 
 
 def update(copy: Path) -> None:
-    """Make `copy` like the source tree; what is the same keeps its time, for the sake of the build."""
+    """Synchronise `copy` with the source tree. Unchanged files keep their times, so they are not rebuilt."""
     wanted = set(sources())
     for path in wanted:
         old, new = ROOT / path, copy / path
@@ -44,7 +44,7 @@ def update(copy: Path) -> None:
 
 
 def add_translated(copy: Path) -> None:
-    """Take over what Cython has made of present sources, so that it need not do it again."""
+    """Copy the C files that Cython has already generated, to save translating them again."""
     for folder in FOLDERS:
         for source in (ROOT / folder).rglob("_*.pyx"):
             made = source.with_suffix(".c")

@@ -1,1 +1,1 @@
-"""Clusters that go on for hours."""
+"""Long-running tests of clusters on faulty links."""

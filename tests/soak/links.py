@@ -1,4 +1,4 @@
-"""How links fail, and when the next one may."""
+"""Generates link failures, and waits until the cluster is ready for the next one."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from tests.harness.bad_switch import Faults
 from tests.harness.cluster import Cluster
 from tests.harness.wait import wait_until
 
-LEASH: Final = 11.0
-"""Seconds after which a stock node notices the silence of a link that has come up as soon as of any other."""
+PING_BACKOFF: Final = 11.0
+"""This many seconds after a link has come up, corosync applies the normal ping timeout to it."""
 
 CHANGE: Final = re.compile(r"host: (\d+ link: \d+) is (\w+)")
 
@@ -23,7 +23,7 @@ UP_TIMEOUT: Final = 60.0
 
 
 class Failure(NamedTuple):
-    """Of one link."""
+    """A temporary failure of one link."""
 
     kind: str
     link: int
@@ -36,7 +36,7 @@ class Failure(NamedTuple):
 
 
 def failures(draw: random.Random, nodeids: Sequence[int]) -> Iterator[Failure]:
-    """One after another, without end."""
+    """Yield random failures for ever."""
     while True:
         node, link = draw.choice(nodeids), draw.choice((0, 1))
         kinds = {
@@ -51,30 +51,30 @@ def failures(draw: random.Random, nodeids: Sequence[int]) -> Iterator[Failure]:
 
 
 def wait_all_up(cluster: Cluster) -> None:
-    """Until each node says so of each link to each other one."""
+    """Wait until every node has logged all its links as up."""
     wait_until(lambda: not down(cluster), UP_TIMEOUT, lambda: f"links are up: {down(cluster)}", poll=0.5)
 
 
-def wait_trusted_no_more(cluster: Cluster) -> None:
-    """Until stock nodes see at once when a link is silent: none has come up for a while."""
+def wait_backoff_over(cluster: Cluster) -> None:
+    """Wait until all links have been up for so long that corosync applies the normal ping timeout."""
     while True:
         wait_all_up(cluster)
         before = changes(cluster)
-        time.sleep(LEASH)
+        time.sleep(PING_BACKOFF)
         if changes(cluster) == before:
             return
 
 
 def changes(cluster: Cluster) -> int:
-    """How often links have gone up and down."""
+    """Return the number of link state changes that the nodes have logged."""
     return sum(len(CHANGE.findall(node.log.text(node.started_at))) for node in cluster.nodes.values())
 
 
 def down(cluster: Cluster) -> list[str]:
-    """Links that are not up, by what the nodes said of them last."""
+    """Return the links whose last logged state is not "up"."""
     found = []
     for nodeid, node in cluster.nodes.items():
-        said = dict(CHANGE.findall(node.log.text(node.started_at)))
+        states = dict(CHANGE.findall(node.log.text(node.started_at)))
         links = {f"{other} link: {link}" for other in cluster.nodes if other != nodeid for link in (0, 1)}
-        found += [f"node {nodeid}: host {link}" for link in sorted(links) if said.get(link) != "up"]
+        found += [f"node {nodeid}: host {link}" for link in sorted(links) if states.get(link) != "up"]
     return found

@@ -1,4 +1,4 @@
-"""What one program may have: more than people bring, and the last costs what the first did."""
+"""Checks that one client can have very many cmap keys or zero-copy buffers without slowing down."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.alone
 
 MB = 1024 * 1024
 SLOWER = 3
-"""So many times as long may a call take at the end, on a busy machine."""
+"""The factor by which the last calls may be slower than the first, on a busy machine."""
 
 
 @pytest.mark.parametrize(
@@ -25,12 +25,12 @@ SLOWER = 3
         pytest.param(["buffers", "2000", "10000"], 4 * MB, id="buffers"),
     ],
 )
-def test_plenty_of_one_program(new_cluster: NewCluster, what: list[str], memory: int) -> None:
+def test_call_time_and_memory_stay_bounded(new_cluster: NewCluster, what: list[str], memory: int) -> None:
     cluster = new_cluster("a")
     cluster.start()
     node = cluster[1]
     before, files = process.resident_bytes(node.pid), set(Path("/dev/shm").glob("corosync_zerocopy-*"))
-    output = node.run([sys.executable, "-m", "tests.harness.plenty", *what], 120)
+    output = node.run([sys.executable, "-m", "tests.harness.many_objects", *what], 120)
     grown = process.resident_bytes(node.pid) - before
     assert output.startswith("all "), output
     _, first, last = output.split()

@@ -1,4 +1,4 @@
-"""The log explains: why a membership changed and how long it took, and whether retransmits matter."""
+"""Checks that the log gives the cause and duration of membership changes, and summarises retransmits."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from tests.harness.programs import HistoryProgram
 FAST = Settings(totem={"token": 400, "token_coefficient": 0})
 
 
-def told(node: Node, pattern: str, since: int) -> str:
-    """The line about a membership change that has this in it."""
+def wait_summary(node: Node, pattern: str, since: int) -> str:
+    """Wait for the summary line of a membership change that matches the pattern, and return it."""
     match = node.log.wait_for(rf"Membership change complete: .*{pattern}.*", 20, since)
     return match[0]
 
 
-def back(node: Node, witness: Node) -> None:
-    """It starts again, and the witness's next line is not about that any more."""
+def restart(node: Node, witness: Node) -> None:
+    """Restart the node and wait until the witness has logged that it joined."""
     mark = witness.log.mark()
     node.start()
-    told(witness, f"joined: {node.nodeid}", mark)
+    wait_summary(witness, f"joined: {node.nodeid}", mark)
 
 
 def seconds(line: str) -> float:
@@ -39,40 +39,40 @@ def test_every_membership_change_is_explained_in_one_line(new_cluster: NewCluste
 
     mark = one.log.mark()
     three.kill()
-    line = told(one, "left: 3", mark)
+    line = wait_summary(one, "left: 3", mark)
     assert re.search(r"ring \S+ of nodes 1 2; left: 3 \((no answer to our JOINs|given up by node 2)", line)
-    # Token time-out and consensus, no more than the machine's other work adds.
+    # The outage is the token timeout plus consensus, with an allowance for a loaded machine.
     assert 0.8 < seconds(line) < 5
     cluster.wait_formed([1, 2])
 
     mark = one.log.mark()
     three.start()
-    assert re.search(r"joined: 3 \(back after [\d.]+ s\)", told(one, "joined: 3", mark))
+    assert re.search(r"joined: 3 \(back after [\d.]+ s\)", wait_summary(one, "joined: 3", mark))
     cluster.wait_formed()
 
     mark = one.log.mark()
     two.stop()
-    line = told(one, "left: 2", mark)
+    line = wait_summary(one, "left: 2", mark)
     assert "left: 2 (left cleanly); " in line
     assert "without service since node 2 said that it leaves" in line
     assert seconds(line) < 0.8
     cluster.wait_formed([1, 3])
-    back(two, one)
+    restart(two, one)
 
     mark = one.log.mark()
     three.run(["corosync-cfgtool", "-k", "2"])
-    assert "left: 2 (killed by order of node 3); " in told(one, "left: 2", mark)
+    assert "left: 2 (killed by order of node 3); " in wait_summary(one, "left: 2", mark)
     two.wait()
     cluster.wait_formed([1, 3])
-    back(two, one)
+    restart(two, one)
 
     mark = one.log.mark()
     for nodeid in (2, 3):
-        cluster.faults[nodeid].deaf_to = {1}
+        cluster.faults[nodeid].blocked_sources = {1}
         cluster.faults[nodeid].apply()
-    cluster.faults[1].deaf_to = {2, 3}
+    cluster.faults[1].blocked_sources = {2, 3}
     cluster.faults[1].apply()
-    line = told(one, "left: 2 3", mark)
+    line = wait_summary(one, "left: 2 3", mark)
     assert "all at once: perhaps it is this node that is cut off" in line
 
 

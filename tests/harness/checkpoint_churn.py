@@ -1,7 +1,7 @@
-"""Programs that use checkpoints in any order and die at any moment.
+"""Runs programs that use checkpoints at random and die at random.
 
-`python -m tests.harness.restless COUNT SEED`: one process forks them and replaces
-the dead until it gets SIGTERM, which kills all.
+`python -m tests.harness.checkpoint_churn COUNT SEED` forks COUNT programs and replaces those that die. SIGTERM kills
+them all.
 """
 
 from __future__ import annotations
@@ -21,42 +21,42 @@ from libais.errors import CsException, ExistError, LibraryError, NotExistError
 
 PR_SET_PDEATHSIG: Final = 1
 
-LASTING: Final = [f"lasting{number}" for number in range(8)]
-"""Checkpoints that are kept when nobody has them open ..."""
-PASSING: Final = [f"passing{number}" for number in range(16)]
-"""... and those that vanish with their last user."""
+RETAINED: Final = [f"lasting{number}" for number in range(8)]
+"""These checkpoints are retained when no program has them open."""
+TEMPORARY: Final = [f"passing{number}" for number in range(16)]
+"""These checkpoints are deleted when their last user closes them."""
 
 SECTIONS: Final = 8
 LARGEST: Final = 20_000
 DEATH: Final = 0.03
-"""Of the program after each step."""
+"""The probability that a program kills itself after a step."""
 PAUSE: Final = 0.2
-"""Seconds between two steps at most: fifty programs leave the machine time to start a node."""
-PATIENCE: Final = 60.0
+"""The maximum pause between steps, in seconds. Fifty programs then leave enough CPU time to start a node."""
+TIMEOUT: Final = 60.0
 
 
 def attributes(name: str) -> ckpt.Attributes:
-    """What everybody creates it with."""
+    """Return the attributes with which all programs create the checkpoint."""
     return ckpt.Attributes(
         max_sections=SECTIONS + 1,
         max_section_size=LARGEST + 4,
-        retention_duration=None if name in LASTING else 0.0,
+        retention_duration=None if name in RETAINED else 0.0,
     )
 
 
 def signed(data: bytes) -> bytes:
-    """Data that shows when it was mixed with other data."""
+    """Append a checksum to the data, so that a torn write can be detected."""
     return data + zlib.crc32(data).to_bytes(4, "little")
 
 
-def is_whole(data: bytes) -> bool:
-    """Is it as somebody wrote it?"""
+def is_intact(data: bytes) -> bool:
+    """Return true if the data's checksum is correct."""
     return signed(data[:-4]) == data
 
 
 def change(rng: random.Random, handle: ckpt.Handle, opened: dict[str, ckpt.Checkpoint]) -> None:
-    """One step."""
-    name = rng.choice(LASTING + PASSING)
+    """Perform one random checkpoint operation."""
+    name = rng.choice(RETAINED + TEMPORARY)
     checkpoint = opened.get(name)
     if checkpoint is None:
         opened[name] = handle.open(name, attributes(name))
@@ -73,43 +73,43 @@ def change(rng: random.Random, handle: ckpt.Handle, opened: dict[str, ckpt.Check
             case 1 | 2:
                 checkpoint.section_create(section, data)
             case 3:
-                assert is_whole(checkpoint.read(section)), f"{name} {section} is torn"
+                assert is_intact(checkpoint.read(section)), f"{name} {section} is torn"
             case _:
                 checkpoint.section_overwrite(section, data)
 
 
 def connect() -> ckpt.Handle:
-    """As soon as the executive is there."""
+    """Connect, and retry until the daemon is running."""
     while True:
         try:
-            return ckpt.Handle(retry_for=PATIENCE)
+            return ckpt.Handle(retry_for=TIMEOUT)
         except LibraryError:
             time.sleep(0.5)
 
 
 def live(seed: int) -> NoReturn:
-    """Until chance or the executive ends it; status 3: something was wrong."""
+    """Run one program until it kills itself or loses the daemon. Exit status 3 means an error."""
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
     rng = random.Random(seed)
     opened: dict[str, ckpt.Checkpoint] = {}
     try:
         handle = connect()
         while rng.random() > DEATH:
-            with contextlib.suppress(ExistError, NotExistError):  # others are at it, too
+            # Other programs change the same checkpoints.
+            with contextlib.suppress(ExistError, NotExistError):
                 change(rng, handle, opened)
             time.sleep(rng.random() * PAUSE)
         os.kill(os.getpid(), signal.SIGKILL)
     except LibraryError:
-        os._exit(0)  # the node is gone
+        os._exit(0)  # The daemon is gone.
     except (AssertionError, CsException) as error:
         print(f"{type(error).__name__}: {error}", flush=True)
     os._exit(3)
 
 
 def main() -> None:
-    """See the module."""
     count, seed = int(sys.argv[1]), int(sys.argv[2])
-    os.nice(10)  # a node that starts comes first
+    os.nice(10)  # A starting node needs the CPU more.
     alive: set[int] = set()
     born = 0
 

@@ -1,4 +1,4 @@
-"""Script for script: what votequorum decides here, and what it decides in corosync-vqsim."""
+"""Runs a script on aisexec's votequorum and on corosync-vqsim, and compares the results."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ from tests.quorum.vqsim import Vqsim, address, configuration
 from tests.unit.config.support import Address
 
 ORDERS = 60
-"""Orders of events that are tried before a transcript of vqsim counts as impossible here."""
+"""The number of event orders to try before a vqsim transcript counts as a difference."""
 SETTLED = 2.0
-"""Seconds of the model's clock after which nothing changes any more."""
+"""After this many seconds of model time, the state is final."""
 ATTEMPTS = 3
-"""A machine under load can be too slow for a script's timers; each attempt leaves them more time."""
+"""A loaded machine can be too slow for a script's timers, so each attempt waits longer."""
 
 Transcript = list[list[str]]
 """The state of all nodes after the start and after each command."""
 
 
 def options_of(script: Script, directory: Path) -> Callable[[int], QuorumOptions]:
-    """What each node starts with, by the configuration file that vqsim reads, too."""
+    """Return a function that gives each node's options, from the same configuration as vqsim reads."""
     path = directory / "judged.conf"
     path.write_text(configuration(script, directory / "state"))
     loaded = load(str(path), {})
 
     def of(nodeid: int) -> QuorumOptions:
-        # A stranger takes the place of the nodelist's first node, as in vqsim.
+        # As in vqsim, an unlisted node takes the place of the nodelist's first node.
         place = script.nodes.index(nodeid) if nodeid in script.nodes else 0
         interface = ipaddress.ip_interface(f"{address(place)}/24")
         card = Address("eth0", interface.ip, 24)
@@ -51,7 +51,7 @@ def _resolve(name: str) -> list[ipaddress.IPv4Address | ipaddress.IPv6Address]:
 
 
 def ours(script: Script, options: Callable[[int], QuorumOptions], order: int) -> Transcript:
-    """What our votequorum does; `order` decides what comes first of things that happen at once."""
+    """Return the transcript of aisexec's votequorum. `order` seeds the order of simultaneous events."""
     world = World(options, order)
     world.up(0, script.nodes)
     world.settle(SETTLED)
@@ -63,20 +63,20 @@ def ours(script: Script, options: Callable[[int], QuorumOptions], order: int) ->
     return transcript
 
 
-def stock(script: Script, directory: Path, patience: float) -> Transcript:
-    """What corosync's does; patience: seconds after each command."""
+def stock(script: Script, directory: Path, quiet_time: float) -> Transcript:
+    """Return vqsim's transcript. Each state is read after that many seconds without output."""
     with Vqsim(script, directory) as vqsim:
-        vqsim.settle(patience)
+        vqsim.settle(quiet_time)
         transcript = [vqsim.show()]
         for command in script.commands:
             vqsim.run(command)
-            vqsim.settle(patience)
+            vqsim.settle(quiet_time)
             transcript.append(vqsim.show())
         return transcript
 
 
 def disagreement(script: Script, directory: Path) -> str:
-    """Empty when both decide the same; otherwise the script, and the first state that differs."""
+    """Return "" if both agree, and otherwise the script and the first state that differs."""
     options = options_of(script, directory)
     theirs: Transcript = []
     for attempt in range(1, ATTEMPTS + 1):
@@ -87,7 +87,7 @@ def disagreement(script: Script, directory: Path) -> str:
 
 
 def explain(script: Script, mine: Transcript, theirs: Transcript) -> str:
-    """Where two transcripts part."""
+    """Describe the first step at which the transcripts differ."""
     steps = ("start", *script.commands)
     lines = [f"seed {script.seed}: {script.feature}, nodes {script.nodes}, votes {dict(script.votes)}"]
     lines.append(f"quorum {dict(script.quorum)} device {dict(script.device)}")

@@ -1,4 +1,4 @@
-"""Programs that people run beside corosync, run beside aisexec: notifications, metrics, watchdog, tickets."""
+"""Tests programs that run on top of corosync with aisexec: notifyd, an exporter, crm_report, sbd, booth."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ import pytest
 from tests.drop_in.cluster import LOG, STATE
 from tests.drop_in.needs import missing
 from tests.drop_in.pacemaker import cib
-from tests.drop_in.server import PATIENCE, Servers, StockServer
+from tests.drop_in.server import TIMEOUT, Servers, StockServer
 from tests.harness.config_file import Settings, corosync_conf
 from tests.harness.wait import wait_until
 
 MIX = os.environ.get("AISEXEC_COMPANIONS", "aaa")
-"""Kinds of nodes (s stock corosync, a aisexec); `sss` shows that the tests themselves are right."""
+"""The kinds of nodes (s: corosync, a: aisexec). `sss` validates the tests themselves."""
 
 BOOTH = """\
 transport = UDP
@@ -37,9 +37,9 @@ retries = 3
 
 @pytest.fixture
 def servers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Servers]:
-    """Three machines with one configuration; `request.param` is what the test needs besides."""
-    if lacking := missing(request.param, MIX):
-        pytest.skip(lacking)
+    """Provide three configured machines. `request.param` names the software that the test needs."""
+    if reason := missing(request.param, MIX):
+        pytest.skip(reason)
     with Servers(MIX, tmp_path) as servers:
         servers.start()
         addresses = {number: each.host.address for number, each in enumerate(servers, start=1)}
@@ -47,27 +47,27 @@ def servers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Servers]
         for machine in servers:
             machine.path("etc/corosync/corosync.conf").write_text(text)
         yield servers
-        assert {machine: found for machine in servers if (found := machine.complaints())} == {}
+        assert {machine: found for machine in servers if (found := machine.logged_errors())} == {}
 
 
 def wait_log(machine: StockServer, name: str, pattern: str) -> None:
-    """Until what a daemon of this machine printed has the pattern."""
+    """Wait until the output of a daemon on this machine matches the pattern."""
     file = machine.path(f"var/log/corosync/{name}")
 
     def found() -> re.Match[str] | None:
         return re.search(pattern, file.read_text(errors="replace"))
 
-    wait_until(found, PATIENCE, lambda: f"{pattern!r} in {file}\n{file.read_text(errors='replace')[-3000:]}")
+    wait_until(found, TIMEOUT, lambda: f"{pattern!r} in {file}\n{file.read_text(errors='replace')[-3000:]}")
 
 
 @pytest.mark.parametrize("servers", ["notifyd"], indirect=True)
-def test_notifyd_tells_dbus_and_snmp(servers: Servers) -> None:
+def test_notifyd_reports_to_dbus_and_snmp(servers: Servers) -> None:
     first, second, third = servers
     for machine in (first, second):
         machine.do("systemctl start corosync")
     first.do("mkdir /run/dbus")
     first.daemon(["dbus-daemon", "--system", "--nofork", "--nopidfile"], "dbus")
-    wait_until(first.path("run/dbus/system_bus_socket").exists, PATIENCE, "the bus")
+    wait_until(first.path("run/dbus/system_bus_socket").exists, TIMEOUT, "the bus")
     first.daemon(["dbus-monitor", "--system", "type='signal',interface='org.corosync'"], "signals")
     wait_log(first, "signals", "NameAcquired")
     trapd = ["snmptrapd", "-f", "-Lo", "-C", "--disableAuthorization=yes", "-On", "udp:127.0.0.1:162"]
@@ -117,7 +117,7 @@ def test_exporter_reads_our_tools(servers: Servers) -> None:
 
 
 def start_pacemaker(machine: StockServer) -> None:
-    """With a configuration that needs no fencing device."""
+    """Start Pacemaker with a configuration that needs no fence device."""
     file = machine.path("var/lib/pacemaker/cib/cib.xml")
     file.write_text(cib())
     file.chmod(0o600)
@@ -126,11 +126,11 @@ def start_pacemaker(machine: StockServer) -> None:
 
 
 @pytest.mark.parametrize("servers", ["report"], indirect=True)
-def test_report_has_what_the_executive_knows(servers: Servers) -> None:
+def test_crm_report_collects_the_daemons_state(servers: Servers) -> None:
     first, *_ = servers
     start_pacemaker(first)
     first.wait_output("crm_mon -1", "Stack: corosync")
-    # Without a process of corosync's name it asks no executive.
+    # crm_report queries the daemon only if a process is named corosync.
     first.run(["crm_report", "--single-node", "--from", "2000-01-01 00:00:00", "--dest", "/root/report"], 120)
     first.do("tar --extract --directory=/root --file=/root/report.tar.bz2")
     report = first.path("layers/root/report/node1")
@@ -142,12 +142,12 @@ def test_report_has_what_the_executive_knows(servers: Servers) -> None:
 
 
 @pytest.mark.parametrize("servers", ["sbd"], indirect=True)
-def test_sbd_resets_a_machine_without_executive(servers: Servers) -> None:
+def test_sbd_resets_a_machine_whose_daemon_died(servers: Servers) -> None:
     settings = "SBD_PACEMAKER=yes\nSBD_SYNC_RESOURCE_STARTUP=yes\nSBD_WATCHDOG_TIMEOUT=5\nSBD_OPTS='-W -W'\n"
     for machine in servers:
         machine.run(["sh", "-c", f'printf "%s" "{settings}" >/etc/default/sbd'])
         machine.do("systemctl enable sbd.service")
-    # At once: sbd does not wait long for a quorum.
+    # Start all nodes at once, because sbd does not wait long for quorum.
     with ThreadPoolExecutor() as pool:
         list(pool.map(start_pacemaker, servers))
     names = ["node1", "node2", "node3"]
@@ -156,9 +156,9 @@ def test_sbd_resets_a_machine_without_executive(servers: Servers) -> None:
         machine.wait_online(names)
         assert "sbd: watcher: Cluster" in machine.do("ps -eo args")
 
-    # The machine's first process ends as at a reboot: that is all that a process namespace has.
+    # In a PID namespace, a reboot only terminates process 1.
     second.run(["sh", "-c", f"kill -{int(signal.SIGKILL)} $(cat /run/corosync.pid)"])
-    wait_until(lambda: not second.up, PATIENCE, "sbd resets the machine")
+    wait_until(lambda: not second.up, TIMEOUT, "sbd resets the machine")
     third.wait_online(["node1", "node3"])
     assert first.up
 
@@ -175,7 +175,7 @@ def test_booth_keeps_tickets_in_pacemaker(servers: Servers) -> None:
         machine.run(["sh", "-c", f"echo '{text}' >/etc/booth/booth.conf; printf %032d 7 >/etc/booth/authkey"])
         machine.do("chmod 600 /etc/booth/authkey")
         machine.do("chown hacluster:haclient /etc/booth/authkey")
-        # Told who it is, which it takes with -D only: it asks the kernel in a way that new ones never end.
+        # Pass the address, which needs -D: booth's own netlink query hangs on recent kernels.
         machine.daemon(["boothd", "daemon", "-S", "-D", "-s", machine.host.address, "-c", "booth"], "booth")
         wait_log(machine, "booth", "daemon started")
     second.wait_output("crm_ticket --info", r"^ticket-A\s+revoked")

@@ -1,7 +1,8 @@
-"""A server that takes its time to start, and can be made to hang so that only SIGKILL ends it.
+"""A server that starts slowly, and that hangs and ignores SIGTERM after SIGUSR1.
 
-patient.py serve PORT SECONDS     SIGUSR1: hang
-patient.py check PORT
+    slow_server.py serve PORT SECONDS
+
+    slow_server.py check PORT
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""How the executive behaves towards the machine it runs on: systemd, disks, logs, other users."""
+"""Tests how the daemon interacts with its host: semaphores, state directory, logs, systemd and users."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ with cpg.Handle() as handle:
 
 
 def semaphore_sets() -> set[int]:
-    """Ids of all System V semaphore sets of this machine."""
+    """Return the ids of all System V semaphore sets on this machine."""
     return {int(line.split()[1]) for line in Path("/proc/sysvipc/sem").read_text().splitlines()[1:]}
 
 
@@ -68,7 +68,7 @@ def test_unwritable_state_directory_does_not_stop_the_ring(tmp_path: Path) -> No
         cluster.start()
         ring_id_file = cluster[2].state_dir / "ringid_2"
         ring_id_file.unlink()
-        ring_id_file.mkdir()  # cannot be written, not even by root
+        ring_id_file.mkdir()  # Not even root can write to a directory as a file.
         cluster[3].kill()
         cluster.wait_formed([1, 2])
         cluster[2].log.wait_for("Couldn't store new ring id", 20)
@@ -76,7 +76,7 @@ def test_unwritable_state_directory_does_not_stop_the_ring(tmp_path: Path) -> No
         cluster.wait_formed()
 
 
-def test_ring_id_goes_on_after_all_nodes_restart(tmp_path: Path) -> None:
+def test_ring_id_increases_across_a_full_restart(tmp_path: Path) -> None:
     with Cluster("aa", tmp_path) as cluster:
         first = cluster.start()
         for node in cluster.nodes.values():
@@ -85,7 +85,7 @@ def test_ring_id_goes_on_after_all_nodes_restart(tmp_path: Path) -> None:
         assert int(second.ring_id.split(".")[1], 16) > int(first.ring_id.split(".")[1], 16)
 
 
-def test_log_is_opened_anew_after_rotation(tmp_path: Path) -> None:
+def test_log_is_reopened_after_rotation(tmp_path: Path) -> None:
     with Cluster("a", tmp_path) as cluster:
         cluster.start()
         log = cluster[1].log.path
@@ -96,7 +96,7 @@ def test_log_is_opened_anew_after_rotation(tmp_path: Path) -> None:
         assert "exiting normally" in log.read_text()
 
 
-def test_systemd_hears_how_far_we_are(tmp_path: Path) -> None:
+def test_systemd_is_notified_of_start_and_stop(tmp_path: Path) -> None:
     path = tmp_path / "notify"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as receiver, Cluster("a", tmp_path) as cluster:
         receiver.bind(str(path))
@@ -106,13 +106,13 @@ def test_systemd_hears_how_far_we_are(tmp_path: Path) -> None:
             cluster[1].start()
         finally:
             del os.environ["NOTIFY_SOCKET"]
-        heard = ""
-        while "members 1" not in heard:
-            heard += receiver.recv(4096).decode() + "\n"
-        assert "READY=1" in heard
+        received = ""
+        while "members 1" not in received:
+            received += receiver.recv(4096).decode() + "\n"
+        assert "READY=1" in received
         cluster[1].stop()
-        while "STOPPING=1" not in heard:
-            heard += receiver.recv(4096).decode() + "\n"
+        while "STOPPING=1" not in received:
+            received += receiver.recv(4096).decode() + "\n"
 
 
 NOBODY = """\
@@ -122,11 +122,11 @@ os.setgroups([])
 os.setgid(65534)
 os.setuid(65534)
 """
-"""Another user may not be able to read this checkout: in root's home, for instance."""
+"""This prefix changes the user after the import, because that user may not be able to read the checkout."""
 
 
-def test_other_users_need_leave(tmp_path: Path) -> None:
-    """Refused with a line that says what to write; let in by uidgid.d."""
+def test_other_users_need_a_uidgid_entry(tmp_path: Path) -> None:
+    """The log line for the refusal names the entry to add."""
     tmp_path.chmod(0o755)
     command = [sys.executable, "-c", NOBODY + HELLO, "10"]
     with Cluster("a", tmp_path) as cluster:

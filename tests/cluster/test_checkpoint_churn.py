@@ -1,6 +1,6 @@
-"""Fifty programs use checkpoints and die at random, and so do nodes: nothing is left over, nothing differs.
+"""Checks checkpoints for leaks and divergence while fifty clients and their nodes die at random.
 
-AISEXEC_CHAOS_SECONDS=600 for the long run.
+Set AISEXEC_CHAOS_SECONDS=600 for a long run.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ import pytest
 from libais import ckpt
 from libais.errors import NotExistError
 from tests.conftest import NewCluster
+from tests.harness.checkpoint_churn import RETAINED, TEMPORARY, is_intact
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
-from tests.harness.restless import LASTING, PASSING, is_whole
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.alone
@@ -35,17 +35,17 @@ Contents = dict[str, dict[bytes, bytes]]
 
 def start_programs(node: Node, count: int, seed: int) -> subprocess.Popen[str]:
     return node.popen(
-        [sys.executable, "-m", "tests.harness.restless", str(count), str(seed)], stderr=subprocess.STDOUT
+        [sys.executable, "-m", "tests.harness.checkpoint_churn", str(count), str(seed)], stderr=subprocess.STDOUT
     )
 
 
 def contents(node: Node) -> Contents:
-    """Of all checkpoints that this node knows."""
+    """Return the sections of all checkpoints that this node knows."""
     found: Contents = {}
     with inside(node):
-        handle = ckpt.Handle(retry_for=PATIENCE)
+        handle = ckpt.Handle(retry_for=TIMEOUT)
     with handle:
-        for name in LASTING + PASSING:
+        for name in RETAINED + TEMPORARY:
             try:
                 checkpoint = handle.open(name, flags=ckpt.OpenFlag.READ)
             except NotExistError:
@@ -58,7 +58,7 @@ def contents(node: Node) -> Contents:
 
 @pytest.mark.timeout(SECONDS + 180)
 @pytest.mark.more
-def test_nothing_is_left_over_and_nothing_differs(new_cluster: NewCluster) -> None:
+def test_no_checkpoint_leaks_and_all_replicas_agree(new_cluster: NewCluster) -> None:
     rng = random.Random(SEED)
     cluster = new_cluster(MIX, Settings(totem={"token": 1000, "token_coefficient": 0}))
     cluster.start()
@@ -77,17 +77,17 @@ def test_nothing_is_left_over_and_nothing_differs(new_cluster: NewCluster) -> No
     outputs = []
     for group in groups:
         os.kill(group.pid, signal.SIGTERM)
-        outputs.append(group.communicate(timeout=PATIENCE)[0].splitlines())
+        outputs.append(group.communicate(timeout=TIMEOUT)[0].splitlines())
     assert [output[:-1] for output in outputs] == [[]] * len(groups)
     assert sum(int(output[-1].split()[1]) for output in outputs) > PROGRAMS
 
     def settled() -> bool:
-        """What was not to outlive its users is gone."""
-        return not any(set(contents(node)) & set(PASSING) for node in cluster.nodes.values())
+        """Return true once all checkpoints without retention are gone."""
+        return not any(set(contents(node)) & set(TEMPORARY) for node in cluster.nodes.values())
 
-    wait_until(settled, PATIENCE, lambda: f"passing checkpoints left: {contents(cluster[1]).keys()}")
+    wait_until(settled, TIMEOUT, lambda: f"temporary checkpoints left: {contents(cluster[1]).keys()}")
     found = [contents(node) for node in cluster.nodes.values()]
-    assert found[0], "nothing lasted"
+    assert found[0], "no retained checkpoint exists"
     assert found[1] == found[0]
     assert found[2] == found[0]
-    assert all(is_whole(data) for sections in found[0].values() for data in sections.values())
+    assert all(is_intact(data) for sections in found[0].values() for data in sections.values())

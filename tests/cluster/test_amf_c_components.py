@@ -1,4 +1,4 @@
-"""Programs that take part in AMF by the C headers, on a real ring."""
+"""Tests AMF-aware C applications on a real ring."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from libais import linking
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.node import ROOT
-from tests.harness.told import PATIENCE, Told
+from tests.harness.node import ROOT, TIMEOUT
+from tests.harness.told import Told
 from tests.harness.wait import wait_until
 
 UNIT = """
@@ -39,7 +39,7 @@ PROTECTION = """
         member = {0}_in_z
     }}
 """
-STORY = "\n".join(
+QUICKSTART = "\n".join(
     [
         "group {",
         "    name = story",
@@ -55,8 +55,8 @@ ACTIVE, STANDBY = ("IN_SERVICE", "ACTIVE"), ("IN_SERVICE", "STANDBY")
 STOPPED = ("QUIESCED", "OUT_OF_SERVICE")
 
 
-class Stage:
-    """A cluster for such programs."""
+class AmfCluster:
+    """A cluster with an amf.conf, on which the test starts C programs."""
 
     def __init__(self, mix: str, directory: Path, text: str) -> None:
         self.cluster = Cluster(mix, directory, Settings(totem={"token": 1000, "token_coefficient": 0}))
@@ -66,11 +66,11 @@ class Stage:
             (node.directory / "amf.conf").write_text(text)
 
     def program(self, nodeid: int, *command: str) -> Told:
-        """One of tests/c."""
+        """Start a program of tests/c on the node."""
         return Told(self.cluster[nodeid], self._outputs, *command)
 
     def component(self, name: str, nodeid: int) -> Told:
-        """Its program of release A, registered."""
+        """Start and register a component that uses release A of the API."""
         program = self.program(nodeid, "amf_story", name)
         program.command("register")
         return program
@@ -78,33 +78,33 @@ class Stage:
 
 @pytest.fixture
 def text() -> str:
-    """amf.conf."""
-    return STORY
+    """Return the text of amf.conf."""
+    return QUICKSTART
 
 
 @pytest.fixture(params=[[1, 1, 1, 1], [1, 2, 3, 2]], ids=["one node", "three nodes"])
 def places(request: pytest.FixtureRequest) -> list[int]:
-    """Nodes of four programs."""
+    """Return the node for each of four programs."""
     return list(request.param)
 
 
 @pytest.fixture
-def stage(places: list[int], text: str, tmp_path: Path) -> Iterator[Stage]:
+def amf(places: list[int], text: str, tmp_path: Path) -> Iterator[AmfCluster]:
     mix = "a" * max(places)
     need(mix)
-    stage = Stage(mix, tmp_path, text)
-    with stage.cluster as cluster:
+    amf = AmfCluster(mix, tmp_path, text)
+    with amf.cluster as cluster:
         cluster.start()
-        yield stage
+        yield amf
 
 
-def test_the_story_of_the_documents(stage: Stage, places: list[int]) -> None:
-    """As QUICKSTART of OpenAIS 0.70.1 tells it: of two units, one does the work."""
-    xa, xb = stage.component("a_in_x", places[0]), stage.component("b_in_x", places[1])
+def test_openais_quickstart_scenario(amf: AmfCluster, places: list[int]) -> None:
+    """This follows QUICKSTART of OpenAIS 0.70.1, in which one of two units is active."""
+    xa, xb = amf.component("a_in_x", places[0]), amf.component("b_in_x", places[1])
     xa.hears(*ACTIVE)
     xb.hears(*ACTIVE)
-    ya = stage.component("a_in_y", places[2])
-    yb = stage.component("b_in_y", places[3])  # its unit is whole only now
+    ya = amf.component("a_in_y", places[2])
+    yb = amf.component("b_in_y", places[3])  # This completes its unit.
     ya.hears(*STANDBY)
     yb.hears(*STANDBY)
 
@@ -126,41 +126,41 @@ def test_the_story_of_the_documents(stage: Stage, places: list[int]) -> None:
     xb.hears(*STOPPED)
     ya.hears("ACTIVE")
     yb.hears("ACTIVE")
-    xa = stage.component("a_in_x", places[0])
+    xa = amf.component("a_in_x", places[0])
     xa.hears(*STANDBY)
     xb.hears(*STANDBY)
 
-    ya.signal(signal.SIGSTOP)  # it does not answer its healthcheck
+    ya.signal(signal.SIGSTOP)  # It misses its health check.
     yb.hears(*STOPPED)
     xa.hears("ACTIVE")
     xb.hears("ACTIVE")
 
 
 @pytest.mark.parametrize("places", [[1, 1, 2, 3]], ids=["three nodes"])
-def test_the_node_of_the_active_unit_dies(stage: Stage, places: list[int]) -> None:
-    for one in [stage.component("a_in_x", places[0]), stage.component("b_in_x", places[1])]:
+def test_standby_unit_takes_over_when_the_active_node_dies(amf: AmfCluster, places: list[int]) -> None:
+    for one in [amf.component("a_in_x", places[0]), amf.component("b_in_x", places[1])]:
         one.hears(*ACTIVE)
-    standby = [stage.component("a_in_y", places[2]), stage.component("b_in_y", places[3])]
+    standby = [amf.component("a_in_y", places[2]), amf.component("b_in_y", places[3])]
     for one in standby:
         one.hears(*STANDBY)
-    stage.cluster[1].kill()
+    amf.cluster[1].kill()
     for one in standby:
         one.hears("ACTIVE")
 
 
 @pytest.mark.parametrize("places", [[1, 1]], ids=["one node"])
-def test_programs_ask_and_follow_who_does_what(stage: Stage) -> None:
-    xa = stage.component("a_in_x", 1)
+def test_components_query_and_track_protection_groups(amf: AmfCluster) -> None:
+    xa = amf.component("a_in_x", 1)
     xa.command("state a")
-    xa.hears("readiness 1, state 0, result 12")  # its unit is not whole
-    xb = stage.component("b_in_x", 1)
+    xa.hears("readiness 1, state 0, result 12")  # Its unit is incomplete.
+    xb = amf.component("b_in_x", 1)
     xa.hears(*ACTIVE)
     xb.hears(*ACTIVE)
     xa.command("state a")
     xa.hears("readiness 2, state 1, result 1")
     xa.command("track a")
     xa.hears("a has 1 members, error 1: a_in_x is 1")
-    ya, yb = stage.component("a_in_y", 1), stage.component("b_in_y", 1)
+    ya, yb = amf.component("a_in_y", 1), amf.component("b_in_y", 1)
     yb.hears(*STANDBY)
     xa.hears("a has 2 members, error 1: a_in_x is 1 a_in_y is 2")
     xa.command("untrack a")
@@ -195,26 +195,26 @@ safAmfCluster = demo {
 
 @pytest.mark.parametrize("places", [[1]], ids=["one node"])
 class TestPrograms:
-    """Of release B."""
+    """Tests programs that use release B of the API."""
 
     @pytest.fixture
     def text(self) -> str:
         return WORK
 
     @pytest.mark.parametrize("way", ["compiled", "linked"])
-    def test_those_of_openais_get_a_pointer_to_their_work(self, stage: Stage, way: str) -> None:
+    def test_openais_program_gets_a_pointer_to_its_csi_descriptor(self, amf: AmfCluster, way: str) -> None:
         component = "safComp=server,safSu=one,safSg=db,safApp=shop"
-        program = stage.program(1, "amf_openais", component, way)
+        program = amf.program(1, "amf_openais", component, way)
         program.hears("1 safCsi=server,safSi=orders,safApp=shop port=5432")
 
-    def test_who_stops_to_follow_a_group_hears_no_more_of_it(self, stage: Stage) -> None:
-        program = stage.program(1, "amf_tracking", "safCsi=server,safSi=orders,safApp=shop")
+    def test_no_notification_arrives_after_tracking_stops(self, amf: AmfCluster) -> None:
+        program = amf.program(1, "amf_tracking", "safCsi=server,safSi=orders,safApp=shop")
         program.hears("stopped: 0", "again: 1")
 
-    def test_those_of_opensaf_find_the_names_of_later_versions(self, stage: Stage) -> None:
+    def test_opensaf_program_finds_the_calls_of_later_versions(self, amf: AmfCluster) -> None:
         component = "safComp=server,safSu=one,safSg=db,safApp=shop"
         work = "safCsi=server,safSi=orders,safApp=shop"
-        stage.program(1, "amf_later", component, work).hears(
+        amf.program(1, "amf_later", component, work).hears(
             "without a NUL: abc",
             "longest: 256",
             "too long: 7",
@@ -228,7 +228,7 @@ class TestPrograms:
 
 @pytest.mark.parametrize("places", [[1, 2]], ids=["two nodes"])
 class TestTheManual:
-    """docs/programming/amf.md."""
+    """Runs the example of docs/programming/amf.md."""
 
     @pytest.fixture
     def text(self, tmp_path: Path) -> str:
@@ -242,11 +242,11 @@ class TestTheManual:
             described = described.replace(name, str(here))
         return textwrap.dedent(described)
 
-    def test_its_c_program_is_active_on_one_node_and_standby_on_the_other(self, stage: Stage) -> None:
-        def said() -> list[tuple[str, str]]:
-            asked = stage.cluster[1].popen([sys.executable, "-m", "tools.amf.command", "status"])
+    def test_c_example_is_active_on_one_node_and_standby_on_the_other(self, amf: AmfCluster) -> None:
+        def roles() -> list[tuple[str, str]]:
+            asked = amf.cluster[1].popen([sys.executable, "-m", "tools.amf.command", "status"])
             output, _ = asked.communicate()
             return [] if asked.returncode else re.findall(r"(node\d) +(active|standby)", output)
 
-        found = wait_until(said, PATIENCE, lambda: stage.cluster[1].log.text(0)[-3000:])
+        found = wait_until(roles, TIMEOUT, lambda: amf.cluster[1].log.text(0)[-3000:])
         assert found == [("node1", "active"), ("node2", "standby")]

@@ -1,7 +1,7 @@
-"""A program with stock's libraries that has very many keys in cmap, or very many zero-copy buffers.
+"""Creates very many cmap keys or zero-copy buffers through corosync's libraries.
 
-As a command: `keys NUMBER` or `buffers NUMBER SIZE`.  Prints which call failed and its result, or `all` and
-how many microseconds a call took in the first and in the last tenth.
+The arguments are `keys NUMBER` or `buffers NUMBER SIZE`. It prints the call that failed and its result, or
+`all` and the microseconds per call in the first and last tenth of the run.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ CPG_TYPE_AGREED = 2
 
 
 def keys() -> Callable[[int], int]:
-    """Sets one key after the other."""
+    """Return a function that sets a new key on each call."""
     library, handle = ctypes.CDLL("libcmap.so.4"), ctypes.c_uint64()
     assert library.cmap_initialize(ctypes.byref(handle)) == CS_OK
     return lambda number: library.cmap_set_uint32(handle, b"app.session.%d.state" % (number * 7919), number)
 
 
 def buffers(size: int) -> Callable[[int], int]:
-    """Allocates one buffer after the other, and sends out of each."""
+    """Return a function that allocates a new buffer and multicasts from it on each call."""
     library, handle = ctypes.CDLL("libcpg.so.4"), ctypes.c_uint64()
     assert library.cpg_initialize(ctypes.byref(handle), None) == CS_OK
     name = (ctypes.c_uint32 * 33)(6, *[0x61616161] * 2)
