@@ -35,7 +35,8 @@ Contents = dict[str, dict[bytes, bytes]]
 
 def start_programs(node: Node, count: int, seed: int) -> subprocess.Popen[str]:
     return node.popen(
-        [sys.executable, "-m", "tests.harness.checkpoint_churn", str(count), str(seed)], stderr=subprocess.STDOUT
+        [sys.executable, "-m", "tests.harness.checkpoint_churn", str(count), str(seed)],
+        stderr=subprocess.STDOUT,
     )
 
 

@@ -1,7 +1,7 @@
 """Runs programs that use checkpoints at random and die at random.
 
-`python -m tests.harness.checkpoint_churn COUNT SEED` forks COUNT programs and replaces those that die. SIGTERM kills
-them all.
+`python -m tests.harness.checkpoint_churn COUNT SEED` forks COUNT programs and replaces those that die.
+SIGTERM kills them all.
 """
 
 from __future__ import annotations
