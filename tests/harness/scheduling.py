@@ -22,6 +22,10 @@ SIMULATED = (
 )
 """These tests do not depend on the real clock, so they can run at the lowest priority beside any other."""
 
+MOUNTS_ON_THE_HOST = ("tests/cluster/test_full_disk.py",)
+"""These tests count as marked `alone`. A node that another worker started meanwhile would copy the mount into
+its own namespace and keep the device busy."""
+
 SPARE_TIME_TIMEOUT = 1200
 """The timeout of a simulated test, in seconds. It is long because the test may get little CPU time."""
 
@@ -41,7 +45,7 @@ def arrange(items):
 
 
 def is_alone(item):
-    return item.get_closest_marker("alone") is not None
+    return item.get_closest_marker("alone") is not None or item.nodeid.startswith(MOUNTS_ON_THE_HOST)
 
 
 def is_simulated(item):

@@ -38,7 +38,8 @@ def test_program_calls_every_function_of_the_header(program: str, header: str) -
     ("runs", "settings"),
     [
         ([(QUORUM, "alone"), (VOTEQUORUM, "alone")], Settings()),
-        ([(VOTEQUORUM, "device")], WITH_DEVICE),
+        # Load from other tests would let the device time out.
+        pytest.param([(VOTEQUORUM, "device")], WITH_DEVICE, marks=pytest.mark.alone),
         ([(QUORUM, "alone"), (VOTEQUORUM, "absent")], WITHOUT_PROVIDER),
     ],
     ids=["alone", "device", "no provider"],

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.scheduling import MOUNTS_ON_THE_HOST
 from tests.harness.selection import LONG, NOT_QUICK, QUICK, UNMATCHED
 
 ROOT = Path(__file__).parents[2]
@@ -14,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 
 def test_every_pattern_matches_a_test_file() -> None:
     files = [str(path.relative_to(ROOT)) for path in (ROOT / "tests").rglob("test_*.py")]
-    patterns = (*QUICK, *NOT_QUICK, *(entry.files for entry in LONG))
+    patterns = (*QUICK, *NOT_QUICK, *MOUNTS_ON_THE_HOST, *(entry.files for entry in LONG))
     assert [each for each in patterns if not any(fnmatchcase(file, each) for file in files)] == []
 
 
