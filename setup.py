@@ -164,7 +164,7 @@ class BuildExtensions(build_ext):
             what = " and ".join(thing for thing, _ in missing)
             packages = " ".join(package for _, package in missing)
             raise SystemExit(
-                f"error: building aisexec needs {what}."
+                f"error: to build aisexec, {what} is needed."
                 f" As root: apt-get install {packages}"
             )
 
