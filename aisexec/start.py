@@ -182,7 +182,7 @@ def _serve(
         reopen_logs=logger.reopen,
         store_expected_votes=expected_votes_file.store,
         write_journal=journal.start,
-        look_beside=journal.look,
+        poll_journal=journal.poll,
     )
     apply_scheduling(scheduling, log_main)
     lock_memory(log_main)
@@ -231,7 +231,7 @@ def _watch_signals(
     driver: Driver, logger: Logger, blackbox: Blackbox, machine: LocalMachine
 ) -> list[SignalWatcher]:
     def stop(number: signal.Signals) -> None:
-        machine.returns |= number == RESTART_SIGNAL
+        machine.is_restarting |= number == RESTART_SIGNAL
         driver.shut_down(f"Node was shut down by a signal ({number.name})")
 
     loop = gevent.get_hub().loop

@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from aisexec_guard.lines import decode_request, encode
+from aisexec_guard.codec import decode_request, encode
 from aisexec_guard.loop import Loop
 from aisexec_guard.processes import process_info
 from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, SOCKET_SUFFIX, Notice, Report, Request

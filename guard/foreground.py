@@ -33,7 +33,7 @@ from aisexec_guard.signals import catch_signals
 
 PROCESS_NAME: Final = "aisexec-guard"
 
-STOP_TIME: Final = 0.5
+STOP_TIMEOUT: Final = 0.5
 """Seconds from SIGTERM to SIGKILL. The next holder of a lost lock waits for a full second."""
 BACKGROUND_TIMEOUT: Final = 5.0
 """Seconds that background processes, such as `tee` or `mail`, may run on after the command has exited."""
@@ -46,7 +46,7 @@ MESSAGE_MAX: Final = 4096
 """The size limit in bytes for messages between the supervisor and `aisexec-lck`."""
 
 
-class News(IntEnum):
+class ReportKind(IntEnum):
     """The first byte of a report from the supervisor to `aisexec-lck`. Text follows it."""
 
     FAILED = 1
@@ -81,9 +81,9 @@ class Foreground:
         os.close(report)
         with os.fdopen(problem, "rb") as file:
             if error := file.read():
-                self._report(News.FAILED, error.decode())
+                self._report(ReportKind.FAILED, error.decode())
 
-    def _report(self, news: News, text: object) -> None:
+    def _report(self, news: ReportKind, text: object) -> None:
         with suppress(OSError):  # aisexec-lck has exited; the event loop will notice
             self._channel.send(bytes([news]) + str(text).encode()[:MESSAGE_MAX])
 
@@ -98,7 +98,7 @@ class Foreground:
             self.is_finished = True
 
     def _on_command_exit(self, status: int) -> None:
-        self._report(News.ENDED, status)
+        self._report(ReportKind.ENDED, status)
         if status < 0:  # killed by a signal: stop its background processes at once
             self.stop_all()
         else:
@@ -138,14 +138,14 @@ class Foreground:
             for pid in self._descendants():
                 send_signal(pid, signal.SIGTERM)
                 send_signal(pid, signal.SIGCONT)
-            self._loop.call_later(STOP_TIME, self._kill)
+            self._loop.call_later(STOP_TIMEOUT, self._kill)
 
     def _kill(self) -> None:
         left = self._descendants()
         for pid in left:
             send_signal(pid, signal.SIGKILL)
         if left and not any(map(may_signal, left)):
-            self._report(News.REFUSED, " ".join(map(str, left)))
+            self._report(ReportKind.REFUSED, " ".join(map(str, left)))
             self.is_finished = True
         self._loop.call_later(KILL_INTERVAL, self._kill)
 

@@ -26,7 +26,7 @@ from aisexec_guard.executives import Executives
 from aisexec_guard.groups import Groups
 from aisexec_guard.guard import Guard
 from aisexec_guard.loop import Loop
-from aisexec_guard.processes import end_children, send_signal
+from aisexec_guard.processes import kill_descendants, send_signal
 from aisexec_guard.protocol import Notice
 from aisexec_guard.record import Record
 from aisexec_guard.signals import catch_signals
@@ -114,7 +114,7 @@ def _fork_from_parent(descriptor: int, record: Path) -> None:
     for number in (signal.SIGTERM, signal.SIGQUIT):
         signal.signal(number, signal.SIG_IGN)  # the guard's pid may have been reused
     if status:
-        end_children()
+        kill_descendants()
         if os.getppid() != executive:  # a live executive starts a new guard, which cleans up
             clean_up_abandoned(record)
     os._exit(bool(status))

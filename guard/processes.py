@@ -86,7 +86,7 @@ def may_signal(pid: int) -> bool:
     return True
 
 
-def end_children() -> None:
+def kill_descendants() -> None:
     """Kill and reap all descendants, including adopted orphans, until none is left that may be signalled."""
     while True:
         found = descendants([os.getpid()])

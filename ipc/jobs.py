@@ -36,7 +36,7 @@ class Job:
         """Return the record that the node writes when it starts the job."""
         return f"{nodeid} {self.at:.3f}".encode()
 
-    def is_of_another(self, note: bytes, nodeid: int) -> bool:
+    def was_run_elsewhere(self, note: bytes, nodeid: int) -> bool:
         """Return whether `note` shows that another node has started this occurrence."""
         try:
             node, at = note.split()

@@ -10,13 +10,13 @@ AWAITED_KEY: Final = "runtime.aisexec.durable_waits_for"
 DISK_KEY: Final = "runtime.aisexec.durable_disk_error"
 """The error that prevents this node from writing to its disk."""
 
-GO_ON_KEY: Final = "durable.go_on_without"
+FORCE_RESUME_KEY: Final = "durable.go_on_without"
 """An operator sets this key to the value of AWAITED_KEY to resume without those nodes."""
 
 OTHERS: Final = "others"
 
 
-def in_words(nodes: str) -> str:
+def format_nodes(nodes: str) -> str:
     """Format the value of AWAITED_KEY for a message."""
     if nodes == OTHERS:
         return "other nodes"

@@ -38,6 +38,8 @@ def first_of_list(nodes: Sequence[int], known: Container[int]) -> int | None:
     return next((nodeid for nodeid in nodes if nodeid in known), None)
 
 
-def expects_fewer(nodes: int, quorum: int, *, someone_left: bool, has_tie_breaker: bool) -> bool:
+def should_lower_expected_votes(
+    nodes: int, quorum: int, *, someone_left: bool, has_tie_breaker: bool
+) -> bool:
     """Return whether last_man_standing recalculates after its window.  It assumes one vote per node."""
     return (nodes >= quorum and someone_left) or (nodes <= quorum and has_tie_breaker)

@@ -31,8 +31,8 @@ from aisexec_ipc.layouts.msg import (
     MsgThresholds,
     MsgThresholdsRequest,
     MsgWaitRequest,
-    answers_in,
     parts_of,
+    split_responses,
 )
 from libais._msg_types import CancelledError, EmptyError, Message, to_message
 from libais._sa_types import Name, to_time
@@ -132,7 +132,7 @@ class Queue:
         """Append the available messages to `_late`, where an interruption cannot lose them."""
 
         def keep(answer: bytes) -> None:
-            self._late.extend(answers_in(answer))
+            self._late.extend(split_responses(answer))
 
         size = MSG_GET_MANY_REQUEST.size
         request = MsgGetManyRequest(MsgRequest.GET_MANY, size, self.number, min(most, ANY_NUMBER))

@@ -460,7 +460,7 @@ class Handle(WaitingHandle[Lost]):
                     found.pid,
                     Mode(found.mode),
                     found.holding == LckHolding.WAITED_FOR,
-                    found.holding == LckHolding.LEFT_BEHIND,
+                    found.holding == LckHolding.ORPHANED,
                     found.since / 1e9,
                     found.number,
                 )

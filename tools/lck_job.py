@@ -46,7 +46,7 @@ class JobRecord:
 
     def _is_of_another(self, checkpoint: ckpt.Checkpoint, section: bytes) -> bool:
         try:
-            return self._job.is_of_another(checkpoint.read(section), self._node)
+            return self._job.was_run_elsewhere(checkpoint.read(section), self._node)
         except NotExistError:
             return False
 

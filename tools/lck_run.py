@@ -18,9 +18,9 @@ from types import FrameType
 from typing import Final
 
 from aisexec_guard.child import adopt_orphans
-from aisexec_guard.foreground import END, MESSAGE_MAX, STOP_TIME, News
+from aisexec_guard.foreground import END, MESSAGE_MAX, STOP_TIMEOUT, ReportKind
 from aisexec_guard.launch import launch
-from aisexec_guard.processes import end_children
+from aisexec_guard.processes import kill_descendants
 from libais import lck
 from libais.errors import BadHandleError, LibraryError
 
@@ -28,7 +28,7 @@ from .lck_lease import LeaseWatch
 
 FORWARDED: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
-END_TIME: Final = STOP_TIME + 0.2
+END_TIME: Final = STOP_TIMEOUT + 0.2
 """Seconds that the guard gets to stop everything after the lock is lost, before it is considered hung."""
 
 
@@ -91,7 +91,7 @@ class Command:
             self._guard.kill()
             self._guard.wait()
             if not self.refused:
-                end_children()
+                kill_descendants()
         if self._error:
             raise OSError(self._error, os.strerror(self._error))
         if status is None:
@@ -125,11 +125,11 @@ class Command:
         if not message:
             return False
         news, text = message[0], message[1:].decode()
-        if news == News.FAILED:
+        if news == ReportKind.FAILED:
             self._error = int(text)
-        elif news == News.ENDED:
+        elif news == ReportKind.ENDED:
             self._status = int(text)
-        elif news == News.REFUSED:
+        elif news == ReportKind.REFUSED:
             self.refused = text
         return True
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from aisexec_ipc.annotations import Final
+from typing import Final
+
 from libais import cmap
 from libais.errors import CsException, NotExistError
 

@@ -16,7 +16,7 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
-from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, GO_ON_KEY, in_words
+from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, FORCE_RESUME_KEY, format_nodes
 from libais import cmap, quorum
 from libais.errors import CsException, NotExistError
 
@@ -65,7 +65,7 @@ def query_daemon() -> stored.DaemonStatus:
     with cmap.Handle() as keys:
         failure, nodes = _text(keys, DISK_KEY), _text(keys, AWAITED_KEY)
     if nodes:
-        return stored.DaemonStatus(failure, f"is waiting for {in_words(nodes)}")
+        return stored.DaemonStatus(failure, f"is waiting for {format_nodes(nodes)}")
     with suppress(CsException), quorum.Handle() as votes:
         if not votes.getquorate():
             return stored.DaemonStatus(failure, "has no quorum")
@@ -78,7 +78,7 @@ def show(keys: cmap.Handle) -> int:
     if failure:
         print(f"Cannot write the journal on this node: {failure}")
     if nodes:
-        print(f"Durable state is waiting for {in_words(nodes)}, which may have newer data.")
+        print(f"Durable state is waiting for {format_nodes(nodes)}, which may have newer data.")
         print("If that data is permanently lost, run: aisexec-state go-on")
     elif not failure:
         print(NOT_WAITING)
@@ -91,7 +91,7 @@ def go_on(keys: cmap.Handle) -> int:
     if not nodes:
         print(NOT_WAITING)
         return OK
-    keys.set_string(GO_ON_KEY, nodes)
+    keys.set_string(FORCE_RESUME_KEY, nodes)
     deadline = time.monotonic() + GO_ON_TIMEOUT
     while _text(keys, AWAITED_KEY):
         if time.monotonic() > deadline:
@@ -99,7 +99,7 @@ def go_on(keys: cmap.Handle) -> int:
             print(f"aisexec-state: {text}", file=sys.stderr)
             return FAILED
         time.sleep(0.1)
-    print(f"Durable state resumed without {in_words(nodes)}.")
+    print(f"Durable state resumed without {format_nodes(nodes)}.")
     return OK
 
 

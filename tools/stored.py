@@ -19,15 +19,15 @@ from aisexec.journal.backup import NUMBER, pack_backup, unpack_backup
 from aisexec.journal.records import FormatError, segment_header
 from aisexec.journal.recovery import DamageError, Recovered, recover
 from aisexec.journal.steps import NewSegment
-from aisexec.services.amf.attributes import FILE as AMF_ATTRIBUTES
-from aisexec.services.amf.orders import FILE as AMF_ORDERS
+from aisexec.services.amf.table.admin_state import ADMIN_STATE_FILE
+from aisexec.services.amf.table.attributes import ATTRIBUTES_FILE
 from aisexec.services.ckpt.records import PREFIX as CHECKPOINTS
 from aisexec.services.ckpt.records import load_checkpoints
 from aisexec.services.durable.codec import unpack_record
 from aisexec.services.durable.owner import IncompleteError
 from aisexec.services.durable.writer import VIEW
 from aisexec.services.lck.numbers import FILE as LOCK_NUMBERS
-from aisexec.services.msg.messages import MSG_STORED
+from aisexec.services.msg.items import MSG_STORED
 from aisexec.services.msg.records import PREFIX as QUEUES
 from aisexec.services.msg.records import load_queues
 from aisexec_ipc.layouts.msg import parts_of
@@ -43,7 +43,7 @@ COMMANDS: Final = {
     "restore": "restore a backup on this node, which must be stopped and have no durable state",
 }
 
-SMALL_FILES: Final = (AMF_ATTRIBUTES, AMF_ORDERS, LOCK_NUMBERS)
+SMALL_FILES: Final = (ATTRIBUTES_FILE, ADMIN_STATE_FILE, LOCK_NUMBERS)
 """Other files of the state directory that a backup includes, under keys that start with FILE_PREFIX."""
 FILE_PREFIX: Final = b"file/"
 

@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.net.settings import NetworkSettings
 from aisexec.services.amf.model import NOTHING, Cluster
-from aisexec.services.options import Named, Right
+from aisexec.services.options import Principals, Right
 from aisexec.services.votequorum.options import QuorumOptions
 from aisexec.totem.settings import Settings
 
@@ -107,7 +107,7 @@ class Effective:
     config_version: int
     nodes: tuple[Node, ...]
     """The nodes in nodelist order."""
-    rights: Mapping[Right, Named] = field(default_factory=dict)
+    rights: Mapping[Right, Principals] = field(default_factory=dict)
     amf: Cluster = NOTHING
     """The service model built from amf.conf."""
     derived: tuple[Derived, ...] = ()

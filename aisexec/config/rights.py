@@ -8,16 +8,16 @@ from contextlib import suppress
 
 from aisexec.config.problems import Problems, Where
 from aisexec.config.schema import Values
-from aisexec.services.options import Named, Right
+from aisexec.services.options import Principals, Right
 
 
-def rights(root: Values, problems: Problems) -> dict[Right, Named]:
+def rights(root: Values, problems: Problems) -> dict[Right, Principals]:
     """Return the users and groups that hold each right, including the groups' current members."""
     section = root.one("rights")
     return {right: _named(section.value(right), section.where_of(right), problems) for right in Right}
 
 
-def _named(text: str, where: Where, problems: Problems) -> Named:
+def _named(text: str, where: Where, problems: Problems) -> Principals:
     uids: set[int] = set()
     gids: set[int] = set()
     for word in text.replace(",", " ").split():
@@ -37,4 +37,4 @@ def _named(text: str, where: Where, problems: Problems) -> Named:
         for member in group.gr_mem:
             with suppress(KeyError):  # the group may still list a deleted user
                 uids.add(pwd.getpwnam(member).pw_uid)
-    return Named(frozenset(uids), frozenset(gids))
+    return Principals(frozenset(uids), frozenset(gids))

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
+from aisexec_ipc import shared_memory
 from aisexec_ipc.blackbox import (
     PAGE,
     RING_OFFSET,
@@ -65,17 +66,13 @@ class FlightRecorder:
         self._clock = clock
         words = -(-max(size, PAGE) // PAGE) * PAGE // WORD
         self._size = file_size(words)
-        with suppress(FileNotFoundError):
-            os.unlink(self.path)
-        flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-        self._fd = os.open(self.path, flags, _MODE)
+        shared_memory.remove(self.path)
+        self._fd = shared_memory.create(self.path, self._size, mode=_MODE)
         try:
-            # Allocate now: writing to a mapped page on a full file system would kill the process.
-            os.posix_fallocate(self._fd, 0, self._size)
             self._map = mmap.mmap(self._fd, self._size)
         except OSError:
             os.close(self._fd)
-            os.unlink(self.path)
+            shared_memory.remove(self.path)
             raise
         os.lseek(self._fd, self._size, os.SEEK_SET)
         self._trailer = Trailer(
@@ -105,7 +102,7 @@ class FlightRecorder:
         """Remove the ring's file on a clean exit."""
         with suppress(FileNotFoundError):
             if os.path.samestat(os.stat(self.path), os.fstat(self._fd)):
-                os.unlink(self.path)
+                shared_memory.remove(self.path)
 
 
 def rescue(state_dir: str, run_dir: str = "/dev/shm") -> str | None:
@@ -115,7 +112,7 @@ def rescue(state_dir: str, run_dir: str = "/dev/shm") -> str | None:
     """
     path = ring_path(state_dir, run_dir)
     try:
-        fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+        fd = shared_memory.open_existing(path, read_only=True)
     except FileNotFoundError:
         return None
     try:

@@ -3,7 +3,7 @@ from aisexec.turn._environment import Environment
 class SyncThread:
     """A thread that writes and syncs one journal commit at a time, at a priority just below the event loop's.
 
-    When a write has finished, the thread sets `environment.called_away` and signals the eventfd `done`. The
+    When a write has finished, the thread sets `environment.journal_done` and signals the eventfd `done`. The
     caller then calls finish().
     """
 

@@ -70,7 +70,7 @@ cdef extern from *:
 cdef struct Job:
     sem_t wanted
     int done  # an eventfd
-    bint *called_away
+    bint *journal_done
     int stop
     int file
     off_t offset
@@ -121,7 +121,7 @@ cdef void *run(void *argument) noexcept nogil:
         if job.error == 0:
             # Losing the confirmation is harmless, so errors are ignored.
             write_all(job.file, job.confirmation, job.confirmation_size, job.offset + <off_t>job.size)
-        job.called_away[0] = True
+        job.journal_done[0] = True
         write(job.done, &one, sizeof(one))
     sem_destroy(&job.wanted)
     free(job)
@@ -140,7 +140,7 @@ cdef class SyncThread:
             raise MemoryError
         self.job.done = done
         self.environment = environment
-        self.job.called_away = &environment.called_away
+        self.job.journal_done = &environment.journal_done
         sem_init(&self.job.wanted, 0, 0)
         cdef int error = start_thread(run, self.job)
         if error:
@@ -159,7 +159,7 @@ cdef class SyncThread:
         sem_post(&self.job.wanted)
 
     def finish(self):
-        self.busy = self.environment.called_away = False
+        self.busy = self.environment.journal_done = False
         self.data = self.confirmation = None
         return self.job.error
 

@@ -65,7 +65,7 @@ class JournalWriter:
         if self._thread is None:
             self._done = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
             self._watcher = self._loop.io(self._done, 1)
-            self._watcher.start(self.look)
+            self._watcher.start(self.poll)
             self._thread = SyncThread(self._done, self._environment)
         return self._thread
 
@@ -85,7 +85,7 @@ class JournalWriter:
         self._error = f"{self._files.path}: {error.strerror} ({error.errno})"
         os.eventfd_write(self._done, 1)
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Call `on_done` if the running step has completed."""
         try:
             os.eventfd_read(self._done)

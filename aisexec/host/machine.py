@@ -123,12 +123,12 @@ class LocalMachine:
         self._watchdog: WatchdogDevice | None = None
         self.programs: Programs = NoPrograms()
         self.read_journal: Callable[[], Stored] = lambda: EMPTY
-        self.for_agents = {
+        self.agent_environment = {
             "PATH": f"{AGENTS_COMMANDS}:{os.environ.get('PATH', os.defpath)}",
             "HA_SBIN_DIR": str(AGENTS_COMMANDS),
             "AISEXEC_PYTHON": sys.executable,
         }
-        self.returns = False
+        self.is_restarting = False
 
     def load(self, name: str) -> bytes:
         """Return the content of a file in the state directory."""

@@ -20,9 +20,9 @@ from aisexec.host.guard_files import name_of, record_of
 from aisexec.services.programs import Command, Mount, ProgramEvent, Resumed
 from aisexec.totem.types import LOG_DEBUG, LOG_NOTICE, LOG_WARNING
 from aisexec_guard import protocol
+from aisexec_guard.codec import decode_report, encode
 from aisexec_guard.executives import find_guard
 from aisexec_guard.launch import launch
-from aisexec_guard.lines import decode_report, encode
 from aisexec_guard.protocol import LINE_MAX, NOT_UNDERSTOOD, Request
 
 ANSWER_TIMEOUT: Final = 5.0
@@ -76,7 +76,7 @@ class Process(Protocol):
     def send_signal(self, number: int) -> None: ...
 
 
-class OthersProcess:
+class AdoptedProcess:
     """A `Process` that a previous executive started, watched through a pidfd."""
 
     def __init__(self, pid: int) -> None:
@@ -138,7 +138,7 @@ class GuardedPrograms:
             return False
         self._socket, pid = found
         try:
-            self._process: Process = OthersProcess(pid)
+            self._process: Process = AdoptedProcess(pid)
         except OSError:
             self._socket.close()
             return False

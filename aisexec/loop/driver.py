@@ -64,7 +64,7 @@ class Driver:
         reopen_logs: Callable[[], bool] = lambda: True,
         store_expected_votes: Callable[[int], str | None] = lambda votes: None,
         write_journal: Callable[[Step], None] = lambda step: None,
-        look_beside: Callable[[], None] = lambda: None,
+        poll_journal: Callable[[], None] = lambda: None,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """Create the executive and its runner.
@@ -73,7 +73,7 @@ class Driver:
         * `reopen_logs` reopens the log files, and returns False if one could not be opened.
         * `store_expected_votes` returns None or an error message.
         * `write_journal` starts a background write, which ends with a call of journal_written().
-        * `look_beside` makes that call at once if the write has finished.
+        * `poll_journal` makes that call at once if the write has finished.
         """
         self._executive = executive = make_executive(self)
         self._transport = transport
@@ -81,7 +81,7 @@ class Driver:
         self.log = log
         self.reopen_logs = reopen_logs
         self.store_expected_votes = store_expected_votes
-        self.write_journal, self.look_beside = write_journal, look_beside
+        self.write_journal, self.poll_journal = write_journal, poll_journal
         self.report_membership = on_membership
         self._loop = loop = gevent.get_hub().loop
         self._garbage = garbage = garbage or Garbage()

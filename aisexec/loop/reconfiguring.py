@@ -16,7 +16,7 @@ from aisexec.icmap import Icmap
 from aisexec.node.effects import LoggingKeysChanged, ReadConfiguration, Reconfigured, TotemKeysChanged
 from aisexec.node.executive import Executive
 from aisexec.services.options import ConfigResult
-from aisexec.services.reload import note_error
+from aisexec.services.reload import publish_error
 from aisexec.totem.settings import Settings
 
 TOTEM_KEYS_PERIOD = 1.0
@@ -95,7 +95,7 @@ class Reconfiguring:
                     self._read()
             case Reconfigured(world):
                 if failures := self._configuration.take_effect(world):
-                    note_error(self._executive.map, failures)
+                    publish_error(self._executive.map, failures)
             case TotemKeysChanged():
                 self._keys_changed()
             case LoggingKeysChanged():

@@ -97,7 +97,7 @@ class Datagrams(FrameTransport):
         """Send a datagram that is already sealed."""
     def unicast_elsewhere(self, nodeid: int, frames: list[bytes]) -> None:
         """Handle frames addressed to this node itself or to a node without an address."""
-    def send_with_care(self, datagrams: list[bytes], address: bytes) -> None:
+    def send_slow_path(self, datagrams: list[bytes], address: bytes) -> None:
         """Send datagrams with error handling and GSO fallback, when the fast path failed or cannot be used.
         """
 

@@ -420,7 +420,7 @@ cdef class Datagrams(FrameTransport):
         if self.sender < 0:
             return 0  # closed: the ring's leave message may come later
         if not self.accepts_gso:
-            self.send_with_care(datagrams, address)
+            self.send_slow_path(datagrams, address)
             return 0
         send_run(self.sender, datagrams, 0, address, len(datagrams) > 1, &sent)
         if sent.frames:
@@ -429,7 +429,7 @@ cdef class Datagrams(FrameTransport):
             stats.sent_bytes += sent.bytes
             stats.continuous_send_failures = 0
         if sent.errnum:
-            self.send_with_care(datagrams[sent.frames:], address)
+            self.send_slow_path(datagrams[sent.frames:], address)
         return 0
 
 

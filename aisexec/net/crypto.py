@@ -306,7 +306,7 @@ class Sealer:
             challenge = self._challenge(peer, head.sender, head.session, _period(now))
         self._send_handshake(head.sender, Handshake(head.session, challenge, answer))
 
-    def ask_silent(self, now: float) -> float:
+    def challenge_silent(self, now: float) -> float:
         """Challenge the sessions that have been silent for a while. Return when to call this again.
 
         On an idle ring most nodes exchange no frames. Without this, their sessions would expire, and the

@@ -329,7 +329,7 @@ class DatagramTransport(Datagrams, Transport):
 
     # Sending
 
-    def send_with_care(self, datagrams: list[bytes], address: bytes) -> None:
+    def send_slow_path(self, datagrams: list[bytes], address: bytes) -> None:
         peer = next(peer for peer in self._destinations() if peer.raw == address)
         stats, fd, start = self.stats, self.sender, 0
         in_runs = len(datagrams) > 1 and self._gso_fallback.accepts_gso(peer.raw, self._clock)
@@ -382,7 +382,7 @@ class DatagramTransport(Datagrams, Transport):
         if peer is None:
             self._unknown_node(nodeid, 1)
         elif self._sockets:
-            self.send_with_care([datagram], peer.raw)
+            self.send_slow_path([datagram], peer.raw)
 
     def _unknown_node(self, nodeid: int, count: int) -> None:
         self.stats.unknown_nodes += count

@@ -69,7 +69,7 @@ class Sealing:
         return frame if isinstance(frame, bytes) else None
 
     def _challenge_silent(self, now: float) -> float:
-        next_time = self._sealer.ask_silent(now)
+        next_time = self._sealer.challenge_silent(now)
         self._send_replies()
         return next_time
 

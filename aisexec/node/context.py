@@ -163,7 +163,7 @@ class ServiceContext:
         return self._executive.links
 
     def reaches(self, nodeid: int) -> bool:
-        return self._executive.totem.hears(nodeid)
+        return self._executive.totem.is_member_or_candidate(nodeid)
 
     def read_configuration(self, done: Callable[[ConfigResult], None]) -> None:
         self._executive.read_configuration(done)
@@ -213,11 +213,11 @@ class ServiceContext:
 
     def report_node_off(self, nodeid: int) -> None:
         for service in self._executive.services.values():
-            service.node_off(nodeid)
+            service.on_node_off(nodeid)
 
     def report_device_vote(self, votes: bool) -> None:
         for service in self._executive.services.values():
-            service.device_voted(votes)
+            service.on_device_voted(votes)
 
     def decide_quorum(self, quorate: bool) -> None:
         self._executive.decide_quorum(quorate)

@@ -44,7 +44,7 @@ from aisexec.node.sync import Sync
 from aisexec.services._admission import MulticastAdmission
 from aisexec.services.base import Client, Message, Request, Service
 from aisexec.services.cmap import runtime_keys
-from aisexec.services.cmap.configuration_keys import take_over
+from aisexec.services.cmap.configuration_keys import apply_keys
 from aisexec.services.cmap.engine import Cmap
 from aisexec.services.cpg.engine import Cpg
 from aisexec.services.cpg.joinlist import MCAST
@@ -57,9 +57,9 @@ from aisexec.services.options import ConfigResult, Reconfiguration
 from aisexec.services.options import ExecutiveOptions as ExecutiveOptions
 from aisexec.services.programs import ProgramEvent
 from aisexec.services.registry import make_services
-from aisexec.services.reload import forget_error
+from aisexec.services.reload import clear_error
 from aisexec.services.timers import Alarm, Alarms
-from aisexec.totem.limits import OWN_ANSWERS_MAX
+from aisexec.totem.limits import LOOPBACK_ROUNDS_MAX
 from aisexec.totem.settings import Settings
 from aisexec.totem.stack import EXECUTIVE_MESSAGE_MAX, Totem
 from aisexec.totem.types import (
@@ -123,7 +123,7 @@ class Executive(NodeState):
         self.multicasts = cast("Cpg", self.services[Cpg.id]).multicasts
         self.multicasts.evs_receivers = cast("Evs", self.services[Evs.id]).receivers
         services = self.services.values()
-        self._senders = [s for s in services if type(s).token_passed is not Service.token_passed]
+        self._senders = [s for s in services if type(s).on_token_passed is not Service.on_token_passed]
         """The services that override `token_passed`."""
         self._by_socket = {s.socket: s for s in self.services.values() if s.socket is not None}
         self._requests: dict[int, Mapping[int, Request]] = {n: s.requests() for n, s in self.services.items()}
@@ -206,7 +206,7 @@ class Executive(NodeState):
         """Pass on the result of a request to `machine.programs`."""
         self.now = self.core.now = now
         for service in self.services.values():
-            service.program_event(event)
+            service.on_guard_event(event)
         self._ask_for_token()
 
     def interface_up(self, now: float) -> None:
@@ -222,7 +222,7 @@ class Executive(NodeState):
     def prepare_leave(self, now: float) -> bool:
         """Let the services send their final messages before `leave`. Return True if there are any."""
         self.now = self.core.now = now
-        sent = [service.leaving() for service in self.services.values()]
+        sent = [service.on_leaving() for service in self.services.values()]
         self._ask_for_token()
         return any(sent)
 
@@ -262,7 +262,7 @@ class Executive(NodeState):
         """Deliver a single-node ring's own messages, with a bound in case a service answers itself for ever.
         """
         core = self.core
-        for _ in range(OWN_ANSWERS_MAX):
+        for _ in range(LOOPBACK_ROUNDS_MAX):
             self.dispatch.take_loopback()
             if not core.loopback_queue:
                 return
@@ -330,11 +330,11 @@ class Executive(NodeState):
         try:
             self.map.set("config.totemconfig_reload_in_progress", u8(1))
             self.map.set("config.reload_in_progress", u8(1))
-            forget_error(self.map)
-            take_over(self.map, new.keys)
+            clear_error(self.map)
+            apply_keys(self.map, new.keys)
             self._take_settings(new.settings)
             for service in self.services.values():
-                service.reconfigured(old, self.options)
+                service.on_reconfigured(old, self.options)
             self.map.set("config.reload_status", i32(CsError.OK))
         except Exception:
             self.map.set("config.reload_status", i32(CsError.LIBRARY))
@@ -413,14 +413,14 @@ class Executive(NodeState):
         client = Client(client_id, pid, uid, gid)
         engine = self._by_socket[service]
         self.clients[client_id] = (client, self._restricted(engine, self._rights(uid, gid)))
-        engine.connected(client)
+        engine.on_connected(client)
         self.statistics.connection_changed(client_id, TrackEvent.ADD)
 
     def client_closed(self, client_id: int, now: float) -> None:
         """Unregister a client that has disconnected."""
         self.now = self.core.now = now
         client, engine = self.clients.pop(client_id)
-        engine.disconnected(client)
+        engine.on_disconnected(client)
         self.statistics.connection_changed(client_id, TrackEvent.DELETE)
         self._ask_for_token()
 
@@ -460,7 +460,7 @@ class Executive(NodeState):
         if request is None or len(message) >= EXECUTIVE_MESSAGE_MAX:
             return True
         if not request.flow_control:
-            return not (request.settled and self.sync.running)
+            return not (request.needs_sync and self.sync.running)
         return not self.sync.running and self.admission.has_room(self.totem.core, len(message))
 
     def client_request(self, client_id: int, message: bytes, now: float) -> None:
@@ -535,14 +535,14 @@ class Executive(NodeState):
             self.multicasts.batch = None
         self._member_keys.changed(change.left, change.joined)
         for service in self.services.values():
-            service.configuration(change)
+            service.on_configuration(change)
         self.sync.configuration(change)
 
     def token_passed(self) -> None:
         """Let synchronisation and the services send, because the token has just visited this node."""
         self.sync.token_passed()
         for service in self._senders:
-            service.token_passed()
+            service.on_token_passed()
         self._ask_for_token()
 
     def _ask_for_token(self) -> None:
@@ -578,7 +578,7 @@ class Executive(NodeState):
 
     def cancel_multicast(self, parts: Sequence[bytes]) -> bool:
         """Implements `Context.cancel_multicast`."""
-        if not self.totem.take_back(GROUP_SERVICES, parts):
+        if not self.totem.cancel(GROUP_SERVICES, parts):
             return False
         self._traffic.sent[_ident(parts[0])[0]] -= 1
         return True
@@ -590,7 +590,7 @@ class Executive(NodeState):
         if quorate != self.quorate:
             self.quorate = quorate
             for service in self.services.values():
-                service.quorum_changed()
+                service.on_quorum_changed()
 
     # ------------------------------------------------------------- called by Sync
 
@@ -610,13 +610,13 @@ class Executive(NodeState):
         if not self.ready and self._has_arrived():
             self._arrive()
         for service in self.services.values():
-            service.synchronised()
+            service.on_synchronised()
         self._release_events()
         self._ask_for_token()
         if self.ready:
             self.emit(READY)
         explained = self.totem.explain_change()
-        self._member_keys.explained(explained)
+        self._member_keys.publish_change(explained)
         self.emit(Log("TOTEM", LOG_NOTICE, explained))
 
     def _has_arrived(self) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from aisexec.services.base import Client, Request, Service
-from aisexec.services.options import Named, Right
+from aisexec.services.options import Principals, Right
 from aisexec_ipc.layouts.amf import AmfRequest
 from aisexec_ipc.layouts.cfg import CfgRequest
 from aisexec_ipc.layouts.cmap import CmapRequest
@@ -53,7 +53,7 @@ ALLOWED: Final[Mapping[Right, Mapping[str, frozenset[int] | None]]] = {
 Rights = frozenset[Right]
 
 
-def rights_of(named: Mapping[Right, Named], uid: int, gid: int) -> Rights:
+def rights_of(named: Mapping[Right, Principals], uid: int, gid: int) -> Rights:
     """Return the rights of a user and group. The set is empty if neither is named."""
     return frozenset(right for right, one in named.items() if uid in one.uids or gid in one.gids)
 
@@ -71,7 +71,7 @@ class Restricted:
         self.socket = engine.socket
         self.subsystem = engine.subsystem
         self.heads: Mapping[int, bytes] = {}
-        self.disconnected = engine.disconnected
+        self.on_disconnected = engine.on_disconnected
 
 
 def restrict(

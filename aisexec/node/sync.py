@@ -60,7 +60,7 @@ class Sync(SyncState):
     """The synchronisation state machine of one node."""
 
     def __init__(self, host: SyncHost, services: Sequence[Service]) -> None:
-        self._out = host
+        self._host = host
         self._own = {service.id: service for service in sorted(services, key=lambda s: s.id) if service.syncs}
         assert all(0 <= number < SERVICES_COUNT_MAX for number in self._own)
         self.running = True
@@ -154,25 +154,25 @@ class Sync(SyncState):
     def deliver(self, nodeid: int, message: bytes) -> None:
         """Handle a message of the Totem group "sync"."""
         if len(message) < EXEC_HEADER.size:
-            self._out.anomaly(nodeid, f"sync message of {len(message)} bytes")
+            self._host.anomaly(nodeid, f"sync message of {len(message)} bytes")
             return
         kind = EXEC_HEADER.unpack(message).id
         if kind == SyncMessage.SERVICE_BUILD and len(message) >= SERVICE_BUILD.size:
             self._on_service_build(nodeid, SERVICE_BUILD.unpack(message))
         elif kind == SyncMessage.BARRIER and len(message) >= BARRIER.size:
-            self._barrier(nodeid, BARRIER.unpack(message))
+            self._on_barrier(nodeid, BARRIER.unpack(message))
         else:
-            self._out.anomaly(nodeid, f"sync message {kind} of {len(message)} bytes")
+            self._host.anomaly(nodeid, f"sync message {kind} of {len(message)} bytes")
 
     def _on_service_build(self, nodeid: int, build: ServiceBuild) -> None:
         if self._state is not State.BUILDING or build.ring_id != self._ring_id:
             return
         if not 0 <= build.service_list_entries <= SYNC_SERVICES_MAX:
-            self._out.anomaly(nodeid, f"service list of {build.service_list_entries} entries")
+            self._host.anomaly(nodeid, f"service list of {build.service_list_entries} entries")
             return
         for number in build.service_list[: build.service_list_entries]:
             if not 0 <= number < SERVICES_COUNT_MAX:
-                self._out.anomaly(nodeid, f"service {number} in a service list, limit {SERVICES_COUNT_MAX}")
+                self._host.anomaly(nodeid, f"service {number} in a service list, limit {SERVICES_COUNT_MAX}")
                 continue
             self._members_by_service[number] = self._members_by_service.get(number, frozenset()) | {nodeid}
             if number not in self._order:
@@ -187,7 +187,7 @@ class Sync(SyncState):
             self._order.sort()
             self._start(0)
 
-    def _barrier(self, nodeid: int, barrier: Barrier) -> None:
+    def _on_barrier(self, nodeid: int, barrier: Barrier) -> None:
         if self._state is not State.PROCESSING or barrier.ring_id != self._ring_id:
             return
         if not self._all_received(nodeid):
@@ -202,7 +202,7 @@ class Sync(SyncState):
             return
         self._state = State.IDLE
         self.running = self.last_barrier_sent = False
-        self._out.on_synchronised()
+        self._host.on_synchronised()
 
     def _all_received(self, nodeid: int) -> bool:
         if nodeid in self._members:
@@ -228,16 +228,16 @@ class Sync(SyncState):
         if step == self._send_service_build and step():
             return
         self._unsent = step
-        self._out.call_when_token_passed()
+        self._host.call_when_token_passed()
 
     def _send_service_build(self) -> bool:
         assert self._ring_id is not None
         numbers = tuple(self._own)
         header = ExecHeader(SyncMessage.SERVICE_BUILD, SERVICE_BUILD.size)
         unused = (0,) * (SYNC_SERVICES_MAX - len(numbers) - len(AISEXEC_MARK) - 1)
-        about_us = 0 if self._out.ready else ARRIVING, *AISEXEC_MARK
+        about_us = 0 if self._host.ready else ARRIVING, *AISEXEC_MARK
         build = ServiceBuild(header, self._ring_id, len(numbers), (*numbers, *unused, *about_us))
-        return self._out.multicast_sync(SERVICE_BUILD.pack(build))
+        return self._host.multicast_sync(SERVICE_BUILD.pack(build))
 
     def _process(self) -> bool:
         assert self._ring_id is not None
@@ -252,6 +252,6 @@ class Sync(SyncState):
     def _send_barrier(self) -> bool:
         assert self._ring_id is not None
         header = ExecHeader(SyncMessage.BARRIER, BARRIER.size)
-        sent = self._out.multicast_sync(BARRIER.pack(Barrier(header, self._ring_id)))
+        sent = self._host.multicast_sync(BARRIER.pack(Barrier(header, self._ring_id)))
         self.last_barrier_sent = sent and self._index + 1 == len(self._order)
         return sent

@@ -230,7 +230,7 @@ class Request(NamedTuple):
     """If True, the request waits during synchronisation and while the send queue is full."""
     answered: bool = True
     """If True, a refused request gets an error response."""
-    settled: bool = False
+    needs_sync: bool = False
     """If True, the request waits during synchronisation, because its answer depends on the membership."""
 
 
@@ -285,10 +285,10 @@ class Service:
     def start(self) -> None:
         """Handle startup. A message that is multicast here precedes all others of this node."""
 
-    def connected(self, client: Client) -> None:
+    def on_connected(self, client: Client) -> None:
         """Handle a new client."""
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         """Handle the disconnection of a client, whatever its cause."""
 
     @property
@@ -296,28 +296,28 @@ class Service:
         """True while messages wait for room in the send queue, so that `token_passed` is needed."""
         return False
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         """Handle a token visit, which may have made room in the send queue."""
 
-    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """Handle a configuration reload. The keys in cmap have already been updated."""
 
-    def configuration(self, change: Configuration) -> None:
+    def on_configuration(self, change: Configuration) -> None:
         """Handle a transitional or regular configuration, at its place in the total order."""
 
-    def quorum_changed(self) -> None:
+    def on_quorum_changed(self) -> None:
         """Handle a change of `Context.quorate`."""
 
-    def node_off(self, nodeid: int) -> None:
+    def on_node_off(self, nodeid: int) -> None:
         """Handle proof, from a fence device or an operator on this node, that a node is powered off."""
 
-    def device_voted(self, votes: bool) -> None:
+    def on_device_voted(self, votes: bool) -> None:
         """Handle a poll of the quorum device. If it does not vote for this node, it may vote for others."""
 
-    def program_event(self, event: ProgramEvent) -> None:
+    def on_guard_event(self, event: ProgramEvent) -> None:
         """Handle the result of a request to `Context.machine.programs`."""
 
-    def leaving(self) -> bool:
+    def on_leaving(self) -> bool:
         """Prepare to leave the ring. Return True if final messages were sent, which the node must wait for.
         """
         return False
@@ -344,7 +344,7 @@ class Service:
     def sync_abort(self) -> None:
         """Discard an incomplete synchronisation."""
 
-    def synchronised(self) -> None:
+    def on_synchronised(self) -> None:
         """Resume normal operation, because all services are synchronised."""
 
     def header(self, function: int, size: int) -> ExecHeader:

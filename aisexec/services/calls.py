@@ -17,13 +17,13 @@ def request_table(
 ) -> dict[int, Request]:
     """Combine handlers and call layouts, both keyed by request id, into the table for Service.requests()."""
     return {
-        number: Request(handler, call.request.size, call.flow_control, call.answered, call.settled)
+        number: Request(handler, call.request.size, call.flow_control, call.answered, call.needs_sync)
         for number, handler in handlers.items()
         for call in (calls[number],)
     }
 
 
-def for_program(
+def with_client_state(
     context: Context, find: Callable[[int], P], handler: Callable[[P, bytes], None]
 ) -> Callable[[Client, bytes], None]:
     """Wrap `handler` so that it receives the service's state for the client, which `find` looks up by id.

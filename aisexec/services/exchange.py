@@ -114,7 +114,7 @@ class Exchange(Generic[E]):
         self._states: dict[int, State] = {}
         self._received: dict[Origin, list[E]] = {}
 
-    def speak(self, members: frozenset[int], multicast: Callable[[list[bytes]], bool]) -> bool:
+    def send_next(self, members: frozenset[int], multicast: Callable[[list[bytes]], bool]) -> bool:
         """Send the next message, if any. Called at each token visit; returns True when all is sent."""
         if not self._announced:
             self._announced = multicast([pack_state(self._ident, self._own)])
@@ -128,7 +128,7 @@ class Exchange(Generic[E]):
             self._part = next(self._unsent, b"")
         return not self._part
 
-    def hear(self, nodeid: int, message: bytes) -> None:
+    def on_state(self, nodeid: int, message: bytes) -> None:
         """Record a delivered state message. Messages from another ring are ignored."""
         state, packed = unpack_state(message)
         entries = list(self._unpack(packed))
@@ -143,7 +143,7 @@ class Exchange(Generic[E]):
         return found
 
     @property
-    def heard(self) -> Mapping[int, State]:
+    def announcements(self) -> Mapping[int, State]:
         """The announcement of each member received so far, by node id."""
         return self._states
 

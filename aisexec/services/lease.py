@@ -83,7 +83,7 @@ class Lease:
         if self._valid:
             self._since = max(self._since, self._context.rotation_began_at)
 
-    def needed_again(self) -> None:
+    def restart(self) -> None:
         """Restart the lease once all members know it is needed. Until then no node could have taken over."""
         self._since = max(self._since, self._context.rotation_began_at)
 
@@ -94,18 +94,18 @@ class Lease:
         return max(0.0, self._since + lease(self._context) - self._context.now)
 
     @property
-    def left(self) -> float:
+    def seconds_left(self) -> float:
         """Seconds until the lease expires; 0 if it is not being renewed."""
-        return self.seconds if self.runs else 0.0
+        return self.seconds if self.is_running else 0.0
 
     @property
-    def runs(self) -> bool:
+    def is_running(self) -> bool:
         """True while the lease is being renewed."""
         return self._alarm is not None and self._alarm.pending
 
-    def watch(self) -> None:
+    def start(self) -> None:
         """Start renewing the lease and watching for its expiry, unless that is already happening."""
-        if not self.runs:
+        if not self.is_running:
             self._renew_or_expire()
 
     def _renew_or_expire(self) -> None:
@@ -125,7 +125,7 @@ class Lease:
         if self._is_needed():
             self._renew_or_expire()
 
-    def renewed(self, number: int) -> None:
+    def on_renewed(self, number: int) -> None:
         """Extend the lease: all members have received the renewal that carried `number`."""
         if self._valid:
             self._since = max(self._since, number * _MICROSECOND)

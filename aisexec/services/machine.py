@@ -42,11 +42,11 @@ class Machine(Protocol):
         """The supervisor that starts and stops processes on this machine."""
 
     @property
-    def for_agents(self) -> Mapping[str, str]:
+    def agent_environment(self) -> Mapping[str, str]:
         """Environment variables that let OCF resource agents find the commands that talk to this daemon."""
 
     @property
-    def returns(self) -> bool:
+    def is_restarting(self) -> bool:
         """True if the daemon is stopping in order to be restarted at once."""
 
     def load(self, name: str) -> bytes:
@@ -88,8 +88,8 @@ class NoMachine:
 
     def __init__(self) -> None:
         self.programs: Programs = NoPrograms()
-        self.for_agents: Mapping[str, str] = {}
-        self.returns = False
+        self.agent_environment: Mapping[str, str] = {}
+        self.is_restarting = False
         self.stored: dict[str, bytes] = {}
 
     def load(self, name: str) -> bytes:

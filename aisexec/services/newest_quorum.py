@@ -33,18 +33,18 @@ class NewestQuorum:
     def _next(self) -> int:
         return self._begin + int((self._now() - self._since) / TICK) if self._begin else 0
 
-    def ahead(self, ring_seq: int) -> int:
+    def epoch_offset(self, ring_seq: int) -> int:
         """Return the offset to announce for a ring that has gained quorum: its epoch minus `ring_seq`, plus
         1.
         """
         return 1 + (min(max(0, self._next() - ring_seq), AHEAD_MAX) if self._has_device() else 0)
 
-    def heard(self, ring_seq: int, ahead: int) -> None:
+    def on_offset(self, ring_seq: int, ahead: int) -> None:
         """Set the ring's epoch from the offset that was delivered to all members."""
         self._ring_seq, self._number = ring_seq, ring_seq + ahead - 1
-        self.known(self._number)
+        self.observe(self._number)
 
-    def known(self, number: int) -> None:
+    def observe(self, number: int) -> None:
         """Record that some ring had the epoch `number`, so that later epochs are not lower."""
         if number > self._next():
             self._begin, self._since = number, self._now()

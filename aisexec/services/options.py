@@ -21,7 +21,7 @@ class Right(StrEnum):
     ORDER = "order"
 
 
-class Named(NamedTuple):
+class Principals(NamedTuple):
     """A set of user ids and group ids."""
 
     uids: frozenset[int] = frozenset()
@@ -38,7 +38,7 @@ class ExecutiveOptions:
     config_version: int = 0
     uids: frozenset[int] = field(default_factory=frozenset)
     gids: frozenset[int] = field(default_factory=frozenset)
-    rights: Mapping[Right, Named] = field(default_factory=dict)
+    rights: Mapping[Right, Principals] = field(default_factory=dict)
     """For each right, the restricted users and groups that have it."""
     addresses: Mapping[int, str] = field(default_factory=dict)
     """The numeric address of each node by node id, in nodelist order."""

@@ -16,10 +16,10 @@ from aisexec.services.timers import Alarm
 class PartSender:
     """Sends one service's bulk transfers part by part."""
 
-    def __init__(self, context: Context, longest_rest: float = 0.0) -> None:
-        """After each part, pause for as long as it took to deliver, but at most `longest_rest` seconds."""
+    def __init__(self, context: Context, pause_max: float = 0.0) -> None:
+        """After each part, pause for as long as it took to deliver, but at most `pause_max` seconds."""
         self._context = context
-        self._pause_max = longest_rest
+        self._pause_max = pause_max
         self._pause: Alarm | None = None
         self._unsent: deque[Iterator[Sequence[bytes]]] = deque()
         self._part: Sequence[bytes] | None = None
@@ -39,10 +39,10 @@ class PartSender:
         """True if a part is waiting for room in the send queue."""
         return self._part is not None
 
-    def tell(self, parts: Iterator[Sequence[bytes]]) -> None:
+    def enqueue(self, parts: Iterator[Sequence[bytes]]) -> None:
         """Queue a transfer behind the current ones. Each item of `parts` is one message."""
         self._unsent.append(parts)
-        self.go_on()
+        self.send_next()
 
     def stop(self) -> None:
         """Drop all transfers after a ring change. Members will ask again for what they are missing."""
@@ -52,7 +52,7 @@ class PartSender:
             self._pause.cancel()
             self._pause = None
 
-    def delivered(self) -> None:
+    def on_delivered(self) -> None:
         """Handle the delivery of our part: send the next one, after a pause if one is configured."""
         if not self._in_flight or self._pause is not None:
             return
@@ -64,9 +64,9 @@ class PartSender:
 
     def _on_pause_over(self) -> None:
         self._pause, self._in_flight = None, False
-        self.go_on()
+        self.send_next()
 
-    def go_on(self) -> None:
+    def send_next(self) -> None:
         """Send the next part if none is in flight and the send queue has room."""
         if self._in_flight:
             return

@@ -61,7 +61,7 @@ class Pload(Service):
         """True while test messages remain to be sent."""
         return self._sent < self._wanted
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         """Send as many test messages as there is room for."""
         if not self.wants_token:
             return
@@ -103,7 +103,7 @@ class Pload(Service):
                 )
             return
         self._wanted, self._size = order.msg_count, order.msg_size
-        self.context.call_later(0, self.token_passed)
+        self.context.call_later(0, self.on_token_passed)
 
     def _mcast(self, nodeid: int, message: bytes) -> None:
         if not self._wanted:

@@ -74,7 +74,7 @@ class Quorum(Service):
         }
         return request_table(handlers, CALLS)
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         """Forget the client's model and stop its tracking."""
         self._models.pop(client.id, None)
         if client.id in self._tracking:

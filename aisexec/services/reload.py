@@ -57,13 +57,13 @@ ERROR_SIZE_MAX = 1000
 Answer = Callable[[CsError], None]
 
 
-def forget_error(map: Icmap) -> None:
+def clear_error(map: Icmap) -> None:
     """Delete the error message of an earlier reload from cmap."""
     if RELOAD_ERROR in map:
         map.delete(RELOAD_ERROR)
 
 
-def note_error(map: Icmap, reasons: Sequence[str]) -> None:
+def publish_error(map: Icmap, reasons: Sequence[str]) -> None:
     """Publish the reason for a failed reload in cmap, truncated to ERROR_SIZE_MAX."""
     map.set(RELOAD_ERROR, text(" ".join(reasons)[:ERROR_SIZE_MAX]))
 
@@ -128,7 +128,7 @@ class Reload(Service):
     # ------------------------------------------------------------- reloads requested on this node
 
     @property
-    def is_under_way(self) -> bool:
+    def is_in_progress(self) -> bool:
         """True while a reload requested on this node is in progress."""
         return self._round is not None
 
@@ -189,7 +189,7 @@ class Reload(Service):
             lines = verdict.text.split(b"\0")[0].decode("utf-8", "replace").splitlines()
             for line in lines[:RELOAD_ERRORS_LOGGED_MAX]:
                 self.context.log(LOG_ERR, f"Node {nodeid}: {line}")
-            note_error(self.context.map, [f"Node {nodeid}: {line}" for line in lines[:1]])
+            publish_error(self.context.map, [f"Node {nodeid}: {line}" for line in lines[:1]])
             self.context.log(
                 LOG_ERR,
                 f"Configuration not reloaded: node {nodeid} has found {_errors(verdict.errors)} in its"
@@ -342,7 +342,7 @@ class Reload(Service):
     def _log_broken(self, result: ConfigResult, *, limited: bool = False) -> None:
         """Log the errors in our file. `limited` rate-limits this, for checks that a peer can repeat."""
         self._counts["reload_files_broken"] += 1
-        note_error(self.context.map, result.errors[:1])
+        publish_error(self.context.map, result.errors[:1])
         if limited and self._broken.allow(hash(result.errors), self.context.now) is None:
             return
         for error in result.errors[:RELOAD_ERRORS_LOGGED_MAX]:
@@ -355,7 +355,7 @@ class Reload(Service):
 
     # ------------------------------------------------------------- the ring
 
-    def synchronised(self) -> None:
+    def on_synchronised(self) -> None:
         """Drop the results kept for departed nodes, and repeat our own check with the new members."""
         for nodeid in list(self._checked):
             if nodeid not in self.context.members:
@@ -384,7 +384,7 @@ class Reload(Service):
     def wants_token(self) -> bool:
         return bool(self._unsent)
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         while self._unsent:
             about, message = next(iter(self._unsent.items()))
             if not self.context.multicast([message]):

@@ -14,7 +14,7 @@ from aisexec.services.base import Client, Context
 
 
 @dataclass(slots=True)
-class Awaited:
+class BlockedCall:
     """A blocked call that has been given a ticket."""
 
     client: Client
@@ -25,7 +25,7 @@ class Awaited:
     """The encoded outcome, kept until a connection asks for it."""
 
 
-A = TypeVar("A", bound=Awaited)
+A = TypeVar("A", bound=BlockedCall)
 
 
 class Tickets(Generic[A]):
@@ -76,10 +76,10 @@ class Tickets(Generic[A]):
         call.waiter = client.id
         self._waiters[client.id] = ticket
         if call.outcome:
-            self.settle(ticket, call.outcome)
+            self.complete(ticket, call.outcome)
         return call
 
-    def settle(self, ticket: int, outcome: bytes) -> None:
+    def complete(self, ticket: int, outcome: bytes) -> None:
         """Send a call's outcome to its waiting connection, or keep it until one asks."""
         call = self._calls[ticket]
         if call.waiter:
@@ -88,6 +88,6 @@ class Tickets(Generic[A]):
         else:
             call.outcome = outcome
 
-    def hung_up(self, client: int) -> int:
+    def on_disconnect(self, client: int) -> int:
         """Forget a closed connection. Return the ticket that it was waiting for, or 0."""
         return self._waiters.pop(client, 0)

@@ -32,7 +32,7 @@ class Alarm:
         """Cancel the alarm. This does nothing if it has already fired."""
         self._callback = None
 
-    def ring(self) -> None:
+    def fire(self) -> None:
         """Run the callback, unless it has already run or been cancelled."""
         callback, self._callback = self._callback, None
         if callback is not None:
@@ -75,7 +75,7 @@ class Alarms:
             due.append(heapq.heappop(self._heap))
         try:
             while due:
-                due.popleft()[2].ring()
+                due.popleft()[2].fire()
         finally:
             for entry in due:  # if a callback raised, the rest stay due
                 heapq.heappush(self._heap, entry)

@@ -21,5 +21,5 @@ class Mailbox:
         is longer than EXECUTIVE_MESSAGE_MAX.
         """
 
-    def take_back(self, group: bytes, parts: Sequence[bytes]) -> bool:
+    def cancel(self, group: bytes, parts: Sequence[bytes]) -> bool:
         """Cancel the last submitted message. Return False if it is in flight or is no longer the last."""

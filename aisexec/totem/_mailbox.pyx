@@ -54,8 +54,8 @@ cdef class Mailbox:
         self.packer.tentative = tentative
         return True
 
-    def take_back(self, bytes group not None, parts):
-        return self.packer.take_back(b"".join([_one_group(1, len(group)), group, *parts]))
+    def cancel(self, bytes group not None, parts):
+        return self.packer.cancel(b"".join([_one_group(1, len(group)), group, *parts]))
 
     cdef bint alone(self) except -1:
         """Return whether this node is the only member and has no message in flight that could be overtaken.

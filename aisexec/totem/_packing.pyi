@@ -33,7 +33,7 @@ class Packer:
         Raise ValueError for more than PARTS_MAX parts.
         """
 
-    def take_back(self, message: bytes) -> bool:
+    def cancel(self, message: bytes) -> bool:
         """Remove `message` from the buffer. Return False unless it is the last one staged and is
         unfragmented.
         """

@@ -89,7 +89,7 @@ cdef class Packer:
             vector[i].iov_len = PyBytes_GET_SIZE(part)
         self.add_vector(vector, <int>count, guarantee)
 
-    def take_back(self, bytes message not None):
+    def cancel(self, bytes message not None):
         cdef Py_ssize_t size = PyBytes_GET_SIZE(message)
         # The first piece may be the tail of a message whose earlier fragments are already queued.
         if (not size or self.count <= (self.pending_continuation != 0) or self.lengths[self.count - 1] != size

@@ -78,10 +78,10 @@ cdef int deliver_due(CoreState core) except -1:
 
 
 def holds_token(list frames not None):
-    return token_among(frames)
+    return contains_token(frames)
 
 
-cdef bint token_among(list frames) except -1:
+cdef bint contains_token(list frames) except -1:
     for received in frames:
         if is_some_token((<tuple>received)[0]):
             return True

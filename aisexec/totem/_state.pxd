@@ -123,4 +123,4 @@ cdef class CoreState:
     cpdef bint wants_staged(self) except -1
     cpdef bint has_room(self, Py_ssize_t size) except -1
     cpdef void deliver(self, uint32_t to, bint safe_only) except *
-    cpdef void hand_up(self, list frames) except *
+    cpdef void deliver_packet(self, list frames) except *

@@ -178,5 +178,5 @@ class CoreState:
         all members; total order then holds back all later ones. Loopback messages are delivered first,
         because they were sent before any undelivered frame.
         """
-    def hand_up(self, frames: list[bytes]) -> None:
+    def deliver_packet(self, frames: list[bytes]) -> None:
         """Reassemble and deliver mcast frames that are already in total order."""

@@ -158,9 +158,9 @@ cdef class CoreState:
         frames = self.regular_q.ordered(self.my_high_delivered, to, safe_only, self.safe_aru)
         if frames:
             self.my_high_delivered += <uint32_t>len(frames)
-            self.hand_up(frames)
+            self.deliver_packet(frames)
 
-    cpdef void hand_up(self, list frames) except *:
+    cpdef void deliver_packet(self, list frames) except *:
         cdef Py_ssize_t done = 0
         while done < len(frames):
             done = self.assembly.frames(frames, done)

@@ -199,7 +199,7 @@ class Connectivity:
         recently = now - self.settings.consensus / 2
         for nodeid in disagreeing:
             if self._heard.get(nodeid, float("-inf")) > recently:
-                self._weigh(self._consensus_failures, nodeid, now)
+                self._count_evidence(self._consensus_failures, nodeid, now)
 
     def heard_since(self, when: float) -> frozenset[int]:
         """Return the nodes that have sent a JOIN, a merge detect or another ring's mcast since `when`."""
@@ -207,14 +207,14 @@ class Connectivity:
 
     def on_attempt_lost(self, now: float) -> None:
         """Count as evidence that the token was lost on a ring that all members had agreed on."""
-        self._weigh(self._lost_attempts, self._me, now)
+        self._count_evidence(self._lost_attempts, self._me, now)
 
     def on_disturbance(self, nodeid: int, now: float) -> None:
         """Count as evidence that `nodeid` is about to end the ring, if it was left out of that ring."""
         if nodeid in self._left_out:
-            self._weigh(self._short_rings, nodeid, now)
+            self._count_evidence(self._short_rings, nodeid, now)
 
-    def _weigh(self, tally: Tally, nodeid: int, now: float) -> None:
+    def _count_evidence(self, tally: Tally, nodeid: int, now: float) -> None:
         if tally.note(nodeid, now, EVIDENCE_ATTEMPTS * self.attempt) and now >= self._paused_until:
             self.suspected = True
 
@@ -258,7 +258,7 @@ class Connectivity:
             and now - self._installed_at < self.attempt
         )
 
-    def shuts_out(self, nodeid: int, now: float) -> bool:
+    def ignores_frame(self, nodeid: int, now: float) -> bool:
         """Return whether to ignore another ring's frame from `nodeid`, and count the frame if so."""
         entry = self.excluded.get(nodeid)
         if entry is None or now >= entry.opens_at:
@@ -266,7 +266,7 @@ class Connectivity:
         self._stats.excluded_ignored += 1
         return True
 
-    def shuts_out_join(self, join: Join, now: float) -> bool:
+    def ignores_join(self, join: Join, now: float) -> bool:
         """Return whether to ignore a JOIN because its sender is excluded, and count it if so.
 
         The sender's own back-off began at about the same time, so its retry is accepted after half of ours.
@@ -298,7 +298,7 @@ class Connectivity:
 
     # Probe rounds.
 
-    def survey_begins(self, known: Collection[int], now: float) -> bool:
+    def start_probe_round(self, known: Collection[int], now: float) -> bool:
         """Start a probe round in GATHER. Return False if none is needed or allowed, or one is in progress."""
         if not self.suspected or self.probe is not None:
             return False
@@ -353,7 +353,7 @@ class Connectivity:
         """Count as evidence each node that other members have named but that has sent this node nothing."""
         for nodeid in named:
             if self._heard.get(nodeid, float("-inf")) < recently:
-                self._weigh(self._unheard, nodeid, now)
+                self._count_evidence(self._unheard, nodeid, now)
 
     def apply_probe_result(self, members: Collection[int], now: float) -> tuple[int, str] | None:
         """Exclude the non-members once a probe round's ring is installed. Return (priority, text) to log."""

@@ -42,7 +42,7 @@ def enter_gather(core: Core, reason: GatherReason) -> None:
         core.ring_ended_at, core.last_rotation_at = core.last_token_at, core.rotation_began_at
         trigger = _TRIGGERS.get(reason, Trigger.JOIN)
         core.change_report.on_ring_lost(trigger, core.last_token_at, core.settings.token / 2, core.now)
-    if not core.failed_to_recv and connectivity.survey_begins({*core.proc, *core.memb}, core.now):
+    if not core.failed_to_recv and connectivity.start_probe_round({*core.proc, *core.memb}, core.now):
         core.proc, core.failed = [], []
     probe = connectivity.probe
     add_proc(core, core.me)

@@ -62,7 +62,7 @@ OWN_MESSAGES_MAX: Final = 64
 it.
 """
 
-OWN_ANSWERS_MAX: Final = 64
+LOOPBACK_ROUNDS_MAX: Final = 64
 """Loopback messages may trigger new ones this many times in a row. After that the new ones wait for the
 token, so that the event loop keeps running.
 """

@@ -92,7 +92,7 @@ def _deliver_after_gaps(core: Core) -> None:
         core.my_high_delivered = seq
         frame = core.regular_q.get(seq)
         if frame is not None and wire.read_mcast_key(frame).system_from in core.deliver_memb:
-            core.hand_up([frame])
+            core.deliver_packet([frame])
 
 
 def _start_regular_queue(core: Core) -> None:

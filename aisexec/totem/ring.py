@@ -314,7 +314,7 @@ def _on_foreign_node(core: Core, nodeid: int, operational: GatherReason, gatheri
     connectivity = core.connectivity
     connectivity.heard(nodeid, core.now)
     if core.state is State.OPERATIONAL:
-        if connectivity.is_merge_too_early(core.now) or connectivity.shuts_out(nodeid, core.now):
+        if connectivity.is_merge_too_early(core.now) or connectivity.ignores_frame(nodeid, core.now):
             return
         core.change_report.on_disturbance(nodeid)
         connectivity.on_disturbance(nodeid, core.now)
@@ -343,7 +343,7 @@ def _on_join(core: Core, frame: bytes, sender: str) -> None:
         if join.failed and not join.leave:
             connectivity.on_join_with_failures(core.now)
     if core.state is State.OPERATIONAL:
-        if not ignored_in_operational(core, join) and not connectivity.shuts_out_join(join, core.now):
+        if not ignored_in_operational(core, join) and not connectivity.ignores_join(join, core.now):
             connectivity.on_disturbance(join.system_from, core.now)
             core.change_report.on_disturbance(join.system_from, leaves=join.leave)
             process_join(core, join)

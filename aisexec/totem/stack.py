@@ -110,7 +110,7 @@ class Totem:
         """Return the log line about the membership change that has just completed with synchronisation."""
         return self.core.change_report.finish(self.core.ring_id, self.core.now)
 
-    def hears(self, nodeid: int) -> bool:
+    def is_member_or_candidate(self, nodeid: int) -> bool:
         """Return whether `nodeid` is a member or a candidate for the ring that is being formed."""
         return nodeid in self.core.proc
 
@@ -162,9 +162,9 @@ class Totem:
         """Queue a message for totally ordered multicast (see Mailbox.submit)."""
         return self.mailbox.submit(group, parts, safe=safe, tentative=tentative)
 
-    def take_back(self, group: bytes, parts: Sequence[bytes]) -> bool:
+    def cancel(self, group: bytes, parts: Sequence[bytes]) -> bool:
         """Cancel the last submitted message if it is still staged (see Mailbox.take_back)."""
-        return self.mailbox.take_back(group, parts)
+        return self.mailbox.cancel(group, parts)
 
     def slots_free(self) -> int:
         """Return the number of free frame slots in the send queue."""

@@ -49,7 +49,7 @@ cdef class Clients:
         return self.wait(seconds, -1)
 
     def send(self, EventBatch batch not None):
-        self.server.tell(batch)
+        self.server.send_events(batch)
         self.announce()
 
     cdef bint are_polled(self) except -1:
@@ -71,7 +71,7 @@ cdef class Clients:
         try:
             for effect in effects:
                 if type(effect) is EventBatch:
-                    self.server.tell(<EventBatch>effect)
+                    self.server.send_events(<EventBatch>effect)
                 else:
                     answers += 1
             if answers:
@@ -127,7 +127,7 @@ cdef class Clients:
         cdef bytes head = None if known is None else (<dict>known[1].heads).get(conn.id)
         cdef int total = 0
         cdef Py_ssize_t taken
-        if head is None or conn.doomed is not None:
+        if head is None or conn.close_reason is not None:
             return NOT_ORDINARY
         while conn.held or (conn.unread and self.read(conn)):
             taken = self.admission.take(self.totem, head, conn.held, 0)
@@ -261,7 +261,7 @@ cdef class Clients:
             conn = by_fd.get(self.calls[i].fd)
             if conn is not None and conn.stopped and self.calls[i].ordinary:
                 continue  # it waits for queue space
-            if (conn is None or not requests.has_room or not self.calls[i].ordinary or conn.doomed is not None
+            if (conn is None or not requests.has_room or not self.calls[i].ordinary or conn.close_reason is not None
                     or conn.unread or conn.held):
                 self.more = True  # epoll is level-triggered and will report it again
             else:
@@ -293,11 +293,11 @@ cdef class Clients:
         known = self.executive.clients.get(conn.id)
         if known is not None:
             head = (<dict>known[1].heads).get(conn.id)
-        if (conn.event_queue or conn.response_queue) and not conn.has_plenty():
+        if (conn.event_queue or conn.response_queue) and not conn.has_backlog():
             conn.retry()
         while True:
             messages = self.read(conn)
-            if conn.doomed is not None:
+            if conn.close_reason is not None:
                 self.more = True
                 return taken
             some = 0
@@ -330,18 +330,18 @@ cdef class Clients:
     cdef int announce(self) except -1:
         """Notify clients of their new events, as Server.flush does."""
         cdef list pending = self.server.pending_notifications
-        cdef Py_ssize_t owed
+        cdef Py_ssize_t unnotified
         cdef ConnectionState conn
         if not pending:
             return 0
         self.server.pending_notifications = []
         for conn in pending:
-            owed = conn.owed
-            self.events_per_notification.count(owed)
-            if owed > 0 and conn.doomed is None:
-                owed -= self.environment.announce(conn.fd, owed)
-                conn.owed = owed
-            if owed and not conn.announce():
+            unnotified = conn.unnotified
+            self.events_per_notification.count(unnotified)
+            if unnotified > 0 and conn.close_reason is None:
+                unnotified -= self.environment.announce(conn.fd, unnotified)
+                conn.unnotified = unnotified
+            if unnotified and not conn.announce():
                 conn.blocked = True
                 self.server.set_interest(conn)
         return 0

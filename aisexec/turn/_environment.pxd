@@ -8,7 +8,7 @@ cdef class Environment:
     # See _environment.pyi.
     cdef public bint spare_processor
     # Set by the journal's thread.
-    cdef public bint called_away
+    cdef public bint journal_done
 
     cpdef double now(self) except? -1
     cpdef object pause(self, double seconds)

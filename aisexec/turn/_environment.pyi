@@ -8,7 +8,7 @@ class Environment:
 
     spare_processor: bool
     """True if there is more than one CPU, so that clients can run while the daemon busy-polls."""
-    called_away: bool
+    journal_done: bool
     """True when background work (a journal write) has finished, so that a turn must stop waiting."""
 
     def now(self) -> float:

@@ -9,7 +9,7 @@ from aisexec.turn._environment cimport Environment
 from aisexec.turn._token_hold cimport TokenHold
 from aisexec.net._transport cimport FrameTransport
 from aisexec.node._state cimport NodeState
-from aisexec.totem._reception cimport deliver_due, receive_frames, token_among
+from aisexec.totem._reception cimport deliver_due, receive_frames, contains_token
 from aisexec.totem._state cimport CoreState
 from aisexec.totem._visit cimport is_for_us_alone
 from aisexec_ipc._event_batch cimport EventBatch
@@ -139,7 +139,7 @@ cdef class Turn:
     cdef bint may_wait(self, double until) except -1:
         """Return whether the turn may block on the network: the token circulates and nothing else is due."""
         cdef double now
-        if self.environment.called_away or not self.clients.are_polled() or not self.circulates() or self.core.token_reclaimed or self.transport.own_frames:
+        if self.environment.journal_done or not self.clients.are_polled() or not self.circulates() or self.core.token_reclaimed or self.transport.own_frames:
             return False
         now = self.environment.now()
         return now < until and now + _turn_wait < self.executive.next_due()
@@ -202,7 +202,7 @@ cdef class Turn:
         self.executive.now = now
         self.frames = frames
         self.place = 0
-        if token_among(frames):
+        if contains_token(frames):
             self.token_came(now)
         return True
 
@@ -230,7 +230,7 @@ cdef class Turn:
         This applies to rings with corosync nodes. Return False if other effects are pending.
         """
         cdef Py_ssize_t last = len(self.frames) - 1
-        if self.place or not 0 < last <= _single_max or not token_among(self.frames[last:]):
+        if self.place or not 0 < last <= _single_max or not contains_token(self.frames[last:]):
             return True
         self.place = receive_frames(self.core, self.frames[:last], 0, now)
         if not self.send():
@@ -305,7 +305,7 @@ cdef class Turn:
     cdef int token_came(self, double now) except -1:
         """Take the clients' requests, so that they are sent with the token that has just arrived."""
         self.timing.token_came(now)
-        if self.environment.called_away:
+        if self.environment.journal_done:
             self.poll_journal()  # the resulting messages are sent with this token
         if self.clients.queued_bytes() > _behind:
             self.polling.wait_for_readers()

@@ -65,7 +65,7 @@ class Host(Protocol):
     def report_membership(self, text: str) -> object:
         """Report the membership in one line. Called when services have synchronised on a new ring."""
 
-    def look_beside(self) -> object:
+    def poll_journal(self) -> object:
         """Pass a finished journal write to the runner, if there is one."""
 
     def failed(self, error: Exception) -> object:
@@ -90,7 +90,7 @@ class Runner:
         self.executive = executive
         self.transport = transport
         self.server = make_server(self)
-        self.server.serves_ordinary = self.on_client_activity
+        self.server.fast_path = self.on_client_activity
         self.timing = timing
         self.polling = ClientPolling(executive, self.server, environment)
         clients = Clients(executive, self.server, environment)
@@ -212,7 +212,7 @@ class Runner:
         """Check for a finished journal write during a token visit, which will send the resulting messages."""
         self._in_visit = True
         try:
-            self._host.look_beside()
+            self._host.poll_journal()
         finally:
             self._in_visit = False
 

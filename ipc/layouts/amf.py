@@ -148,11 +148,11 @@ class Scope(IntEnum):
 
     NODE = 0
     """A transient node attribute, which is deleted when its node leaves."""
-    NODE_FOR_GOOD = 1
+    NODE_PERMANENT = 1
     CLUSTER = 2
 
 
-class Keep(IntEnum):
+class AttributeOperation(IntEnum):
     """The operation of an ATTRIBUTE request."""
 
     READ = 0

@@ -18,7 +18,7 @@ class Call(NamedTuple):
     flow_control: bool = False
     """The request is deferred, or gets TRY_AGAIN, while the ring synchronises or the send queue is full."""
     answered: bool = True
-    settled: bool = False
+    needs_sync: bool = False
     """The response depends on the membership, so the request is deferred while the ring synchronises."""
 
 

@@ -170,10 +170,10 @@ CLM_NODE_GET_EVENT = Layout(ClmNodeGetEvent, align=0)
 
 CALLS = MappingProxyType(
     {
-        ClmRequest.TRACK: Call(CLM_TRACK_REQUEST, settled=True),
+        ClmRequest.TRACK: Call(CLM_TRACK_REQUEST, needs_sync=True),
         ClmRequest.TRACK_STOP: Call(REQUEST_HEADER),
-        ClmRequest.NODE_GET: Call(CLM_NODE_GET_REQUEST, settled=True),
-        ClmRequest.NODE_GET_ASYNC: Call(CLM_NODE_GET_ASYNC_REQUEST, settled=True),
+        ClmRequest.NODE_GET: Call(CLM_NODE_GET_REQUEST, needs_sync=True),
+        ClmRequest.NODE_GET_ASYNC: Call(CLM_NODE_GET_ASYNC_REQUEST, needs_sync=True),
     }
 )
 

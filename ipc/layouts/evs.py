@@ -149,7 +149,7 @@ CALLS = MappingProxyType(
         EvsRequest.LEAVE: Call(EVS_GROUPS_REQUEST),
         EvsRequest.MCAST_JOINED: Call(EVS_MCAST_JOINED_REQUEST, flow_control=True, answered=False),
         EvsRequest.MCAST_GROUPS: Call(EVS_MCAST_GROUPS_REQUEST, flow_control=True, answered=False),
-        EvsRequest.MEMBERSHIP_GET: Call(REQUEST_HEADER, settled=True),
+        EvsRequest.MEMBERSHIP_GET: Call(REQUEST_HEADER, needs_sync=True),
     }
 )
 

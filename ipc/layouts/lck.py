@@ -62,7 +62,7 @@ class LckFlag(IntFlag):
     NO_QUEUE = 1
     ORPHAN = 2
     """The lock stays held after its program has exited."""
-    TELL = 128
+    NOTIFY_HOLDER = 128
     """The holder wants a WAITED_FOR notice for each waiter.  This flag is an aisexec extension."""
 
 
@@ -91,7 +91,7 @@ class LckHolding(IntEnum):
 
     HELD = 0
     WAITED_FOR = 1
-    LEFT_BEHIND = 2
+    ORPHANED = 2
 
 
 class LckOpenRequest(NamedTuple):

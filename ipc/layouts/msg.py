@@ -615,7 +615,7 @@ def parts_of(message: Buffer, offset: int, head: MsgMessage) -> tuple[bytes, byt
     return payload(message, offset, head.sender_size), payload(message, data_at, head.data_size)
 
 
-def answers_in(response: Buffer) -> Iterator[bytes]:
+def split_responses(response: Buffer) -> Iterator[bytes]:
     """Split a GET_MANY response into its GET responses.  Raises BadMessageError if one is truncated."""
     offset = RESPONSE_HEADER.size
     while offset < len(response):

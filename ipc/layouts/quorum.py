@@ -149,8 +149,8 @@ LIST_SLACK = 4
 
 CALLS = MappingProxyType(
     {
-        QuorumRequest.GETQUORATE: Call(REQUEST_HEADER, settled=True),
-        QuorumRequest.TRACKSTART: Call(TRACKSTART_REQUEST, settled=True),
+        QuorumRequest.GETQUORATE: Call(REQUEST_HEADER, needs_sync=True),
+        QuorumRequest.TRACKSTART: Call(TRACKSTART_REQUEST, needs_sync=True),
         QuorumRequest.TRACKSTOP: Call(REQUEST_HEADER),
         QuorumRequest.GETTYPE: Call(REQUEST_HEADER),
         QuorumRequest.MODEL_GETTYPE: Call(MODEL_GETTYPE_REQUEST),

@@ -14,20 +14,20 @@ cdef class ServerState
 cdef class ConnectionState:
     cdef public object id
     cdef public ClientCounts stats
-    cdef public object doomed
+    cdef public object close_reason
     cdef public object event_queue
     cdef public object response_queue
     cdef public Ring request_ring
     cdef public Ring event_ring
     cdef public list held
     cdef public Py_ssize_t unread
-    cdef public Py_ssize_t owed
+    cdef public Py_ssize_t unnotified
     cdef public int fd
     cdef public bint stopped
     cdef public ServerState owner
 
     cdef list read(self, bint has_room)
-    cdef int tell(self, EventBatch batch, Py_ssize_t first, Py_ssize_t last) except -1
+    cdef int send_events(self, EventBatch batch, Py_ssize_t first, Py_ssize_t last) except -1
     cdef int note_written(self, Py_ssize_t events) except -1
 
 
@@ -52,5 +52,5 @@ cdef class ServerState:
     cdef public bint flush_follows
     cdef public bint flush_scheduled
 
-    cdef int tell(self, EventBatch batch) except -1
+    cdef int send_events(self, EventBatch batch) except -1
     cdef bint is_busy(self) except -1

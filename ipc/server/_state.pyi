@@ -19,7 +19,7 @@ class ConnectionState:
 
     id: int
     stats: ConnectionStats
-    doomed: str | None
+    close_reason: str | None
     """The reason why the connection is being closed, or None while it is in use."""
     event_queue: EventQueue
     response_queue: deque[bytes]
@@ -29,7 +29,7 @@ class ConnectionState:
     """Requests that were read from the ring but not yet accepted by the handler."""
     unread: int
     """The number of requests in the ring whose notification bytes have been read."""
-    owed: int
+    unnotified: int
     """The number of events in the ring whose notification bytes have not been sent."""
     fd: int
     stopped: bool
@@ -44,7 +44,7 @@ class ConnectionState:
         """
     def events(self, batch: EventBatch, first: int, last: int) -> None:
         """Send the batch's events first..last-1, as `event` does."""
-    def has_written(self, events: int) -> None:
+    def record_written(self, events: int) -> None:
         """Record that `events` events were written to the ring and need notification bytes."""
 
 class RequestsState:

@@ -41,11 +41,11 @@ cdef class ConnectionState:
         return messages
 
     def events(self, EventBatch batch not None, Py_ssize_t first, Py_ssize_t last):
-        self.tell(batch, first, last)
+        self.send_events(batch, first, last)
 
-    cdef int tell(self, EventBatch batch, Py_ssize_t first, Py_ssize_t last) except -1:
+    cdef int send_events(self, EventBatch batch, Py_ssize_t first, Py_ssize_t last) except -1:
         cdef Py_ssize_t written = 0
-        if self.doomed is not None:
+        if self.close_reason is not None:
             return 0
         if not self.event_queue:
             try:
@@ -58,18 +58,18 @@ cdef class ConnectionState:
             self.keep(batch, first + written, last)
         return 0
 
-    def has_written(self, Py_ssize_t events):
+    def record_written(self, Py_ssize_t events):
         self.note_written(events)
 
     cdef int note_written(self, Py_ssize_t events) except -1:
         if not events:
             return 0
         self.stats.dispatched += events
-        if not self.owed:
+        if not self.unnotified:
             self.owner.pending_notifications.append(self)
             if not self.owner.flush_follows:
                 self.owner.schedule_flush()
-        self.owed += events
+        self.unnotified += events
         return 0
 
 
@@ -83,9 +83,9 @@ cdef class ServerState:
         return self.is_busy()
 
     def events(self, EventBatch batch not None):
-        self.tell(batch)
+        self.send_events(batch)
 
-    cdef int tell(self, EventBatch batch) except -1:
+    cdef int send_events(self, EventBatch batch) except -1:
         cdef Py_ssize_t first = 0
         cdef Py_ssize_t last
         cdef ConnectionState conn
@@ -96,7 +96,7 @@ cdef class ServerState:
             for client in <tuple>batch.receivers[batch.spans[first].receivers]:
                 conn = self.connections.get(client)
                 if conn is not None:
-                    conn.tell(batch, first, last)
+                    conn.send_events(batch, first, last)
             first = last
         return 0
 

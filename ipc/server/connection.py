@@ -98,7 +98,7 @@ class Connection(ConnectionState):
         self.fd = sock.fileno()
         self.rings = rings
         self.stats = ConnectionStats()
-        self.owed = 0
+        self.unnotified = 0
         self.queue_bytes = 0
         self.credit = CREDIT_MAX
         """How many more request reads a lagging client gets before it must read events.  At -1 it is blocked.
@@ -107,7 +107,7 @@ class Connection(ConnectionState):
         """The credits granted without the client having read.  Its later reads repay them."""
         self.flow_level = 0
         """The flow level of the client's service."""
-        self.doomed = None
+        self.close_reason = None
         self.cut_off = CutOff.RULES
         # For the server: the current epoll mask, and whether the socket is full.
         self.interest = 0
@@ -150,9 +150,9 @@ class Connection(ConnectionState):
 
     def respond(self, message: Buffer) -> None:
         """Send the response to a request.  Each request gets exactly one, no longer than its C struct."""
-        if self.doomed is not None:
+        if self.close_reason is not None:
             return
-        if self.owed:
+        if self.unnotified:
             self.announce()  # events sent before the response must be visible when it arrives
         try:
             if not self.response_queue and self._response_ring.write(message):
@@ -165,13 +165,13 @@ class Connection(ConnectionState):
 
     def event(self, *parts: Buffer) -> None:
         """Send the parts as one event.  If the ring is full, queue the event in memory, in order."""
-        if self.doomed is not None:
+        if self.close_reason is not None:
             return
         if len(parts) > WRITE_PARTS_MAX:
             parts = (b"".join(parts),)
         try:
             if not self.event_queue and self.event_ring.write(parts):
-                self.has_written(1)
+                self.record_written(1)
                 return
         except RingError as error:
             self.ring_failed(error)
@@ -187,8 +187,8 @@ class Connection(ConnectionState):
 
     def close(self, reason: str, cut_off: CutOff = CutOff.RULES) -> None:
         """Disconnect the client at the end of this turn.  `reason` is logged, and `cut_off` is counted."""
-        if self.doomed is None:
-            self.doomed = reason
+        if self.close_reason is None:
+            self.close_reason = reason
             self.cut_off = cut_off
             self.owner.schedule_close(self)
 
@@ -226,9 +226,9 @@ class Connection(ConnectionState):
 
     def idle(self) -> bool:
         """Return whether the client has read all that was sent to it."""
-        if self.doomed is not None:
+        if self.close_reason is not None:
             return True
-        if self.owed or self.event_queue or self.response_queue:
+        if self.unnotified or self.event_queue or self.response_queue:
             return False
         try:
             return self.event_ring.pending() == 0
@@ -239,7 +239,7 @@ class Connection(ConnectionState):
         """Return whether events or responses are queued in memory."""
         return bool(self.event_queue or self.response_queue)
 
-    def has_plenty(self) -> bool:
+    def has_backlog(self) -> bool:
         """Return whether the client has so many unread events that a refill is not urgent."""
         return self.events_ahead() >= EVENTS_AHEAD
 
@@ -252,7 +252,7 @@ class Connection(ConnectionState):
 
     def retry(self) -> bool:
         """Move queued output into the rings as far as it fits, and return whether any was written."""
-        if self.doomed is not None:
+        if self.close_reason is not None:
             return False
         try:
             progress = self._retry_responses()
@@ -263,9 +263,9 @@ class Connection(ConnectionState):
 
     def announce(self) -> bool:
         """Send the pending notification bytes.  Return False if the socket is full and some remain."""
-        while self.owed and self.doomed is None:
+        while self.unnotified and self.close_reason is None:
             try:
-                self.owed -= self.sock.send(ANNOUNCEMENT[: self.owed], SEND_FLAGS)
+                self.unnotified -= self.sock.send(ANNOUNCEMENT[: self.unnotified], SEND_FLAGS)
             except BlockingIOError:
                 self.stats.send_retries += 1
                 return False
@@ -392,7 +392,7 @@ class Connection(ConnectionState):
         self.queue_bytes -= size
         stats.queued -= written
         stats.sent += written
-        self.has_written(written)
+        self.record_written(written)
         self.owner.shrank_queue(size)
         if self.credit < CREDIT_MAX:
             self._on_events_read()

@@ -85,7 +85,7 @@ class Requests(RequestsState):
                 break
             conn = queue.popleft()
             conn.queued = False
-            if conn.doomed is None:
+            if conn.close_reason is None:
                 self._serve(conn)
             if queue and self._clock() >= self._deadline:
                 self._stats.turns_cut += 1
@@ -105,7 +105,7 @@ class Requests(RequestsState):
         for conn in waiting:
             if refusals >= REFUSALS_PER_TURN or self._clock() >= self._deadline:
                 break
-            if conn.doomed is not None:
+            if conn.close_reason is not None:
                 continue
             conn.stopped = False
             if self._serve(conn):
@@ -116,7 +116,7 @@ class Requests(RequestsState):
                 self._watch(conn)
         # Clients that made no progress keep their order at the front.  Those that were served go last.
         order = [conn for conn in waiting if conn.id not in served] + list(served.values())
-        self.without_room = {conn.id: conn for conn in order if conn.stopped and conn.doomed is None}
+        self.without_room = {conn.id: conn for conn in order if conn.stopped and conn.close_reason is None}
         self.has_room = not self.without_room
 
     def forget(self, conn: Connection) -> None:
@@ -144,7 +144,7 @@ class Requests(RequestsState):
             return 0
         self.handled += taken
         self.taken += taken
-        if conn.doomed is not None:
+        if conn.close_reason is not None:
             return taken
         if taken < len(messages):
             conn.held = messages[taken:]
@@ -187,6 +187,6 @@ class Requests(RequestsState):
                 conn.close(DISCONNECTED)
                 return []
         messages = conn.read_requests(self.has_room)
-        if conn.waiting() and not conn.has_plenty():
+        if conn.waiting() and not conn.has_backlog():
             conn.retry()
         return messages

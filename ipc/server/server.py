@@ -157,7 +157,7 @@ class Server(ServerState):
         self.flush_follows = False
         self._in_turn = False
         self._closes = False
-        self.serves_ordinary: Callable[[], bool] | None = None
+        self.fast_path: Callable[[], bool] | None = None
         """A fast path that is tried first when clients are ready.  It returns True if it has served them."""
         self._timers: dict[str, Watcher] = {}
         self.urgent_timers = 0
@@ -285,7 +285,7 @@ class Server(ServerState):
     # ------------------------------------------------------------- one turn
 
     def _on_clients_ready(self) -> None:
-        if self.serves_ordinary is None or not self.serves_ordinary():
+        if self.fast_path is None or not self.fast_path():
             self._turn()
 
     def _turn(self) -> None:
@@ -349,7 +349,7 @@ class Server(ServerState):
         """
         pending, self.pending_notifications = self.pending_notifications, []
         for conn in pending:
-            self.stats.events_per_notification.add(conn.owed)
+            self.stats.events_per_notification.add(conn.unnotified)
             if not conn.announce():
                 conn.blocked = True
                 self.set_interest(conn)
@@ -373,7 +373,7 @@ class Server(ServerState):
             self.after(CLOSE_MORE, 0.0, self._close_pending)
 
     def _client_ready(self, conn: Connection, mask: int) -> None:
-        if conn.doomed is not None:
+        if conn.close_reason is not None:
             return  # it is about to be closed
         if mask & select.EPOLLOUT and conn.announce():
             conn.blocked = False
@@ -409,7 +409,7 @@ class Server(ServerState):
     def has_queue(self, conn: Connection, size: int) -> None:
         """Record that a connection has queued `size` more bytes because a ring is full."""
         self.queued_bytes += size
-        if conn.id not in self.waiting and conn.doomed is None:
+        if conn.id not in self.waiting and conn.close_reason is None:
             self.waiting[conn.id] = conn
             self._retry_after = self._refill_after = EVENT_RETRY_MIN
             self._cancel("refill")  # its delay may suit slower readers
@@ -479,7 +479,7 @@ class Server(ServerState):
         """Choose how to refill a client's ring: by timer if it reads and has a backlog, else when it reads.
         """
         conn.filled = conn.events_ahead()
-        eager = not conn.has_plenty()
+        eager = not conn.has_backlog()
         self._set_watched(conn, watched=eager or not reads, eager=eager)
         if not conn.watched:
             self.after("refill", self._refill_after, self._refill)
@@ -595,7 +595,7 @@ class Server(ServerState):
         if not self._by_process[conn.creds.pid]:
             del self._by_process[conn.creds.pid]
         self.stats.closed += 1
-        reason = conn.doomed or ""
+        reason = conn.close_reason or ""
         if reason.startswith(NORMAL_CLOSE_REASONS):
             self._log(DEBUG, f"{conn} closed: {reason}")
         else:

@@ -139,7 +139,7 @@ static void set_name(SaNameT *name, const char *text)
 }
 
 /* Send an attribute request. Return the value (never freed), or NULL if a read finds no such attribute. */
-static const char *call_attribute(enum keep what, enum scope scope, const char *name, const char *value, const char *node)
+static const char *call_attribute(enum attribute_operation what, enum scope scope, const char *name, const char *value, const char *node)
 {
     struct amf_attribute_request request = {
         .id = AMF_REQUEST_ATTRIBUTE, .what = what, .scope = scope,
@@ -154,7 +154,7 @@ static const char *call_attribute(enum keep what, enum scope scope, const char *
 
     set_name(&request.node, node);
     result = ais_call_begin(connect_amf(), parts, 3, CALL_TIMEOUT, &answer, &size);
-    if (result == SA_AIS_ERR_NOT_EXIST && what == KEEP_READ)
+    if (result == SA_AIS_ERR_NOT_EXIST && what == ATTRIBUTE_OPERATION_READ)
         return NULL;
     if (result != SA_AIS_OK || size < sizeof *response)
         exec_python();
@@ -176,14 +176,14 @@ static int run_attribute(const char **found, enum scope scope, const char *name,
     if (*name == 0)
         exec_python();
     if (found[VALUE] != NULL) {
-        (void)call_attribute(KEEP_WRITE, scope, name, found[VALUE], node);
+        (void)call_attribute(ATTRIBUTE_OPERATION_WRITE, scope, name, found[VALUE], node);
         return 0;
     }
     if (found[DELETE] != NULL) {
-        (void)call_attribute(KEEP_REMOVE, scope, name, "", node);
+        (void)call_attribute(ATTRIBUTE_OPERATION_REMOVE, scope, name, "", node);
         return 0;
     }
-    value = call_attribute(KEEP_READ, scope, name, "", node);
+    value = call_attribute(ATTRIBUTE_OPERATION_READ, scope, name, "", node);
     if (value == NULL)
         value = found[DEFAULT];
     if (value == NULL) {
@@ -225,7 +225,7 @@ static int crm_attribute(const char **found)
     else if (lifetime != NULL ? strcmp(lifetime, "reboot") == 0 : found[PROMOTION] != NULL)
         scope = SCOPE_NODE;
     else
-        scope = SCOPE_NODE_FOR_GOOD;
+        scope = SCOPE_NODE_PERMANENT;
     snprintf(shown, sizeof shown, "scope=%s  name=%s value=", scopes[scope], name);
     return run_attribute(found, scope, name, shown, "");
 }

@@ -76,7 +76,7 @@ def crm_attribute(words: Sequence[str]) -> int:
     lifetime = options.get("lifetime", "reboot" if promotion else "forever")
     of_cluster = not promotion and not node and "lifetime" not in options
     of_cluster = of_cluster or options.get("type") in ("crm_config", "rsc_defaults", "op_defaults")
-    scope = Scope.CLUSTER if of_cluster else Scope.NODE if lifetime == "reboot" else Scope.NODE_FOR_GOOD
+    scope = Scope.CLUSTER if of_cluster else Scope.NODE if lifetime == "reboot" else Scope.NODE_PERMANENT
     place = "crm_config" if of_cluster else "status" if scope is Scope.NODE else "nodes"
     return keep(options, name, node, scope, f"scope={place}  name={name} value={{}}")
 

@@ -15,7 +15,7 @@ from aisexec_ipc.layouts.amf import (
     AmfErrorRequest,
     AmfListRequest,
     AmfRequest,
-    Keep,
+    AttributeOperation,
     Row,
     Scope,
     unpack_rows,
@@ -44,19 +44,19 @@ class Executive(ServiceHandle[Any]):
     def read(self, name: str, node: str, scope: Scope) -> str | None:
         """Return an attribute's value, or None if it does not exist."""
         try:
-            return self._attribute(Keep.READ, name, "", node, scope)
+            return self._attribute(AttributeOperation.READ, name, "", node, scope)
         except NotExistError:
             return None
 
     def write(self, name: str, value: str, node: str, scope: Scope) -> None:
         """Set an attribute.  All nodes have the new value when this returns."""
-        self._attribute(Keep.WRITE, name, value, node, scope)
+        self._attribute(AttributeOperation.WRITE, name, value, node, scope)
 
     def remove(self, name: str, node: str, scope: Scope) -> None:
         """Delete an attribute.  A missing attribute is not an error."""
-        self._attribute(Keep.REMOVE, name, "", node, scope)
+        self._attribute(AttributeOperation.REMOVE, name, "", node, scope)
 
-    def _attribute(self, what: Keep, name: str, value: str, node: str, scope: Scope) -> str:
+    def _attribute(self, what: AttributeOperation, name: str, value: str, node: str, scope: Scope) -> str:
         encoded, text = name.encode(), value.encode("utf-8", "surrogateescape")
         size = AMF_ATTRIBUTE_REQUEST.size + len(encoded) + len(text)
         head = AmfAttributeRequest(

@@ -12,7 +12,7 @@
 
 #include "client.h"
 #include "ring.h"
-#include "turn.h"
+#include "timed_lock.h"
 
 /* While waiting for a response, check the socket at this interval to detect that the daemon has exited. */
 #define AIS_ALIVE_CHECK_MS 250

@@ -338,7 +338,7 @@ static struct lck_lock_request request_for(const struct lck_lock *lock, enum lck
         .signal = signal,
         .timeout = timeout,
         .mode = mode,
-        .flags = flags | (service->callbacks.saLckLockWaiterCallback != NULL ? LCK_FLAG_TELL : 0),
+        .flags = flags | (service->callbacks.saLckLockWaiterCallback != NULL ? LCK_FLAG_NOTIFY_HOLDER : 0),
     };
 }
 

@@ -15,9 +15,9 @@ import pytest
 from libais import linking
 from tests.conftest import need
 from tests.harness.cluster import Cluster
+from tests.harness.component_process import ComponentProcess
 from tests.harness.config_file import Settings
 from tests.harness.node import ROOT, TIMEOUT
-from tests.harness.told import Told
 from tests.harness.wait import wait_until
 
 UNIT = """
@@ -65,13 +65,13 @@ class AmfCluster:
         for node in self.cluster.nodes.values():
             (node.directory / "amf.conf").write_text(text)
 
-    def program(self, nodeid: int, *command: str) -> Told:
+    def program(self, nodeid: int, *command: str) -> ComponentProcess:
         """Start a program of tests/c on the node."""
-        return Told(self.cluster[nodeid], self._outputs, *command)
+        return ComponentProcess(self.cluster[nodeid], self._outputs, *command)
 
-    def component(self, name: str, nodeid: int) -> Told:
+    def component(self, name: str, nodeid: int) -> ComponentProcess:
         """Start and register a component that uses release A of the API."""
-        program = self.program(nodeid, "amf_story", name)
+        program = self.program(nodeid, "amf_release_a", name)
         program.command("register")
         return program
 
@@ -101,75 +101,75 @@ def amf(places: list[int], text: str, tmp_path: Path) -> Iterator[AmfCluster]:
 def test_openais_quickstart_scenario(amf: AmfCluster, places: list[int]) -> None:
     """This follows QUICKSTART of OpenAIS 0.70.1, in which one of two units is active."""
     xa, xb = amf.component("a_in_x", places[0]), amf.component("b_in_x", places[1])
-    xa.hears(*ACTIVE)
-    xb.hears(*ACTIVE)
+    xa.expect(*ACTIVE)
+    xb.expect(*ACTIVE)
     ya = amf.component("a_in_y", places[2])
     yb = amf.component("b_in_y", places[3])  # This completes its unit.
-    ya.hears(*STANDBY)
-    yb.hears(*STANDBY)
+    ya.expect(*STANDBY)
+    yb.expect(*STANDBY)
 
     yb.command("unregister")
-    ya.hears(*STOPPED)
+    ya.expect(*STOPPED)
     yb.command("register")
-    ya.hears(*STANDBY)
-    yb.hears(*STANDBY)
+    ya.expect(*STANDBY)
+    yb.expect(*STANDBY)
 
     yb.command("report")
-    ya.hears(*STOPPED)
-    yb.hears(*STOPPED)
+    ya.expect(*STOPPED)
+    yb.expect(*STOPPED)
     yb.command("clear")
-    ya.hears(*STANDBY)
-    yb.hears(*STANDBY)
+    ya.expect(*STANDBY)
+    yb.expect(*STANDBY)
     assert xa.new() == xb.new() == []
 
     xa.signal(signal.SIGKILL)
-    xb.hears(*STOPPED)
-    ya.hears("ACTIVE")
-    yb.hears("ACTIVE")
+    xb.expect(*STOPPED)
+    ya.expect("ACTIVE")
+    yb.expect("ACTIVE")
     xa = amf.component("a_in_x", places[0])
-    xa.hears(*STANDBY)
-    xb.hears(*STANDBY)
+    xa.expect(*STANDBY)
+    xb.expect(*STANDBY)
 
     ya.signal(signal.SIGSTOP)  # It misses its health check.
-    yb.hears(*STOPPED)
-    xa.hears("ACTIVE")
-    xb.hears("ACTIVE")
+    yb.expect(*STOPPED)
+    xa.expect("ACTIVE")
+    xb.expect("ACTIVE")
 
 
 @pytest.mark.parametrize("places", [[1, 1, 2, 3]], ids=["three nodes"])
 def test_standby_unit_takes_over_when_the_active_node_dies(amf: AmfCluster, places: list[int]) -> None:
     for one in [amf.component("a_in_x", places[0]), amf.component("b_in_x", places[1])]:
-        one.hears(*ACTIVE)
+        one.expect(*ACTIVE)
     standby = [amf.component("a_in_y", places[2]), amf.component("b_in_y", places[3])]
     for one in standby:
-        one.hears(*STANDBY)
+        one.expect(*STANDBY)
     amf.cluster[1].kill()
     for one in standby:
-        one.hears("ACTIVE")
+        one.expect("ACTIVE")
 
 
 @pytest.mark.parametrize("places", [[1, 1]], ids=["one node"])
 def test_components_query_and_track_protection_groups(amf: AmfCluster) -> None:
     xa = amf.component("a_in_x", 1)
     xa.command("state a")
-    xa.hears("readiness 1, state 0, result 12")  # Its unit is incomplete.
+    xa.expect("readiness 1, state 0, result 12")  # Its unit is incomplete.
     xb = amf.component("b_in_x", 1)
-    xa.hears(*ACTIVE)
-    xb.hears(*ACTIVE)
+    xa.expect(*ACTIVE)
+    xb.expect(*ACTIVE)
     xa.command("state a")
-    xa.hears("readiness 2, state 1, result 1")
+    xa.expect("readiness 2, state 1, result 1")
     xa.command("track a")
-    xa.hears("a has 1 members, error 1: a_in_x is 1")
+    xa.expect("a has 1 members, error 1: a_in_x is 1")
     ya, yb = amf.component("a_in_y", 1), amf.component("b_in_y", 1)
-    yb.hears(*STANDBY)
-    xa.hears("a has 2 members, error 1: a_in_x is 1 a_in_y is 2")
+    yb.expect(*STANDBY)
+    xa.expect("a has 2 members, error 1: a_in_x is 1 a_in_y is 2")
     xa.command("untrack a")
     xa.command("state a")
-    xa.hears("readiness 2, state 1, result 1")
+    xa.expect("readiness 2, state 1, result 1")
     yb.command("unregister")
-    ya.hears(*STANDBY, *STOPPED)
+    ya.expect(*STANDBY, *STOPPED)
     xa.command("state b")
-    xa.hears("readiness 2, state 0, result 12")
+    xa.expect("readiness 2, state 0, result 12")
 
 
 WORK = """
@@ -205,16 +205,16 @@ class TestPrograms:
     def test_openais_program_gets_a_pointer_to_its_csi_descriptor(self, amf: AmfCluster, way: str) -> None:
         component = "safComp=server,safSu=one,safSg=db,safApp=shop"
         program = amf.program(1, "amf_openais", component, way)
-        program.hears("1 safCsi=server,safSi=orders,safApp=shop port=5432")
+        program.expect("1 safCsi=server,safSi=orders,safApp=shop port=5432")
 
     def test_no_notification_arrives_after_tracking_stops(self, amf: AmfCluster) -> None:
         program = amf.program(1, "amf_tracking", "safCsi=server,safSi=orders,safApp=shop")
-        program.hears("stopped: 0", "again: 1")
+        program.expect("stopped: 0", "again: 1")
 
     def test_opensaf_program_finds_the_calls_of_later_versions(self, amf: AmfCluster) -> None:
         component = "safComp=server,safSu=one,safSg=db,safApp=shop"
         work = "safCsi=server,safSi=orders,safApp=shop"
-        amf.program(1, "amf_later", component, work).hears(
+        amf.program(1, "amf_b04", component, work).expect(
             "without a NUL: abc",
             "longest: 256",
             "too long: 7",

@@ -23,7 +23,7 @@ from tests.harness.config_file import Settings
 from tests.harness.inside import inside
 from tests.harness.node import PATIENCE, Node
 from tests.harness.wait import POLL, wait_until
-from tests.unit.guard.talk import processes_with
+from tests.unit.guard.client import processes_with
 from tools.lck_job import JobRecord
 
 TOTEM = {"token": 1000, "token_coefficient": 0}

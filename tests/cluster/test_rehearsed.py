@@ -14,7 +14,7 @@ import pytest
 
 from aisexec.sim.rehearsal.failures import Failure
 from aisexec.sim.rehearsal.files import File, Files
-from aisexec.sim.rehearsal.play import Habits, Play, Setting, perform
+from aisexec.sim.rehearsal.scenario import Durations, Scenario, Setting, perform
 from tests.cluster.test_amf import PORT, VIRTUAL, WebCluster
 from tests.conftest import need, variant
 from tests.harness.answers import longest_outage
@@ -97,9 +97,9 @@ def env(tmp_path: Path) -> Iterator[WebCluster]:
 def predicted(env: WebCluster, failure: Failure) -> list[float]:
     configuration = env.nodes[1].configuration.read_bytes()
     files = Files(File("corosync.conf", configuration), File("amf.conf", SERVICE.encode()))
-    setting = Setting(files, (Habits("web", START, 0.0),))
-    plays = [Play((failure,), seed) for seed in range(1, PLAYED + 1)]
-    return sorted(perform(setting, play).effects[0].away for play in plays)
+    setting = Setting(files, (Durations("web", START, 0.0),))
+    plays = [Scenario((failure,), seed) for seed in range(1, PLAYED + 1)]
+    return sorted(perform(setting, play).effects[0].downtime for play in plays)
 
 
 def seen(env: WebCluster, case: Case) -> float:

@@ -184,7 +184,7 @@ def test_services(site: Site) -> None:
     page.end()
 
     page = Page("rehearsing", site)
-    page.type("aisexec-rehearse", "alpha", see="failures were played")
+    page.type("aisexec-rehearse", "alpha", see="scenarios simulated")
     page.end()
 
     page = Page("programming/locks", site)

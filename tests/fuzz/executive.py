@@ -238,13 +238,13 @@ class Stage:
         self.executive.configuration(Configuration(True, came, left, (), ring_id))
         self.totem.current_ring = ring_id
         self.executive.configuration(Configuration(False, tuple(members), (), joined, ring_id))
-        self.carry_out()
+        self.apply_effects()
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
         self.now += 0.001
         self.executive.now = self.now
         self.executive.deliver(group, nodeid, message)
-        self.carry_out()
+        self.apply_effects()
 
     def token(self) -> None:
         """Simulate a token rotation: deliver the queued messages, and echo sync messages from corosync peers.
@@ -260,7 +260,7 @@ class Stage:
         if self.totem.token_wanted:
             self.totem.token_wanted = False
             self.executive.token_passed()
-            self.carry_out()
+            self.apply_effects()
 
     def settle(self) -> None:
         """Rotate the token until the services are synchronised and the queue is empty."""
@@ -277,13 +277,13 @@ class Stage:
         self.executive.client_opened(number, service, 1000 + number, 0, 0)
         self.libraries[number] = LibraryModel()
         self.answers[number] = 0
-        self.carry_out()
+        self.apply_effects()
         return number
 
     def disconnect(self, number: int) -> None:
         if self.libraries.pop(number, None) is not None:
             self.executive.client_closed(number, self.now)
-            self.carry_out()
+            self.apply_effects()
 
     def request(self, number: int, message: bytes) -> bool:
         """Submit one request. Return False if it has to wait for queue space."""
@@ -299,12 +299,12 @@ class Stage:
                 break
             taken += some
         self.totem.packer.flush()
-        self.carry_out()
+        self.apply_effects()
         return taken
 
     # Effects.
 
-    def carry_out(self) -> None:
+    def apply_effects(self) -> None:
         while effects := self.executive.take_effects():
             for effect in effects:
                 self._effect(effect)
@@ -361,7 +361,7 @@ class Stage:
         assert len(service._pending_leaves) <= PENDING_LEAVES_MAX
         votes = self.executive.services.get(VoteQuorum.id)
         if isinstance(votes, VoteQuorum):
-            assert len(votes.ballot.roll) <= PROCESSOR_COUNT_MAX
+            assert len(votes.ballot.voters) <= PROCESSOR_COUNT_MAX
         if self.shut_down:
             return
         self.totem.room = True

@@ -14,7 +14,7 @@ from tests.fuzz.executive import MEMBERS, LibraryModel, Stage, header_of, with_c
 from tests.fuzz.hostile import Leaf, leaves
 from tests.fuzz.records import Step, steps
 
-REQUEST, PROPER, MESSAGE, RING, TIME, HANG_UP, OTHER = range(7)
+REQUEST, PROPER, MESSAGE, RING, TIME, DISCONNECT, OTHER = range(7)
 """Values of Step.what. PROPER is a request with a correct size in its header. Step.where selects the client,
 the sender or the ring's members.
 """

@@ -163,7 +163,7 @@ def test_corosync_781_a_line_without_a_key(text: str) -> None:
 def test_cve_2018_1084_sealed_frame_shorter_than_its_overhead(algorithm: str) -> None:
     """In corosync, subtracting the hash size gave a negative length and an out-of-bounds read."""
     nodes = Nodes((1, 2), make_keys=lambda _: keys(algorithm=algorithm))
-    nodes.meet()
+    nodes.connect_all()
     datagram = nodes[1].seal(b"", nodes.now)
     assert len(datagram) == OVERHEAD
     for size in range(OVERHEAD):
@@ -174,7 +174,7 @@ def test_cve_2018_1084_sealed_frame_shorter_than_its_overhead(algorithm: str) ->
 def test_cve_2018_1084_sending_what_is_longer_than_a_frame() -> None:
     """corosync encrypted a long message into a buffer that was too short (08cb2372)."""
     nodes = Nodes((1, 2))
-    nodes.meet()
+    nodes.connect_all()
     frame = bytes(200_000)
     assert nodes[2].open(nodes[1].seal(frame, nodes.now), nodes.now) == frame
 

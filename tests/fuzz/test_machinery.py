@@ -84,7 +84,7 @@ def first_failure(name: str) -> BaseException | None:
 
 
 def no_limit(self: Core, frames: list[bytes]) -> None:
-    """A faulty `hand_up` that assumes that every packet has a complete header."""
+    """A faulty `deliver_packet` that assumes that every packet has a complete header."""
     for frame in frames:
         payload = frame[wire.MCAST_SIZE :]
         self.user._message(wire.mcast_nodeid(frame), payload[PACKET_HEAD.size + payload[6] :])
@@ -109,7 +109,7 @@ def forgetful_window(floor: int, now: float) -> ReplayWindow:
 
 PLANTED_FAULTS: dict[str, tuple[str, object, str, object]] = {
     "counts of a JOIN unchecked": ("totem_frames", wire, "PROCESSOR_COUNT_MAX", 1 << 32),
-    "packets believed": ("totem_packets", Core, "hand_up", no_limit),
+    "packets believed": ("totem_packets", Core, "deliver_packet", no_limit),
     "fragments believed": ("executive_messages", Fragments, "take", lambda *args: True),
     "frames taken twice": ("sealed_frames", crypto, "ReplayWindow", forgetful_window),
     "keys of any length": ("config_grammar", grammar, "KEY_PATH_MAX", 1 << 20),

@@ -75,7 +75,7 @@ class Failover(Cluster):
             if isinstance(record, Notified) and record.event in ("runs", "ended"):
                 name = record.content[0]
                 if name.startswith(f"safComp={component},") and name.endswith(f"safApp={service}"):
-                    found[NAMES[record.life[0] - 1]] = record.event == "runs"
+                    found[NAMES[record.incarnation[0] - 1]] = record.event == "runs"
         return [name for name, runs in found.items() if runs]
 
     def runs(self, service, *names, within=20.0):
@@ -102,7 +102,7 @@ class Failover(Cluster):
 
     def ask(self, request, name="alpha"):
         node = self.node(name)
-        program = self.let_in(node, 4000, amf.SERVICE_NAME, Client)
+        program = self.admit(node, 4000, amf.SERVICE_NAME, Client)
         answer = program.call(request)
         program.exit()
         return answer
@@ -142,7 +142,7 @@ class Failover(Cluster):
         """Connect a client that registers as the named component."""
         node = self.node(node)
         self._pids = getattr(self, "_pids", 5000) + 1
-        program = self.let_in(node, self._pids, amf.SERVICE_NAME, Component)
+        program = self.admit(node, self._pids, amf.SERVICE_NAME, Component)
         program.name = program.component = name
         program.error = program.register(callbacks)
         return program
@@ -153,7 +153,7 @@ class Component(Client):
 
     def __init__(self, *arguments):
         super().__init__(*arguments)
-        self.told = []
+        self.callbacks = []
         self.owed = []
         self.hangs = False
 
@@ -217,19 +217,19 @@ class Component(Client):
     def event(self, event):
         kind = RESPONSE_HEADER.unpack(event).id
         if kind == AmfNotice.TRACK:
-            self.told.append(members(event, amf.AMF_TRACK_NOTICE))
+            self.callbacks.append(members(event, amf.AMF_TRACK_NOTICE))
             return
         layout = amf.AMF_CSI_NOTICE if kind in (AmfNotice.CSI_SET, AmfNotice.CSI_REMOVE) else None
         notice = (layout or amf.AMF_COMPONENT_NOTICE).unpack(event)
         if kind == AmfNotice.HEALTHCHECK:
             self.checked = getattr(self, "checked", 0) + 1
         elif kind == AmfNotice.CSI_SET:
-            self.told.append(HaState(notice.role).name)
+            self.callbacks.append(HaState(notice.role).name)
             self.last = notice
         elif kind == AmfNotice.READINESS_SET:
-            self.told.append(Readiness(notice.state).name)
+            self.callbacks.append(Readiness(notice.state).name)
         else:
-            self.told.append(AmfNotice(kind).name)
+            self.callbacks.append(AmfNotice(kind).name)
         layout = amf.AMF_RESPONSE_REQUEST
         answer = amf.AmfResponseRequest(AmfRequest.RESPONSE, layout.size, notice.invocation, CsError.OK)
         self.owed.append(Pending("", layout.pack(answer), answered=False))
@@ -245,8 +245,8 @@ class Component(Client):
         while self.owed:
             self.want(self.owed.pop(0))
 
-    def heard(self):
-        told, self.told = self.told, []
+    def take_callbacks(self):
+        told, self.callbacks = self.callbacks, []
         return told
 
 

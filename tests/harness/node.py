@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import IO
 
 from aisexec.host.guard_files import name_of
-from aisexec.host.programs import OthersProcess
+from aisexec.host.programs import AdoptedProcess
 from aisexec_guard.executives import find_guard
 from aisexec_guard.groups import own_cgroup, remove_cgroup
 from aisexec_ipc.blackbox import ring_path
@@ -195,7 +195,7 @@ class Node(ABC):
         """Stop the node's guard and its services, if it has outlived the daemon."""
         found = find_guard(self.run_dir / f"{name_of(str(self.state_dir))}.json")
         if found is not None:
-            guard = OthersProcess(found[1])
+            guard = AdoptedProcess(found[1])
             found[0].close()
             guard.send_signal(signal.SIGQUIT)
             guard.wait(TIMEOUT)

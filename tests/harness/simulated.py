@@ -35,7 +35,7 @@ class Cluster(Network):
         if isinstance(record, Delivered):
             text = self.history.messages[record.message]
             if text in self._sent:
-                self.delivered[record.life[0]].append((record.sender, text))
+                self.delivered[record.incarnation[0]].append((record.sender, text))
 
     def _transmit(self, source, target, frame):
         if self.drop is None or not self.drop(source, target, frame):
@@ -52,26 +52,30 @@ class Cluster(Network):
         """Inject frames into a node's sockets."""
         process = self.nodes[nodeid].process
         process.frames += [(frame, sender) for frame in frames]
-        process.go_on()
+        process.advance()
 
     def totem(self, nodeid):
         return self.nodes[nodeid].executive.totem
 
     def log(self, nodeid):
-        return [mark.text for _, mark in self.history.marks if mark.kind == "log" and mark.life[0] == nodeid]
+        return [
+            mark.text
+            for _, mark in self.history.marks
+            if mark.kind == "log" and mark.incarnation[0] == nodeid
+        ]
 
     def connect(self, nodeid, pid):
         """Connect a CPG client."""
-        return self.let_in(self.nodes[nodeid], pid, cpg.SERVICE_NAME, Client)
+        return self.admit(self.nodes[nodeid], pid, cpg.SERVICE_NAME, Client)
 
-    def let_in(self, node, pid, service, kind):
+    def admit(self, node, pid, service, kind):
         """Connect a client of class `kind` and return it once it is admitted."""
         known = set(node.clients.programs)
         node.clients.connect(pid, service)
         assert self.wait(lambda: node.clients.programs.keys() - known, 10.0), "it is not let in"
         client = max(node.clients.programs)
         before = node.clients.programs[client]
-        program = node.clients.programs[client] = kind(self, node.life, client, pid)
+        program = node.clients.programs[client] = kind(self, node.incarnation, client, pid)
         program.woken = before.woken
         return program
 
@@ -97,14 +101,16 @@ class Cluster(Network):
         """Run until the condition holds. Return False after `within` virtual seconds."""
         return condition() or self.run(self.now + within, EVENTS_MAX, condition)
 
-    def in_step(self, members):
+    def is_synchronised(self, members):
         """Return True if these nodes form one synchronised ring and have delivered the same messages."""
         members = tuple(sorted(members))
         nodes = [self.nodes[n] for n in members]
-        return all(node.in_step(members) for node in nodes) and len({n.position() for n in nodes}) == 1
+        return (
+            all(node.is_synchronised(members) for node in nodes) and len({n.position() for n in nodes}) == 1
+        )
 
     def settle(self, members, within=30.0):
-        if not self.wait(lambda: self.in_step(members), within):
+        if not self.wait(lambda: self.is_synchronised(members), within):
             states = {n: (self.totem(n).core.state, self.totem(n).members, self.log(n)[-6:]) for n in members}
             raise AssertionError(f"no ring of {members} after {within} s: {states}")
 
@@ -114,10 +120,10 @@ class Client(Program):
 
     service = cpg.SERVICE_NAME
 
-    def __init__(self, cluster, life, client, pid):
-        super().__init__(cluster, life, client, pid)
+    def __init__(self, cluster, incarnation, client, pid):
+        super().__init__(cluster, incarnation, client, pid)
         self.cluster = cluster
-        self.node = cluster.nodes[life[0]]
+        self.node = cluster.nodes[incarnation[0]]
         self.answers = deque()
         self.history = []
         """("D", sender, message), ("P", sender, place, fragment, size of the whole), ("V", members, left,

@@ -53,7 +53,7 @@ class Context(StageContext):
 
         def ring() -> None:
             if self.node is not None and self.node.running:
-                alarm.ring()
+                alarm.fire()
 
         self._world.at(alarm.due, ring)
         return alarm

@@ -30,7 +30,7 @@ def ballot_of(node: Node) -> Ballot:
 def situation_of(node: Node) -> Situation:
     """Return the situation that the tool would read from this node."""
     ballot = ballot_of(node)
-    voters = {voter.nodeid: voter for voter in ballot.roll if voter.state is NodeState.MEMBER}
+    voters = {voter.nodeid: voter for voter in ballot.voters if voter.state is NodeState.MEMBER}
     members = tuple(
         Voter(nodeid, f"n{nodeid}", voters[nodeid].votes, voters[nodeid].expected_votes)
         for nodeid in ballot.members
@@ -138,7 +138,7 @@ def test_allow_downscale_prediction_node_by_node(tmp_path: Path) -> None:
     verdict = consider(situation, ["5", "4", "3", "2"])
     for step in verdict.one_by_one:
         leaving = next(node for node in nodes_of(world, 0) if node.nodeid == step.gone.nodeid)
-        leaving._service.leaving()
+        leaving._service.on_leaving()
         world.settle(BEFORE_THE_WINDOW)
         world.run(f"down {step.gone.nodeid}")
         world.settle(SETTLED)

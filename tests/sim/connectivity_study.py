@@ -121,7 +121,7 @@ SLICES = (15.0, 30.0, 60.0)
 
 
 def regulars(net):
-    return Counter(record.life[0] for record in net.history.records if isinstance(record, Regular))
+    return Counter(record.incarnation[0] for record in net.history.records if isinstance(record, Regular))
 
 
 def study(seed, slices=SLICES, nodes_max=10, heal_within=400.0):

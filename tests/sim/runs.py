@@ -46,10 +46,10 @@ def hand_made(*, violated: bool = False) -> Result:
     messages = [b"message %d " % i for i in range(1, 6)]
     records: list[Record] = [Started(0.0, (1, 0), 0), Started(0.0, (2, 0), 4)]
     for node in (1, 2):
-        life = (node, 0)
-        records.append(Transitional(1.0, life, RING, (node,)))
-        records.append(Regular(1.0, life, RING, (1, 2), (), (3 - node,)))
-        records.append(Synchronised(1.5, life, RING))
+        incarnation = (node, 0)
+        records.append(Transitional(1.0, incarnation, RING, (node,)))
+        records.append(Regular(1.0, incarnation, RING, (1, 2), (), (3 - node,)))
+        records.append(Synchronised(1.5, incarnation, RING))
     records += [Submitted(2.0, (1, 0), number, False) for number in range(5)]
     records += [Delivered(2.1 + number / 100, (2, 0), 1, number) for number in range(5)]
     records += [Delivered(2.1 + number / 100, (1, 0), 1, number) for number in range(4)]

@@ -41,7 +41,7 @@ def test_service_starts_on_the_preferred_node_and_fails_over_without_failback(cl
 def test_dead_process_is_restarted_at_once(cluster):
     assert cluster.runs("web", "alpha")
     for _ in range(3):
-        cluster.node("alpha").programs_held.kill("web")
+        cluster.node("alpha").guard.kill("web")
         assert cluster.running("web") == []
         assert cluster.runs("web", "alpha", within=0.5)
 
@@ -75,7 +75,7 @@ def starts(cluster, since):
 
 def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
     for node in cluster.nodes.values():
-        node.programs_held.inject("fail", "web", 10_000)
+        node.guard.inject("fail", "web", 10_000)
     begin = cluster.now
     cluster.pass_time(1000)
     assert len([at for at in starts(cluster, begin) if at < begin + 2]) < 8
@@ -84,7 +84,7 @@ def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
     assert first == "web is not active on any node."
     assert places[0].startswith("alpha (first choice): it has failed: program ended with status 1; tried")
     assert all(re.search("tried again after 600 s, [0-9]+ (s|min) ago$", place) for place in places)
-    cluster.node("beta").programs_held.inject("fail", "web", 0)
+    cluster.node("beta").guard.inject("fail", "web", 0)
     assert cluster.order(Operation.REPAIRED, "web/beta") == "OK"
     assert cluster.runs("web", "beta")
 
@@ -93,7 +93,7 @@ def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
 def test_service_recovers_from_a_temporary_failure_on_all_nodes(cluster, seconds):
     """An example is a file system that is mounted late."""
     for node in cluster.nodes.values():
-        node.programs_held.inject("fail", "web", seconds)
+        node.guard.inject("fail", "web", seconds)
     cluster.pass_time(seconds)
     assert cluster.wait(lambda: cluster.running("web"), seconds)
     cluster.pass_time(60)
@@ -135,7 +135,7 @@ def test_restart_command_does_not_count_towards_escalation(cluster):
 def test_recovery_is_postponed_until_maintenance_ends(cluster):
     assert cluster.runs("web", "alpha")
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
-    cluster.node("alpha").programs_held.kill("web")
+    cluster.node("alpha").guard.kill("web")
     cluster.pass_time(10)
     assert cluster.running("web") == []
     assert cluster.order(Operation.MAINTENANCE_OFF, "cluster") == "OK"
@@ -145,7 +145,7 @@ def test_recovery_is_postponed_until_maintenance_ends(cluster):
 def test_move_that_would_wait_for_quorum_is_refused(cluster):
     assert cluster.runs("web", "alpha")
     cluster.pass_time(1)
-    cluster.node("alpha").programs_held.inject("stuck", "web", 100.0)
+    cluster.node("alpha").guard.inject("stuck", "web", 100.0)
     assert cluster.order(Operation.SI_SWAP, "web") == "OK"
     cluster.pass_time(1)
     cluster.partition([3], [1, 2])
@@ -157,7 +157,7 @@ def test_move_that_would_wait_for_quorum_is_refused(cluster):
 def test_move_that_would_wait_for_the_end_of_maintenance_is_refused(cluster):
     assert cluster.runs("web", "alpha")
     cluster.pass_time(1)
-    cluster.node("alpha").programs_held.inject("stuck", "web", 100.0)
+    cluster.node("alpha").guard.inject("stuck", "web", 100.0)
     assert cluster.order(Operation.SI_SWAP, "web") == "OK"
     cluster.pass_time(1)
     assert cluster.order(Operation.SI_SWAP, "web") == "a start or stop is in progress"
@@ -190,7 +190,7 @@ def test_status_history_and_what_if_describe_the_service(cluster):
         (row.of.split(",")[0], HaState(row.role)) for row in cluster.rows() if row.entity is Entity.ASSIGNMENT
     }
     assert places == {("safSu=alpha", HaState.ACTIVE), ("safSu=beta", HaState.STANDBY)}
-    cluster.node("alpha").programs_held.kill("web")
+    cluster.node("alpha").guard.kill("web")
     cluster.pass_time(1)
     texts = [f"{row.label} on {row.of}: {row.note}" for row in cluster.rows(AmfRequest.HISTORY, "web/alpha")]
     assert texts == [
@@ -330,7 +330,7 @@ def test_systemd_unit_is_left_running_when_systemd_does_not_answer():
     cluster = Failover("service web {\n unit = nginx.service\n}\n").start()
     cluster.pass_time(15)
     begin = cluster.now
-    cluster.node("alpha").programs_held.inject("ill", "web", 10)
+    cluster.node("alpha").guard.inject("ill", "web", 10)
     cluster.pass_time(30)
     records = [one for one in cluster.history.records if getattr(one, "event", "") in ("runs", "ended")]
     assert records
@@ -339,7 +339,7 @@ def test_systemd_unit_is_left_running_when_systemd_does_not_answer():
 
 def test_history_shows_why_the_guard_stopped_a_service(cluster):
     assert cluster.runs("web", "alpha")
-    cluster.node("alpha").programs_held.kill_guard()
+    cluster.node("alpha").guard.kill_guard()
     assert cluster.runs("web", "beta", within=2.0)
     (text,) = [row.note for row in cluster.rows(AmfRequest.HISTORY) if row.note.startswith("no longer")]
     assert text == "no longer active: its programs were ended: its guard was killed"

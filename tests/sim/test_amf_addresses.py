@@ -20,7 +20,7 @@ def started():
 
 def test_address_is_announced_within_a_second_of_a_merge(monkeypatch):
     cluster = started()
-    guard, announced = cluster.node("alpha").programs_held, []
+    guard, announced = cluster.node("alpha").guard, []
     monkeypatch.setattr(guard, "announce", lambda: announced.append(cluster.now))
     cluster.partition((1, 2), (3,))
     cluster.pass_time(20)
@@ -34,9 +34,9 @@ def test_address_is_announced_within_a_second_of_a_merge(monkeypatch):
 def test_address_conflict_restarts_the_service():
     cluster = started()
     alpha = cluster.node("alpha")
-    (name,) = (name for name in alpha.programs_held._held if "address" in name)
+    (name,) = (name for name in alpha.guard._held if "address" in name)
     runner = next(iter(cluster.engine().local.runners.values()))
     number = runner.unit.env.exit_requests[name]
-    alpha.programs_held._died(name, number, UNKNOWN_STATUS)
+    alpha.guard._died(name, number, UNKNOWN_STATUS)
     assert cluster.runs("web", "alpha")
     assert cluster.wait(lambda: cluster.running("web", "address") == ["alpha"], 5)

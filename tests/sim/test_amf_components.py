@@ -51,35 +51,35 @@ def test_openais_walkthrough_gives_the_documented_callbacks(places):
     nodes = places.split()
     xa, xb = (cluster.component(names[i], nodes[i], callbacks=A) for i in range(2))
     cluster.pass_time(0.5)
-    assert xa.heard() == xb.heard() == ["IN_SERVICE", "ACTIVE"]
+    assert xa.take_callbacks() == xb.take_callbacks() == ["IN_SERVICE", "ACTIVE"]
     ya = cluster.component(names[2], nodes[2], callbacks=A)
     cluster.pass_time(1)
-    assert (ya.error, ya.heard()) == (CsError.OK, [])
+    assert (ya.error, ya.take_callbacks()) == (CsError.OK, [])
     yb = cluster.component(names[3], nodes[3], callbacks=A)
     cluster.pass_time(0.5)
-    assert ya.heard() == yb.heard() == ["IN_SERVICE", "STANDBY"]
+    assert ya.take_callbacks() == yb.take_callbacks() == ["IN_SERVICE", "STANDBY"]
     assert yb.unregister() is CsError.OK
     cluster.pass_time(0.5)
-    assert ya.heard() == ["QUIESCED", "OUT_OF_SERVICE"]
+    assert ya.take_callbacks() == ["QUIESCED", "OUT_OF_SERVICE"]
     assert yb.register(A) is CsError.OK
     cluster.pass_time(0.5)
-    assert (ya.heard(), yb.heard()) == (["IN_SERVICE", "STANDBY"],) * 2
+    assert (ya.take_callbacks(), yb.take_callbacks()) == (["IN_SERVICE", "STANDBY"],) * 2
     assert yb.report_error() is CsError.OK
     cluster.pass_time(0.5)
-    assert ya.heard() == yb.heard() == ["QUIESCED", "OUT_OF_SERVICE"]
+    assert ya.take_callbacks() == yb.take_callbacks() == ["QUIESCED", "OUT_OF_SERVICE"]
     assert yb.clear_error() is CsError.OK
     cluster.pass_time(0.5)
-    assert ya.heard() == yb.heard() == ["IN_SERVICE", "STANDBY"]
-    assert xa.heard() == xb.heard() == []
+    assert ya.take_callbacks() == yb.take_callbacks() == ["IN_SERVICE", "STANDBY"]
+    assert xa.take_callbacks() == xb.take_callbacks() == []
     assert xa.checked > 10
     xa.hangs = True
     cluster.pass_time(0.5)
-    assert xb.heard() == ["QUIESCED", "OUT_OF_SERVICE"]
-    assert ya.heard() == yb.heard() == ["ACTIVE"]
+    assert xb.take_callbacks() == ["QUIESCED", "OUT_OF_SERVICE"]
+    assert ya.take_callbacks() == yb.take_callbacks() == ["ACTIVE"]
     xa.exit()
     again = cluster.component(names[0], nodes[0], callbacks=A)
     cluster.pass_time(0.5)
-    assert again.heard() == xb.heard() == ["IN_SERVICE", "STANDBY"]
+    assert again.take_callbacks() == xb.take_callbacks() == ["IN_SERVICE", "STANDBY"]
 
 
 RAID = """
@@ -158,7 +158,7 @@ def test_components_started_by_amf_register_get_roles_and_fail_over():
     assert x.error is y.error is CsError.OK
     assert cluster.component(X, "alpha").error is CsError.EXIST
     cluster.pass_time(1)
-    assert (x.heard(), y.heard()) == (["ACTIVE"], ["STANDBY"])
+    assert (x.take_callbacks(), y.take_callbacks()) == (["ACTIVE"], ["STANDBY"])
     assert y.last.active.value.rstrip(b"\0").decode() == X
     error, found = y.track(CSI, TrackFlag.CURRENT | TrackFlag.CHANGES)
     assert (error, found) == (CsError.OK, [(X, "ACTIVE", "NO_CHANGE"), (Y, "STANDBY", "NO_CHANGE")])
@@ -170,10 +170,10 @@ def test_components_started_by_amf_register_get_roles_and_fail_over():
     cluster.pass_time(0.2)
     again = cluster.component(X, "alpha")
     cluster.pass_time(0.5)
-    assert again.heard() == ["ACTIVE"], "a component that dies is started again, with its work"
+    assert again.take_callbacks() == ["ACTIVE"], "a component that dies is started again, with its work"
     cluster.node("alpha").end("crash")
     cluster.pass_time(10)
-    assert "ACTIVE" in y.heard()
+    assert "ACTIVE" in y.take_callbacks()
 
 
 def test_hung_component_is_killed_without_a_terminate_callback():
@@ -183,7 +183,7 @@ def test_hung_component_is_killed_without_a_terminate_callback():
     x, _ = cluster.component(X, "alpha"), cluster.component(Y, "beta")
     assert x.healthcheck("key1", Invoked.BY_AMF) is CsError.OK
     cluster.pass_time(1)
-    assert x.heard() == ["ACTIVE"]
+    assert x.take_callbacks() == ["ACTIVE"]
     x.hangs, begin = True, len(cluster.history.records)
     cluster.pass_time(1)
     assert "ended" in [getattr(record, "event", "") for record in cluster.history.records[begin:]]
@@ -197,7 +197,7 @@ def pair():
     cluster.pass_time(1)
     x, y = cluster.component(X, "alpha"), cluster.component(Y, "beta")
     cluster.pass_time(1)
-    assert (x.heard(), y.heard()) == (["ACTIVE"], ["STANDBY"])
+    assert (x.take_callbacks(), y.take_callbacks()) == (["ACTIVE"], ["STANDBY"])
     return cluster, x, y
 
 
@@ -205,7 +205,7 @@ def test_shutdown_command_waits_for_quiescing_to_complete(pair):
     cluster, x, y = pair
     assert cluster.order(Operation.SHUTDOWN, "alpha") == "OK"
     cluster.pass_time(5)
-    assert (x.heard(), y.heard()) == (["QUIESCING"], [])
+    assert (x.take_callbacks(), y.take_callbacks()) == (["QUIESCING"], [])
     assert x.state() is HaState.QUIESCING
     x.hangs = True
     assert x.finish() is CsError.OK
@@ -215,18 +215,18 @@ def test_shutdown_command_waits_for_quiescing_to_complete(pair):
     x.hangs = False
     x.finish_answer()
     cluster.pass_time(0.5)
-    assert (x.heard(), y.heard()) == (["CSI_REMOVE"], ["ACTIVE"])
+    assert (x.take_callbacks(), y.take_callbacks()) == (["CSI_REMOVE"], ["ACTIVE"])
     assert cluster.order(Operation.SHUTDOWN, "alpha") == "it is locked"
     assert cluster.order(Operation.LOCK_INSTANTIATION, "alpha") == "OK"
     cluster.pass_time(0.5)
-    assert x.heard() == ["TERMINATE"]
+    assert x.take_callbacks() == ["TERMINATE"]
 
 
 def test_swap_quiesces_the_active_component_before_activating_the_standby(pair):
     cluster, x, y = pair
     assert cluster.order(Operation.SI_SWAP, "raid") == "OK"
     cluster.pass_time(0.5)
-    assert (x.heard(), y.heard()) == (["QUIESCED", "STANDBY"], ["ACTIVE"])
+    assert (x.take_callbacks(), y.take_callbacks()) == (["QUIESCED", "STANDBY"], ["ACTIVE"])
     assert Transition(y.last.transition) is Transition.QUIESCED
 
 
@@ -237,7 +237,7 @@ def test_component_that_misses_a_healthcheck_is_restarted(pair):
     cluster.pass_time(0.4)
     notes = [row.note for row in cluster.rows(AmfRequest.HISTORY, X.partition(",")[2])]
     assert notes[0].startswith("a has not answered healthcheck key1 in 0.1 s; it is started again")
-    assert y.heard() == []
+    assert y.take_callbacks() == []
 
 
 def test_passive_monitoring_reports_a_process_exit(pair):
@@ -245,7 +245,7 @@ def test_passive_monitoring_reports_a_process_exit(pair):
     assert x.watch(0) is CsError.INVALID_PARAM
     assert x.watch(4711) is CsError.OK
     number = max(cluster.engine("alpha")._requests._monitored)
-    cluster.node("alpha").program_event(Ended(number, -11, ""), x.life)
+    cluster.node("alpha").program_event(Ended(number, -11, ""), x.incarnation)
     cluster.pass_time(0.1)
     (first, *_) = cluster.rows(AmfRequest.HISTORY, X.partition(",")[2])
     assert "4711 was killed by signal 11" in first.note
@@ -255,9 +255,9 @@ def test_startup_waits_for_external_components_only_until_its_timeout():
     cluster = Failover(RAID.replace("            saAmfCompInstantiateCmd = /opt/testamf1\n", "")).start()
     x = cluster.component(X, "alpha")
     cluster.pass_time(1)
-    assert x.heard() == []
+    assert x.take_callbacks() == []
     cluster.pass_time(5)
-    assert x.heard() == ["ACTIVE"]
+    assert x.take_callbacks() == ["ACTIVE"]
     assert cluster.component(Y, "alpha").error is CsError.BAD_OPERATION, "it belongs to beta"
 
 
@@ -266,11 +266,11 @@ def test_protection_group_tracking_reports_changes(pair):
     assert y.track(CSI, TrackFlag.CURRENT | TrackFlag.CHANGES_ONLY, room=1) == (CsError.NO_SPACE, [])
     assert cluster.order(Operation.SI_SWAP, "raid") == "OK"
     cluster.pass_time(0.5)
-    assert y.heard() == ["ACTIVE"], "a call that fails changes nothing"
+    assert y.take_callbacks() == ["ACTIVE"], "a call that fails changes nothing"
     assert y.track(CSI, TrackFlag.CHANGES_ONLY) == (CsError.OK, [])
     assert cluster.order(Operation.LOCK, "alpha") == "OK"
     cluster.pass_time(0.5)
-    assert y.heard()[0] == [(X, "STANDBY", "REMOVED")]
+    assert y.take_callbacks()[0] == [(X, "STANDBY", "REMOVED")]
 
 
 @pytest.mark.parametrize("removed", ["itself", "another"])
@@ -280,12 +280,12 @@ def test_components_keep_working_when_a_reload_renumbers_instances(removed):
     cluster = Failover(both, keys={"quorum.expected_votes": u32(3)}).start()
     cluster.pass_time(1)
     x, y = cluster.component(X, "alpha"), cluster.component(Y, "beta")
-    assert cluster.wait(lambda: "ACTIVE" in x.told and "STANDBY" in y.told, 60.0)
+    assert cluster.wait(lambda: "ACTIVE" in x.callbacks and "STANDBY" in y.callbacks, 60.0)
     cluster.reload(first if removed == "itself" else RAID)
     if removed == "another":
         cluster.pass_time(1)
         assert cluster.order(Operation.LOCK, "alpha") == "OK"
-        assert cluster.wait(lambda: "ACTIVE" in y.told, 5.0)
+        assert cluster.wait(lambda: "ACTIVE" in y.callbacks, 5.0)
     else:
         assert cluster.wait(lambda: not cluster.running("testamf", "a"), 30.0)
 
@@ -297,15 +297,15 @@ def test_handover_completes_when_the_active_component_hangs_or_dies(pair, how, o
     x.hangs = True
     ordered = cluster.now
     assert cluster.order(*order) == "OK"
-    assert cluster.wait(lambda: "QUIESCED" in x.told, 1.0)
+    assert cluster.wait(lambda: "QUIESCED" in x.callbacks, 1.0)
     if how == "dies":
-        cluster.node("alpha").programs_held.kill("testamf")
-    assert cluster.wait(lambda: "ACTIVE" in y.told, 11.0)
+        cluster.node("alpha").guard.kill("testamf")
+    assert cluster.wait(lambda: "ACTIVE" in y.callbacks, 11.0)
     assert cluster.now - ordered < (0.5 if how == "dies" else 10.5)
     again = cluster.component(X, "alpha")
     cluster.pass_time(1)
     assert again.error is CsError.OK
-    assert again.heard() in ([], ["STANDBY"]), "it was never active"
+    assert again.take_callbacks() in ([], ["STANDBY"]), "it was never active"
 
 
 def test_failed_standby_is_assigned_again(pair):
@@ -314,9 +314,9 @@ def test_failed_standby_is_assigned_again(pair):
     cluster.pass_time(1)
     y = cluster.component(Y, "beta")
     cluster.pass_time(1)
-    assert y.heard() == ["STANDBY"]
+    assert y.take_callbacks() == ["STANDBY"]
     cluster.node("alpha").end("crash")
-    assert cluster.wait(lambda: "ACTIVE" in y.told, 10.0)
+    assert cluster.wait(lambda: "ACTIVE" in y.callbacks, 10.0)
 
 
 def test_failover_waits_for_an_external_component_to_quiesce():
@@ -324,16 +324,16 @@ def test_failover_waits_for_an_external_component_to_quiesce():
     cluster = Failover(RAID.replace("            saAmfCompInstantiateCmd = /opt/testamf1\n", "")).start()
     x, y = cluster.component(X, "alpha"), cluster.component(Y, "beta")
     cluster.pass_time(6)
-    assert (x.heard(), y.heard()) == (["ACTIVE"], ["STANDBY"])
+    assert (x.take_callbacks(), y.take_callbacks()) == (["ACTIVE"], ["STANDBY"])
     x.hangs = True
-    cluster.node("alpha").program_event(Clean("its guard was killed"), x.life)
+    cluster.node("alpha").program_event(Clean("its guard was killed"), x.incarnation)
     cluster.pass_time(2)
-    assert (x.heard(), y.heard()) == (["QUIESCED"], [])
+    assert (x.take_callbacks(), y.take_callbacks()) == (["QUIESCED"], [])
     x.hangs = False
     x.finish_answer()
     cluster.node("alpha").carry_out()
     cluster.pass_time(0.5)
-    assert y.heard() == ["ACTIVE"]
+    assert y.take_callbacks() == ["ACTIVE"]
 
 
 N_WAY = """
@@ -360,10 +360,10 @@ def test_n_way_units_are_active_for_one_instance_and_standby_for_the_other():
     y = cluster.component("safComp=a,safSu=two,safSg=db,safApp=shop", "beta")
     assert x.error is y.error is CsError.OK
     cluster.pass_time(12)
-    assert (x.heard(), y.heard()) == (["ACTIVE", "STANDBY"], ["ACTIVE", "STANDBY"])
+    assert (x.take_callbacks(), y.take_callbacks()) == (["ACTIVE", "STANDBY"], ["ACTIVE", "STANDBY"])
     cluster.node("alpha").end("leave")
     cluster.pass_time(5)
-    assert y.heard() == ["ACTIVE"]
+    assert y.take_callbacks() == ["ACTIVE"]
 
 
 def test_proxy_registers_another_component():
@@ -374,7 +374,7 @@ def test_proxy_registers_another_component():
     assert client.register(A, proxy="comp_a_in_su_z") is CsError.BAD_OPERATION
     assert client.register(A, proxy="comp_a_in_su_x") is CsError.OK
     cluster.pass_time(0.5)
-    assert client.heard() == ["IN_SERVICE", "IN_SERVICE", "ACTIVE", "ACTIVE"]
+    assert client.take_callbacks() == ["IN_SERVICE", "IN_SERVICE", "ACTIVE", "ACTIVE"]
     client.name = "comp_a_in_su_x"
     assert client.unregister() is CsError.BAD_OPERATION, "it is still the proxy of another component"
     client.exit()
@@ -405,7 +405,7 @@ def test_proxy_started_by_amf_can_register_a_proxied_component():
     client.name = f"safComp=b{rest}"
     assert client.register(proxy=f"safComp=a{rest}") is CsError.OK
     cluster.pass_time(10)
-    assert client.heard() == ["ACTIVE", "ACTIVE"]
+    assert client.take_callbacks() == ["ACTIVE", "ACTIVE"]
 
 
 def test_component_made_standby_during_a_partition_is_quiesced_first(monkeypatch):

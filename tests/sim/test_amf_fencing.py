@@ -44,7 +44,7 @@ def test_two_node_cluster_fails_over_after_fencing(keys):
     cluster = two(keys)
     cluster.node("alpha").end("lost")
     assert cluster.runs("web", "beta", within=10.0)
-    assert cluster.outlets.switched == [("alpha", "off")]
+    assert cluster.fence_devices.switched == [("alpha", "off")]
 
 
 def test_fence_race_is_won_by_the_node_running_services():
@@ -53,13 +53,13 @@ def test_fence_race_is_won_by_the_node_running_services():
     cluster.pass_time(1)
     cluster.partition([1], [2])
     cluster.pass_time(20)
-    assert cluster.outlets.switched == [("alpha", "off")]
+    assert cluster.fence_devices.switched == [("alpha", "off")]
     assert cluster.running("web") == ["beta"]
 
 
 def test_failover_waits_for_fencing_to_succeed():
     cluster = three(FENCE)
-    cluster.outlets.delay = 9.0
+    cluster.fence_devices.delay = 9.0
     cluster.partition([1], [2, 3])
     cluster.pass_time(8)
     assert "beta" not in cluster.running("web")
@@ -68,43 +68,43 @@ def test_failover_waits_for_fencing_to_succeed():
 
 def test_failed_fencing_is_retried():
     cluster = three(FENCE)
-    cluster.outlets.fails = True
+    cluster.fence_devices.fails = True
     cluster.node("alpha").end("lost")
     cluster.pass_time(30)
     assert cluster.running("web") == []
     assert "Waiting for fencing of alpha, which has failed so far" in cluster.why("web", at="beta")[-1]
-    cluster.outlets.fails = False
+    cluster.fence_devices.fails = False
     assert cluster.runs("web", "beta", within=60.0)
 
 
 def test_gone_command_replaces_failed_fencing():
     cluster = two(FENCE)
-    cluster.outlets.fails = True
+    cluster.fence_devices.fails = True
     cluster.node("alpha").end("lost")
     cluster.pass_time(30)
     assert cluster.running("web") == []
     assert cluster.order(Operation.GONE, "beta", at="beta") == "the node is still a member of the cluster"
     assert cluster.order(Operation.GONE, "alpha", at="beta") == "OK"
     assert cluster.runs("web", "beta", within=1.0)
-    cluster.outlets.fails = False
+    cluster.fence_devices.fails = False
     cluster.pass_time(70)
-    assert cluster.outlets.switched == []
+    assert cluster.fence_devices.switched == []
 
 
 def test_expired_lease_suffices_if_fencing_is_not_required():
     cluster = three(FENCE, **{"amf.fence_required": text("no")})
-    cluster.outlets.fails = True
+    cluster.fence_devices.fails = True
     cluster.node("alpha").end("lost")
     assert cluster.runs("web", "beta", within=7.0)
 
 
 def test_fencing_fails_if_the_device_still_reports_on():
     cluster = three(AGENT)
-    cluster.outlets.lies = True
+    cluster.fence_devices.lies = True
     cluster.partition([1], [2, 3])
     cluster.pass_time(10)
     assert cluster.running("web") == [], "the lease has expired, but the node has not been fenced"
-    cluster.outlets.lies = False
+    cluster.fence_devices.lies = False
     assert cluster.runs("web", "beta", within=20.0)
 
 
@@ -116,7 +116,7 @@ def test_reboot_action_powers_the_node_off_and_then_on():
     cluster.settle(cluster.nodes)
     cluster.pass_time(5)
     assert cluster.running("web") == ["beta"]
-    assert cluster.outlets.switched == [("alpha", "off"), ("alpha", "on")]
+    assert cluster.fence_devices.switched == [("alpha", "off"), ("alpha", "on")]
 
 
 def test_partition_during_maintenance_stops_and_fences_nothing():
@@ -131,7 +131,7 @@ def test_partition_during_maintenance_stops_and_fences_nothing():
     assert cluster.order(Operation.MAINTENANCE_OFF, "cluster") == "OK"
     cluster.pass_time(10)
     assert cluster.running("web") == ["alpha"]
-    assert cluster.outlets.switched == []
+    assert cluster.fence_devices.switched == []
     ended = [one for one in cluster.history.records if getattr(one, "event", "") == "ended"]
     assert not ended
 
@@ -182,7 +182,7 @@ def test_one_of_two_nodes_keeps_its_services_when_its_peer_is_lost():
     cluster.pass_time(30)
     assert cluster.running("web") == ["alpha"]
     assert not events(cluster, begin)
-    cluster.node("alpha").programs_held.kill("web")
+    cluster.node("alpha").guard.kill("web")
     assert cluster.runs("web", "alpha", within=0.5)
     cluster.node("beta").start()
     cluster.settle(cluster.nodes)
@@ -257,6 +257,6 @@ def test_move_from_a_lost_node_is_refused_with_advice():
 def test_node_whose_guard_was_killed_ignores_its_old_assignments():
     cluster = three({})
     since = cluster.now
-    cluster.node("alpha").programs_held.kill_guard()
+    cluster.node("alpha").guard.kill_guard()
     cluster.pass_time(5)
     assert [one.event for one in events(cluster, since)] == ["ended", "runs"]

@@ -25,7 +25,7 @@ def maintained():
 def request_maintenance_off(cluster, at):
     layout, names = amf.AMF_ENTITY_REQUEST, (pack_name(b"cluster"), pack_name(b""))
     request = amf.AmfEntityRequest(amf.AmfRequest.ADMIN, layout.size, Operation.MAINTENANCE_OFF, *names)
-    cluster.let_in(cluster.node(at), 4001, amf.SERVICE_NAME, Client).want(Pending("", layout.pack(request)))
+    cluster.admit(cluster.node(at), 4001, amf.SERVICE_NAME, Client).want(Pending("", layout.pack(request)))
     cluster.node(at).carry_out()
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from aisexec.icmap import u32
-from aisexec.sim.cluster.history import Called, Heard
+from aisexec.sim.cluster.history import Called, Notified
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import Operation
 from aisexec_ipc.layouts.sa import pack_name
@@ -27,24 +27,24 @@ def events(cluster, begin=0):
     """Return the starts, stops, promotions and demotions since history record number `begin`."""
     found = []
     for one in cluster.history.records[begin:]:
-        if isinstance(one, Heard) and one.event in ("runs", "ended", "promoted", "demoted"):
+        if isinstance(one, Notified) and one.event in ("runs", "ended", "promoted", "demoted"):
             name = one.content[0].partition(",")[0].removeprefix("safComp=")
-            found.append(f"{NAMES[one.life[0] - 1]} {name} {one.event}")
+            found.append(f"{NAMES[one.incarnation[0] - 1]} {name} {one.event}")
     return found
 
 
 def promoted(cluster):
     found = {}
     for one in cluster.history.records:
-        if isinstance(one, Heard) and one.event in ("promoted", "demoted"):
-            found[NAMES[one.life[0] - 1]] = one.event == "promoted"
+        if isinstance(one, Notified) and one.event in ("promoted", "demoted"):
+            found[NAMES[one.incarnation[0] - 1]] = one.event == "promoted"
     return [name for name, now in found.items() if now]
 
 
 def scores(cluster):
     """Return the latest promotion score of each node."""
     return {
-        NAMES[one.life[0] - 1]: one.about[0]
+        NAMES[one.incarnation[0] - 1]: one.about[0]
         for one in cluster.history.records
         if isinstance(one, Called) and one.request == "amf.score"
     }
@@ -102,7 +102,7 @@ def test_move_demotes_the_primary_before_removing_its_address(cluster):
 def test_failed_primary_is_replaced_and_restarted_as_a_replica(cluster):
     first = promoted(cluster)[0]
     cluster.pass_time(0.5)
-    cluster.node(first).programs_held.kill("db", "pgsql")
+    cluster.node(first).guard.kill("db", "pgsql")
     assert cluster.wait(lambda: cluster.running("db", "address") not in ([], [first]), 20)
     assert cluster.wait(lambda: len(cluster.running("db", "pgsql")) == 3, 20)
     assert len(promoted(cluster)) == 1
@@ -113,7 +113,7 @@ def test_failed_replica_is_restarted_without_a_failover(cluster):
     other = next(name for name in NAMES[:3] if name != first)
     cluster.pass_time(0.5)
     begin = len(cluster.history.records)
-    cluster.node(other).programs_held.kill("db", "pgsql")
+    cluster.node(other).guard.kill("db", "pgsql")
     assert cluster.wait(lambda: len(cluster.running("db", "pgsql")) == 3, 20)
     assert events(cluster, begin) == [f"{other} pgsql ended", f"{other} pgsql runs"]
 
@@ -124,7 +124,7 @@ def test_primary_stays_promoted_across_a_daemon_restart(cluster, everywhere):
     cluster.pass_time(1)
     begin = len(cluster.history.records)
     for name in NAMES[:3] if everywhere else [first]:
-        cluster.node(name).programs_held.restart("kill")
+        cluster.node(name).guard.restart("kill")
     cluster.pass_time(20)
     cluster.settle(cluster.nodes)
     assert events(cluster, begin) == []
@@ -150,8 +150,8 @@ def test_primary_is_not_promoted_again_if_its_probe_fails_after_a_daemon_restart
     cluster.pass_time(1)
     begin = len(cluster.history.records)
     node = cluster.node(first)
-    node.programs_held.restart("kill")
-    node.programs_held.inject("bad monitor", "db", 0.5)
+    node.guard.restart("kill")
+    node.guard.inject("bad monitor", "db", 0.5)
     cluster.pass_time(3)
     assert events(cluster, begin) == []
 
@@ -187,7 +187,7 @@ def test_primary_that_no_table_remembers_stays_the_only_primary(cluster, first):
     cluster.node(primary).end("crash")
     for name in (ill, third):
         cluster.node(name).power_off()
-    cluster.node(ill).programs_held.inject("ill", "db", 4.0)
+    cluster.node(ill).guard.inject("ill", "db", 4.0)
     for name in (ill, third, primary) if first == "ill" else (primary, third, ill):
         cluster.node(name).start()
         cluster.pass_time(1)
@@ -204,16 +204,16 @@ def test_score_set_while_the_primary_is_being_fenced_takes_effect(score, expecte
     assert cluster.wait(lambda: promoted(cluster), 20)
     (primary,) = promoted(cluster)
     other = "beta" if primary == "alpha" else "alpha"
-    cluster.outlets.delay = 9.0
+    cluster.fence_devices.delay = 9.0
     cluster.pass_time(1)
     cluster.node(primary).end("lost")
     cluster.pass_time(4)
     name, value, layout = b"master-db.pgsql", score.encode(), amf.AMF_ATTRIBUTE_REQUEST
     size = layout.size + len(name) + len(value)
-    head = amf.AmfRequest.ATTRIBUTE, size, amf.Keep.WRITE, amf.Scope.NODE, len(name), len(value)
+    head = amf.AmfRequest.ATTRIBUTE, size, amf.AttributeOperation.WRITE, amf.Scope.NODE, len(name), len(value)
     cluster.ask(layout.pack(layout.cls(*head, pack_name(b""))) + name + value, other)
     cluster.pass_time(30)
-    assert cluster.outlets.switched == [(primary, "off")]
+    assert cluster.fence_devices.switched == [(primary, "off")]
     assert promoted(cluster) == [other] * expected
 
 
@@ -224,9 +224,9 @@ def test_restarted_replica_is_not_promoted_while_its_only_peer_is_unreachable():
     other = "beta" if primary == "alpha" else "alpha"
     cluster.pass_time(1)
     cluster.partition([1], [2])
-    cluster.node(other).programs_held.restart("kill")
+    cluster.node(other).guard.restart("kill")
     cluster.pass_time(15)
-    cluster.node(other).programs_held.kill("db")
+    cluster.node(other).guard.kill("db")
     cluster.pass_time(15)
     assert promoted(cluster) == [primary]
     cluster.node(primary).power_off()

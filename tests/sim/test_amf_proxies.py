@@ -45,7 +45,7 @@ def name(application, node):
 def behind_a_proxy(cluster, node, *, hangs=False):
     """Register a proxy, and return its second handle, through which it registers the database."""
     proxy = cluster.component(name("proxy", node), node)
-    handle = cluster.let_in(cluster.node(node), proxy.pid, SERVICE_NAME, Component)
+    handle = cluster.admit(cluster.node(node), proxy.pid, SERVICE_NAME, Component)
     handle.name, handle.hangs, handle.proxy = name("db", node), hangs, proxy
     assert handle.register(ASKED, proxy=proxy.name) is CsError.OK
     return handle
@@ -62,8 +62,8 @@ def pair():
     cluster = started()
     alpha, beta = behind_a_proxy(cluster, "alpha"), behind_a_proxy(cluster, "beta")
     cluster.pass_time(12)
-    assert alpha.heard() == ["PROXIED_INSTANTIATE", "ACTIVE"]
-    assert beta.heard() == ["PROXIED_INSTANTIATE", "STANDBY"]
+    assert alpha.take_callbacks() == ["PROXIED_INSTANTIATE", "ACTIVE"]
+    assert beta.take_callbacks() == ["PROXIED_INSTANTIATE", "STANDBY"]
     return cluster, alpha, beta
 
 
@@ -72,7 +72,10 @@ def test_failed_proxied_component_is_cleaned_up_and_restarted(pair):
     assert alpha.healthcheck("alive", Invoked.BY_AMF) is CsError.OK
     assert alpha.report_error() is CsError.OK
     cluster.pass_time(2)
-    assert (alpha.heard(), beta.heard()) == (["PROXIED_CLEANUP", "PROXIED_INSTANTIATE", "ACTIVE"], [])
+    assert (alpha.take_callbacks(), beta.take_callbacks()) == (
+        ["PROXIED_CLEANUP", "PROXIED_INSTANTIATE", "ACTIVE"],
+        [],
+    )
     assert alpha.healthcheck("alive", Invoked.BY_AMF) is CsError.OK, "the old healthcheck has been stopped"
 
 
@@ -81,11 +84,11 @@ def test_failover_waits_for_the_cleanup(pair):
     alpha.hangs = True
     assert alpha.report_error(recovery=3) is CsError.OK
     cluster.pass_time(20)
-    assert (alpha.heard(), beta.heard()) == (["PROXIED_CLEANUP"], [])
+    assert (alpha.take_callbacks(), beta.take_callbacks()) == (["PROXIED_CLEANUP"], [])
     alpha.hangs = False
     alpha.finish_answer()
     cluster.pass_time(1)
-    assert beta.heard() == ["ACTIVE"]
+    assert beta.take_callbacks() == ["ACTIVE"]
 
 
 def test_instantiation_lock_stops_a_proxied_component_and_unlock_starts_it(pair):
@@ -93,44 +96,47 @@ def test_instantiation_lock_stops_a_proxied_component_and_unlock_starts_it(pair)
     for operation in (Operation.LOCK, Operation.LOCK_INSTANTIATION):
         assert cluster.order(operation, "db/alpha") == "OK"
         cluster.pass_time(1)
-    assert (alpha.heard(), beta.heard()) == (["QUIESCED", "CSI_REMOVE", "TERMINATE"], ["ACTIVE"])
+    assert (alpha.take_callbacks(), beta.take_callbacks()) == (
+        ["QUIESCED", "CSI_REMOVE", "TERMINATE"],
+        ["ACTIVE"],
+    )
     assert cluster.order(Operation.UNLOCK_INSTANTIATION, "db/alpha") == "OK"
     cluster.pass_time(1)
-    assert alpha.heard() == ["PROXIED_INSTANTIATE"]
+    assert alpha.take_callbacks() == ["PROXIED_INSTANTIATE"]
 
 
 def test_proxied_component_is_terminated_before_its_node_leaves(pair):
     cluster, alpha, beta = pair
     cluster.node("alpha").leave()
     cluster.pass_time(1)
-    assert (alpha.heard(), beta.heard()) == (["TERMINATE"], ["ACTIVE"])
+    assert (alpha.take_callbacks(), beta.take_callbacks()) == (["TERMINATE"], ["ACTIVE"])
 
 
 def test_standby_takes_over_when_the_proxy_exits(pair):
     cluster, alpha, beta = pair
     alpha.exit()
     cluster.pass_time(1)
-    assert beta.heard() == ["ACTIVE"]
+    assert beta.take_callbacks() == ["ACTIVE"]
 
 
 def test_proxied_component_that_does_not_start_gets_no_assignment():
     cluster = started("saAmfCompInstantiateTimeout = 1s")
     alpha, beta = behind_a_proxy(cluster, "alpha", hangs=True), behind_a_proxy(cluster, "beta")
     cluster.pass_time(15)
-    assert alpha.heard() == ["PROXIED_INSTANTIATE", "PROXIED_CLEANUP"]
-    assert beta.heard() == ["PROXIED_INSTANTIATE", "ACTIVE"]
+    assert alpha.take_callbacks() == ["PROXIED_INSTANTIATE", "PROXIED_CLEANUP"]
+    assert beta.take_callbacks() == ["PROXIED_INSTANTIATE", "ACTIVE"]
 
 
 def test_non_preinstantiable_component_is_not_started_before_its_assignment():
     cluster = started("saAmfCompCapability = non_preinstantiable")
     alpha = behind_a_proxy(cluster, "alpha")
     cluster.pass_time(12)
-    assert alpha.heard() == ["ACTIVE"]
+    assert alpha.take_callbacks() == ["ACTIVE"]
     beta = behind_a_proxy(cluster, "beta")
     cluster.pass_time(1)
     assert cluster.order(Operation.LOCK, "db/alpha") == "OK"
     cluster.pass_time(1)
-    assert (alpha.heard(), beta.heard()) == (["CSI_REMOVE"], ["ACTIVE"])
+    assert (alpha.take_callbacks(), beta.take_callbacks()) == (["CSI_REMOVE"], ["ACTIVE"])
 
 
 def test_another_process_cannot_register_in_the_name_of_a_proxy():
@@ -151,10 +157,13 @@ def test_non_preinstantiable_component_is_stopped_before_failover():
     alpha.hangs = True
     assert alpha.report_error() is CsError.OK
     cluster.pass_time(15)
-    assert (alpha.heard(), beta.heard()) == (["ACTIVE", "CSI_REMOVE", "PROXIED_CLEANUP"], [])
+    assert (alpha.take_callbacks(), beta.take_callbacks()) == (
+        ["ACTIVE", "CSI_REMOVE", "PROXIED_CLEANUP"],
+        [],
+    )
     alpha.finish_answer()
     cluster.pass_time(1)
-    assert beta.heard() == ["ACTIVE"]
+    assert beta.take_callbacks() == ["ACTIVE"]
 
 
 def test_external_component_keeps_its_role_when_a_reload_changes_it():
@@ -163,7 +172,7 @@ def test_external_component_keeps_its_role_when_a_reload_changes_it():
     cluster.pass_time(12)
     cluster.reload(CONF.replace("MORE", CHANGED))
     cluster.pass_time(2)
-    assert alpha.heard() == ["ACTIVE"]
+    assert alpha.take_callbacks() == ["ACTIVE"]
     assert cluster.engine().table.actives(1)
 
 
@@ -174,7 +183,7 @@ def test_standby_takes_over_if_the_proxy_dies_during_a_reload(pair):
     cluster.pass_time(1)
     alpha.exit()
     cluster.pass_time(3)
-    assert beta.heard()[-1] == "ACTIVE"
+    assert beta.take_callbacks()[-1] == "ACTIVE"
 
 
 def test_unregistering_clears_a_pending_error(pair):
@@ -185,7 +194,7 @@ def test_unregistering_clears_a_pending_error(pair):
     assert alpha.register(ASKED, proxy=name("proxy", "alpha")) is CsError.OK
     assert cluster.order(Operation.MAINTENANCE_OFF, "alpha") == "OK"
     cluster.pass_time(3)
-    assert alpha.heard()[0] == "PROXIED_INSTANTIATE"
+    assert alpha.take_callbacks()[0] == "PROXIED_INSTANTIATE"
 
 
 def test_repeated_errors_do_not_interrupt_the_cleanup(pair):
@@ -196,7 +205,7 @@ def test_repeated_errors_do_not_interrupt_the_cleanup(pair):
         cluster.pass_time(0.2)
     alpha.finish_answer()
     cluster.pass_time(0.5)
-    assert beta.heard() == ["ACTIVE"]
+    assert beta.take_callbacks() == ["ACTIVE"]
 
 
 def test_shutdown_stops_proxied_components_before_their_proxy():
@@ -208,7 +217,7 @@ def test_shutdown_stops_proxied_components_before_their_proxy():
     alpha.hangs = True
     cluster.node("alpha").leave()
     cluster.pass_time(2)
-    assert (alpha.heard()[-1], "TERMINATE" in alpha.proxy.heard()) == ("TERMINATE", False)
+    assert (alpha.take_callbacks()[-1], "TERMINATE" in alpha.proxy.take_callbacks()) == ("TERMINATE", False)
     alpha.finish_answer()
     cluster.pass_time(1)
-    assert alpha.proxy.heard() == ["TERMINATE"]
+    assert alpha.proxy.take_callbacks() == ["TERMINATE"]

@@ -14,7 +14,7 @@ from aisexec.services.amf.cluster.supervisor import Supervisor
 from aisexec.services.amf.names import find_entity
 from aisexec.services.programs import Clean
 from aisexec.services.votequorum.options import QuorumOptions
-from aisexec.sim.cluster.history import Heard
+from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import HaState, Operation
 from tests.harness.failover import NAMES, Failover
 
@@ -37,7 +37,7 @@ def make(count=3, conf=WEB, **more):
 
 def restart(cluster, how, *names):
     for name in names:
-        cluster.node(name).programs_held.restart(how)
+        cluster.node(name).guard.restart(how)
 
 
 def assert_undisturbed(cluster, since, seconds=20.0):
@@ -56,7 +56,7 @@ def test_service_survives_a_restart_of_its_daemon(how, count):
     since = len(cluster.history.records)
     restart(cluster, how, "alpha")
     assert_undisturbed(cluster, since)
-    cluster.node("alpha").programs_held.kill("web")
+    cluster.node("alpha").guard.kill("web")
     assert cluster.runs("web", "alpha", within=0.5), "it is monitored again"
 
 
@@ -101,7 +101,7 @@ def test_node_is_not_fenced_during_an_announced_restart():
 def test_service_fails_over_if_the_daemon_does_not_return_within_the_lease():
     cluster = make(keys={"amf.fence": text("/sbin/fence --off")})
     node = cluster.node("alpha")
-    node.machine.returns = True
+    node.machine.is_restarting = True
     node.leave()
     cluster.pass_time(LEASE - 0.5)
     assert cluster.running("web") == ["alpha"]
@@ -144,7 +144,7 @@ def test_process_that_died_during_the_daemon_restart_is_restarted():
     cluster = make()
     restart(cluster, "kill", "alpha")
     cluster.pass_time(0.1)
-    cluster.node("alpha").programs_held.kill("web")
+    cluster.node("alpha").guard.kill("web")
     assert cluster.running("web") == []
     assert cluster.runs("web", "alpha", within=2.0)
 
@@ -260,7 +260,7 @@ def test_services_keep_running_when_a_reload_overtakes_the_hellos(monkeypatch):
     since, send_hello, late = len(cluster.history.records), Supervisor.send_hello, []
     monkeypatch.setattr(Supervisor, "send_hello", lambda one: late.append(one._status.nodeid))
     restart(cluster, "kill", "gamma")
-    assert cluster.wait(lambda: 1 in late and cluster.in_step(cluster.nodes), 5.0)
+    assert cluster.wait(lambda: 1 in late and cluster.is_synchronised(cluster.nodes), 5.0)
     monkeypatch.setattr(Supervisor, "send_hello", send_hello)
     cluster.reload(WEB + "service other {\n    run = /bin/other\n}\n")
     assert cluster.wait(lambda: cluster.running("other"), 10.0)
@@ -285,18 +285,20 @@ def test_sa_aware_components_in_maintenance_keep_their_roles_when_the_peer_has_f
     cluster.pass_time(20)
     assert cluster.order(Operation.MAINTENANCE_OFF, "cluster") == "OK"
     cluster.pass_time(5)
-    assert not [one for one in role_records(cluster, since) if one.life[0] == 2]
+    assert not [one for one in role_records(cluster, since) if one.incarnation[0] == 2]
     assert roles(cluster) == {"alpha": "standby", "beta": "active"}
 
 
 def role_records(cluster, since=0):
     """Return the records of role callbacks and of stopped components."""
-    records = (one for one in cluster.history.records[since:] if isinstance(one, Heard))
+    records = (one for one in cluster.history.records[since:] if isinstance(one, Notified))
     return [one for one in records if one.event in ("role", "ended")]
 
 
 def roles(cluster):
-    return {NAMES[one.life[0] - 1]: one.content[0] for one in role_records(cluster) if one.event == "role"}
+    return {
+        NAMES[one.incarnation[0] - 1]: one.content[0] for one in role_records(cluster) if one.event == "role"
+    }
 
 
 def test_service_that_stops_while_its_claim_is_in_flight_is_restarted(monkeypatch):
@@ -315,8 +317,8 @@ def test_service_that_stops_while_its_claim_is_in_flight_is_restarted(monkeypatc
     assert cluster.wait(lambda: claims, 10.0)
     for name in ("alpha", "beta"):
         node = cluster.node(name)
-        node.programs_held._end_all()
-        node.program_event(Clean("the lease is over"), node.life)
+        node.guard._end_all()
+        node.program_event(Clean("the lease is over"), node.incarnation)
     assert cluster.running("db") == cluster.running("web") == []
     assert cluster.wait(lambda: len(cluster.running("web")) == len(cluster.running("db")) == 1, 10.0)
 
@@ -326,7 +328,7 @@ def test_process_that_died_in_maintenance_is_restarted_by_the_next_daemon(how):
     cluster = make()
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.pass_time(1)
-    cluster.node("alpha").programs_held.kill("web", "program")
+    cluster.node("alpha").guard.kill("web", "program")
     cluster.pass_time(1)
     restart(cluster, how, "alpha")
     cluster.pass_time(10)

@@ -7,7 +7,7 @@ import pytest
 
 from aisexec.services.amf.limits import STEPS_AT_ONCE_MAX
 from aisexec.services.amf.runner.unit import UnitRunner
-from aisexec.sim.cluster.history import Heard
+from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Entity, Operation, Presence
 from tests.harness.failover import NAMES, Failover
 
@@ -34,11 +34,11 @@ class EventLog:
     def with_services(self):
         records = self.cluster.history.records[self.begin :]
         self.begin += len(records)
-        events = [one for one in records if isinstance(one, Heard) and one.event in ("runs", "ended")]
+        events = [one for one in records if isinstance(one, Notified) and one.event in ("runs", "ended")]
         signs = {"runs": "+", "ended": "-"}
         names = [(one, one.content[0].partition(",")[0].removeprefix("safComp=")) for one in events]
         return [
-            (f"{NAMES[one.life[0] - 1]}{signs[one.event]}{name}", one.content[0].rpartition("=")[2])
+            (f"{NAMES[one.incarnation[0] - 1]}{signs[one.event]}{name}", one.content[0].rpartition("=")[2])
             for one, name in names
         ]
 
@@ -65,7 +65,7 @@ def test_move_stops_steps_in_reverse_and_starts_them_in_order(cluster):
 
 
 def test_failed_step_is_restarted_with_the_steps_after_it(cluster):
-    cluster.node("alpha").programs_held.kill("db", "pgbouncer")
+    cluster.node("alpha").guard.kill("db", "pgbouncer")
     cluster.pass_time(0.5)
     again = ["-pgbouncer", "-exporter", "+pgbouncer", "+exporter"]
     assert cluster.log.read() == [f"alpha{one}" for one in again]
@@ -74,7 +74,7 @@ def test_failed_step_is_restarted_with_the_steps_after_it(cluster):
 def test_steps_that_die_together_are_all_restarted(cluster):
     """The exit of the last step is reported first."""
     for step in ("exporter", "pgbouncer"):
-        cluster.node("alpha").programs_held.kill("db", step)
+        cluster.node("alpha").guard.kill("db", step)
     cluster.pass_time(1.0)
     assert cluster.running("db", "pgbouncer") == cluster.running("db", "exporter") == ["alpha"]
     events = cluster.log.read()
@@ -87,13 +87,13 @@ def test_service_with_only_an_address_moves_when_its_check_fails():
     cluster.node("alpha").start()
     cluster.start()
     assert cluster.wait(lambda: cluster.running("ip", "address") == ["alpha"], 20)
-    cluster.node("alpha").programs_held.inject("ill", "ip", 1000)
+    cluster.node("alpha").guard.inject("ill", "ip", 1000)
     assert cluster.wait(lambda: cluster.running("ip", "address") == ["beta"], 3)
 
 
 def test_maintenance_postpones_the_remaining_stops_of_a_recovery(cluster):
     """One step has failed, and the last of the steps after it cannot be stopped for a while."""
-    programs = cluster.node("alpha").programs_held
+    programs = cluster.node("alpha").guard
     programs.inject("stuck", "db", 2.0)
     programs.kill("db", "postgresql")
     cluster.pass_time(1)
@@ -108,7 +108,7 @@ def test_busy_file_system_blocks_the_move_and_why_names_its_user():
     cluster = Failover("service db {\nrun = x\nmount = /dev/drbd0 /srv\n}").start()
     assert cluster.runs("db", "alpha")
     cluster.pass_time(0.5)
-    cluster.node("alpha").programs_held.inject("busy", "db", 20)
+    cluster.node("alpha").guard.inject("busy", "db", 20)
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
     cluster.pass_time(15)
     assert cluster.running("db", "mount") == ["alpha"]
@@ -125,7 +125,7 @@ def test_failover_waits_for_an_agents_stop():
     cluster.start()
     assert cluster.wait(lambda: cluster.running("db", "pgsql") == ["alpha"], 20)
     cluster.pass_time(0.5)
-    cluster.node("alpha").programs_held.inject("stuck", "db", 20)
+    cluster.node("alpha").guard.inject("stuck", "db", 20)
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
     cluster.pass_time(15)
     assert cluster.log.read() == on("alpha", "+", agents)
@@ -139,7 +139,7 @@ def test_all_nodes_show_the_step_that_a_service_is_waiting_for():
     assert cluster.runs("db", "alpha")
     cluster.pass_time(0.5)
     assert [row for row in cluster.rows(at="gamma") if row.entity is Entity.COMPONENT] == []
-    cluster.node("alpha").programs_held.inject("busy", "db", 20)
+    cluster.node("alpha").guard.inject("busy", "db", 20)
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
     cluster.pass_time(5)
     parts = {row.label: row for row in cluster.rows(at="gamma") if row.entity is Entity.COMPONENT}
@@ -262,8 +262,8 @@ def test_restarting_a_whole_service_restarts_its_dependents():
     events = [f"{name[5:]} of {service}" for name, service in log.with_services()]
     ended = ["-program of app", "-program of db", "-mount of db"]
     assert events == [*ended, "+mount of db", "+program of db", "+program of app"]
-    cluster.node("alpha").programs_held.inject("fail", "db", 1000)
-    cluster.node("alpha").programs_held.kill("db")
+    cluster.node("alpha").guard.inject("fail", "db", 1000)
+    cluster.node("alpha").guard.kill("db")
     assert cluster.runs("app", "beta")
     events = [f"{name} of {service}" for name, service in log.with_services()]
     assert events.index("alpha-program of app") < events.index("alpha-mount of db")
@@ -273,7 +273,7 @@ def test_restarting_a_whole_service_restarts_its_dependents():
 def test_guard_is_told_to_stop_a_backing_device_after_its_file_system():
     steps = "unit = drbd-promote@r0.service\nmount = /dev/drbd0 /srv\nunit = postgresql.service"
     cluster = Failover(f"service db {{\n{steps}\n}}")
-    programs, asked = cluster.node("alpha").programs_held, {}
+    programs, asked = cluster.node("alpha").guard, {}
     run = programs.run
 
     def listen(number, component, command, timeout):
@@ -299,7 +299,7 @@ def test_unit_whose_steps_never_wait_does_not_hang_the_daemon(monkeypatch):
 
     with monkeypatch.context() as patch:
         patch.setattr(UnitRunner, "_next_step", empty_step)
-        cluster.node("alpha").programs_held.kill("db")
+        cluster.node("alpha").guard.kill("db")
         cluster.pass_time(0.5)
     assert len(asked) > STEPS_AT_ONCE_MAX
     assert cluster.wait(lambda: len(cluster.running("db", "exporter")) == 1, 10.0)

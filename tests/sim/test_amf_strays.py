@@ -20,7 +20,7 @@ service db {
 def test_stray_is_stopped_before_the_service_starts(name):
     """This applies to the preferred node too, where the stray may be running without its file system."""
     cluster = Failover(DB)
-    copies = cluster.node(name).programs_held.by_systemd
+    copies = cluster.node(name).guard.by_systemd
     copies["db.service"] = True
     cluster.start()
     assert cluster.wait(lambda: cluster.running("db", "unit"), 10.0)
@@ -30,7 +30,7 @@ def test_stray_is_stopped_before_the_service_starts(name):
 
 def test_stray_that_cannot_be_stopped_becomes_the_active_unit():
     cluster = Failover(DB)
-    beta = cluster.node("beta").programs_held
+    beta = cluster.node("beta").guard
     beta.by_systemd["db.service"] = False
     cluster.start()
     cluster.pass_time(30)
@@ -39,7 +39,7 @@ def test_stray_that_cannot_be_stopped_becomes_the_active_unit():
 
 def test_of_two_stuck_strays_one_is_adopted_when_the_other_stops():
     cluster = Failover(DB)
-    copies = {name: cluster.node(name).programs_held.by_systemd for name in ("beta", "gamma")}
+    copies = {name: cluster.node(name).guard.by_systemd for name in ("beta", "gamma")}
     for each in copies.values():
         each["db.service"] = False
     cluster.start()
@@ -55,7 +55,7 @@ def test_of_two_stuck_strays_one_is_adopted_when_the_other_stops():
 def test_stuck_stray_does_not_let_one_of_two_nodes_start_the_rest_of_the_service():
     """The absent peer may be running the whole service."""
     cluster = Failover(DB.replace("unit =", "address = 192.0.2.10/24\n    unit ="), 2, quorum=TWO)
-    cluster.node("beta").programs_held.by_systemd["db.service"] = False
+    cluster.node("beta").guard.by_systemd["db.service"] = False
     cluster.node("beta").start()
     cluster.pass_time(60)
     assert cluster.running("db", "address") == []

@@ -8,7 +8,7 @@ from aisexec.icmap import text, u8, u32
 from aisexec.services.amf.model import NOTHING
 from aisexec.services.lck.engine import Lck
 from aisexec.services.votequorum.options import QuorumOptions
-from aisexec.sim.cluster.history import Heard, Regular
+from aisexec.sim.cluster.history import Notified, Regular
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
 from aisexec.sim.services.amf.snapshot import hold
@@ -50,7 +50,7 @@ def heal(cluster):
 
 def test_mismatched_node_stops_its_services_before_its_peer_takes_over():
     cluster = on_beta()
-    cluster.node("beta").programs_held.inject("stuck", "db", 30)
+    cluster.node("beta").guard.inject("stuck", "db", 30)
     cluster.reload(DB.replace("bin", "sbin"), "alpha")
     assert not cluster.wait(lambda: len(cluster.running("db")) > 1, 20.0)
     assert cluster.running("db") == ["alpha"]
@@ -58,7 +58,7 @@ def test_mismatched_node_stops_its_services_before_its_peer_takes_over():
 
 def test_renamed_service_starts_after_the_old_one_has_stopped():
     cluster = on_beta()
-    cluster.node("beta").programs_held.inject("stuck", "db", 3)
+    cluster.node("beta").guard.inject("stuck", "db", 3)
     cluster.reload(DB.replace("service db", "service pg"))
     assert not cluster.wait(lambda: cluster.running("db") and cluster.running("pg"), 30.0)
     assert (cluster.running("db"), cluster.running("pg")) == ([], ["alpha"])
@@ -91,7 +91,7 @@ def test_service_added_by_the_first_reload_can_be_renamed_safely():
         node.options = replace(node.options, amf=NOTHING)
     cluster.start().reload(DB)
     assert cluster.runs("db", "alpha", within=60.0)
-    cluster.node("alpha").programs_held.inject("stuck", "db", 3)
+    cluster.node("alpha").guard.inject("stuck", "db", 3)
     cluster.reload(DB.replace("service db", "service pg"))
     assert not cluster.wait(lambda: cluster.running("db") and cluster.running("pg"), 30.0)
     assert cluster.running("pg") == ["alpha"]
@@ -99,7 +99,7 @@ def test_service_added_by_the_first_reload_can_be_renamed_safely():
 
 def request_lock(cluster, name, flags):
     """Request a lock from a new client, and return the status of the request."""
-    program = cluster.let_in(cluster.node(name), 4100, lck.SERVICE_NAME, Client)
+    program = cluster.admit(cluster.node(name), 4100, lck.SERVICE_NAME, Client)
     size, create = lck.LCK_OPEN_REQUEST.size, lck.LckOpenFlag.CREATE
     opening = lck.LckOpenRequest(lck.LckRequest.RESOURCE_OPEN, size, 1, create, pack_name(b"disk"))
     assert program.error(lck.LCK_OPEN_REQUEST.pack(opening)) is CsError.OK
@@ -185,7 +185,7 @@ def with_a_fence_that_fails():
     for node in cluster.nodes.values():
         node.options = replace(node.options, names={1: "alpha", 2: "beta", 3: "gamma"})
     assert cluster.start().runs("db", "alpha")
-    cluster.outlets.fails = True
+    cluster.fence_devices.fails = True
     cluster.node("alpha").power_off()
     assert not cluster.wait(lambda: cluster.running("db"), 20.0)
     return cluster
@@ -217,7 +217,7 @@ def test_mismatched_node_is_not_fenced():
     cluster.reload(DB.replace("bin", "sbin"), "beta")
     assert cluster.runs("db", "alpha")
     cluster.pass_time(20)
-    assert not cluster.outlets.switched
+    assert not cluster.fence_devices.switched
     assert "amf.conf on this node differs" in cluster.order(Operation.LOCK, "db", at="beta")
 
 
@@ -244,7 +244,7 @@ def test_nodes_that_reload_one_after_the_other_end_with_the_same_table():
 def test_new_service_waits_until_the_peer_has_reloaded():
     cluster = on_beta()
     more = DB + "service web {\n run = /usr/bin/web\n nodes = beta alpha\n}\n"
-    cluster.node("beta").programs_held.inject("stuck", "web", 30)
+    cluster.node("beta").guard.inject("stuck", "web", 30)
     cluster.reload(more, "beta")
     cluster.pass_time(1.2)
     cluster.reload(more, "alpha")
@@ -254,7 +254,7 @@ def test_new_service_waits_until_the_peer_has_reloaded():
 
 
 def ended(cluster):
-    return [one for one in cluster.history.records if isinstance(one, Heard) and one.event == "ended"]
+    return [one for one in cluster.history.records if isinstance(one, Notified) and one.event == "ended"]
 
 
 def three(conf=DB):
@@ -293,7 +293,7 @@ def test_node_lost_in_maintenance_is_waited_for_after_amf_conf_drops_it():
 
 def test_service_removed_and_added_again_starts_after_the_old_one_has_stopped():
     cluster, web = on_beta(), DB.replace("service db", "service web")
-    cluster.node("beta").programs_held.inject("stuck", "db", 3)
+    cluster.node("beta").guard.inject("stuck", "db", 3)
     cluster.reload(DB + web)
     cluster.reload(web)
     cluster.reload(DB + web)
@@ -306,7 +306,7 @@ def test_locks_of_a_leaving_node_are_held_until_its_services_have_stopped():
     cluster = on_beta()
     assert request_lock(cluster, "beta", 0) is lck.LckStatus.GRANTED
     locks = cluster.node("alpha").executive.services[Lck.id].table.locks
-    cluster.node("beta").programs_held.inject("stuck", "db", 4)
+    cluster.node("beta").guard.inject("stuck", "db", 4)
     cluster.node("beta").leave()
     assert cluster.wait(lambda: not locks, 20.0)
     assert "beta" not in cluster.running("db")
@@ -336,7 +336,7 @@ def test_outdated_table_of_a_mismatched_node_does_not_win_a_merge():
     partition(cluster)
     for name in ("alpha", "beta"):
         cluster.reload(DB.replace("bin", "sbin"), name, at=name)
-    cluster.node(active).programs_held.inject("stuck", "db", 30)
+    cluster.node(active).guard.inject("stuck", "db", 30)
     cluster.heal()
     assert not cluster.wait(lambda: len(cluster.running("db")) > 1, 20.0)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aisexec.sim.cluster.history import Heard
+from aisexec.sim.cluster.history import Notified
 from aisexec_ipc.layouts.amf import Operation
 from tests.harness.failover import Failover
 
@@ -25,24 +25,24 @@ def cluster():
 
 def events(cluster):
     records = cluster.history.records[cluster.since :]
-    return [one.event for one in records if isinstance(one, Heard) and one.event in ("runs", "ended")]
+    return [one.event for one in records if isinstance(one, Notified) and one.event in ("runs", "ended")]
 
 
 def test_dead_systemd_unit_is_restarted_at_once(cluster):
-    cluster.node("alpha").programs_held.kill("web")
+    cluster.node("alpha").guard.kill("web")
     assert cluster.wait(lambda: events(cluster) == ["ended", "runs"], 0.1)
 
 
 def test_systemd_unit_that_died_during_a_daemon_restart_is_restarted(cluster):
-    cluster.node("alpha").programs_held.restart("kill")
+    cluster.node("alpha").guard.restart("kill")
     cluster.pass_time(0.1)
-    cluster.node("alpha").programs_held.kill("web")
+    cluster.node("alpha").guard.kill("web")
     assert cluster.wait(lambda: events(cluster) == ["ended", "runs"], 5)
 
 
 @pytest.mark.parametrize("by_hand", [True, False])
 def test_systemd_unit_stopped_in_maintenance_is_restarted_unless_started_by_hand(cluster, by_hand):
-    programs = cluster.node("alpha").programs_held
+    programs = cluster.node("alpha").guard
     assert cluster.order(Operation.MAINTENANCE_ON, "cluster") == "OK"
     cluster.pass_time(1)
     programs.kill("web")

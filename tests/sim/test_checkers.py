@@ -67,29 +67,29 @@ SIZES = dict.fromkeys(
 
 
 def install(
-    life: tuple[int, int], ring: RingId, members: tuple[int, ...], came: tuple[int, ...]
+    incarnation: tuple[int, int], ring: RingId, members: tuple[int, ...], came: tuple[int, ...]
 ) -> list[Record]:
     """Return the records of a node's installing and synchronising a ring."""
     joined = tuple(n for n in members if n not in came)
     return [
-        Stored(0.5, life, ring.seq),
-        Transitional(1.0, life, ring, came),
-        Regular(1.0, life, ring, members, (), joined),
-        Reached(1.0, life, ring, False),
-        Synchronised(1.1, life, ring),
-        QuorumState(1.1, life, ring, members, len(members) >= 2),
-        Reached(1.1, life, ring, True),
+        Stored(0.5, incarnation, ring.seq),
+        Transitional(1.0, incarnation, ring, came),
+        Regular(1.0, incarnation, ring, members, (), joined),
+        Reached(1.0, incarnation, ring, False),
+        Synchronised(1.1, incarnation, ring),
+        QuorumState(1.1, incarnation, ring, members, len(members) >= 2),
+        Reached(1.1, incarnation, ring, True),
     ]
 
 
 def good() -> History:
     """Return a history in which three nodes form a ring and send, and then node 3 crashes."""
     records: list[Record] = []
-    for life in (A, B, C):
-        records.append(Started(0.0, life, 0))
-        records += install(life, LONE[life], (life[0],), ())
-    for life in (A, B, C):
-        records += install(life, ALL3, (1, 2, 3), (life[0],))
+    for incarnation in (A, B, C):
+        records.append(Started(0.0, incarnation, 0))
+        records += install(incarnation, LONE[incarnation], (incarnation[0],), ())
+    for incarnation in (A, B, C):
+        records += install(incarnation, ALL3, (1, 2, 3), (incarnation[0],))
     records += joining(A, 10) + joining(B, 20)
     records += [
         ProgramView(2.0, A, 10, ((1, 10),), (), ((1, 10, Reason.JOIN),)),
@@ -98,25 +98,25 @@ def good() -> History:
         Submitted(3.0, A, 0, False),
         ProgramSent(3.0, A, 10, b"g", 5),
     ]
-    records += [Delivered(3.1, life, 1, 0) for life in (A, B, C)]
+    records += [Delivered(3.1, incarnation, 1, 0) for incarnation in (A, B, C)]
     records += [ProgramDelivered(3.1, A, 10, (1, 10), 5), ProgramDelivered(3.1, B, 20, (1, 10), 5)]
     records.append(Submitted(3.2, B, 1, True))
-    records += [Delivered(3.3, life, 2, 1) for life in (A, B)]
+    records += [Delivered(3.3, incarnation, 2, 1) for incarnation in (A, B)]
     records += [Submitted(3.4, A, 2, False), Ended(4.0, C, "crash")]
-    for life in (A, B):
+    for incarnation in (A, B):
         records += [
-            Stored(5.0, life, 13),
-            Delivered(5.0, life, 1, 2),
-            Transitional(5.0, life, PAIR, (1, 2)),
-            Regular(5.0, life, PAIR, (1, 2), (), ()),
-            Reached(5.0, life, PAIR, False),
-            Synchronised(5.1, life, PAIR),
-            QuorumState(5.1, life, PAIR, (1, 2), True),
-            Reached(5.1, life, PAIR, True),
+            Stored(5.0, incarnation, 13),
+            Delivered(5.0, incarnation, 1, 2),
+            Transitional(5.0, incarnation, PAIR, (1, 2)),
+            Regular(5.0, incarnation, PAIR, (1, 2), (), ()),
+            Reached(5.0, incarnation, PAIR, False),
+            Synchronised(5.1, incarnation, PAIR),
+            QuorumState(5.1, incarnation, PAIR, (1, 2), True),
+            Reached(5.1, incarnation, PAIR, True),
         ]
     records += [Submitted(6.0, B, 3, False), Delivered(6.1, A, 2, 3), Delivered(6.1, B, 2, 3)]
     records.append(TokenHeld(6.1, A, 0.01))
-    records += [Sizes(9.0, life, SIZES) for life in (A, B)]
+    records += [Sizes(9.0, incarnation, SIZES) for incarnation in (A, B)]
     return History(
         records=records,
         messages=[b"message %d " % n for n in range(1, 7)],
@@ -129,8 +129,8 @@ def good() -> History:
     )
 
 
-def joining(life: tuple[int, int], pid: int) -> list[Record]:
-    return [ProgramJoined(1.5, life, pid, b"g")]
+def joining(incarnation: tuple[int, int], pid: int) -> list[Record]:
+    return [ProgramJoined(1.5, incarnation, pid, b"g")]
 
 
 def place(history: History, record: Record) -> int:
@@ -208,7 +208,7 @@ BAD: list[tuple[str, Callable[[History], None], Callable[[History], None]]] = [
     ("T too large", transitional_configuration.check, instead(LAST, LAST._replace(members=(1, 2, 3)))),
     ("two Ts", transitional_configuration.check, before(LAST, LAST)),
     ("other members", configuration_agreement.check, instead(PAIRED, PAIRED._replace(members=(1, 2, 3)))),
-    ("not a member", configuration_agreement.check, instead(PAIRED, PAIRED._replace(life=C))),
+    ("not a member", configuration_agreement.check, instead(PAIRED, PAIRED._replace(incarnation=C))),
     ("wrongly joined", configuration_agreement.check, instead(PAIRED, PAIRED._replace(joined=(3,)))),
     (
         "effect before cause",

@@ -146,9 +146,9 @@ def test_probing_changes_no_frame_on_fully_connected_networks(seed, monkeypatch)
 
     sent, surveys = trace()
     assert surveys == 0
-    monkeypatch.setattr(Connectivity, "survey_begins", lambda *_: False)
-    monkeypatch.setattr(Connectivity, "shuts_out", lambda *_: False)
-    monkeypatch.setattr(Connectivity, "shuts_out_join", lambda *_: False)
+    monkeypatch.setattr(Connectivity, "start_probe_round", lambda *_: False)
+    monkeypatch.setattr(Connectivity, "ignores_frame", lambda *_: False)
+    monkeypatch.setattr(Connectivity, "ignores_join", lambda *_: False)
     monkeypatch.setattr(Connectivity, "may_announce", lambda self, i_am_rep, now: i_am_rep)
     assert trace()[0] == sent
 
@@ -180,11 +180,11 @@ def test_ring_forms_with_a_node_that_does_not_probe(settings, seed):
     net = formed([1, 2, 3], seed, settings=settings)
     for n in (2, 3):
         net.totem(n).core.connectivity.suspected = True
-    net.totem(1).core.connectivity._weigh = lambda *_: None
+    net.totem(1).core.connectivity._count_evidence = lambda *_: None
     net.nodes[3].end("crash")
     net.settle([1, 2], within=5 * settings.token)
     net.nodes[3].start()
     net.totem(3).core.connectivity.suspected = True
     net.settle([1, 2, 3], within=3)
     net.pass_time(5)
-    assert net.in_step([1, 2, 3])
+    assert net.is_synchronised([1, 2, 3])

@@ -53,7 +53,7 @@ def plan(cut, then=WAITS, mode="exclusive", seconds=8.0, unlock=4):
 def granted(result):
     assert not result.failed, result.what
     found = (one for program in programs(result.history, "lck") for one in grants(program))
-    return sorted((one for one in found if one.program.life[0] != 2), key=lambda one: one.since)
+    return sorted((one for one in found if one.program.incarnation[0] != 2), key=lambda one: one.since)
 
 
 @pytest.fixture(scope="module")
@@ -66,14 +66,14 @@ def cut():
 @pytest.mark.parametrize("mode", ["exclusive", "shared"])
 def test_next_waiter_is_granted_after_the_lease_with_a_higher_token(cut, mode):
     first, second = granted(run(plan(cut, mode=mode)))
-    assert (first.program.life[0], second.program.life[0]) == (3, 1)
+    assert (first.program.incarnation[0], second.program.incarnation[0]) == (3, 1)
     assert 4.0 <= second.since - cut <= 4.4
     assert first.number < second.number
 
 
 def test_holder_dropped_by_the_merge_gets_time_to_stop(cut):
     first, second = granted(run(plan(cut, seconds=2.4)))
-    assert first.program.life[0] == 3
+    assert first.program.incarnation[0] == 3
     assert second.since >= cut + 2.4 + STOPPING
 
 
@@ -90,5 +90,5 @@ def test_no_wait_request_gets_try_again(cut):
 
 def test_lost_waiter_behind_a_surviving_holder_delays_no_grant():
     second, *_ = granted(run(plan(4.1, unlock=6.8)))
-    assert second.program.life[0] == 1
+    assert second.program.incarnation[0] == 1
     assert second.since < 6.9

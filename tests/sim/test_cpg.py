@@ -244,5 +244,5 @@ def test_node_with_an_older_config_version_shuts_down():
         node.start()
     net.settle([1, 2])
     (end,) = [mark for _, mark in net.history.marks if mark.text.startswith("shut down")]
-    assert end.life[0] == 2
+    assert end.incarnation[0] == 2
     assert "version" in end.text

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from aisexec.sim.cluster.history import Held
+from aisexec.sim.cluster.history import Snapshot
 from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
 
@@ -31,7 +31,7 @@ OLDER_WINS = "device-older-part-wins"
 def in_the_end(plan: str, service: str, mutation: str = "") -> list[object]:
     result = run(parse(plan), mutation=mutation)
     assert not result.failed, result.what
-    records = [one for one in result.history.records if isinstance(one, Held) and one.service == service]
+    records = [one for one in result.history.records if isinstance(one, Snapshot) and one.service == service]
     return [one.content for one in records if one.moment == "end"]
 
 

@@ -49,7 +49,7 @@ class Node:
 
     def pump(self):
         if step := self.journal.take():
-            self.disk.carry_out(step, self.done)
+            self.disk.perform(step, self.done)
 
     def done(self, error):
         self.journal.done(error)

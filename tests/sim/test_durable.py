@@ -121,7 +121,7 @@ def test_slow_disk_never_holds_half_of_a_change(monkeypatch: pytest.MonkeyPatch)
     """A section that is newer than its head would silently differ from the copies on other nodes."""
     simulation = Simulation(parse(SLOW_DISK), trace=False)
     disk = simulation.network.nodes[3].disk
-    files, carry_out, sizes = Files(), disk.carry_out, []
+    files, carry_out, sizes = Files(), disk.perform, []
 
     def probe(step: Step, done: Callable[[str | None], None]) -> None:
         files.carry_out(step)
@@ -168,7 +168,7 @@ def is_for_durable_state(path: str, function: str) -> bool:
     """Return True if a profiled function belongs to durable state."""
     _, ours, module = path.rpartition("/aisexec/")
     is_durable = "durable/" in module or module.startswith("journal/")
-    return bool(ours) and (is_durable or function in ("journal_written", "look_beside"))
+    return bool(ours) and (is_durable or function in ("journal_written", "poll_journal"))
 
 
 def calls_for_durable_state(messages: int) -> int:

@@ -81,7 +81,7 @@ def test_node_outside_the_view_does_not_claim_to_have_kept_quorum():
 
     def pretend_quorum_was_kept():
         engine(simulation, 3)._kept_quorum = True
-        engine(simulation, 3).quorum_changed = lambda: None
+        engine(simulation, 3).on_quorum_changed = lambda: None
 
     simulation.network.later(6.95, pretend_quorum_was_kept)
     assert not at(simulation, 9.0, lambda: engine(simulation, 3)._kept_quorum)

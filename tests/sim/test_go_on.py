@@ -7,7 +7,7 @@ from aisexec.services.ckpt.engine import Ckpt
 from aisexec.services.msg.engine import Msg
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
-from aisexec_ipc.state_keys import AWAITED_KEY, GO_ON_KEY
+from aisexec_ipc.state_keys import AWAITED_KEY, FORCE_RESUME_KEY
 
 TWO = """
 seed 1
@@ -25,14 +25,14 @@ def simulate(plan, go_on_times, probe, at=59.0):
     simulation, found = Simulation(parse(TWO + plan), trace=False), []
     network = simulation.network
 
-    def go_on():
+    def advance():
         keys = network.nodes[1].executive.map
         assert keys.text(AWAITED_KEY) == "2"
-        keys.set(GO_ON_KEY, text("2"))
+        keys.set(FORCE_RESUME_KEY, text("2"))
         network.nodes[1].carry_out()
 
     for time in go_on_times:
-        network.later(time, go_on)
+        network.later(time, advance)
     network.later(at, lambda: found.extend(probe(one.executive) for one in network.nodes.values() if one.up))
     assert not simulation.run().crash
     return found

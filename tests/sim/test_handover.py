@@ -125,7 +125,7 @@ def test_locks_of_a_node_declared_down_are_taken_over() -> None:
     node = simulation.network.nodes[1]
 
     def say_so() -> None:
-        node.executive.services[Lck.id].node_off(2)
+        node.executive.services[Lck.id].on_node_off(2)
         node.carry_out()
 
     simulation.network.later(9.0, say_so)

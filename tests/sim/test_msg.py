@@ -11,7 +11,7 @@ from aisexec.sim.cluster.run import run
 from aisexec.sim.plans.plan import parse
 from aisexec.sim.services.msg import once
 from aisexec.sim.services.msg.reads import read
-from tests.sim.shows import SHOWS
+from tests.sim.mutation_plans import SHOWS
 
 
 def test_checker_finds_the_loss_if_a_message_overtakes_during_a_ring_break() -> None:

@@ -12,7 +12,7 @@ from aisexec.sim.plans.mutations import MUTATIONS
 from tests.conftest import variant
 from tests.harness.pages import ROOT
 from tests.harness.promises import MANUAL, NO_PROMISE, PROMISE, SECTION, TABLE, Row, rows, unmarked
-from tests.sim.shows import EVENTS_MAX, plans, property_of, small_plan
+from tests.sim.mutation_plans import EVENTS_MAX, plans, property_of, small_plan
 
 ROWS = list(rows())
 WHERE = TABLE.relative_to(ROOT)

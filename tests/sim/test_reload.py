@@ -35,7 +35,7 @@ def changes(result: Result) -> dict[int, list[float]]:
     found: dict[int, list[float]] = {node: [] for node in result.plan.nodes}
     for record in result.history.records:
         if isinstance(record, Reconfigured):
-            found[record.life[0]].append(record.token)
+            found[record.incarnation[0]].append(record.token)
     return found
 
 
@@ -45,9 +45,9 @@ def places(records: list[Record]) -> set[int]:
     found = set()
     for record in records:
         if isinstance(record, Delivered):
-            last[record.life] = record.message
+            last[record.incarnation] = record.message
         elif isinstance(record, Reconfigured):
-            found.add(last[record.life])
+            found.add(last[record.incarnation])
     return found
 
 

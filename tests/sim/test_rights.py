@@ -9,7 +9,7 @@ import pytest
 
 from aisexec.limits import CMAP_ITERATIONS_PER_CLIENT_MAX
 from aisexec.node.effects import Respond
-from aisexec.services.options import Named, Right
+from aisexec.services.options import Principals, Right
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import amf
 from aisexec_ipc.layouts.amf import AmfRequest, Operation
@@ -21,9 +21,9 @@ from tests.harness.failover import Failover
 ANNA, BEN, CARL, DORA = 1001, 1002, 1003, 1004
 OPS = 2000
 RIGHTS = {
-    Right.LOOK: Named(frozenset({ANNA})),
-    Right.LOCK: Named(frozenset({BEN})),
-    Right.ORDER: Named(gids=frozenset({OPS})),
+    Right.LOOK: Principals(frozenset({ANNA})),
+    Right.LOCK: Principals(frozenset({BEN})),
+    Right.ORDER: Principals(gids=frozenset({OPS})),
 }
 
 

@@ -38,8 +38,10 @@ def outcome(text):
     result = run(parse(text))
     assert not result.failed
     records = result.history.records
-    rings = [(record.life, record.ring, record.members) for record in records if isinstance(record, Regular)]
-    return rings, Counter(record.life for record in records if isinstance(record, Delivered))
+    rings = [
+        (record.incarnation, record.ring, record.members) for record in records if isinstance(record, Regular)
+    ]
+    return rings, Counter(record.incarnation for record in records if isinstance(record, Delivered))
 
 
 def as_open(text):

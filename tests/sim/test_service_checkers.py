@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from aisexec.icmap import text
-from aisexec.services.amf.messages import Entry, Fact
+from aisexec.services.amf.messages import EntryKind, SnapshotEntry
 from aisexec.sim.checkers import answers, left_behind, newcomers, one_moment, references
 from aisexec.sim.checkers.registry import ALL, Checker
 from aisexec.sim.cluster.history import (
@@ -35,15 +35,15 @@ from aisexec.sim.cluster.history import (
 from aisexec.sim.cluster.programs import IN_MAINTENANCE
 from aisexec.sim.plans.plan import Votes
 from aisexec.sim.services import amf, ckpt, clm, evs, evt, lck, msg
-from aisexec.sim.services.amf.holdings import AmfHeld
+from aisexec.sim.services.amf.snapshot import AmfSnapshot
 from aisexec.sim.services.ckpt import failover
-from aisexec.sim.services.ckpt.holdings import CheckpointHeld, CheckpointsHeld, SectionHeld
-from aisexec.sim.services.clm.holdings import ViewHeld
-from aisexec.sim.services.evs.holdings import GroupsHeld
-from aisexec.sim.services.evt.holdings import ChannelHeld, EventsHeld
-from aisexec.sim.services.lck.holdings import LocksHeld, ResourceHeld
-from aisexec.sim.services.msg.holdings import QueueHeld, QueuesHeld
+from aisexec.sim.services.ckpt.snapshot import CheckpointSnapshot, SectionSnapshot, ServiceSnapshot
+from aisexec.sim.services.clm.snapshot import ViewSnapshot
+from aisexec.sim.services.evs.snapshot import GroupsSnapshot
+from aisexec.sim.services.evt.snapshot import ChannelSnapshot, EventsSnapshot
+from aisexec.sim.services.lck.snapshot import LocksSnapshot, ResourceSnapshot
 from aisexec.sim.services.msg.keys import PARTITION
+from aisexec.sim.services.msg.snapshot import QueueSnapshot, QueuesSnapshot
 from aisexec.totem.types import RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.ckpt import CkptAttributes
@@ -64,60 +64,72 @@ OK = CsError.OK
 
 
 def call(
-    at: float, life: Incarnation, pid: int, number: int, what: str, *about: Any, result: tuple[Any, ...] = ()
+    at: float,
+    incarnation: Incarnation,
+    pid: int,
+    number: int,
+    what: str,
+    *about: Any,
+    result: tuple[Any, ...] = (),
 ) -> list[Record]:
     """Return the records of a successful call."""
     return [
-        Called(at, life, pid, number, what, about),
-        Answered(at + 0.01, life, pid, number, OK, result),
+        Called(at, incarnation, pid, number, what, about),
+        Answered(at + 0.01, incarnation, pid, number, OK, result),
     ]
 
 
-def sent(at: float, life: Incarnation, message: int, *, safe: bool = False) -> list[Record]:
+def sent(at: float, incarnation: Incarnation, message: int, *, safe: bool = False) -> list[Record]:
     """Return the records of a Totem message that is sent and delivered on both nodes."""
-    delivered: list[Record] = [Delivered(at + 0.001, to, life[0], message) for to in (A, B)]
-    return [Submitted(at, life, message, safe), *delivered]
+    delivered: list[Record] = [Delivered(at + 0.001, to, incarnation[0], message) for to in (A, B)]
+    return [Submitted(at, incarnation, message, safe), *delivered]
 
 
 def checkpoints(
     data: int, opens: dict[int, int], handles: dict[tuple[int, int], tuple[int, int] | None], clock: int = 0
-) -> CheckpointsHeld:
+) -> ServiceSnapshot:
     """Return a snapshot with one checkpoint, whose only section holds a workload message."""
-    section = SectionHeld(MESSAGES[data], TIME_END)
-    held = CheckpointHeld("db", False, ATTRIBUTES, opens, True, {b"a": section})
-    return CheckpointsHeld({CHECKPOINT: held}, handles, clock)
+    section = SectionSnapshot(MESSAGES[data], TIME_END)
+    held = CheckpointSnapshot("db", False, ATTRIBUTES, opens, True, {b"a": section})
+    return ServiceSnapshot({CHECKPOINT: held}, handles, clock)
 
 
-def events(handles: dict[tuple[int, int], tuple[str, int]], *, users: tuple[int, ...]) -> EventsHeld:
+def events(handles: dict[tuple[int, int], tuple[str, int]], *, users: tuple[int, ...]) -> EventsSnapshot:
     """Return a snapshot with one channel and one retained event."""
-    return EventsHeld({CHANNEL: ChannelHeld(True, frozenset(users))}, {EVENT: CHANNEL}, handles, 0, 0)
+    return EventsSnapshot({CHANNEL: ChannelSnapshot(True, frozenset(users))}, {EVENT: CHANNEL}, handles, 0, 0)
 
 
-def view(number: int, *members: int) -> ViewHeld:
+def view(number: int, *members: int) -> ViewSnapshot:
     """Return a snapshot of the cluster membership service."""
-    return ViewHeld(
+    return ViewSnapshot(
         number,
         {n: NO_NODE._replace(nodeid=n, boot_timestamp=1, name=pack_name(b"host%d" % n)) for n in members},
     )
 
 
-def known(active: int = 1, unit: int = 0, standby: int = 1) -> AmfHeld:
+def known(active: int = 1, unit: int = 0, standby: int = 1) -> AmfSnapshot:
     """Return an AMF snapshot in which service `one` is assigned to `unit` and has `active` active units."""
-    given = Entry(Fact.GIVEN, unit, 0, 1, 3, 7)
+    given = SnapshotEntry(EntryKind.ASSIGNMENT, unit, 0, 1, 3, 7)
     actives, failed = {"one": active, "two": 1, "three": 1}, {"one": 0, "two": 0}
-    return AmfHeld(
+    return AmfSnapshot(
         (given,), frozenset({1, 2}), True, actives, failed, usable={"three": 2}, standby={"three": standby}
     )
 
 
 RUNS, ENDS, RUNS_NEXT = (
-    Notified(at, life, 0, what, (f"safComp=cleanup,safSu=node{life[0]},safSg=one,safApp=one",))
-    for at, life, what in ((5.0, A, "runs"), (5.2, A, "ended"), (5.3, B, "runs"))
+    Notified(at, incarnation, 0, what, (f"safComp=cleanup,safSu=node{incarnation[0]},safSg=one,safApp=one",))
+    for at, incarnation, what in ((5.0, A, "runs"), (5.2, A, "ended"), (5.3, B, "runs"))
 )
 
 TOLD_ACTIVE, HAS_STOPPED, TOLD_NEXT = (
-    Notified(at, life, 97, event, (*role, f"safComp=member,safSu=node{life[0]},safSg=three,safApp=three"))
-    for at, life, event, *role in (
+    Notified(
+        at,
+        incarnation,
+        97,
+        event,
+        (*role, f"safComp=member,safSu=node{incarnation[0]},safSg=three,safApp=three"),
+    )
+    for at, incarnation, event, *role in (
         (5.0, A, "role", "active"),
         (5.2, A, "stopped"),
         (5.3, B, "role", "active"),
@@ -125,12 +137,14 @@ TOLD_ACTIVE, HAS_STOPPED, TOLD_NEXT = (
 )
 
 SCORES = {
-    life: Called(1.0, life, 98, 1, "amf.score", (score, f"safComp=replica,safSu=node{life[0]}"))
-    for life, score in ((A, 9), (B, 5))
+    incarnation: Called(
+        1.0, incarnation, 98, 1, "amf.score", (score, f"safComp=replica,safSu=node{incarnation[0]}")
+    )
+    for incarnation, score in ((A, 9), (B, 5))
 }
 PROMOTED, DEMOTED, REPLICA_ENDS, PROMOTED_NEXT = (
-    Notified(at, life, 0, what, (f"safComp=replica,safSu=node{life[0]},safSg=db,safApp=db",))
-    for at, life, what in (
+    Notified(at, incarnation, 0, what, (f"safComp=replica,safSu=node{incarnation[0]},safSg=db,safApp=db",))
+    for at, incarnation, what in (
         (5.0, A, "promoted"),
         (5.2, A, "demoted"),
         (5.2, A, "ended"),
@@ -140,15 +154,15 @@ PROMOTED, DEMOTED, REPLICA_ENDS, PROMOTED_NEXT = (
 
 NOTHING_LEFT = {
     "amf": known(),
-    "evs": GroupsHeld(0, 0),
+    "evs": GroupsSnapshot(0, 0),
     "clm": view(9, 1, 2),
-    "ckpt": CheckpointsHeld({}, {}, 0),
-    "evt": EventsHeld({CHANNEL: ChannelHeld(True, frozenset())}, {}, {}, 0, 0),
-    "lck": LocksHeld({}, {}),
-    "msg": QueuesHeld({}, {}, frozenset(), {}, ()),
+    "ckpt": ServiceSnapshot({}, {}, 0),
+    "evt": EventsSnapshot({CHANNEL: ChannelSnapshot(True, frozenset())}, {}, {}, 0, 0),
+    "lck": LocksSnapshot({}, {}),
+    "msg": QueuesSnapshot({}, {}, frozenset(), {}, ()),
 }
 
-LEFT_BY_B = Snapshot(0.9, B, "ckpt", "leaving", LONE[B], CheckpointsHeld({}, {}, 0))
+LEFT_BY_B = Snapshot(0.9, B, "ckpt", "leaving", LONE[B], ServiceSnapshot({}, {}, 0))
 LEFT_BY_A = Snapshot(0.9, A, "ckpt", "leaving", LONE[A], checkpoints(1, {}, {}))
 SAFE = Called(2.2, A, 50, 2, "evs.send", ("safe", 6))
 WENT_SAFE = Submitted(2.2, A, 6, True)
@@ -163,7 +177,10 @@ TOLD = Notified(
 WRITTEN = Answered(3.11, A, 70, 2, OK, ())
 READ = Answered(3.21, A, 70, 3, OK, (MESSAGES[2],))
 TAKEN = Answered(4.41, B, 81, 3, OK, ((1, 1, EVENT, 1, 3),))
-IN_STEP = {life: Snapshot(1.1, life, "ckpt", "in step", PAIR, checkpoints(1, {1: 1}, {})) for life in (A, B)}
+IN_STEP = {
+    incarnation: Snapshot(1.1, incarnation, "ckpt", "in step", PAIR, checkpoints(1, {1: 1}, {}))
+    for incarnation in (A, B)
+}
 CKPT_END = {
     A: Snapshot(6.0, A, "ckpt", "end", PAIR, checkpoints(2, {1: 1}, {(70, 1): CHECKPOINT})),
     B: Snapshot(6.0, B, "ckpt", "end", PAIR, checkpoints(2, {1: 1}, {})),
@@ -177,14 +194,14 @@ USED = Called(4.6, A, 90, 3, "lck.use", LOCK[:3])
 HANDED_OVER = Answered(4.8, B, 91, 2, OK, (1, 11))
 LCK_END = Snapshot(
     6.0, B, "lck", "end", PAIR,
-    LocksHeld({"job": ResourceHeld(frozenset({(1, 5), (2, 6)}), {(2, 8): 11})}, {(91, 1): "job"}),
+    LocksSnapshot({"job": ResourceSnapshot(frozenset({(1, 5), (2, 6)}), {(2, 8): 11})}, {(91, 1): "job"}),
 )  # fmt: skip
 
 
-def queues(*messages: int, **more: Any) -> QueuesHeld:
+def queues(*messages: int, **more: Any) -> QueuesSnapshot:
     """Return a snapshot with one queue, which node 2 has open and which holds the given messages."""
-    queue = QueueHeld("jobs", True, True, (2, 9), messages, (0, 0, 0, 0))
-    return QueuesHeld({(2, 9): queue}, {}, frozenset(), **{"handles": {}, "read": ()} | more)
+    queue = QueueSnapshot("jobs", True, True, (2, 9), messages, (0, 0, 0, 0))
+    return QueuesSnapshot({(2, 9): queue}, {}, frozenset(), **{"handles": {}, "read": ()} | more)
 
 
 GOT = Answered(4.92, B, 96, 2, OK, (1, 1, 0))
@@ -199,24 +216,24 @@ VIEW_OF_B = Snapshot(1.1, B, "clm", "in step", PAIR, view(9, 1, 2))
 def good() -> History:
     """Return a history in which two nodes merge, and clients use each service and exit."""
     records: list[Record] = []
-    for life in (A, B):
-        lone = LONE[life]
+    for incarnation in (A, B):
+        lone = LONE[incarnation]
         records += [
-            Started(0.0, life, 0),
-            Transitional(0.1, life, lone, ()),
-            Regular(0.1, life, lone, (life[0],), (), (life[0],)),
-            Synchronised(0.2, life, lone),
-            Snapshot(0.2, life, "clm", "in step", lone, view(5, life[0])),
+            Started(0.0, incarnation, 0),
+            Transitional(0.1, incarnation, lone, ()),
+            Regular(0.1, incarnation, lone, (incarnation[0],), (), (incarnation[0],)),
+            Synchronised(0.2, incarnation, lone),
+            Snapshot(0.2, incarnation, "clm", "in step", lone, view(5, incarnation[0])),
         ]
     records += [LEFT_BY_A, LEFT_BY_B]
-    for life in (A, B):
+    for incarnation in (A, B):
         records += [
-            Transitional(1.0, life, PAIR, (life[0],)),
-            Regular(1.0, life, PAIR, (1, 2), (), (3 - life[0],)),
-            Synchronised(1.1, life, PAIR),
-            VIEW_OF_B._replace(life=life),
-            IN_STEP[life],
-            Snapshot(1.1, life, "evt", "in step", PAIR, NOTHING_LEFT["evt"]),
+            Transitional(1.0, incarnation, PAIR, (incarnation[0],)),
+            Regular(1.0, incarnation, PAIR, (1, 2), (), (3 - incarnation[0],)),
+            Synchronised(1.1, incarnation, PAIR),
+            VIEW_OF_B._replace(incarnation=incarnation),
+            IN_STEP[incarnation],
+            Snapshot(1.1, incarnation, "evt", "in step", PAIR, NOTHING_LEFT["evt"]),
         ]
     records += [Connected(2.0, A, 50, "evs"), Notified(2.0, A, 50, "configuration", (False, PAIR, (1, 2)))]
     records += [
@@ -241,7 +258,7 @@ def good() -> History:
     records += [Called(4.6, B, 91, 2, "lck.lock", LOCK), *call(4.7, A, 90, 4, "lck.unlock", *LOCK[:3])]
     records += [HANDED_OVER, Answered(4.8, A, 90, 3, OK, ())]
     own = LCK_END.content._replace(handles={(90, 1): "job"})
-    records += [LCK_END._replace(life=A, content=own), LCK_END]
+    records += [LCK_END._replace(incarnation=A, content=own), LCK_END]
     records += [Connected(4.9, B, 96, "msg"), *call(4.9, B, 96, 1, "msg.open", 1, "jobs", True)]
     records += [Connected(4.9, A, 95, "msg")]
     for number, message in enumerate((1, 2, 3), 1):
@@ -250,17 +267,21 @@ def good() -> History:
     records += [Called(4.93, B, 96, 3, "msg.get", (1, "jobs")), GOT_NEXT]
     records += [Called(4.94, A, 95, 5, "msg.ask", ("jobs", 5, 0))]
     records += [*call(4.95, B, 96, 4, "msg.reply", 4, 5), REPLIED]
-    records += [MSG_END._replace(life=A, content=queues(4)), MSG_END]
+    records += [MSG_END._replace(incarnation=A, content=queues(4)), MSG_END]
     records += [RUNS, ENDS, RUNS_NEXT, TOLD_ACTIVE, HAS_STOPPED, TOLD_NEXT]
     records += [*SCORES.values(), PROMOTED, DEMOTED, REPLICA_ENDS, PROMOTED_NEXT]
-    for life in (A, B):
-        records += [Snapshot(6.0, life, "clm", "end", PAIR, view(9, 1, 2)), CKPT_END[life], EVT_END[life]]
-        records.append(Snapshot(6.0, life, "evs", "end", PAIR, GroupsHeld(1, 1)))
+    for incarnation in (A, B):
+        records += [
+            Snapshot(6.0, incarnation, "clm", "end", PAIR, view(9, 1, 2)),
+            CKPT_END[incarnation],
+            EVT_END[incarnation],
+        ]
+        records.append(Snapshot(6.0, incarnation, "evs", "end", PAIR, GroupsSnapshot(1, 1)))
     users = ((A, 50), (A, 60), (A, 70), (A, 80), (B, 81), (A, 90), (B, 91), (A, 95), (B, 96))
-    records += [ProgramEnded(6.1, life, pid, "exit") for life, pid in users]
+    records += [ProgramEnded(6.1, incarnation, pid, "exit") for incarnation, pid in users]
     records += [
-        Snapshot(8.0, life, name, "rest", PAIR, left)
-        for life in (A, B)
+        Snapshot(8.0, incarnation, name, "rest", PAIR, left)
+        for incarnation in (A, B)
         for name, left in NOTHING_LEFT.items()
     ]
     return History(
@@ -356,7 +377,7 @@ def after_a_power_cut(message: int) -> Corruption:
     def change(history: History) -> None:
         held = checkpoints(message, {1: 1}, {(70, 1): CHECKPOINT})
         durable = {ident: one._replace(durable=True) for ident, one in held.checkpoints.items()}
-        holding(CKPT_END[A], held._replace(checkpoints=durable, goes_on=True))(history)
+        holding(CKPT_END[A], held._replace(checkpoints=durable, is_writable=True))(history)
         history.keys = {"ckpt.durable": text("*")}
 
     return change
@@ -409,16 +430,16 @@ def unknown_to_a_newcomer(history: History) -> None:
 
 
 OTHER_TAKER = Answered(4.41, B, 81, 3, OK, ())
-NOT_WHOLE = CheckpointsHeld(
+NOT_WHOLE = ServiceSnapshot(
     {CHECKPOINT: CKPT_END[B].content.checkpoints[CHECKPOINT]._replace(whole=False)}, {}, 0
 )
-OVERDUE = CheckpointHeld("db", False, ATTRIBUTES._replace(retention_duration=TIME_END), {}, True,
-                         {b"a": SectionHeld(b"", SECOND)})  # fmt: skip
+OVERDUE = CheckpointSnapshot("db", False, ATTRIBUTES._replace(retention_duration=TIME_END), {}, True,
+                         {b"a": SectionSnapshot(b"", SECOND)})  # fmt: skip
 
-TWICE = CheckpointsHeld(
+TWICE = ServiceSnapshot(
     {
         CHECKPOINT: CKPT_END[B].content.checkpoints[CHECKPOINT]._replace(
-            sections=dict.fromkeys((b"a", b"b"), SectionHeld(MESSAGES[2], TIME_END))
+            sections=dict.fromkeys((b"a", b"b"), SectionSnapshot(MESSAGES[2], TIME_END))
         )
     },
     {},
@@ -440,7 +461,7 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("not told", clm.tracking.check, instead(TOLD, TOLD._replace(content=(5, 1, TOLD.content[2])))),
     ("other bytes", ckpt.agreement.check, holding(CKPT_END[B], checkpoints(3, {1: 1}, {}))),
     ("other references", ckpt.agreement.check, holding(CKPT_END[B], checkpoints(2, {}, {}))),
-    ("none there", ckpt.agreement.check, holding(CKPT_END[B], CheckpointsHeld({}, {}, 0))),
+    ("none there", ckpt.agreement.check, holding(CKPT_END[B], ServiceSnapshot({}, {}, 0))),
     ("never complete", ckpt.agreement.check, holding(CKPT_END[B], NOT_WHOLE)),
     ("a write is not read", ckpt.durability.check, instead(READ, READ._replace(result=(MESSAGES[1],)))),
     ("a write is lost", ckpt.durability.check,
@@ -456,7 +477,7 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("replaced before", ckpt.merging.check,
      instead(LEFT_BY_A, LEFT_BY_A._replace(at=0.5), LEFT_BY_A._replace(content=checkpoints(5, {}, {})),
              LEFT_BY_B._replace(content=LEFT_BY_A.content))),
-    ("gone too soon", ckpt.retention.check, holding(CKPT_END[A], CheckpointsHeld({}, {}, 0))),
+    ("gone too soon", ckpt.retention.check, holding(CKPT_END[A], ServiceSnapshot({}, {}, 0))),
     ("never published", evt.delivery.check, instead(TAKEN, TAKEN._replace(result=((1, 1, EVENT, 1, 4),)))),
     ("an event twice", evt.delivery.check, instead(TAKEN, TAKEN._replace(result=TAKEN.result * 2))),
     ("no event", evt.subscribers.check, instead(TAKEN, OTHER_TAKER)),
@@ -472,8 +493,8 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("a job twice", lck.jobs_once.check,
      instead(USED, Notified(4.6, A, 90, "job", (1,)), Notified(4.6, B, 91, "job", (1,)))),
     ("free, and waited for", lck.progress.check,
-     holding(LCK_END, LocksHeld({"job": ResourceHeld(frozenset({(2, 6)}), {(2, 8): 0})}, {}))),
-    ("other locks", lck.progress.check, holding(LCK_END, LocksHeld({}, {}))),
+     holding(LCK_END, LocksSnapshot({"job": ResourceSnapshot(frozenset({(2, 6)}), {(2, 8): 0})}, {}))),
+    ("other locks", lck.progress.check, holding(LCK_END, LocksSnapshot({}, {}))),
     ("a lock", left_behind.check, left("lck", LCK_END.content)),
     ("twice at a time", amf.one_active.check, instead(ENDS)),
     ("ended in maintenance", amf.maintained.check,
@@ -506,7 +527,7 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("not counted", references.check, holding(CKPT_END[B], checkpoints(2, {}, {}))),
     ("a channel in use", references.check,
      holding(EVT_END[A], events({(80, 1): CHANNEL}, users=(1,)))),
-    ("groups", left_behind.check, left("evs", GroupsHeld(1, 1))),
+    ("groups", left_behind.check, left("evs", GroupsSnapshot(1, 1))),
     ("a checkpoint", left_behind.check, left("ckpt", checkpoints(2, {}, {}))),
     ("an open checkpoint", left_behind.check, left("ckpt", checkpoints(2, {1: 1}, {}))),
     ("an event", left_behind.check, left("evt", events({}, users=()))),
@@ -523,7 +544,7 @@ def come_late(moment: str) -> History:
     """Return a history in which node 2's snapshot lacks a write that node 1 has just acknowledged."""
     history = good()
     after_a_power_cut(2)(history)
-    before = checkpoints(1, {1: 1}, {})._replace(goes_on=True)
+    before = checkpoints(1, {1: 1}, {})._replace(is_writable=True)
     instead(WRITTEN, WRITTEN, Snapshot(3.15, B, "ckpt", moment, PAIR, before))(history)
     return history
 
@@ -595,7 +616,7 @@ def test_section_is_a_leak_only_when_expired_on_every_clock() -> None:
     for record in [
         r for r in history.records if isinstance(r, Snapshot) and (r.service, r.moment) == ("ckpt", "rest")
     ]:
-        holding(record, CheckpointsHeld({CHECKPOINT: OVERDUE}, {}, 2 * SECOND))(history)
+        holding(record, ServiceSnapshot({CHECKPOINT: OVERDUE}, {}, 2 * SECOND))(history)
     left_behind.check(history)
     history.index = None
     for record in [

@@ -125,7 +125,7 @@ def nobody_crashes(history: History) -> None:
     """A checker that is wrong on purpose."""
     for record in history.records:
         if isinstance(record, Ended) and record.how == "crash":
-            raise Violation("immortality", f"node {record.life[0]} is gone", (record,))
+            raise Violation("immortality", f"node {record.incarnation[0]} is gone", (record,))
 
 
 def test_a_real_run_shrinks() -> None:

@@ -55,7 +55,7 @@ class Packer:
         if piece:
             self._lengths.append(piece)
 
-    def take_back(self, message: bytes) -> bool:
+    def cancel(self, message: bytes) -> bool:
         is_rest = len(self._lengths) == 1 and self._pending_continuation != 0
         staged = b"".join(self._staged)
         if not message or is_rest or self._lengths[-1:] != [len(message)] or not staged.endswith(message):

@@ -11,7 +11,7 @@ import pytest
 
 from aisexec import icmap
 from aisexec.icmap import Change, Icmap, MapError, Track, TrackEvent, Value, ValueType, text, u8, u32, u64
-from aisexec.services.cmap.configuration_keys import take_over
+from aisexec.services.cmap.configuration_keys import apply_keys
 from aisexec_ipc.errors import CsError
 
 
@@ -285,7 +285,7 @@ def test_client_configuration_keys_are_limited(map: Icmap, monkeypatch: pytest.M
         map.client_set("quorum.mine", u8(1))
     assert refused(error) is CsError.NO_MEMORY
     map.client_set("other.mine", u8(1))
-    take_over(map, {})
+    apply_keys(map, {})
     assert map.keys() == ["other.mine"]
     map.client_set("quorum.mine", u8(1))
 

@@ -31,7 +31,6 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.config",
         "aisexec.version",
         "aisexec_guard",
-        "aisexec_ipc.annotations",
         "aisexec_ipc.blackbox",
         "aisexec_ipc.jobs",
         "aisexec_ipc.state_keys",
@@ -112,6 +111,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.config.model",
         "aisexec.totem.types",
         "aisexec_ipc._histogram",
+        "aisexec_ipc.shared_memory",
         "aisexec_ipc.blackbox",
         *SHARED,
     },
@@ -124,7 +124,7 @@ MAY_IMPORT: dict[str, set[str]] = {
         "aisexec.totem.types",
         "aisexec_guard.executives",
         "aisexec_guard.launch",
-        "aisexec_guard.lines",
+        "aisexec_guard.codec",
         "aisexec_guard.protocol",
         *SHARED,
     },
@@ -330,7 +330,7 @@ def test_a_turn_gets_clock_and_sockets_from_outside(module: str) -> None:
 def test_client_library_needs_only_the_standard_library(module: str) -> None:
     """The packages install these two for the system's Python, without their other dependencies."""
     compiled = {"cpython", "libc", "cython"}
-    when_it_is_used = {"gevent", "posix_ipc"}
+    when_it_is_used = {"gevent", "posix_ipc", "sysv_ipc"}  # test_dependencies.py imports libais without them
     outside = {name.split(".")[0] for name in imported(module)} - {"aisexec_ipc", "libais"}
     assert outside - compiled - when_it_is_used <= sys.stdlib_module_names
 

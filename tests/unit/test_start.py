@@ -60,8 +60,8 @@ import os, signal, time
 from types import SimpleNamespace
 import gevent
 from aisexec.start import RESTART_SIGNAL, _watch_signals
-machine = SimpleNamespace(returns=False)
-driver = SimpleNamespace(shut_down=lambda reason: print(machine.returns))
+machine = SimpleNamespace(is_restarting=False)
+driver = SimpleNamespace(shut_down=lambda reason: print(machine.is_restarting))
 logger = SimpleNamespace(reopen=print, log=print)
 watchers = _watch_signals(driver, logger, None, machine)
 gevent.sleep(0)

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 from types import TracebackType
-
-from aisexec_ipc.annotations import Self
+from typing import Self
 
 
 class Connections:

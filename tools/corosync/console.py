@@ -7,8 +7,8 @@ import signal
 import sys
 import time
 from collections.abc import Callable
+from typing import TYPE_CHECKING, TypeVar
 
-from aisexec_ipc.annotations import TYPE_CHECKING, TypeVar
 from libais.errors import TryAgainError
 
 if TYPE_CHECKING:

@@ -10,7 +10,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from aisexec_ipc.votes import TieBreaker, expects_fewer, first_of_list, is_tie, is_two_node, votes_needed
+from aisexec_ipc.votes import (
+    TieBreaker,
+    first_of_list,
+    is_tie,
+    is_two_node,
+    should_lower_expected_votes,
+    votes_needed,
+)
 
 
 class UnknownNodeError(Exception):
@@ -268,7 +275,7 @@ def _window_runs(situation: Situation, nodes: tuple[Voter, ...]) -> bool:
     lowest_is_here = situation.lowest in {node.nodeid for node in nodes}
     tie = situation.tie_breaker is not TieBreaker.NONE and lowest_is_here
     left = len(nodes) < len(situation.members)
-    return expects_fewer(len(nodes), situation.quorum, someone_left=left, has_tie_breaker=tie)
+    return should_lower_expected_votes(len(nodes), situation.quorum, someone_left=left, has_tie_breaker=tie)
 
 
 def _expect(situation: Situation, votes: int, *, least: int = 0) -> Situation:

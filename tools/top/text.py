@@ -83,7 +83,7 @@ def _critical_problems(reading: Reading) -> Iterator[str]:
     if not reading.quorate:
         yield "no quorum, activity is blocked"
     if reading.awaited:
-        yield f"durable state is waiting for {state_keys.in_words(reading.awaited)}"
+        yield f"durable state is waiting for {state_keys.format_nodes(reading.awaited)}"
     if health(reading.waiting.services) == DOWN:
         yield health_summary(reading.waiting.services, DOWN)
 

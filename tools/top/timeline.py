@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from aisexec_ipc.state_keys import in_words
+from aisexec_ipc.state_keys import format_nodes
 from libais.amf_admin import Row
 from libais.votequorum import InfoFlag
 
@@ -197,7 +197,7 @@ class Timeline:
             kind = Kind.QUORUM_REGAINED if new.quorate else Kind.QUORUM_LOST
             self.events.append(Event(new.clock, text, kind))
         if old.awaited != new.awaited:
-            waits = f"durable state is waiting for {in_words(new.awaited)}"
+            waits = f"durable state is waiting for {format_nodes(new.awaited)}"
             kind = Kind.STATE_WAITS if new.awaited else Kind.STATE_GOES_ON
             text = waits if new.awaited else kind.template
             self.events.append(Event(new.clock, text, kind))

@@ -60,7 +60,7 @@ from aisexec.services.amf.table.reload import migrate
 from aisexec.services.amf.table.scheduler import schedule
 from aisexec.services.amf.table.state import Table
 from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
-from aisexec.services.calls import for_program, request_table
+from aisexec.services.calls import request_table, with_client_state
 from aisexec.services.evt.engine import Evt
 from aisexec.services.exchange import STATE_HEAD, Version
 from aisexec.services.options import ExecutiveOptions
@@ -90,9 +90,9 @@ class Amf(Service):
         self.status = status = NodeStatus(context.nodeid, Table(context.options.amf))
         self.local = local = LocalUnits(context, status.table, send, lambda: self._supervisor.report_if_due())
         self.sync = sync = TableSync(context, status)
-        self._takeover = takeover = Takeover(local.host, status, send, self.quorum_changed)
+        self._takeover = takeover = Takeover(local.host, status, send, self.on_quorum_changed)
         self._lost = takeover.lost
-        self._handshake = handshake = Handshake(context, status, takeover.lost, self.quorum_changed)
+        self._handshake = handshake = Handshake(context, status, takeover.lost, self.on_quorum_changed)
         self._supervisor = Supervisor(status, send, local, sync, takeover, handshake)
         self._service_lease = self._supervisor.service_lease
         self._maintenance = self._supervisor.maintenance
@@ -125,7 +125,7 @@ class Amf(Service):
             "healthchecks_late": self._requests.healthchecks_late,
             "takeover_ms_last": round(1000 * self._outages.last),
             "takeover_ms_max": round(1000 * self._outages.longest),
-            "lease_ms_left": round(1000 * self._service_lease.lease.left),
+            "lease_ms_left": round(1000 * self._service_lease.lease.seconds_left),
         }
 
     # Clients and the guard.
@@ -134,18 +134,20 @@ class Amf(Service):
         handlers = {**self._commands.handlers(), **self._requests.handlers()}
         handlers[AmfRequest.ATTRIBUTE] = self._attributes.on_request
         find_client = self._clients.__getitem__
-        bound = {number: for_program(self.context, find_client, one) for number, one in handlers.items()}
+        bound = {
+            number: with_client_state(self.context, find_client, one) for number, one in handlers.items()
+        }
         return request_table(bound, CALLS)
 
-    def connected(self, client: Client) -> None:
+    def on_connected(self, client: Client) -> None:
         self._clients[client.id] = client
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         del self._clients[client.id]
         self._requests.on_disconnected(client)
         self._attributes.on_disconnected(client)
 
-    def program_event(self, event: ProgramEvent) -> None:
+    def on_guard_event(self, event: ProgramEvent) -> None:
         if isinstance(event, Resumed):
             self._supervisor.on_guard_resumed(event)
         elif isinstance(event, Clean):
@@ -157,7 +159,7 @@ class Amf(Service):
             self.local.on_guard_event(event)
         self._supervisor.after_guard_event()
 
-    def leaving(self) -> bool:
+    def on_leaving(self) -> bool:
         return self._supervisor.leave()
 
     @property
@@ -174,7 +176,7 @@ class Amf(Service):
     def wants_token(self) -> bool:
         return self._outbox.waits_for_room
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         if self._outbox.waits_for_room:
             self._outbox.flush()
 
@@ -210,7 +212,7 @@ class Amf(Service):
         """Pass a message to its handler. `Continue` has none."""
         match message:
             case RenewLease() if sender == self.context.nodeid:
-                self._service_lease.lease.renewed(message.serial)
+                self._service_lease.lease.on_renewed(message.serial)
             case Go():
                 self._coordinator.on_go(sender, message)
             case EnterPhase():
@@ -320,17 +322,17 @@ class Amf(Service):
 
     # Quorum, lost nodes and reloads.
 
-    def quorum_changed(self) -> None:
+    def on_quorum_changed(self) -> None:
         self._coordinator.announce_claim()
 
-    def node_off(self, nodeid: int) -> None:
+    def on_node_off(self, nodeid: int) -> None:
         self._takeover.on_node_off(nodeid)
 
-    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         self._takeover.on_reconfigured(old, new)
         if new.amf != self.table.cluster:
             self._reload(new.amf)
-        self.quorum_changed()
+        self.on_quorum_changed()
 
     def _reload(self, cluster: Cluster) -> None:
         """Switch to another amf.conf, at the same position in the message order on all nodes.
@@ -357,7 +359,7 @@ class Amf(Service):
 
     # Membership changes and synchronisation.
 
-    def configuration(self, change: Configuration) -> None:
+    def on_configuration(self, change: Configuration) -> None:
         # From the transitional configuration on, members may deliver different messages, so units hold still.
         self.status.synchronised = self._service_lease.lease.valid = False
         self._lost.configuration(change)
@@ -417,12 +419,12 @@ class Amf(Service):
         if winner.quorate_ring and not self.sync.is_latest(winner):
             self._lost.doubt(len(winner.members), learnt=adopts)
 
-    def synchronised(self) -> None:
+    def on_synchronised(self) -> None:
         self.status.synchronised = True
         self._outbox.closed = False
         if self.table.cluster.units:
             self._supervisor.send_hello()
-        self.quorum_changed()
+        self.on_quorum_changed()
         self._attributes.resend()
         self._supervisor.barrier.on_synchronised()
         self._outbox.flush()

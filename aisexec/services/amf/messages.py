@@ -287,7 +287,6 @@ class EntryKind(IntEnum):
     REGISTRATION = 9
     EVENT = 10
     ATTRIBUTE = 12
-    GIVEN = ASSIGNMENT  # HANDOFF
 
 
 class SnapshotEntry(NamedTuple):
@@ -303,4 +302,3 @@ class SnapshotEntry(NamedTuple):
     text: str = ""
 
 
-Entry, Fact = SnapshotEntry, EntryKind  # HANDOFF

@@ -104,7 +104,7 @@ class Cfg(Service):
             CRYPTO_RECONFIG: Message(self._crypto_reconfig, CFG_CRYPTO_RECONFIG.size),
         }
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         """Remove the client from the shutdown vote, where it then counts as agreeing."""
         self._vote.forget(client.id)
 
@@ -217,7 +217,7 @@ class Cfg(Service):
     def _on_reload(self, nodeid: int, message: bytes) -> None:
         self._reload.ordered(nodeid, CFG_RELOAD_CONFIG.unpack(message).source.conn)
 
-    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """Start a key change if the encryption settings differ. The new key is used once that is delivered.
         """
         if self.context.links is not None and new.crypto != old.crypto:
@@ -257,7 +257,7 @@ class Cfg(Service):
     def wants_token(self) -> bool:
         return bool(self._outbox)
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         while self._outbox and self.context.multicast(self._outbox[:1]):
             self._outbox.pop(0)
 

@@ -1,8 +1,8 @@
 """The checkpoint service (SA Forum B.01.01): client data that is replicated on all nodes.
 
 Every change is an operation in the total order. All nodes apply it, and the node of the requesting client
-then answers. Reads are answered from the local copy. The guarantees are in docs/operating/checkpoints.md and
-the protocol is in docs/protocol/services.md.
+then answers. Reads are answered from the local copy. The guarantees are in docs/programming/checkpoints.md
+and the protocol is in docs/protocol/services.md.
 
     requests, queries, user       client requests and connections
     outbox                        this node's operations in flight
@@ -135,10 +135,10 @@ class Ckpt(Service):
         table[CkptRequest.READ] = plain._replace(handler=reads)
         return table
 
-    def connected(self, client: Client) -> None:
+    def on_connected(self, client: Client) -> None:
         self._requests.connected(client)
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         self._requests.disconnected(client)
 
     @property
@@ -149,7 +149,7 @@ class Ckpt(Service):
             return True
         return self._quorum.wants_token
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         if not self.wants_token:
             return
         self._quorum.announce()
@@ -157,13 +157,13 @@ class Ckpt(Service):
         if self._receiver.waits_for_room:
             self._receiver.advance()
         if self._sender.waits_for_room:
-            self._sender.go_on()
+            self._sender.send_next()
 
-    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         self._requests.limits = read_limits(self.context.map)
         self._outbox.safe = read_guarantee(self.context.map)
 
-    def quorum_changed(self) -> None:
+    def on_quorum_changed(self) -> None:
         self._quorum.announce()
 
     # ------------------------------------------------------------- executive messages
@@ -405,7 +405,7 @@ class Ckpt(Service):
 
     # ------------------------------------------------------------- synchronisation
 
-    def configuration(self, change: Configuration) -> None:
+    def on_configuration(self, change: Configuration) -> None:
         """Note a ring change: from the transitional configuration on, members may deliver different messages.
         """
         self._quorum.end()
@@ -511,7 +511,7 @@ class Ckpt(Service):
                     self._outbox.drop(pending)
                     self._requests.on_applied(pending, CsError.NOT_EXIST)
 
-    def synchronised(self) -> None:
+    def on_synchronised(self) -> None:
         """Answer the operations that survived the merge, and resume normal traffic."""
         self._quorum.begin(self._ring_seq, self._exchange.quorate)
         undecided, self._outbox.undecided = self._outbox.undecided, []

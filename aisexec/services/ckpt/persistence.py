@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
-from fnmatch import fnmatchcase
 from typing import ClassVar, Final, NamedTuple
 
 from aisexec.services.base import Context
@@ -24,11 +23,9 @@ from aisexec.services.ckpt.records import (
 from aisexec.services.ckpt.registry import Registry
 from aisexec.services.ckpt.state import Checkpoint
 from aisexec.services.durable.engine import Durable
+from aisexec.services.durable.persistence import UNDECIDED, BasePersistence
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Buffer
-
-UNDECIDED: Final = 2**63
-"""The position of a change that a ring change may still roll back."""
 
 NOTHING: Final = (0, -1)
 """A revision and expiration that no section has. It marks a journal entry as invalid."""
@@ -55,20 +52,20 @@ def is_being_transferred(checkpoint: Checkpoint | None) -> bool:
     return checkpoint is not None and not checkpoint.durable and bool(checkpoint.missing_on)
 
 
-class Persistence:
+class Persistence(BasePersistence):
     """The checkpoint service's implementation of aisexec.services.durable.owner.Owner."""
 
     prefix: ClassVar[bytes] = PREFIX
+    setting: ClassVar[str] = "ckpt.durable"
 
     def __init__(
         self, context: Context, registry: Registry, outbox: Outbox, service: Durable,
         answer: Callable[[Undecided, CsError], None], retry: Callable[[list[int]], None],
     ) -> None:  # fmt: skip
         """`answer` responds to a client. `retry` serves the deferred reads of the given clients."""
-        self._context = context
+        super().__init__(context, service)
         self._registry = registry
         self._outbox = outbox
-        self._service = service
         self._answer = answer
         self._retry = retry
         self._written: dict[CheckpointId, dict[bytes, tuple[int, int]]] = {}
@@ -83,16 +80,10 @@ class Persistence:
         """The deferred reads, as pairs of the awaited position and the client."""
         self._was_writable = False
         """True once durable state has been writable since the daemon started."""
-        registry.is_writable, registry.on_removed = lambda: service.goes_on, self.removed
+        registry.is_writable, registry.on_removed = lambda: service.is_writable, self.removed
         service.join(self)
 
     # Admission of client requests.
-
-    def is_durable(self, name: bytes) -> bool:
-        """Return True if the name matches a pattern in ckpt.durable."""
-        patterns = self._context.map.text("ckpt.durable").replace(",", " ").split()
-        shown = name.decode("utf-8", "surrogateescape")
-        return any(fnmatchcase(shown, pattern) for pattern in patterns)
 
     @property
     def is_authoritative(self) -> bool:
@@ -108,26 +99,17 @@ class Persistence:
             self._registry.count()
             self._outbox.decide({one.id: one.version for one in self._registry.table})
 
-    def on_transfer_complete(self) -> None:
-        """Report that a durable checkpoint has been transferred to this node."""
-        self._service.progress()
-
-    @property
-    def is_writable(self) -> bool:
-        """True if durable changes take effect at this point in the total order."""
-        return self._service.goes_on
-
     def may_open(self, name: bytes) -> bool:
         """Return True if a client may open this name as a durable checkpoint now."""
         known = self._registry.table.named(name)
-        if self._service.goes_on and self._service.takes_changes:
+        if self._service.is_writable and self._service.accepts_changes:
             return not is_being_transferred(known)
         self._service.want()
         return known is not None and known.durable and self._was_writable
 
     def may_change(self) -> bool:
         """Return True if local clients may change durable checkpoints now."""
-        return self._service.takes_changes
+        return self._service.accepts_changes
 
     def may_read(self) -> bool:
         """Return True if the local copy has been the cluster's current state at some time since start-up."""
@@ -138,7 +120,7 @@ class Persistence:
 
         While durable state is unavailable, any local data may be an unacknowledged change.
         """
-        changed_at = checkpoint.changed_at if self._service.goes_on else UNDECIDED
+        changed_at = checkpoint.changed_at if self._service.is_writable else UNDECIDED
         if changed_at <= self._service.stored:
             return False
         self._readers.append((changed_at, client))
@@ -188,24 +170,25 @@ class Persistence:
         self.changed(checkpoint)
 
     def removed(self, checkpoint: Checkpoint) -> None:
-        """Delete a checkpoint from the journal. `went_on` can trigger this before a ring change is complete.
+        """Delete a checkpoint from the journal. `on_resumed` can trigger this before a ring change is
+        complete.
         """
-        if self._service.journal is not None and self._service.goes_on:
+        if self._service.journal is not None and self._service.is_writable:
             self._forget(checkpoint.id)
-        if not self._outbox.transitional and self._service.goes_on:
+        if not self._outbox.transitional and self._service.is_writable:
             self._count(checkpoint)
 
     # Answers.
 
     def wait(self, one: Undecided, error: CsError = CsError.OK) -> None:
         """Answer the client once all changes made so far are committed."""
-        position = self._service.position if self._service.goes_on else UNDECIDED
+        position = self._service.position if self._service.is_writable else UNDECIDED
         if position <= self._service.stored:
             self._answer(one, error)
         else:
             self._waiting.append(Waiting(position, one, error))
 
-    def stored(self) -> None:
+    def on_committed(self) -> None:
         """Release the answers and reads whose changes are now committed."""
         stored, waiting = self._service.stored, self._waiting
         while waiting and waiting[0].position <= stored:
@@ -230,11 +213,11 @@ class Persistence:
     # The Owner interface.
 
     @property
-    def wants(self) -> bool:
-        return bool(self._context.map.text("ckpt.durable")) or any(c.durable for c in self._registry.table)
+    def needs_journal(self) -> bool:
+        return self.is_configured or any(c.durable for c in self._registry.table)
 
     @property
-    def whole(self) -> bool:
+    def is_complete(self) -> bool:
         return all(one.incoming is None for one in self._registry.table if one.durable)
 
     def load(self, entries: Mapping[bytes, Buffer]) -> None:
@@ -268,12 +251,12 @@ class Persistence:
             self._write_head(checkpoint)
         self._changed.clear()
 
-    def waited(self, since: float) -> None:
+    def pause_retention(self, since: float) -> None:
         for checkpoint in self._registry.table:
             if checkpoint.durable and checkpoint.idle_since is not None:
                 checkpoint.idle_since += self._context.now - max(since, checkpoint.idle_since)
 
-    def went_on(self) -> None:
+    def on_resumed(self) -> None:
         self._was_writable = True
         position = self._service.position
         for checkpoint in self._registry.table:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from aisexec.services.base import Client, Context, Request
-from aisexec.services.calls import for_program, request_table
+from aisexec.services.calls import request_table, with_client_state
 from aisexec.services.ckpt.limits import CKPT_QUEUE_BYTES_MAX, CKPT_QUEUE_MAX, Limits
 from aisexec.services.ckpt.outbox import Outbox
 from aisexec.services.ckpt.persistence import Persistence
@@ -117,7 +117,7 @@ class Requests:
     def table(self) -> Mapping[int, Request]:
         """Return the handlers of all saCkpt calls."""
         served = {
-            number: for_program(self._context, self.users.__getitem__, self._serialised(handler))
+            number: with_client_state(self._context, self.users.__getitem__, self._serialised(handler))
             for number, handler in self._handlers.items()
         }
         return request_table(served, CALLS)

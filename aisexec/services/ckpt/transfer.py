@@ -102,11 +102,11 @@ class Transfer:
     def _answer(self, function: Function, ident: CheckpointId, tag: Tag, bodies: Iterator[bytes]) -> None:
         if self.sender.unfinished >= PENDING_ANSWERS_MAX:
             raise BadMessageError(f"more than {PENDING_ANSWERS_MAX} fetch requests are unanswered")
-        self.sender.tell(_answer_messages(function, ident, tag, bodies))
+        self.sender.enqueue(_answer_messages(function, ident, tag, bodies))
 
     def _on_index(self, nodeid: int, message: bytes) -> None:
         if nodeid == self._context.nodeid:
-            self.sender.delivered()
+            self.sender.on_delivered()
         part = codec.unpack_index(message)
         checkpoint = self._registry.table.get(part.checkpoint)
         if checkpoint is not None and checkpoint.incoming is not None:
@@ -121,7 +121,7 @@ class Transfer:
 
     def _on_data(self, nodeid: int, message: bytes) -> None:
         if nodeid == self._context.nodeid:
-            self.sender.delivered()
+            self.sender.on_delivered()
         part = codec.unpack_data(message)
         checkpoint = self._registry.table.get(part.checkpoint)
         if checkpoint is not None and checkpoint.incoming is not None:

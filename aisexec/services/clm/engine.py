@@ -125,7 +125,7 @@ class Clm(Service):
         }
         return request_table(handlers, CALLS)
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         """Stop the client's tracking."""
         self._tracks.pop(client.id, None)
 
@@ -230,7 +230,7 @@ class Clm(Service):
         old, self._nodes = self._nodes, nodes
         self._notify_changes(list(changes(old, nodes, stayed)))
 
-    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """Schedule a multicast if our name or address has changed. Those of corosync nodes are not resent."""
         self._renamed = self._ourselves() != self._nodes.get(self.context.nodeid)
 
@@ -239,7 +239,7 @@ class Clm(Service):
         """True while our changed description is waiting to be sent."""
         return self._renamed and not self._synchronising
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         """Send our changed description if there is room."""
         if self.wants_token and self._send(self._ourselves()):
             self._renamed = False

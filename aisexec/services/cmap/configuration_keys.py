@@ -10,7 +10,7 @@ DERIVED = frozenset({"nodelist.local_node_pos"})
 """Keys that are derived and not in the file. On reload, corosync deletes them and then sets them again."""
 
 
-def take_over(map: Icmap, keys: Mapping[str, Value]) -> None:
+def apply_keys(map: Icmap, keys: Mapping[str, Value]) -> None:
     """Delete the keys that are gone, then set the others, so that trackers see only real changes."""
     for prefix in CONFIGURED:
         for key in map.keys(prefix):

@@ -53,10 +53,10 @@ class Cmap(Service):
     def requests(self) -> Mapping[int, Request]:
         return self._programs.handlers()
 
-    def connected(self, client: Client) -> None:
+    def on_connected(self, client: Client) -> None:
         self._programs.connected(client)
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         self._programs.disconnected(client)
 
     def messages(self) -> Mapping[int, Message]:

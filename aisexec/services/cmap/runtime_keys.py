@@ -147,7 +147,7 @@ class Members:
                 self._map.set(f"{key}.join_count", u32(1))
             self._map.set(f"{key}.status", text("joined"))
 
-    def explained(self, change: str) -> None:
+    def publish_change(self, change: str) -> None:
         """Publish the log's explanation of a completed membership change."""
         self._map.set(f"{OWN}membership_change", text(change[:VALUE_MAX]))
 

@@ -20,7 +20,7 @@ from aisexec.limits import (
 )
 from aisexec.services._multicasts import Multicasts
 from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
-from aisexec.services.calls import for_program, request_table
+from aisexec.services.calls import request_table, with_client_state
 from aisexec.services.cpg.client import CpgClient, Membership
 from aisexec.services.cpg.fragments import Fragments
 from aisexec.services.cpg.joinlist import (
@@ -146,7 +146,8 @@ class Cpg(Service):
             CpgRequest.PARTIAL_MCAST: self._partial_mcast,
         }
         served = {
-            number: for_program(self.context, self._program, handler) for number, handler in handlers.items()
+            number: with_client_state(self.context, self._program, handler)
+            for number, handler in handlers.items()
         }
         return request_table(served, CALLS)
 
@@ -155,10 +156,10 @@ class Cpg(Service):
         self.multicasts.forget()
         return self._clients[client]
 
-    def connected(self, client: Client) -> None:
+    def on_connected(self, client: Client) -> None:
         self._clients[client.id] = CpgClient(client)
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         """Forget a client, and multicast a leave for it unless it has already left."""
         self.multicasts.forget()
         self.heads.pop(client.id, None)
@@ -180,7 +181,7 @@ class Cpg(Service):
         while self.wants_token and self.context.multicast([self._pending_leaves[0]]):
             self._pending_leaves.popleft()
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         self._send_leaves()
 
     @property
@@ -417,10 +418,10 @@ class Cpg(Service):
         for address in left:
             self._fragments.forget(Process(address.nodeid, address.pid, group))
         if group in self._groups:
-            self._tell_members(group, joined, left)
+            self._notify_members(group, joined, left)
         self._send_first_totem_configurations()
 
-    def _tell_members(self, group: bytes, joined: Sequence[Address], left: Sequence[Address]) -> None:
+    def _notify_members(self, group: bytes, joined: Sequence[Address], left: Sequence[Address]) -> None:
         listed = self._groups[group]
         here = self.context.nodeid
         arrived = {a.pid for a in joined if a.nodeid == here}
@@ -499,7 +500,7 @@ class Cpg(Service):
         """Discard the join lists collected for the aborted ring."""
         self._joinlists = []
 
-    def synchronised(self) -> None:
+    def on_synchronised(self) -> None:
         """Send the leave messages of clients that disconnected during synchronisation."""
         self._synchronising = False
         self._send_leaves()

@@ -29,7 +29,7 @@ from aisexec.services.durable.writer import Writer
 from aisexec.services.messages import EXEC_HEADER
 from aisexec.services.options import ExecutiveOptions
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING, Configuration, RingId
-from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, GO_ON_KEY, OTHERS, in_words
+from aisexec_ipc.state_keys import AWAITED_KEY, DISK_KEY, FORCE_RESUME_KEY, OTHERS, format_nodes
 
 
 class Durable(Service):
@@ -82,27 +82,27 @@ class Durable(Service):
         self._send_status()
 
     @property
-    def goes_on(self) -> bool:
+    def is_writable(self) -> bool:
         """True if durable state may change. All nodes agree on this at each point in the total order."""
         return self._agreement.view is not None
 
     def _pause_retention(self) -> None:
         """Exclude the time without a view from retention timers. This runs before a sync and on resuming."""
         for owner in self._owners:
-            owner.waited(self._writable_until)
+            owner.pause_retention(self._writable_until)
         self._writable_until = self.context.now
 
     def _note_writable(self) -> None:
-        if self._synchronised and self.goes_on:
+        if self._synchronised and self.is_writable:
             self._writable_until = self.context.now
 
     @property
-    def waits(self) -> bool:
+    def is_unavailable(self) -> bool:
         """True if durable state is in use but unavailable, because another node may have newer state."""
-        return self._agreement.wanted and not self.goes_on
+        return self._agreement.wanted and not self.is_writable
 
     @property
-    def takes_changes(self) -> bool:
+    def accepts_changes(self) -> bool:
         """True if this node may accept durable changes from its clients now."""
         return self._agreement.has_disk_quorum and self.context.quorate
 
@@ -148,7 +148,7 @@ class Durable(Service):
         """Publish the status keys and load the journal."""
         self._publish(AWAITED_KEY, "")
         self._publish(DISK_KEY, "")
-        self.context.map.track(GO_ON_KEY, self._on_go_on_key)
+        self.context.map.track(FORCE_RESUME_KEY, self._on_go_on_key)
         self._writable_until = self.context.now
         self._writer.load()
 
@@ -157,11 +157,11 @@ class Durable(Service):
             self.context.map.set(key, text(value))
 
     def _on_go_on_key(self, change: Change) -> None:
-        nodes = self.context.map.text(GO_ON_KEY)
-        self._publish(GO_ON_KEY, "")  # otherwise repeating the command would not change the key
+        nodes = self.context.map.text(FORCE_RESUME_KEY)
+        self._publish(FORCE_RESUME_KEY, "")  # otherwise repeating the command would not change the key
         if nodes and nodes == self._awaited:
             self._forced = True
-            line = f"Resuming durable state without {in_words(nodes)} (forced by aisexec-state go-on)"
+            line = f"Resuming durable state without {format_nodes(nodes)} (forced by aisexec-state go-on)"
             self.context.log(LOG_WARNING, line)
             self._send_status()
 
@@ -177,11 +177,11 @@ class Durable(Service):
         return {
             "waits_for_nodes": int(agreement.waits),
             "disk_failing": int(bool(writer.failure)),
-            "changes_unsaved": max(0, agreement.position - agreement.stored) if self.goes_on else 0,
+            "changes_unsaved": max(0, agreement.position - agreement.stored) if self.is_writable else 0,
             "bytes": writer.size,
         }
 
-    def leaving(self) -> bool:
+    def on_leaving(self) -> bool:
         """Multicast LEAVE, so that the other nodes need not wait for this one."""
         self._is_leaving = True
         if self._writer.view is not None:
@@ -192,13 +192,13 @@ class Durable(Service):
         if nodeid != self.context.nodeid:
             self._off |= {nodeid}
 
-    def node_off(self, nodeid: int) -> None:
+    def on_node_off(self, nodeid: int) -> None:
         """Note that an absent node has been fenced."""
         if nodeid not in self.context.members:
             self._off |= {nodeid}
             self._send_status()
 
-    def device_voted(self, votes: bool) -> None:
+    def on_device_voted(self, votes: bool) -> None:
         """Clear `kept_quorum` if the device withholds its vote: another partition may have resumed with it.
         """
         if not votes:
@@ -223,11 +223,11 @@ class Durable(Service):
             self._kept_quorum, self._off = self.context.quorate, NO_NODES
             self._send_status()
 
-    def quorum_changed(self) -> None:
+    def on_quorum_changed(self) -> None:
         self._kept_quorum &= self.context.quorate
         self._send_status()
 
-    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """Announce the voter set, which may have changed."""
         self._send_status()
 
@@ -241,7 +241,7 @@ class Durable(Service):
             voters(self.context),
             self.context.wall_time // 1_000_000_000,
             self.context.quorate,
-            self._wanted or any(owner.wants for owner in self._owners),
+            self._wanted or any(owner.needs_journal for owner in self._owners),
             self._forced,
             bool(writer.failure),
         )
@@ -282,7 +282,7 @@ class Durable(Service):
     def wants_token(self) -> bool:
         return self._synchronised and (self._status_pending or self._unsent_progress is not None)
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         if self.wants_token:
             self._send_progress()
             self._send_status()
@@ -318,7 +318,7 @@ class Durable(Service):
             self._check_members_recorded()
         if agreement.stored > before:
             for owner in self._owners:
-                owner.stored()
+                owner.on_committed()
 
     def _check_members_recorded(self) -> None:
         if not self._writer.members_recorded and self._agreement.members_recorded:
@@ -338,7 +338,7 @@ class Durable(Service):
         if resumes:
             self._pause_retention()
             for owner in self._owners:
-                owner.went_on()
+                owner.on_resumed()
 
     @property
     def _awaited(self) -> str:
@@ -353,11 +353,11 @@ class Durable(Service):
         self._publish(AWAITED_KEY, nodes)
         if nodes:
             warning = (
-                f"Durable state is waiting for {in_words(nodes)}, which may have newer data."
+                f"Durable state is waiting for {format_nodes(nodes)}, which may have newer data."
                 " If that data is permanently lost, run: aisexec-state go-on"
             )
         elif agreement.unconfigured and agreement.wanted:
-            nodes = in_words(" ".join(map(str, sorted(agreement.unconfigured))))
+            nodes = format_nodes(" ".join(map(str, sorted(agreement.unconfigured))))
             warning = f"Durable state is unavailable until a quorum provider is configured on {nodes}"
         else:
             warning = ""
@@ -370,7 +370,7 @@ class Durable(Service):
 
     # ------------------------------------------------------------- synchronisation
 
-    def configuration(self, change: Configuration) -> None:
+    def on_configuration(self, change: Configuration) -> None:
         """Stop writing: from the transitional configuration on, members may deliver different messages."""
         self._note_writable()
         self._synchronised = self._forced = False
@@ -402,14 +402,14 @@ class Durable(Service):
         if not self.is_source:
             self._writer.replaced(position)
 
-    def synchronised(self) -> None:
+    def on_synchronised(self) -> None:
         """Start a view if the ring may resume."""
         self._synchronised = True
         self._agreement.evaluate()
         self._report()
         self._send_status()
         if self._is_leaving:
-            self.leaving()  # rejoining the ring cancelled the earlier LEAVE
+            self.on_leaving()  # rejoining the ring cancelled the earlier LEAVE
 
 
 def _comparable(status: Status) -> Status:

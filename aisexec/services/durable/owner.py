@@ -18,11 +18,11 @@ class Owner(Protocol):
     prefix: ClassVar[bytes]
 
     @property
-    def wants(self) -> bool:
+    def needs_journal(self) -> bool:
         """True if the service has durable state or is configured to have some."""
 
     @property
-    def whole(self) -> bool:
+    def is_complete(self) -> bool:
         """True if no durable state of the service is still being transferred to this node."""
 
     def load(self, entries: Mapping[bytes, Buffer]) -> None:
@@ -38,11 +38,11 @@ class Owner(Protocol):
         """Write the entries that are deferred to the end of a batch, because a commit is about to be built.
         """
 
-    def waited(self, since: float) -> None:
+    def pause_retention(self, since: float) -> None:
         """Exclude the time from `since` until now from retention timers: durable state was unavailable."""
 
-    def went_on(self) -> None:
+    def on_resumed(self) -> None:
         """Called when durable state becomes writable after it was unavailable."""
 
-    def stored(self) -> None:
+    def on_committed(self) -> None:
         """Called when more changes have been committed."""

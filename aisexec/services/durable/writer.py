@@ -200,7 +200,7 @@ class Writer:
             if self._recorded is None:
                 self.view, self.position = view, self._latest
                 self._record(view, complete=False)
-        if all(owner.whole for owner in self._owners):
+        if all(owner.is_complete for owner in self._owners):
             self._catch_up(view)
         elif self._context.nodeid in view.members:
             return  # keep the old record until the last changes of the previous ring have arrived

@@ -11,7 +11,7 @@ from itertools import chain
 from typing import ClassVar
 
 from aisexec.services.base import AnomalyError, Client, Context, Message, Request, Service
-from aisexec.services.calls import for_program, request_table
+from aisexec.services.calls import request_table, with_client_state
 from aisexec.services.evs.limits import EVS_GROUPS_PER_CLIENT_MAX, EVS_GROUPS_TOTAL_MAX, EVS_ROUTES_MAX
 from aisexec.services.evs.messages import EVS_MCAST, MCAST, SERVICE, EvsMcast
 from aisexec.totem.types import Configuration
@@ -84,17 +84,17 @@ class Evs(Service):
             EvsRequest.MEMBERSHIP_GET: self._membership_get,
         }
         served = {
-            number: for_program(self.context, self._clients.__getitem__, handler)
+            number: with_client_state(self.context, self._clients.__getitem__, handler)
             for number, handler in handlers.items()
         }
         return request_table(served, CALLS)
 
-    def connected(self, client: Client) -> None:
+    def on_connected(self, client: Client) -> None:
         """Register a client and send it the current configuration as its first event."""
         self._clients[client.id] = EvsClient(client)
         self.context.event(client.id, pack_confchg(self._last))
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         """Forget a client and remove it from its groups."""
         self.heads.pop(client.id, None)
         evs = self._clients.pop(client.id)
@@ -208,7 +208,7 @@ class Evs(Service):
             self._routes[keys] = found
         return found
 
-    def configuration(self, change: Configuration) -> None:
+    def on_configuration(self, change: Configuration) -> None:
         """Send a configuration change to all clients, whatever their groups."""
         ring = change.ring_id
         self._last = Confchg(

@@ -79,7 +79,7 @@ class Evt(Service):
         """Read the limits from cmap."""
         self.connections.set_limits(read_limits(self.context.map))
 
-    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """Read the limits again. Connected clients keep their old queue limits."""
         self.connections.set_limits(read_limits(self.context.map))
 
@@ -97,11 +97,11 @@ class Evt(Service):
             table[number] = plain._replace(handler=fast_path(self.context, self.connections, plain.handler))
         return table
 
-    def connected(self, client: Client) -> None:
+    def on_connected(self, client: Client) -> None:
         """Create the state of a new connection."""
         self.connections.connect(client)
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         """Close a departed client's channels."""
         self._calls.disconnected(client)
 
@@ -206,13 +206,13 @@ class Evt(Service):
 
     # ------------------------------------------------------------- synchronisation
 
-    def configuration(self, change: Configuration) -> None:
+    def on_configuration(self, change: Configuration) -> None:
         """Note that the membership is changing, and record whether the old ring was quorate."""
         if self.channels.quorate_ring == self._ring_seq:
             self.channels.quorate_ring = self.context.newest_quorum.of(self._ring_seq)
         self._synchronised = False
 
-    def quorum_changed(self) -> None:
+    def on_quorum_changed(self) -> None:
         """Record a quorate ring: its channel table takes precedence in a later merge."""
         if self.context.quorate and self._synchronised:
             self.channels.quorate_ring = self._ring_seq
@@ -245,10 +245,10 @@ class Evt(Service):
             self.retained.drop_channel(key)
         self._donors = self._exchange.donors()
 
-    def synchronised(self) -> None:
+    def on_synchronised(self) -> None:
         """Resume service, and start sending retained events if this node is a donor."""
         self._synchronised = True
-        self.quorum_changed()
+        self.on_quorum_changed()
         self._calls.resume()
         self._expiry.resume()
         if self.context.nodeid in self._donors:
@@ -275,7 +275,7 @@ class Evt(Service):
 
     def _part_delivered(self, nodeid: int) -> None:
         if nodeid == self.context.nodeid:
-            self._transfer.delivered()
+            self._transfer.on_delivered()
 
     # ------------------------------------------------------------- the send queue
 
@@ -284,9 +284,9 @@ class Evt(Service):
         """True while a message waits for room in the send queue."""
         return self._calls.wants_token or self._transfer.waits_for_room or self._expiry.wants_token
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         """Retry the messages that found no room in the send queue."""
         if self.wants_token:
             self._calls.release_unused()
-            self._transfer.go_on()
+            self._transfer.send_next()
             self._expiry.expire_due()

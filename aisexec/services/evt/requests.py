@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from aisexec.limits import LOG_INTERVAL
 from aisexec.services.base import Client, Context, Request
-from aisexec.services.calls import for_program, request_table
+from aisexec.services.calls import request_table, with_client_state
 from aisexec.services.evt.channels import Channels
 from aisexec.services.evt.codec import pack_channel_message, pack_publish
 from aisexec.services.evt.connection import Connection, OpenChannel
@@ -110,7 +110,7 @@ class EvtRequests:
             EvtRequest.LIMIT_GET: self._on_limit_get,
         }
         served = {
-            number: for_program(self.context, self.connections.__getitem__, handler)
+            number: with_client_state(self.context, self.connections.__getitem__, handler)
             for number, handler in handlers.items()
         }
         return request_table(served, CALLS)

@@ -28,7 +28,7 @@ class Transfer(PartSender):
         self.stop()
         self._ids = deque(self._retained.ids)
         self._tombstones = deque(self._retained.tombstones)
-        self.tell(self._parts())
+        self.enqueue(self._parts())
 
     def forget(self, event_id: int) -> None:
         """Also send the tombstone of an event cleared during the transfer, which a node may just have got."""

@@ -71,7 +71,7 @@ class AdminRequests:
 def _holding(lock: Lock) -> LckHolding:
     if not lock.number:
         return LckHolding.WAITED_FOR
-    return LckHolding.LEFT_BEHIND if lock.orphan else LckHolding.HELD
+    return LckHolding.ORPHANED if lock.orphan else LckHolding.HELD
 
 
 def resource_name(name: SaName) -> bytes:

@@ -1,7 +1,7 @@
 """The distributed lock service (SA Forum LCK B.03.01).
 
 Every node keeps the same lock table and changes it only by totally ordered messages. The protocol is in
-docs/protocol/services.md, and the guarantees are in docs/operating/locks.md. The modules:
+docs/protocol/services.md, and the guarantees are in docs/programming/locks.md. The modules:
 
     requests, sessions  client calls, and the state of each connection
     admin               listing locks and releasing them by force
@@ -83,7 +83,7 @@ class Lck(Service):
             self._on_lease_expired,
         )
         self._relocks = Relocks(context, self.table, self._can_rely_on_grants)
-        self._lost = LostNodes(context, self._send_expire_node, self.quorum_changed)
+        self._lost = LostNodes(context, self._send_expire_node, self.on_quorum_changed)
         self._leaving: Leaving | None = None
         self._synchronised = False
         """True from the end of synchronisation to the next configuration change.
@@ -136,11 +136,11 @@ class Lck(Service):
         self._requests.limits = read_limits(self.context.map)
         self._reserve_numbers(self.context.wall_time // MICROSECOND)
 
-    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """Apply new limits and re-evaluate the claim after a reload."""
         self._lost.reconfigured(old, new)
         self._requests.limits = read_limits(self.context.map)
-        self.quorum_changed()
+        self.on_quorum_changed()
 
     # ------------------------------------------------------------- clients
 
@@ -152,10 +152,10 @@ class Lck(Service):
             table[number] = table[number]._replace(handler=partial(handler, table[number].handler))
         return table
 
-    def connected(self, client: Client) -> None:
+    def on_connected(self, client: Client) -> None:
         self._requests.connected(client)
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         self._requests.disconnected(client)
 
     # ------------------------------------------------------------- executive messages
@@ -252,7 +252,7 @@ class Lck(Service):
             if held.key.nodeid == here:
                 self._requests.notify_blocking(held, by)
         if self._requests.has_holders:
-            self._lease.watch()
+            self._lease.start()
         if self.table.locks:
             self._reserve_numbers(self.table.number)
 
@@ -290,10 +290,10 @@ class Lck(Service):
         if self._may_be_replaced:
             self._requests.notify_all_lost()
 
-    def quorum_changed(self) -> None:
+    def on_quorum_changed(self) -> None:
         """On the coordinator, multicast the current claim, so that all members apply it at the same point."""
         if self._synchronised and self._is_coordinator:
-            ahead = self.context.newest_quorum.ahead(self._ring_seq) if self.context.quorate else 0
+            ahead = self.context.newest_quorum.epoch_offset(self._ring_seq) if self.context.quorate else 0
             self._outbox.send(SetClaim(self.context.wall_time, self._ring_seq, self._claim(), ahead))
 
     def _on_set_claim(self, nodeid: int, data: bytes) -> None:
@@ -303,7 +303,7 @@ class Lck(Service):
             return
         allowed, own = message.claim is not Claim.NOTHING, message.claim is Claim.OWN
         if message.epoch_offset:
-            self.context.newest_quorum.heard(self._ring_seq, message.epoch_offset)
+            self.context.newest_quorum.on_offset(self._ring_seq, message.epoch_offset)
         if allowed and not own and self._lost.provided:
             self._quorate_ring = self.context.newest_quorum.of(self._ring_seq)
         granted_all = table.grants_everything
@@ -317,7 +317,7 @@ class Lck(Service):
 
     def _on_renew_lease(self, nodeid: int, data: bytes) -> None:
         if nodeid == self.context.nodeid:
-            self._lease.renewed(codec.decode_renew_lease(data).sent_at)
+            self._lease.on_renewed(codec.decode_renew_lease(data).sent_at)
 
     def _begin_leases(self) -> None:
         """Start waiting for the leases of lost nodes to expire. A fenced node is expired at once."""
@@ -347,14 +347,14 @@ class Lck(Service):
             self._quarantine.on_node_expired()
             self._notify_clients()
 
-    def node_off(self, nodeid: int) -> None:
+    def on_node_off(self, nodeid: int) -> None:
         """Release the locks of a node that is known to be down, without waiting for its lease."""
         self._lost.off(nodeid)
         if self._synchronised and self.context.quorate and nodeid not in self.table.present:
             self._outbox.send(ExpireNode(self.context.wall_time, self._ring_seq, nodeid))
-        self.quorum_changed()
+        self.on_quorum_changed()
 
-    def leaving(self) -> bool:
+    def on_leaving(self) -> bool:
         """Start handing over this node's locks; return True if a Leave message will be sent.
 
         With `two_node` it is always sent, because it proves to the peer that this node holds nothing.
@@ -377,7 +377,7 @@ class Lck(Service):
 
     # ------------------------------------------------------------- synchronisation
 
-    def configuration(self, change: Configuration) -> None:
+    def on_configuration(self, change: Configuration) -> None:
         """Stop granting: from the transitional configuration on, members may deliver different messages."""
         if self._synchronised:
             self._unseen_grants += self.table.waiting
@@ -395,7 +395,7 @@ class Lck(Service):
 
     def sync_process(self) -> bool:
         """Send the next part of our state; return True when all of it is sent."""
-        return self._exchange.speak(self.context.members_with(SERVICE), self.context.multicast)
+        return self._exchange.send_next(self.context.members_with(SERVICE), self.context.multicast)
 
     def _packed(self) -> Iterator[bytes]:
         return map(pack_entry, self._entries())
@@ -418,7 +418,7 @@ class Lck(Service):
         """
         if not (lock.number and lock.flags & LckFlag.ORPHAN):
             return lock
-        nodeid, states, sent = lock.key.nodeid, self._exchange.heard, copy(lock)
+        nodeid, states, sent = lock.key.nodeid, self._exchange.announcements, copy(lock)
         if nodeid in self._staying:
             sent.orphan &= self._exchange.quorate_ring <= self._quorate_ring
         elif nodeid in states:
@@ -434,7 +434,7 @@ class Lck(Service):
                 self._outbox.send(Close(self.context.wall_time, name, opened.serial))
 
     def _on_state(self, nodeid: int, message: bytes) -> None:
-        self._exchange.hear(nodeid, message)
+        self._exchange.on_state(nodeid, message)
 
     def sync_activate(self) -> None:
         """Install the agreed table, merging if the members' states differ, and note which nodes are lost."""
@@ -458,13 +458,13 @@ class Lck(Service):
             table.restricted_to = None
         table.number, self._quorate_ring = self._exchange.latest, self._exchange.quorate_ring
         self._unseen_grants = 0
-        self.context.newest_quorum.known(self._quorate_ring)
+        self.context.newest_quorum.observe(self._quorate_ring)
         self._origin = Origin(self._ring_seq, 0)
         for nodeid in self._lost.compare(known, table.present, merged=len(versions) > 1):
             table.leave(nodeid, self.context.wall_time)
             self._quarantine.on_node_expired()
 
-    def synchronised(self) -> None:
+    def on_synchronised(self) -> None:
         """Resume sending. Granting resumes when the coordinator's SetClaim is delivered."""
         self._synchronised = True
         self._outbox.closed = False
@@ -475,7 +475,7 @@ class Lck(Service):
         if self._lost.provided and self.table.locks and not self._claim():
             text = "Not granting locks: unreachable nodes may still hold some"
             self.context.log(LOG_WARNING, text)
-        self.quorum_changed()
+        self.on_quorum_changed()
         self._outbox.flush()
 
     # ------------------------------------------------------------- the send queue
@@ -484,6 +484,6 @@ class Lck(Service):
     def wants_token(self) -> bool:
         return self._outbox.waits_for_room
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         if self._outbox.waits_for_room:
             self._outbox.flush()

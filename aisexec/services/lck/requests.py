@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Final, NamedTuple
 
 from aisexec.services.base import Client, Context, Request
-from aisexec.services.calls import for_program, request_table
+from aisexec.services.calls import request_table, with_client_state
 from aisexec.services.deadlines import Deadlines
 from aisexec.services.lck.admin import AdminRequests, resource_name
 from aisexec.services.lck.limits import LCK_CALLS_MAX, Limits
@@ -56,7 +56,7 @@ SECOND = 10**9
 WITHHELD_RETRY: Final = 0.05
 """Seconds between checks whether a withheld grant can be reported to its client."""
 
-LOCK_FLAGS = int(LckFlag.NO_QUEUE | LckFlag.ORPHAN | LckFlag.TELL)
+LOCK_FLAGS = int(LckFlag.NO_QUEUE | LckFlag.ORPHAN | LckFlag.NOTIFY_HOLDER)
 
 ANSWERS: Mapping[Result, tuple[CsError, LckStatus]] = {
     Result.GRANTED: (CsError.OK, LckStatus.GRANTED),
@@ -135,7 +135,7 @@ class Requests:
             LckRequest.UNLOCK_ASYNC: self._unlock,
         }
         served = {
-            number: for_program(self._context, self.sessions.__getitem__, handler)
+            number: with_client_state(self._context, self.sessions.__getitem__, handler)
             for number, handler in handlers.items()
         }
         return request_table(served, CALLS)
@@ -162,7 +162,7 @@ class Requests:
                 self._pending.pop(serial, None)
         for ticket in list(self._tickets.made_by(client.id)):
             self._tickets.drop(ticket)
-        ticket = self._tickets.hung_up(client.id)
+        ticket = self._tickets.on_disconnect(client.id)
         if (pending := self._pending.pop(ticket, None)) is not None:
             self._tickets.drop(ticket)
             pending.session.locks.pop(pending.lock, None)
@@ -355,7 +355,7 @@ class Requests:
         elif pending.reply is Reply.EVENT:
             self._notify_granted(pending, error, status, number)
         else:
-            self._tickets.settle(serial, _outcome(LckRequest.WAIT, error, status, number=number))
+            self._tickets.complete(serial, _outcome(LckRequest.WAIT, error, status, number=number))
         if not waits:
             del self._pending[serial]
 

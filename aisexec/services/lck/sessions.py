@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from aisexec.services.base import Client
 from aisexec.services.lck.messages import LockRequest
-from aisexec.services.tickets import Awaited
+from aisexec.services.tickets import BlockedCall
 
 
 class Opened(NamedTuple):
@@ -48,7 +48,7 @@ class Reply(Enum):
 
 
 @dataclass(slots=True, kw_only=True)
-class PendingLock(Awaited):
+class PendingLock(BlockedCall):
     """A lock request whose outcome is not yet decided, or not yet collected by its client."""
 
     session: Session

@@ -207,7 +207,7 @@ class Table:
 
     def _wait_or_deadlock(self, resource: Resource, lock: Lock) -> None:
         cycle = self._find_cycle(resource, lock)
-        if cycle is not None and not any(held.flags & LckFlag.TELL for held in cycle):
+        if cycle is not None and not any(held.flags & LckFlag.NOTIFY_HOLDER for held in cycle):
             self.outcomes.append(Outcome(lock, Result.DEADLOCK))
             return
         self._queue(resource, lock)
@@ -271,7 +271,7 @@ class Table:
     def notify_first_waiter(self, resource: Resource, lock: Lock) -> None:
         """Queue a notification of the first waiter for a new holder, if it asked for one and they conflict.
         """
-        first = next(iter(resource.waiting.values()), None) if lock.flags & LckFlag.TELL else None
+        first = next(iter(resource.waiting.values()), None) if lock.flags & LckFlag.NOTIFY_HOLDER else None
         if first is not None and LckMode.EXCLUSIVE in (lock.mode, first.mode):
             self.blocking.append(Blocking(lock, first))
 
@@ -359,7 +359,11 @@ class Table:
     def _notify_holders(self, resource: Resource, lock: Lock) -> None:
         """Queue a notification for each holder that blocks `lock` and asked to be told of waiters."""
         for held in resource.held.values():
-            if held.flags & LckFlag.TELL and not held.orphan and LckMode.EXCLUSIVE in (held.mode, lock.mode):
+            if (
+                held.flags & LckFlag.NOTIFY_HOLDER
+                and not held.orphan
+                and LckMode.EXCLUSIVE in (held.mode, lock.mode)
+            ):
                 self.blocking.append(Blocking(held, lock))
 
     def _hold(self, resource: Resource, lock: Lock) -> None:

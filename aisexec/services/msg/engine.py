@@ -120,10 +120,10 @@ class Msg(Service):
         """Read the settings from cmap."""
         self._read_configuration()
 
-    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """Read the settings again. A change of msg.partition can start or end a wait for quorum."""
         self._read_configuration()
-        self.quorum_changed()
+        self.on_quorum_changed()
 
     def _read_configuration(self) -> None:
         map = self.context.map
@@ -137,11 +137,11 @@ class Msg(Service):
         """Return the request handlers by request id."""
         return self.calls.handlers()
 
-    def connected(self, client: Client) -> None:
+    def on_connected(self, client: Client) -> None:
         """Create the state of a new connection."""
         self.calls.connected(client)
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         """Close a departed client's queues and cancel its calls."""
         self.calls.disconnected(client)
 
@@ -188,9 +188,9 @@ class Msg(Service):
                 self.table.fill(*content)
         self.calls.reading.serve_all(is_complete=not self.table.absent)
         if self._persistence is not None and not self.table.absent:
-            self._persistence.on_contents_complete()
+            self._persistence.on_transfer_complete()
         if nodeid == self.context.nodeid:
-            self._transfer.delivered()
+            self._transfer.on_delivered()
         self._announce_if_complete()
 
     def _announce_if_complete(self) -> None:
@@ -210,7 +210,7 @@ class Msg(Service):
 
     # ------------------------------------------------------------- synchronisation
 
-    def configuration(self, change: Configuration) -> None:
+    def on_configuration(self, change: Configuration) -> None:
         """Note that the membership is changing, so that members may now deliver different messages."""
         self.table.synchronised = False
         if self._persistence is not None:
@@ -271,11 +271,11 @@ class Msg(Service):
         table.crossed = []
         self.calls.tracking.compare(groups)
 
-    def synchronised(self) -> None:
+    def on_synchronised(self) -> None:
         """Resume serving clients if quorum allows it, and start sending missing contents."""
         self.table.synchronised = True
         self._expiry.watch_all()
-        self.quorum_changed()
+        self.on_quorum_changed()
         self._transfer.start(self._to_send, self._sync.ring_seq)
 
     @property
@@ -285,7 +285,7 @@ class Msg(Service):
             return False
         return context.map.text("msg.partition") == "wait"
 
-    def quorum_changed(self) -> None:
+    def on_quorum_changed(self) -> None:
         """Suspend or resume the service. With `partition: wait`, it needs quorum to serve clients."""
         if not self.table.synchronised:
             return
@@ -314,9 +314,9 @@ class Msg(Service):
         """True while a message waits for room in the send queue."""
         return self._outbox.waits_for_room or self._transfer.waits_for_room
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         """Retry the messages that found no room in the send queue."""
         if self._outbox.waits_for_room:
             self._outbox.flush()
         if self._transfer.waits_for_room:
-            self._transfer.go_on()
+            self._transfer.send_next()

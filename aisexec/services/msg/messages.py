@@ -10,7 +10,6 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from aisexec.services.msg.incarnations import SerialRange
-from aisexec.services.msg.items import MSG_STORED as MSG_STORED  # HANDOFF
 from aisexec.services.msg.items import MsgStored
 from aisexec.services.msg.queue import Opener
 from aisexec.services.serials import Key

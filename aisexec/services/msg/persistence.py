@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from fnmatch import fnmatchcase
 from typing import ClassVar, Final, NamedTuple
 
 from aisexec.services.base import Context
 from aisexec.services.durable.engine import Durable
+from aisexec.services.durable.persistence import UNDECIDED, BasePersistence
 from aisexec.services.msg.items import IDENT_SIZE, STORED_IDENT_AT, content_of
 from aisexec.services.msg.queue import Area, Queue
 from aisexec.services.msg.records import (
@@ -26,9 +26,6 @@ from aisexec.services.msg.records import (
 from aisexec.services.msg.table import Table
 from aisexec.services.serials import Key
 from aisexec_ipc.layout import Buffer
-
-UNDECIDED: Final = 2**63
-"""Stands in for the journal position of a change that the next merge may discard."""
 
 IDENT: Final = slice(STORED_IDENT_AT, STORED_IDENT_AT + IDENT_SIZE)
 
@@ -68,16 +65,16 @@ class WrittenQueue:
         self.areas = areas
 
 
-class Persistence:
+class Persistence(BasePersistence):
     """Keeps the journal equal to the durable queues. Implements the durable service's `Owner`."""
 
     prefix: ClassVar[bytes] = PREFIX
+    setting: ClassVar[str] = "msg.durable"
 
     def __init__(self, context: Context, table: Table, service: Durable, serve: Callable[[], None]) -> None:
         """`serve` resumes waiting readers when durable state becomes writable."""
-        self._context = context
+        super().__init__(context, service)
         self._table = table
-        self._service = service
         self._serve = serve
         self._written: dict[Key, WrittenQueue] = {}
         self._compared: set[Key] = set()
@@ -89,25 +86,14 @@ class Persistence:
 
     # Admission of changes.
 
-    def is_durable(self, name: bytes) -> bool:
-        """Return whether the setting msg.durable matches this queue name."""
-        patterns = self._context.map.text("msg.durable").replace(",", " ").split()
-        shown = name.decode("utf-8", "surrogateescape")
-        return any(fnmatchcase(shown, pattern) for pattern in patterns)
-
-    @property
-    def is_writable(self) -> bool:
-        """True if durable queues may change at this point in the total order."""
-        return self._service.goes_on
-
     def blocks(self, queue: Queue | None) -> bool:
         """Return whether `queue` is durable and may not change now."""
-        return queue is not None and queue.durable and not self._service.goes_on
+        return queue is not None and queue.durable and not self._service.is_writable
 
     def may_change(self) -> bool:
         """Return whether local clients may change durable queues now. If not writable, ask for a view."""
-        if self._service.goes_on:
-            return self._service.takes_changes
+        if self._service.is_writable:
+            return self._service.accepts_changes
         self._service.want()
         return False
 
@@ -129,7 +115,7 @@ class Persistence:
 
     def wait(self, serial: int, answer: Answer) -> None:
         """Call `answer` as soon as all changes made so far are committed."""
-        decided = self._service.goes_on and self._table.synchronised
+        decided = self._service.is_writable and self._table.synchronised
         position = self._service.position if decided else UNDECIDED
         if position <= self._service.stored:
             answer(False)
@@ -156,25 +142,21 @@ class Persistence:
     # The durable service's Owner interface.
 
     @property
-    def wants(self) -> bool:
+    def needs_journal(self) -> bool:
         """True if durable queues exist or are configured."""
-        return bool(self._context.map.text("msg.durable")) or any(self._durable())
+        return self.is_configured or any(self._durable())
 
     def _durable(self) -> Iterator[Queue]:
         return (queue for queue in self._table.queues.values() if queue.durable and queue.linked)
 
     @property
-    def whole(self) -> bool:
+    def is_complete(self) -> bool:
         """True if this node has the contents of all messages in durable queues."""
         if not self._table.absent:
             return True
         return all(
             content_of(item) for queue in self._durable() for area in queue.areas for item in area.messages
         )
-
-    def on_contents_complete(self) -> None:
-        """Notify the durable service that all missing message contents have arrived."""
-        self._service.progress()
 
     def load(self, entries: Mapping[bytes, Buffer]) -> None:
         """Restore the queues from the journal at start-up."""
@@ -201,12 +183,12 @@ class Persistence:
     def finish_batch(self) -> None:
         """Do nothing: changes to queues are journalled at once, not in batches."""
 
-    def waited(self, since: float) -> None:
+    def pause_retention(self, since: float) -> None:
         """Extend retention times by the period, starting at `since`, in which the queues were unavailable."""
         for queue in self._durable():
             queue.closed_at += self._context.now - max(since, queue.closed_at)
 
-    def went_on(self) -> None:
+    def on_resumed(self) -> None:
         """Give undecided changes a journal position and resume readers: durable state is writable again."""
         position = self._service.position
         self._waiting = deque(
@@ -215,7 +197,7 @@ class Persistence:
         )
         self._serve()
 
-    def stored(self) -> None:
+    def on_committed(self) -> None:
         """Send the answers whose changes are now committed."""
         waiting = self._waiting
         while waiting and waiting[0].position <= self._service.stored:

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from aisexec.services.msg.connection import Connection
 from aisexec.services.msg.items import content_of
 from aisexec.services.msg.queue import Queue
-from aisexec.services.tickets import Awaited
+from aisexec.services.tickets import BlockedCall
 from aisexec_ipc.layouts.msg import MsgRequest
 
 REMOVAL_BATCH: Final = 1024
@@ -21,7 +21,7 @@ def request_with(ticket: int) -> int:
 
 
 @dataclass(slots=True, kw_only=True)
-class Get(Awaited):
+class Get(BlockedCall):
     """A client's call that waits for a message."""
 
     reader: Reader

@@ -24,7 +24,7 @@ from aisexec.services.msg.queue import Queue
 from aisexec.services.msg.reader import Get, HeldResponse, Reader, request_with
 from aisexec.services.outbox import Outbox
 from aisexec.services.serials import Key
-from aisexec.services.tickets import Awaited, Tickets
+from aisexec.services.tickets import BlockedCall, Tickets
 from aisexec.services.timers import Alarm
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER, ResponseHeader
@@ -63,7 +63,7 @@ class Reading:
         self,
         context: Context,
         outbox: Outbox,
-        tickets: Tickets[Awaited],
+        tickets: Tickets[BlockedCall],
         opened: Callable[[int], Queue | None],
     ) -> None:
         """`opened` returns the queue that the local Open operation with a given serial number opened."""
@@ -152,7 +152,7 @@ class Reading:
     def end_wait(self, ticket: int, call: Get, error: CsError) -> None:
         """End a waiting call with an error."""
         self._stop_waiting(call.reader, ticket)
-        self._tickets.settle(ticket, received(MsgRequest.WAIT, error))
+        self._tickets.complete(ticket, received(MsgRequest.WAIT, error))
 
     # Receiving calls.
 

@@ -12,7 +12,7 @@ from aisexec.services.msg.codec import pack_operation
 from aisexec.services.msg.messages import CancelReply
 from aisexec.services.msg.reading import NOTHING, SECOND, received
 from aisexec.services.outbox import Outbox
-from aisexec.services.tickets import Awaited, Tickets
+from aisexec.services.tickets import BlockedCall, Tickets
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.msg import MsgMessage, MsgRequest
 
@@ -20,14 +20,14 @@ _MILLISECOND = 1_000_000
 _NUMBERS = 2**32
 
 
-class ReplyWait(Awaited):
+class ReplyWait(BlockedCall):
     """A client's call that waits for a reply. Its ticket number is the sender id of the request."""
 
 
 class ReplyWaits:
     """The calls of this node's clients that wait for a reply, with their timeouts."""
 
-    def __init__(self, context: Context, outbox: Outbox, tickets: Tickets[Awaited]) -> None:
+    def __init__(self, context: Context, outbox: Outbox, tickets: Tickets[BlockedCall]) -> None:
         self._context = context
         self._outbox = outbox
         self._tickets = tickets
@@ -49,7 +49,9 @@ class ReplyWaits:
         call = self._tickets.get(sender_id)
         if isinstance(call, ReplyWait):
             self._timeouts.cancel(sender_id)
-            self._tickets.settle(sender_id, received(MsgRequest.WAIT, error, stored=stored, message=message))
+            self._tickets.complete(
+                sender_id, received(MsgRequest.WAIT, error, stored=stored, message=message)
+            )
 
     def cancel(self, sender_id: int) -> None:
         """Multicast that the caller has stopped waiting. A reply that is delivered first still counts."""

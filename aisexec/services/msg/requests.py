@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from aisexec.services.base import Client, Context, Request
-from aisexec.services.calls import for_program, request_table
+from aisexec.services.calls import request_table, with_client_state
 from aisexec.services.msg.codec import Function, pack_operation, pack_send
 from aisexec.services.msg.connection import Connection, Opened
 from aisexec.services.msg.limits import MSG_CALLS_MAX, MSG_TRACKS_MAX, Limits
@@ -33,7 +33,7 @@ from aisexec.services.msg.table import Table
 from aisexec.services.msg.tracking import Tracking
 from aisexec.services.outbox import Outbox
 from aisexec.services.serials import Key
-from aisexec.services.tickets import Awaited, Tickets
+from aisexec.services.tickets import BlockedCall, Tickets
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.calls import BadMessageError, pack_response
 from aisexec_ipc.layouts.msg import (
@@ -119,7 +119,7 @@ class Requests:
         self.safe = False
         """True with `guarantee: safe`: a send is acknowledged only when all members have the message."""
         self.connections: dict[int, Connection] = {}
-        self._tickets = Tickets[Awaited](context)
+        self._tickets = Tickets[BlockedCall](context)
         self.reading = Reading(
             context, outbox, self._tickets, lambda serial: table.opened.get(Key(context.nodeid, serial))
         )
@@ -174,7 +174,7 @@ class Requests:
         }
         handlers = immediate | {number: self._deferring(handler) for number, handler in deferrable.items()}
         served = {
-            number: for_program(self._context, self.connections.__getitem__, handler)
+            number: with_client_state(self._context, self.connections.__getitem__, handler)
             for number, handler in handlers.items()
         }
         return request_table(served, CALLS)
@@ -188,7 +188,7 @@ class Requests:
     def disconnected(self, client: Client) -> None:
         """Close a departed client's queues and cancel its waiting calls."""
         conn = self.connections.pop(client.id)
-        self._drop_call(self._tickets.hung_up(client.id))
+        self._drop_call(self._tickets.on_disconnect(client.id))
         self.reading.end_held(lambda held: held.client == client.id)
         for ticket in tuple(self._tickets.made_by(client.id)):
             self._drop_call(ticket)

@@ -72,7 +72,7 @@ class Sync:
     def on_state(self, nodeid: int, message: bytes) -> None:
         """Add a member's STATE message to the exchange."""
         try:
-            self._exchange.hear(nodeid, message)
+            self._exchange.on_state(nodeid, message)
         except AnomalyError:
             self._malformed.add(nodeid)
             raise
@@ -85,7 +85,7 @@ class Sync:
                 return False
             self._phase = Phase.EXCHANGING
         if self._phase is Phase.EXCHANGING:
-            if not self._exchange.speak(context.members_with(SERVICE), context.multicast):
+            if not self._exchange.send_next(context.members_with(SERVICE), context.multicast):
                 return False
             versions = self._exchange.versions()
             if len(versions) == 1:

@@ -35,7 +35,7 @@ class Transfer(PartSender):
     def start(self, missing: Iterable[Missing], ring_seq: int) -> None:
         """Start sending these messages. Any that is read before its turn is skipped."""
         self.stop()
-        self.tell(_parts(self._contents(missing), ring_seq))
+        self.enqueue(_parts(self._contents(missing), ring_seq))
 
     def _contents(self, missing: Iterable[Missing]) -> Iterator[Content]:
         for key, priority, places in missing:

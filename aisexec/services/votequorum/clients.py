@@ -92,9 +92,9 @@ class Trackers:
 
     def _nodes(self) -> list[NodeEntry]:
         ballot = self._ballot
-        nodes = list(ballot.roll)
+        nodes = list(ballot.voters)
         if ballot.us.flags & Flag.QDEVICE_REGISTERED:
-            nodes.append(ballot.roll.device)
+            nodes.append(ballot.voters.device)
         return [NodeEntry(node.nodeid, node.state or 0) for node in nodes]
 
     def notify_members(self) -> None:
@@ -121,7 +121,7 @@ class Trackers:
 
     def notify_all_extra_info_to(self, client: int, context: int) -> None:
         """Send the extra information of every node that has some to one client."""
-        for node in self._ballot.roll:
+        for node in self._ballot.voters:
             if node.known_extra_info:
                 self._notify_extra_info_to(client, context, node)
 
@@ -164,7 +164,7 @@ class Clients:
 
     def _getinfo(self, client: Client, message: bytes) -> None:
         nodeid = GETINFO_REQUEST.unpack(message).nodeid or self._context.nodeid
-        node = self._ballot.roll.get(nodeid)
+        node = self._ballot.voters.get(nodeid)
         head = (VotequorumResponse.GETINFO, GETINFO_RESPONSE.size)
         if node is None:
             answer = GetinfoResponse(*head, CsError.NOT_EXIST, 0, 0, 0, 0, 0, 0, 0, 0, 0, b"")
@@ -174,7 +174,7 @@ class Clients:
 
     def _info(self, node: Voter, head: tuple[int, int]) -> GetinfoResponse:
         ballot = self._ballot
-        members, device = ballot.roll.members, ballot.roll.device
+        members, device = ballot.voters.members, ballot.voters.device
         total = sum(member.votes for member in members)
         if node.flags & Flag.QDEVICE_CAST_VOTE:
             total += device.votes
@@ -224,7 +224,7 @@ class Clients:
 
     def _setvotes(self, client: Client, message: bytes) -> None:
         request = SETVOTES_REQUEST.unpack(message)
-        node = self._ballot.roll.get(request.nodeid)
+        node = self._ballot.voters.get(request.nodeid)
         if node is None:
             self._answer(client, CsError.NAME_NOT_FOUND)
             return

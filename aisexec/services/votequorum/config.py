@@ -208,12 +208,12 @@ class LiveConfiguration:
         ballot, us = self._ballot, self._ballot.us
         counted = min(nodelist.total, VOTES_MAX) if nodelist is not None else 0
         if device is None:
-            ballot.roll.device.votes = 0
+            ballot.voters.device.votes = 0
         elif device.votes is not None:
-            ballot.roll.device.votes = device.votes
+            ballot.voters.device.votes = device.votes
         elif not expected and nodelist is not None and nodelist.nodes == nodelist.total:
-            ballot.roll.device.votes = max(0, counted - 1)
-            counted = min(counted + ballot.roll.device.votes, VOTES_MAX)
+            ballot.voters.device.votes = max(0, counted - 1)
+            counted = min(counted + ballot.voters.device.votes, VOTES_MAX)
         us.votes = nodelist.votes if nodelist is not None else _u32(self._context.map, "quorum.votes", 1)
         if ballot.tracking:
             us.expected_votes = max(counted or expected, ballot.tracked_votes)

@@ -39,9 +39,9 @@ class Counting:
     def recalculate(self, *, allow_decrease: bool, by_current_nodes: bool = False) -> None:
         """Recompute quorum. With `by_current_nodes`, expect one vote per current node (downscale, LMS)."""
         ballot = self._ballot
-        present = ballot.roll.members
-        total = sum(node.votes for node in present) + ballot.roll.device.votes
-        count = (len(present) + bool(ballot.roll.device.votes)) if by_current_nodes else 0
+        present = ballot.voters.members
+        total = sum(node.votes for node in present) + ballot.voters.device.votes
+        count = (len(present) + bool(ballot.voters.device.votes)) if by_current_nodes else 0
         if total > ballot.us.expected_votes:
             ballot.us.expected_votes = min(total, VOTES_MAX)
             self._on_expected_votes()
@@ -59,11 +59,11 @@ class Counting:
         ballot = self._ballot
         if ballot.allow_downscale and downscale and allow_decrease and expected:
             expected = max(ballot.configured_votes, expected)
-        present = ballot.roll.members
+        present = ballot.voters.members
         total = sum(node.votes for node in present)
         count = len(present)
         if ballot.device_casts:
-            total += ballot.roll.device.votes
+            total += ballot.voters.device.votes
             count += 1
         highest = expected or max((node.expected_votes for node in present), default=0)
         two_node = is_two_node(ballot.two_node, count)
@@ -73,7 +73,7 @@ class Counting:
     def expect(self, votes: int) -> None:
         """Set the expected votes of all members. A value of 0 changes nothing."""
         if votes:
-            for node in self._ballot.roll.members:
+            for node in self._ballot.voters.members:
                 node.expected_votes = votes
 
     def track(self, votes: int) -> None:
@@ -131,7 +131,7 @@ class Counting:
 
     def _note_extremes(self) -> None:
         ballot = self._ballot
-        ids = [signed(node.nodeid) for node in (ballot.us, *ballot.roll.members)]
+        ids = [signed(node.nodeid) for node in (ballot.us, *ballot.voters.members)]
         ballot.lowest, ballot.highest = min(ids), max(ids)
         for name, nodeid in (("lowest", ballot.lowest), ("highest", ballot.highest)):
             self._context.map.set(f"runtime.votequorum.{name}_node_id", u32(nodeid % (1 << 32)))

@@ -55,7 +55,7 @@ class Device:
         self._ballot = ballot
         self._messages = messages
         options = ballot.options.device
-        ballot.roll.device.votes = options.votes if options is not None else 0
+        ballot.voters.device.votes = options.votes if options is not None else 0
         self.options = options if options is not None else DeviceOptions()
         self.name = b""
         """The name that all quorum devices in the cluster must use."""
@@ -123,7 +123,7 @@ class Device:
         if order.operation == OPERATION_REGISTER:
             self._registration(sender, name)
         elif order.operation == OPERATION_UNREGISTER and not any(
-            node.flags & Flag.QDEVICE_REGISTERED for node in self._ballot.roll.members
+            node.flags & Flag.QDEVICE_REGISTERED for node in self._ballot.voters.members
         ):
             self.name = b""
 

@@ -111,18 +111,18 @@ class VoteQuorum(Service):
         self.context.map.track("nodelist.", self._key_changed, prefix=True)
         self.send_nodeinfo(self.context.nodeid)
 
-    def leaving(self) -> bool:
+    def on_leaving(self) -> bool:
         """With allow_downscale, announce that we are leaving, so that other nodes expect fewer votes."""
         if self.ballot.allow_downscale:
             self.ballot.us.flags |= Flag.LEAVING
             self.send_nodeinfo(self.context.nodeid)
         return self.ballot.allow_downscale
 
-    def disconnected(self, client: Client) -> None:
+    def on_disconnected(self, client: Client) -> None:
         """Stop the client's tracking. A quorum device is dropped only when its poll times out."""
         self._trackers.disconnected(client.id)
 
-    def node_off(self, nodeid: int) -> None:
+    def on_node_off(self, nodeid: int) -> None:
         """Record a node that is known to be down, and cancel wait_for_all if no other node is missing."""
         self._off.add(nodeid)
         missing = self.context.options.addresses.keys() - set(self.ballot.members) - self._off
@@ -131,7 +131,7 @@ class VoteQuorum(Service):
 
     # Configuration at run time.
 
-    def reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
+    def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
         """Apply the quorum settings of a reload."""
         self._refresh()
 
@@ -168,7 +168,7 @@ class VoteQuorum(Service):
             ballot.us.flags &= ~Flag.FIRST
         gone = [nodeid for nodeid in ballot.members if nodeid not in members]
         for nodeid in gone:
-            node = ballot.roll.get(nodeid)
+            node = ballot.voters.get(nodeid)
             if node is not None:
                 node.state = NodeState.DEAD
         self._last_man.ring_changed(len(members), bool(gone))
@@ -209,7 +209,7 @@ class VoteQuorum(Service):
 
     def send_nodeinfo(self, nodeid: int) -> None:
         """Multicast this node's votes, or those of the quorum device."""
-        node = self.ballot.us if nodeid == self.context.nodeid else self.ballot.roll.device
+        node = self.ballot.us if nodeid == self.context.nodeid else self.ballot.voters.device
         header = self.header(NODEINFO, VOTE_NODE_INFO.size)
         info = VoteNodeInfo(header, nodeid, node.votes, node.expected_votes, node.flags)
         if self._send(VOTE_NODE_INFO.pack(info)):
@@ -270,7 +270,7 @@ class VoteQuorum(Service):
     def wants_token(self) -> bool:
         return bool(self._unsent or self._stale_nodeinfo)
 
-    def token_passed(self) -> None:
+    def on_token_passed(self) -> None:
         self._catch_up()
 
     # Delivered messages, our own included: all nodes count the same votes in the same order.
@@ -283,13 +283,13 @@ class VoteQuorum(Service):
         if info.nodeid != sender:  # corosync would accept this, but never sends it
             raise AnomalyError(f"votes of node {info.nodeid}")
         ballot = self.ballot
-        node = ballot.roll.get(info.nodeid)
+        node = ballot.voters.get(info.nodeid)
         is_new = node is None
         if node is None:
             configured = self.context.options.addresses
-            if ballot.roll.is_full and not ballot.roll.make_room(ballot.members, configured):
-                raise AnomalyError(f"about node {info.nodeid}, one more than {len(ballot.roll)}")
-            node = ballot.roll.add(info.nodeid)
+            if ballot.voters.is_full and not ballot.voters.make_room(ballot.members, configured):
+                raise AnomalyError(f"about node {info.nodeid}, one more than {len(ballot.voters)}")
+            node = ballot.voters.add(info.nodeid)
         before = (node.votes, node.expected_votes, node.flags, node.state)
         allow_decrease = self._apply_nodeinfo(node, info)
         self._last_man.check(node)
@@ -322,7 +322,7 @@ class VoteQuorum(Service):
         return leaving or knows_better
 
     def _device_info(self, sender: int, info: VoteNodeInfo) -> None:
-        node, device = self.ballot.roll.get(sender), self.ballot.roll.device
+        node, device = self.ballot.voters.get(sender), self.ballot.voters.device
         if node is None:
             raise AnomalyError("votes of a quorum device before those of the node")
         before = device.votes
@@ -338,7 +338,7 @@ class VoteQuorum(Service):
         if order.param == PARAM_EXPECTED_VOTES:
             self._expect(order.value)
         elif order.param == PARAM_NODE_VOTES:
-            node = self.ballot.roll.get(order.nodeid)
+            node = self.ballot.voters.get(order.nodeid)
             if node is not None:
                 node.votes = order.value
                 self._counting.recalculate(allow_decrease=True)

@@ -61,7 +61,7 @@ class ExtraInfo:
 
     def received(self, sender: int, message: bytes) -> None:
         """Store a node's new extra information, which may be empty, and notify trackers."""
-        node = self._ballot.roll.get(sender)
+        node = self._ballot.voters.get(sender)
         size = VOTE_EXTRA_INFO.unpack(message).info_size
         if node is None or size > min(EXTRA_INFO_MAX, len(message) - VOTE_EXTRA_INFO.size):
             raise AnomalyError(f"{size} bytes of extra information in a message of {len(message)}")
@@ -87,7 +87,7 @@ class ExtraInfo:
 
     def _get(self, client: Client, message: bytes) -> None:
         self._trackers.understands_extra_info(client.id)
-        node = self._ballot.roll.get(GET_EXTRA_INFO_REQUEST.unpack(message).nodeid)
+        node = self._ballot.voters.get(GET_EXTRA_INFO_REQUEST.unpack(message).nodeid)
         error, info = CsError.OK, b""
         if not self._device_can_operate():
             error = CsError.ACCESS

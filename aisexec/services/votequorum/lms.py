@@ -9,7 +9,7 @@ from aisexec.services.timers import Alarm
 from aisexec.services.votequorum.state import Ballot, Voter
 from aisexec.services.votequorum.tie_breaker import has_lowest
 from aisexec.totem.types import LOG_WARNING
-from aisexec_ipc.votes import TieBreaker, expects_fewer
+from aisexec_ipc.votes import TieBreaker, should_lower_expected_votes
 
 
 class LastManStanding:
@@ -30,7 +30,9 @@ class LastManStanding:
             return
         # corosync uses the lowest node id here, whatever auto_tie_breaker_node is set to.
         tie = ballot.tie_breaker is not TieBreaker.NONE and has_lowest(ballot)
-        if expects_fewer(members, ballot.quorum, someone_left=someone_left, has_tie_breaker=tie):
+        if should_lower_expected_votes(
+            members, ballot.quorum, someone_left=someone_left, has_tie_breaker=tie
+        ):
             self._stop()
             delay = ballot.options.last_man_standing_window / 1000
             self._window = self._context.call_later(delay, self._window_over)

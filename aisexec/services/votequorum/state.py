@@ -72,7 +72,7 @@ def signed(nodeid: int) -> int:
     return nodeid - (1 << 32) if nodeid >= 1 << 31 else nodeid
 
 
-class Roll:
+class VoterList:
     """All nodes that votequorum has seen, in corosync's order, which is visible to clients."""
 
     def __init__(self, us: Voter) -> None:
@@ -133,7 +133,7 @@ class Ballot:
         if options.expected_votes_tracking:
             expected = max(expected, options.tracked_votes)
         self.us = Voter(nodeid, options.votes, expected, NodeState.MEMBER, flags)
-        self.roll = Roll(self.us)
+        self.voters = VoterList(self.us)
         self.quorum = 0
         self.quorate = False
         self.members: tuple[int, ...] = ()
@@ -163,4 +163,4 @@ class Ballot:
 
     def is_member(self, nodeid: int) -> bool:
         """Return True if a current member has this signed node id."""
-        return any(signed(node.nodeid) == nodeid for node in self.roll.members)
+        return any(signed(node.nodeid) == nodeid for node in self.voters.members)

@@ -41,4 +41,4 @@ def _has_first_of_list(ballot: Ballot) -> bool:
 def has_master(ballot: Ballot) -> bool:
     """Return True if a member's quorum device casts its vote with master_wins set."""
     wanted = Flag.QDEVICE_MASTER_WINS | Flag.QDEVICE_CAST_VOTE
-    return any(node.flags & wanted == wanted for node in ballot.roll.members)
+    return any(node.flags & wanted == wanted for node in ballot.voters.members)

@@ -18,31 +18,31 @@ def check(history: History) -> None:
     if history.corrupted:
         return
     indexed = index(history)
-    for passages in indexed.rings.values():
-        if len(passages) > 1:
-            _check_prefix(history, passages)
-            _check_order(history, passages)
+    for tenures in indexed.rings.values():
+        if len(tenures) > 1:
+            _check_prefix(history, tenures)
+            _check_order(history, tenures)
     _check_holes(history, indexed)
 
 
-def _check_prefix(history: History, passages: list[Tenure]) -> None:
-    longest = max(passages, key=lambda passage: len(passage.regular))
-    for passage in passages:
-        mine = passage.regular
+def _check_prefix(history: History, tenures: list[Tenure]) -> None:
+    longest = max(tenures, key=lambda tenure: len(tenure.regular))
+    for tenure in tenures:
+        mine = tenure.regular
         if mine != longest.regular[: len(mine)]:
             at = next(i for i, (x, y) in enumerate(zip(mine, longest.regular, strict=False)) if x != y)
-            (one, record), (two, other) = when(passage, at), when(longest, at)
+            (one, record), (two, other) = when(tenure, at), when(longest, at)
             raise Violation(
                 PROPERTY,
-                f"in ring {passage.ring} message {at + 1} is {show(history, mine[at])} at"
-                f" {name(passage.life)}{one} and {show(history, longest.regular[at])} at"
-                f" {name(longest.life)}{two}",
+                f"in ring {tenure.ring} message {at + 1} is {show(history, mine[at])} at"
+                f" {name(tenure.incarnation)}{one} and {show(history, longest.regular[at])} at"
+                f" {name(longest.incarnation)}{two}",
                 (*record, *other),
             )
 
 
-def _check_order(history: History, passages: list[Tenure]) -> None:
-    different = {tuple(passage.delivered): passage for passage in passages}
+def _check_order(history: History, tenures: list[Tenure]) -> None:
+    different = {tuple(tenure.delivered): tenure for tenure in tenures}
     sequences = list(different)
     for number, one in enumerate(sequences):
         for two in sequences[number + 1 :]:
@@ -68,12 +68,12 @@ def _compare(
             assert last_message is not None
             raise Violation(
                 PROPERTY,
-                f"in ring {one.ring} {name(one.life)} delivers {show(history, last_message)} before"
-                f" {show(history, message)}, {name(two.life)} in the opposite order",
+                f"in ring {one.ring} {name(one.incarnation)} delivers {show(history, last_message)} before"
+                f" {show(history, message)}, {name(two.incarnation)} in the opposite order",
                 tuple(
                     record
-                    for passage in (one, two)
-                    for record in passage.records
+                    for tenure in (one, two)
+                    for record in tenure.records
                     if (record.sender, record.message) in (message, last_message)
                 ),
             )
@@ -83,36 +83,36 @@ def _compare(
 def _check_holes(history: History, indexed: Index) -> None:
     """Check that each sender's messages are delivered in FIFO order, without gaps, within a configuration."""
     place: dict[int, tuple[Incarnation, int, int]] = {}
-    for life, passages in indexed.passages.items():
-        for number, sequence in enumerate(sequences(passages)):
+    for incarnation, tenures in indexed.tenures.items():
+        for number, sequence in enumerate(sequences(tenures)):
             unique = (sent.message for sent in sequence if sent.message in indexed.unique)
-            place |= {message: (life, number, at) for at, message in enumerate(unique)}
-    for passages in indexed.passages.values():
-        for passage in passages:
-            _check_senders(history, indexed, passage, place)
+            place |= {message: (incarnation, number, at) for at, message in enumerate(unique)}
+    for tenures in indexed.tenures.values():
+        for tenure in tenures:
+            _check_senders(history, indexed, tenure, place)
 
 
 def _check_senders(
-    history: History, indexed: Index, passage: Tenure, place: dict[int, tuple[Incarnation, int, int]]
+    history: History, indexed: Index, tenure: Tenure, place: dict[int, tuple[Incarnation, int, int]]
 ) -> None:
-    announced = passage.transitional
+    announced = tenure.transitional
     survivors = () if announced is None else announced.members
     last: dict[tuple[Incarnation, int], int] = {}
-    for number, (sender, message) in enumerate(passage.delivered):
+    for number, (sender, message) in enumerate(tenure.delivered):
         known = place.get(message)
         if known is None:
             continue
-        life, sequence, at = known
-        before = last.get((life, sequence))
+        incarnation, sequence, at = known
+        before = last.get((incarnation, sequence))
         if before is not None:
-            gap_is_wrong = number < len(passage.regular) or sender in survivors
+            gap_is_wrong = number < len(tenure.regular) or sender in survivors
             if at <= before or (gap_is_wrong and at != before + 1):
-                _, record = when(passage, number)
+                _, record = when(tenure, number)
                 raise Violation(
                     PROPERTY,
-                    f"{name(passage.life)} delivers {show(history, (sender, message))} in ring"
-                    f" {passage.ring} at {passage.records[number].at:.6f}; it is message {at + 1} that"
-                    f" {name(life)} sent, and the last one delivered was number {before + 1}",
+                    f"{name(tenure.incarnation)} delivers {show(history, (sender, message))} in ring"
+                    f" {tenure.ring} at {tenure.records[number].at:.6f}; it is message {at + 1} that"
+                    f" {name(incarnation)} sent, and the last one delivered was number {before + 1}",
                     (indexed.unique[message], *record),
                 )
-        last[life, sequence] = at
+        last[incarnation, sequence] = at

@@ -36,7 +36,11 @@ def check(history: History) -> None:
 
 def _had_time(history: History, program: ClientHistory, call: Call) -> bool:
     """Return True if the client lived until the cluster had settled and the call's timeout had expired."""
-    if history.settled_at is None or call.request in UNANSWERED or program.life[0] not in history.alive:
+    if (
+        history.settled_at is None
+        or call.request in UNANSWERED
+        or program.incarnation[0] not in history.alive
+    ):
         return False
     end = history.ended_at if program.ended is None else program.ended.at
-    return end > max(history.settled_at, call.called.at + call.called.patience * LATE)
+    return end > max(history.settled_at, call.called.at + call.called.timeout * LATE)

@@ -27,12 +27,12 @@ def check(history: History) -> None:
     """Check every sample against the limits, and each node's last sample for leaks."""
     last: dict[Incarnation, Sizes] = {}
     for record in index(history).sizes:
-        last[record.life] = record
+        last[record.incarnation] = record
         for what, size in record.sizes.items():
             if size > history.limits[what]:
                 raise Violation(
                     PROPERTY,
-                    f"{what} of {name(record.life)} is {size} at {record.at:.3f},"
+                    f"{what} of {name(record.incarnation)} is {size} at {record.at:.3f},"
                     f" limit {history.limits[what]}",
                     (record,),
                 )
@@ -51,7 +51,8 @@ def _check_rest(record: Sizes, most: dict[str, int]) -> None:
         if record.sizes.get(what, 0) > size:
             raise Violation(
                 PROPERTY,
-                f"{what} of {name(record.life)} is {record.sizes[what]} at rest at {record.at:.3f}, {size} at"
+                f"{what} of {name(record.incarnation)} is {record.sizes[what]} at rest at {record.at:.3f},"
+                f" {size} at"
                 " most expected",
                 (record,),
             )

@@ -56,7 +56,7 @@ class ClientHistory:
 
     connected: Connected
     calls: dict[int, Call] = field(default_factory=dict)
-    heard: list[Notified] = field(default_factory=list)
+    events: list[Notified] = field(default_factory=list)
     ended: ProgramEnded | None = None
     stray: list[Answered] = field(default_factory=list)
     """Responses that the client was not waiting for."""
@@ -67,14 +67,14 @@ class ClientHistory:
         return self.connected.service
 
     @property
-    def life(self) -> Incarnation:
+    def incarnation(self) -> Incarnation:
         """The incarnation of the client's node."""
-        return self.connected.life
+        return self.connected.incarnation
 
     def __str__(self) -> str:
-        nodeid, life = self.life
+        nodeid, incarnation = self.incarnation
         return f"program {self.connected.pid} of node {nodeid}" + (
-            f" (incarnation {life + 1})" if life else ""
+            f" (incarnation {incarnation + 1})" if incarnation else ""
         )
 
 
@@ -92,7 +92,7 @@ def serial(history: History, number: int) -> int:
     return int(found[1]) if found else 0
 
 
-def held(history: History, service: str, *moments: str) -> list[Snapshot]:
+def snapshots_of(history: History, service: str, *moments: str) -> list[Snapshot]:
     """Return the nodes' snapshots of a service that were taken at the given kinds of moment."""
     return [
         record
@@ -107,7 +107,7 @@ def snapshots_since(history: History, service: str) -> Iterator[tuple[Snapshot, 
     The first member of a ring may be synchronised, and serving clients, before the last one is.
     """
     first: dict[object, float] = {}
-    for record in held(history, service, "in step", "end"):
+    for record in snapshots_of(history, service, "in step", "end"):
         synchronised = record.moment == "in step"
         yield record, first.setdefault(record.ring, record.at) if synchronised else record.at
 
@@ -118,15 +118,15 @@ def _read(history: History) -> dict[tuple[Incarnation, int], ClientHistory]:
         if isinstance(record, Snapshot):
             continue
         if isinstance(record, Connected):
-            latest[record.life, record.pid] = ClientHistory(record)
+            latest[record.incarnation, record.pid] = ClientHistory(record)
             continue
-        program = latest.get((record.life, record.pid))  # type: ignore[union-attr]
+        program = latest.get((record.incarnation, record.pid))  # type: ignore[union-attr]
         if program is None:
             continue  # a CPG client
         if isinstance(record, Called):
             program.calls[record.call] = Call(record)
         elif isinstance(record, Notified):
-            program.heard.append(record)
+            program.events.append(record)
         elif isinstance(record, ProgramEnded):
             program.ended = record
         elif isinstance(record, Answered):
@@ -138,5 +138,3 @@ def _read(history: History) -> dict[tuple[Incarnation, int], ClientHistory]:
     return latest
 
 
-UsingProgram = ClientHistory  # HANDOFF
-held_since = snapshots_since  # HANDOFF

@@ -23,23 +23,23 @@ def check(history: History) -> None:
     for record in history.records:
         if isinstance(record, Delivered):
             if record.message in unique:
-                last[record.life] = record.message
-        elif isinstance(record, Submitted) and record.message in unique and record.life in last:
-            cause[record.message] = last[record.life]
-    for life, passages in indexed.passages.items():
+                last[record.incarnation] = record.message
+        elif isinstance(record, Submitted) and record.message in unique and record.incarnation in last:
+            cause[record.message] = last[record.incarnation]
+    for incarnation, tenures in indexed.tenures.items():
         place: dict[int, int] = {}
-        for passage in passages:
-            for _, message in passage.delivered:
+        for tenure in tenures:
+            for _, message in tenure.delivered:
                 if message in unique:
                     place[message] = len(place)
         for message, at in place.items():
             before = cause.get(message)
             if before is not None and place.get(before, -1) > at:
-                sender, other = unique[message].life[0], unique[before].life[0]
+                sender, other = unique[message].incarnation[0], unique[before].incarnation[0]
                 raise Violation(
                     PROPERTY,
-                    f"{name(life)} delivers {show(history, (sender, message))} before"
+                    f"{name(incarnation)} delivers {show(history, (sender, message))} before"
                     f" {show(history, (other, before))}, which its sender had delivered before sending at"
                     f" {unique[message].at:.6f}",
-                    tuple(r for p in passages for r in p.records if r.message in (message, before)),
+                    tuple(r for p in tenures for r in p.records if r.message in (message, before)),
                 )

@@ -18,44 +18,47 @@ def check(history: History) -> None:
     if history.corrupted:
         return
     indexed = index(history)
-    for passages in indexed.rings.values():
-        for passage in passages:
-            _check_members(passages[0], passage)
-    for passages in indexed.passages.values():
-        for passage, follower in itertools.pairwise(passages):
-            _check_joined(passage, follower)
+    for tenures in indexed.rings.values():
+        for tenure in tenures:
+            _check_members(tenures[0], tenure)
+    for tenures in indexed.tenures.values():
+        for tenure, follower in itertools.pairwise(tenures):
+            _check_joined(tenure, follower)
 
 
-def _check_members(first: Tenure, passage: Tenure) -> None:
-    ring, members = passage.ring, passage.members
+def _check_members(first: Tenure, tenure: Tenure) -> None:
+    ring, members = tenure.ring, tenure.members
     assert ring is not None
     assert first.installed is not None
-    assert passage.installed is not None
-    evidence = first.installed, passage.installed
+    assert tenure.installed is not None
+    evidence = first.installed, tenure.installed
     if first.members != members:
         raise Violation(
             PROPERTY,
-            f"ring {ring} is {members} for {name(passage.life)} at {passage.at:.6f} and {first.members} for"
-            f" {name(first.life)} at {first.at:.6f}",
+            f"ring {ring} is {members} for {name(tenure.incarnation)} at {tenure.at:.6f} and"
+            f" {first.members} for"
+            f" {name(first.incarnation)} at {first.at:.6f}",
             evidence,
         )
-    if passage.life[0] not in members or ring.id.rep not in members:
+    if tenure.incarnation[0] not in members or ring.id.rep not in members:
         raise Violation(
-            PROPERTY, f"{name(passage.life)} installs ring {ring} of {members} at {passage.at:.6f}", evidence
+            PROPERTY,
+            f"{name(tenure.incarnation)} installs ring {ring} of {members} at {tenure.at:.6f}",
+            evidence,
         )
     if tuple(sorted(set(members))) != members:
         raise Violation(PROPERTY, f"ring {ring} has members {members}", evidence)
 
 
-def _check_joined(passage: Tenure, follower: Tenure) -> None:
-    announced, installed = passage.transitional, follower.installed
+def _check_joined(tenure: Tenure, follower: Tenure) -> None:
+    announced, installed = tenure.transitional, follower.installed
     if announced is None or installed is None:
         return
     joined = set(installed.members) - set(announced.members)
     if installed.left or set(installed.joined) != joined or len(installed.joined) != len(joined):
         raise Violation(
             PROPERTY,
-            f"{name(follower.life)} installs ring {installed.ring} of {installed.members} at"
+            f"{name(follower.incarnation)} installs ring {installed.ring} of {installed.members} at"
             f" {installed.at:.6f} with transitional members {announced.members}:"
             f" joined {installed.joined}, left {installed.left}",
             (announced, installed),

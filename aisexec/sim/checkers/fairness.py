@@ -20,11 +20,14 @@ TURNS_MAX: Final = 4
 def check(history: History) -> None:
     for record in history.records:
         if isinstance(record, SendStarved) and record.visits > STARVED_VISITS_MAX:
-            text = f"{name(record.life)} could not send anything in {record.visits} token visits"
+            text = f"{name(record.incarnation)} could not send anything in {record.visits} token visits"
             raise Violation(PROPERTY, text, (record,))
         if (
             isinstance(record, RequestDelayed)
             and record.others > TURNS_MAX * REQUESTS_PER_TURN * record.programs
         ):
-            text = f"program {record.pid} on {name(record.life)} waited behind {record.others} other requests"
+            text = (
+                f"program {record.pid} on {name(record.incarnation)} waited behind {record.others} other"
+                " requests"
+            )
             raise Violation(PROPERTY, text, (record,))

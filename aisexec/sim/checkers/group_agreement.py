@@ -54,10 +54,10 @@ def check(history: History) -> None:
     for membership in memberships(history):
         pieces.update((s.message, s) for s in membership.sent if s.pieces)
         for segment in membership.segments:
-            follower = segment.passage.follower
+            follower = segment.tenure.next_ring
             complete = not segment.ends and (follower is not None or history.settled_at is not None)
             part = _RingEvents(membership, segment, complete=complete)
-            together[membership.group, segment.passage.ring, follower].append(part)
+            together[membership.group, segment.tenure.ring, follower].append(part)
     comparer = _Comparer(index(history), pieces)
     for parts in together.values():
         for one, two in combinations(parts, 2):
@@ -87,7 +87,7 @@ class _Comparer:
                 raise Violation(
                     PROPERTY,
                     f"{one.membership} is {'' if synchronised[0] else 'not '}synchronised in ring"
-                    f" {one.segment.passage.ring}, {two.membership} is{' not' if synchronised[0] else ''}",
+                    f" {one.segment.tenure.ring}, {two.membership} is{' not' if synchronised[0] else ''}",
                 )
         starts = (0, 0) if same_base else (one.since_synchronised(), two.since_synchronised())
         newcomer = one.segment.newcomer or two.segment.newcomer
@@ -103,7 +103,7 @@ class _Comparer:
             if place is None and one.complete and not one.segment.begins:
                 raise Violation(
                     PROPERTY,
-                    f"{one.membership} is not notified in ring {one.segment.passage.ring} that"
+                    f"{one.membership} is not notified in ring {one.segment.tenure.ring} that"
                     f" {joiner.membership} joins, which gets {show(joiner.seen[0])} there",
                     (joiner.seen[0],),
                 )
@@ -115,7 +115,7 @@ class _Comparer:
         base = part.segment.base[0]
         if not isinstance(base, Ring):
             return None
-        times = [passage.synchronised_at for passage in self._index.rings[base]]
+        times = [tenure.synchronised_at for tenure in self._index.rings[base]]
         known = [at for at in times if at is not None]
         return max(known) if len(known) == len(times) else None
 
@@ -145,7 +145,7 @@ class _Comparer:
         seen = [side[at][1] if at < len(side) else None for side in sides]
         raise Violation(
             PROPERTY,
-            f"in ring {one.segment.passage.ring} {one.membership} gets {show(seen[0])} where"
+            f"in ring {one.segment.tenure.ring} {one.membership} gets {show(seen[0])} where"
             f" {two.membership} gets {show(seen[1])}",
             tuple(entry for entry in seen if entry is not None),
         )

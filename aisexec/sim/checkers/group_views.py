@@ -141,17 +141,22 @@ def _check_reasons(membership: Membership, segment: Segment, view: ProgramView, 
 
 
 def _is_right(
-    what: str, reason: int, view: ProgramView, segment: Segment, process: Process, lives: list[Membership]
+    what: str,
+    reason: int,
+    view: ProgramView,
+    segment: Segment,
+    process: Process,
+    incarnations: list[Membership],
 ) -> bool:
     if what == "joined":
-        lives = [m for m in lives if m.joined_at <= view.at]
+        incarnations = [m for m in incarnations if m.joined_at <= view.at]
         if reason == Reason.JOIN:
-            ring = segment.passage.ring
-            return any(not m.seen or m.segments[0].passage.ring == ring for m in lives)
-        return reason == Reason.NODEUP and process[0] in segment.gained and bool(lives)
+            ring = segment.tenure.ring
+            return any(not m.seen or m.segments[0].tenure.ring == ring for m in incarnations)
+        return reason == Reason.NODEUP and process[0] in segment.gained and bool(incarnations)
     if reason == Reason.NODEDOWN:
         return process[0] in segment.lost
-    how = {m.ended.how for m in lives if m.ended is not None and m.ended.at <= view.at}
+    how = {m.ended.how for m in incarnations if m.ended is not None and m.ended.at <= view.at}
     if reason == Reason.LEAVE:
         return "leave" in how
     return reason == Reason.PROCDOWN and bool(how - {"leave", "node"})

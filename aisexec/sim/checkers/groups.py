@@ -30,7 +30,7 @@ Key = tuple[Incarnation, int]
 class Segment:
     """The events that a group member received in one ring of its node."""
 
-    passage: Tenure
+    tenure: Tenure
     base: tuple[object, ...]
     """The preceding rings, starting with the last one in which the services were synchronised."""
     seen: list[Seen] = field(default_factory=list)
@@ -64,8 +64,10 @@ class Membership:
     """True if the client's connection was closed."""
 
     def __str__(self) -> str:
-        (nodeid, life), pid = self.key
-        return f"program {pid} of node {nodeid}" + (f" (incarnation {life + 1})" if life else "")
+        (nodeid, incarnation), pid = self.key
+        return f"program {pid} of node {nodeid}" + (
+            f" (incarnation {incarnation + 1})" if incarnation else ""
+        )
 
     @property
     def process(self) -> Process:
@@ -86,10 +88,10 @@ class Membership:
 class _Place:
     """An incarnation's position in its sequence of configurations, as its clients see it."""
 
-    def __init__(self, passages: list[Tenure]) -> None:
-        self._passages = iter(passages)
-        self.passage = next(self._passages)
-        self.base: tuple[object, ...] = (self.passage.life,)
+    def __init__(self, tenures: list[Tenure]) -> None:
+        self._passages = iter(tenures)
+        self.tenure = next(self._passages)
+        self.base: tuple[object, ...] = (self.tenure.incarnation,)
         self.synchronised = False
         self.gained: frozenset[int] = frozenset()
         self.lost: frozenset[int] = frozenset()
@@ -98,20 +100,20 @@ class _Place:
         if record.synchronised:
             self.synchronised = True
             return
-        before, self.passage = self.passage, next(self._passages, self.passage)
+        before, self.tenure = self.tenure, next(self._passages, self.tenure)
         if self.synchronised:
             self.base, self.gained, self.lost = (), frozenset(), frozenset()
         if before.ring is not None:
             self.base = (*self.base, before.ring)
         survivors = () if before.transitional is None else before.transitional.members
-        self.gained |= set(self.passage.members).difference(survivors)
+        self.gained |= set(self.tenure.members).difference(survivors)
         self.lost |= set(before.members).difference(survivors)
         self.synchronised = False
 
     def segment(self, *, begins: bool, newcomer: bool) -> Segment:
         """Return an empty segment for a client at this position."""
         return Segment(
-            self.passage, self.base, begins=begins, newcomer=newcomer, gained=self.gained, lost=self.lost
+            self.tenure, self.base, begins=begins, newcomer=newcomer, gained=self.gained, lost=self.lost
         )
 
 
@@ -123,7 +125,7 @@ def _arrive(membership: Membership, place: _Place) -> None:
     if not membership.segments[0].seen:  # its join is still in flight
         membership.segments.clear()
     begins = not membership.segments
-    newcomer = begins or membership.segments[0].passage.ring == place.base[0]
+    newcomer = begins or membership.segments[0].tenure.ring == place.base[0]
     membership.segments.append(place.segment(begins=begins, newcomer=newcomer))
 
 
@@ -155,62 +157,64 @@ class _Reader:
             elif isinstance(record, CaughtUp):
                 self._caught_up(record)
             elif isinstance(record, ProgramSent):
-                self._latest[record.life, record.pid].sent.append(record)
+                self._latest[record.incarnation, record.pid].sent.append(record)
             elif isinstance(record, ProgramJoined):
                 self._joined(record)
             elif isinstance(record, ProgramEnded):
-                self._ended(record.life, record.pid, record)
+                self._ended(record.incarnation, record.pid, record)
         return self._every
 
-    def _place(self, life: Incarnation) -> _Place:
-        if life not in self._places:
-            self._places[life] = _Place(self._index.passages[life])
-        return self._places[life]
+    def _place(self, incarnation: Incarnation) -> _Place:
+        if incarnation not in self._places:
+            self._places[incarnation] = _Place(self._index.tenures[incarnation])
+        return self._places[incarnation]
 
     def _saw(self, record: Seen) -> None:
-        membership = self._latest.get((record.life, record.pid))
+        membership = self._latest.get((record.incarnation, record.pid))
         if membership is None:
-            self._early.setdefault((record.life, record.pid), []).append(record)
+            self._early.setdefault((record.incarnation, record.pid), []).append(record)
         elif membership.ended is None:
             membership.segments[-1].seen.append(record)
         else:
             membership.after.append(record)
 
     def _reached(self, record: Reached) -> None:
-        place = self._place(record.life)
+        place = self._place(record.incarnation)
         place.reached(record)
         for pid in record.behind:
-            self._ahead[record.life, pid].append((self._latest.get((record.life, pid)), copy(place)))
-        for membership in self._present[record.life]:
+            self._ahead[record.incarnation, pid].append(
+                (self._latest.get((record.incarnation, pid)), copy(place))
+            )
+        for membership in self._present[record.incarnation]:
             if membership.key[1] not in record.behind:
                 _arrive(membership, place)
 
     def _caught_up(self, record: CaughtUp) -> None:
-        membership, place = self._ahead[record.life, record.pid].popleft()
+        membership, place = self._ahead[record.incarnation, record.pid].popleft()
         if membership is not None and membership.ended is None:
             _arrive(membership, place)
 
     def _joined(self, record: ProgramJoined) -> None:
-        key = record.life, record.pid
+        key = record.incarnation, record.pid
         made = Membership(key, record.group, record.at)
-        place = self._place(record.life)
+        place = self._place(record.incarnation)
         segment = place.segment(begins=True, newcomer=True)
         segment.synchronised_at = 0 if place.synchronised else -1
         segment.seen.extend(self._early.pop(key, []))
         made.segments.append(segment)
         self._every.append(made)
         self._latest[key] = made
-        self._present[record.life].append(made)
+        self._present[record.incarnation].append(made)
 
-    def _ended(self, life: Incarnation, pid: int, record: ProgramEnded) -> None:
-        membership = self._latest.get((life, pid))
+    def _ended(self, incarnation: Incarnation, pid: int, record: ProgramEnded) -> None:
+        membership = self._latest.get((incarnation, pid))
         if membership is None:
             return
         membership.disconnected |= record.how != "leave"
         if membership.ended is None:
             membership.ended = record
             membership.segments[-1].ends = True
-            self._present[life].remove(membership)
+            self._present[incarnation].remove(membership)
 
 
 def content(seen: Seen) -> tuple[object, ...]:

@@ -59,7 +59,7 @@ class Tenure:
     An incarnation's first tenure has no ring: it begins when the node starts.
     """
 
-    life: Incarnation
+    incarnation: Incarnation
     ring: Ring | None
     members: tuple[int, ...]
     at: float
@@ -70,7 +70,7 @@ class Tenure:
     transitional: Transitional | None = None
     after: list[Message] = field(default_factory=list)
     """Messages delivered in the transitional configuration."""
-    follower: Ring | None = None
+    next_ring: Ring | None = None
     """The next regular configuration, or None if the incarnation or the run ended first."""
     left_at: float = float("inf")
     """The time at which the next regular configuration was installed."""
@@ -93,7 +93,7 @@ class Tenure:
 class Index:
     """The records of a run, grouped by incarnation, ring and kind."""
 
-    passages: dict[Incarnation, list[Tenure]] = field(default_factory=dict)
+    tenures: dict[Incarnation, list[Tenure]] = field(default_factory=dict)
     rings: dict[Ring, list[Tenure]] = field(default_factory=lambda: defaultdict(list))
     ended: dict[Incarnation, Ended] = field(default_factory=dict)
     unique: dict[int, Submitted] = field(default_factory=dict)
@@ -118,9 +118,9 @@ class Index:
     memberships: list[Membership] | None = None
     """The cache of aisexec.sim.checkers.groups."""
 
-    def until(self, life: Incarnation) -> float:
+    def until(self, incarnation: Incarnation) -> float:
         """Return the time at which an incarnation ended, or infinity if it outlasted the run."""
-        ended = self.ended.get(life)
+        ended = self.ended.get(incarnation)
         return float("inf") if ended is None else ended.at
 
 
@@ -159,59 +159,59 @@ class _Disks:
 
 def _make(history: History) -> Index:
     made = Index()
-    passages, sent, for_groups, numbers = made.passages, made.sent, made.for_groups, made.numbers
+    tenures, sent, for_groups, numbers = made.tenures, made.sent, made.for_groups, made.numbers
     current: dict[Incarnation, Tenure] = {}
     disks = _Disks()
     for record in history.records:
         if isinstance(record, Delivered):
-            passage = current[record.life]
-            passage.records.append(record)
+            tenure = current[record.incarnation]
+            tenure.records.append(record)
             if (record.sender, record.message) not in sent:
                 made.unsent.append(record)
-            delivered = passage.regular if passage.transitional is None else passage.after
+            delivered = tenure.regular if tenure.transitional is None else tenure.after
             delivered.append((record.sender, record.message))
         elif isinstance(record, Submitted):
-            current[record.life].submitted.append(record)
-            sent[record.life[0], record.message].append(record)
+            current[record.incarnation].submitted.append(record)
+            sent[record.incarnation[0], record.message].append(record)
         elif isinstance(record, Cancelled):
-            current[record.life].submitted.remove(sent[record.life[0], record.message].pop())
-            if not sent[record.life[0], record.message]:
-                del sent[record.life[0], record.message]
+            current[record.incarnation].submitted.remove(sent[record.incarnation[0], record.message].pop())
+            if not sent[record.incarnation[0], record.message]:
+                del sent[record.incarnation[0], record.message]
         elif isinstance(record, Stored):
             numbers.append(record)
-            disks.stored(record.life[0], record.ring_seq)
+            disks.stored(record.incarnation[0], record.ring_seq)
         elif isinstance(record, Sizes):
             made.sizes.append(record)
         elif isinstance(record, Transitional):
             made.transitionals.append(record)
-            current[record.life].transitional = record
+            current[record.incarnation].transitional = record
         elif isinstance(record, Regular):
             numbers.append(record)
-            ring = disks.ring(record.life[0], record.ring)
-            passage = Tenure(record.life, ring, record.members, record.at, record)
-            before, current[record.life] = current[record.life], passage
-            before.follower, before.left_at = ring, record.at
-            passages[record.life].append(passage)
-            made.rings[ring].append(passage)
+            ring = disks.ring(record.incarnation[0], record.ring)
+            tenure = Tenure(record.incarnation, ring, record.members, record.at, record)
+            before, current[record.incarnation] = current[record.incarnation], tenure
+            before.next_ring, before.left_at = ring, record.at
+            tenures[record.incarnation].append(tenure)
+            made.rings[ring].append(tenure)
         elif isinstance(record, Synchronised):
-            passage = current[record.life]
-            if passage.synchronised_at is not None or passage.ring is None or passage.ring.id != record.ring:
+            tenure = current[record.incarnation]
+            if tenure.synchronised_at is not None or tenure.ring is None or tenure.ring.id != record.ring:
                 made.misplaced.append(record)
-            passage.synchronised_at = record.at
-            passage.synchronised_place = len(passage.records)
+            tenure.synchronised_at = record.at
+            tenure.synchronised_place = len(tenure.records)
         elif isinstance(record, QuorumState):
             made.verdicts.append(record)
-            current[record.life].verdict = record
+            current[record.incarnation].verdict = record
         elif isinstance(record, Started):
             numbers.append(record)
-            current[record.life] = Tenure(record.life, None, (), record.at)
-            passages[record.life] = [current[record.life]]
+            current[record.incarnation] = Tenure(record.incarnation, None, (), record.at)
+            tenures[record.incarnation] = [current[record.incarnation]]
         elif isinstance(record, Ended):
             numbers.append(record)
             for_groups.append(record)
-            made.ended[record.life] = record
+            made.ended[record.incarnation] = record
             if record.how == "lost":
-                disks.lost(record.life[0])
+                disks.lost(record.incarnation[0])
         elif isinstance(record, Connected | Called | Answered | Notified | Snapshot):
             made.for_services.append(record)
         else:
@@ -226,23 +226,23 @@ def _make(history: History) -> Index:
     return made
 
 
-def sequences(passages: list[Tenure]) -> list[list[Submitted]]:
+def sequences(tenures: list[Tenure]) -> list[list[Submitted]]:
     """Split an incarnation's submissions into FIFO streams: ordinary messages, and one per synchronisation.
 
     Synchronisation messages overtake queued ordinary messages and leftovers of the previous synchronisation.
     """
     found: list[list[Submitted]] = [[], []]
-    for passage in passages:
-        for sent in passage.submitted:
+    for tenure in tenures:
+        for sent in tenure.submitted:
             found[-1 if sent.synchronising else 0].append(sent)
-        if passage.synchronised_at is not None:
+        if tenure.synchronised_at is not None:
             found.append([])
     return found
 
 
-def name(life: Incarnation) -> str:
+def name(incarnation: Incarnation) -> str:
     """Name a node for a violation message, with its incarnation unless that is the first."""
-    return f"node {life[0]}" + (f" (incarnation {life[1] + 1})" if life[1] else "")
+    return f"node {incarnation[0]}" + (f" (incarnation {incarnation[1] + 1})" if incarnation[1] else "")
 
 
 def show(history: History, message: Message) -> str:
@@ -254,13 +254,12 @@ def show(history: History, message: Message) -> str:
     return f"#{number} of node {sender} ({len(body)} bytes, {text!r})"
 
 
-def when(passage: Tenure, place: int) -> tuple[str, tuple[Record, ...]]:
+def when(tenure: Tenure, place: int) -> tuple[str, tuple[Record, ...]]:
     """Return the time as text, and the record, of the delivery at index `place`; both empty if there is none.
     """
-    if place >= len(passage.records):
+    if place >= len(tenure.records):
         return "", ()
-    record = passage.records[place]
+    record = tenure.records[place]
     return f" at {record.at:.6f}", (record,)
 
 
-Passage = Tenure  # HANDOFF

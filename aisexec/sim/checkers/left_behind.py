@@ -5,7 +5,7 @@ Checkpoints with unlimited retention, and event channels that were not unlinked,
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.calls import held
+from aisexec.sim.checkers.calls import snapshots_of
 from aisexec.sim.checkers.index import name
 from aisexec.sim.cluster.history import History, Violation
 from aisexec.sim.services.registry import SERVICES
@@ -19,8 +19,8 @@ def check(history: History) -> None:
     for service in SERVICES.values():
         if service.waits_in_the_end(history):
             continue
-        records = held(history, service.name, "rest")
+        records = snapshots_of(history, service.name, "rest")
         clock = min((getattr(record.content, "clock", 0) for record in records), default=0)
         for record in records:
-            for what in service.left_behind(record.content, clock):
-                raise Violation(PROPERTY, f"{name(record.life)} still has {what}", (record,))
+            for what in service.leaks(record.content, clock):
+                raise Violation(PROPERTY, f"{name(record.incarnation)} still has {what}", (record,))

@@ -27,10 +27,10 @@ DRIFT = 0.9
 def check(history: History) -> None:
     if history.corrupted:
         return
-    started = {record.life: record for record in index(history).numbers if isinstance(record, Started)}
+    started = {record.incarnation: record for record in index(history).numbers if isinstance(record, Started)}
     using = programs(history)
     for program in using:
-        start = started[program.life]
+        start = started[program.incarnation]
         for call in program.calls.values():
             if call.answer is None or call.answer.error != CsError.NOT_EXIST or call.request not in LOOKUPS:
                 continue
@@ -42,11 +42,13 @@ def check(history: History) -> None:
 def _is_among_newcomers(history: History, program: ClientHistory, call: Call) -> bool:
     """Return True if no other member of the client's ring was already running when its node started."""
     indexed = index(history)
-    passages = indexed.passages[program.life]
-    members = next((one.members for one in reversed(passages) if one.at <= call.until), ())
+    tenures = indexed.tenures[program.incarnation]
+    members = next((one.members for one in reversed(tenures) if one.at <= call.until), ())
     return not any(
-        life[0] in members and life != program.life and found[0].at < passages[0].at <= indexed.until(life)
-        for life, found in indexed.passages.items()
+        incarnation[0] in members
+        and incarnation != program.incarnation
+        and found[0].at < tenures[0].at <= indexed.until(incarnation)
+        for incarnation, found in indexed.tenures.items()
     )
 
 
@@ -56,7 +58,7 @@ def _compare(using: list[ClientHistory], start: Started, program: ClientHistory,
     if unlinked and min(unlinked) <= call.until:
         return
     for other in using:
-        if other.service != service or other.life == program.life:
+        if other.service != service or other.incarnation == program.incarnation:
             continue
         closed = [one.called.at for one in _calls([other], f"{service}.close")]
         if other.ended is not None:

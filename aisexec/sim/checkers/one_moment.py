@@ -40,15 +40,17 @@ def check(history: History) -> None:
     reached: dict[Incarnation, tuple[int, frozenset[int]]] = {}
     for record in history.records:
         if isinstance(record, Regular):
-            met[record.life] = met.get(record.life, frozenset()) | set(record.members)
+            met[record.incarnation] = met.get(record.incarnation, frozenset()) | set(record.members)
         elif isinstance(record, Synchronised):
-            reached[record.life] = record.ring.seq, met[record.life]
+            reached[record.incarnation] = record.ring.seq, met[record.incarnation]
         elif isinstance(record, Notified) and record.event in RINGS:
             ring_seq = RINGS[record.event](record.content)
-            if ring_seq > reached.get(record.life, (0,))[0]:
+            if ring_seq > reached.get(record.incarnation, (0,))[0]:
                 raise _early(record, f"{record.event} of ring {ring_seq:x}")
         elif isinstance(record, ProgramView):
-            new = {nodeid for nodeid, _, _ in record.joined} - reached.get(record.life, (0, frozenset()))[1]
+            new = {nodeid for nodeid, _, _ in record.joined} - reached.get(
+                record.incarnation, (0, frozenset())
+            )[1]
             if new:
                 raise _early(record, f"processes of nodes {sorted(new)}")
 
@@ -56,7 +58,7 @@ def check(history: History) -> None:
 def _early(record: Notified | ProgramView, what: str) -> Violation:
     return Violation(
         PROPERTY,
-        f"program {record.pid} of {name(record.life)} learns of {what} at {record.at:.6f}, before the"
+        f"program {record.pid} of {name(record.incarnation)} learns of {what} at {record.at:.6f}, before the"
         " services are synchronised",
         (record,),
     )

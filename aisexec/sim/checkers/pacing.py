@@ -18,7 +18,7 @@ def check(history: History) -> None:
         if isinstance(record, TokenHeld) and record.seconds - _paused_seconds(history, record) > HOLD_MAX:
             raise Violation(
                 PROPERTY,
-                f"{name(record.life)} held the token for {record.seconds * 1000:.1f} ms until"
+                f"{name(record.incarnation)} held the token for {record.seconds * 1000:.1f} ms until"
                 f" {record.at:.6f}, waiting for its programs",
                 (record,),
             )
@@ -27,5 +27,5 @@ def check(history: History) -> None:
 def _paused_seconds(history: History, record: TokenHeld) -> float:
     """Return the seconds of this token visit during which the node was paused."""
     begin = record.at - record.seconds
-    own = ((since, until) for since, until, nodeid in history.stood_still if nodeid == record.life[0])
+    own = ((since, until) for since, until, nodeid in history.pauses if nodeid == record.incarnation[0])
     return sum(max(0.0, min(until, record.at) - max(since, begin)) for since, until in own)

@@ -37,20 +37,20 @@ def check(history: History) -> None:
 
 
 def _agree(history: History) -> None:
-    for passages in index(history).rings.values():
+    for tenures in index(history).rings.values():
         first: QuorumState | None = None
-        for passage in passages:
-            verdict = passage.verdict
+        for tenure in tenures:
+            verdict = tenure.verdict
             if verdict is None:
                 continue
-            if set(verdict.members) != set(passage.members):
-                text = f"{name(verdict.life)} counts {verdict.members} in ring {verdict.ring}"
-                raise Violation(PROPERTY, f"{text} of {passage.members}", (verdict,))
+            if set(verdict.members) != set(tenure.members):
+                text = f"{name(verdict.incarnation)} counts {verdict.members} in ring {verdict.ring}"
+                raise Violation(PROPERTY, f"{text} of {tenure.members}", (verdict,))
             first = first or verdict
             if verdict.quorate != first.quorate and not verdict.waits:
                 raise Violation(
                     PROPERTY,
-                    f"in ring {verdict.ring} {name(verdict.life)} says quorate={verdict.quorate},"
-                    f" {name(first.life)} quorate={first.quorate}",
+                    f"in ring {verdict.ring} {name(verdict.incarnation)} says quorate={verdict.quorate},"
+                    f" {name(first.incarnation)} quorate={first.quorate}",
                     (first, verdict),
                 )

@@ -22,5 +22,8 @@ def check(history: History) -> None:
         if not isinstance(record, ProgramEnded) or not record.how.startswith(CutOff.EVENTS.value):
             continue
         if record.at - read_at.get(record.pid, float("-inf")) < READS:
-            text = f"program {record.pid} on {name(record.life)} was disconnected while reading: {record.how}"
+            text = (
+                f"program {record.pid} on {name(record.incarnation)} was disconnected while reading:"
+                f" {record.how}"
+            )
             raise Violation(PROPERTY, text, (record,))

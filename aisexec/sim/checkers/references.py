@@ -5,7 +5,7 @@ The counts are compared after the faults have ended and before the clients exit.
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.calls import held, programs
+from aisexec.sim.checkers.calls import programs, snapshots_of
 from aisexec.sim.checkers.index import name
 from aisexec.sim.cluster.history import History, Snapshot, Violation
 from aisexec.sim.services.registry import SERVICES
@@ -20,11 +20,11 @@ def check(history: History) -> None:
     for service in SERVICES.values():
         if service.references is None or service.waits_in_the_end(history):
             continue
-        records = held(history, service.name, "end")
+        records = snapshots_of(history, service.name, "end")
         for record in records:
             opened = _opened(history, record)
             for handle in record.content.handles.keys() ^ opened.keys():
-                who = f"program {handle[0]} of {name(record.life)}"
+                who = f"program {handle[0]} of {name(record.incarnation)}"
                 state = "open on the daemon only" if handle not in opened else "open on the client only"
                 raise Violation(
                     PROPERTY, f"{who} has handle {handle[1]} ({opened.get(handle)!r}) {state}", (record,)
@@ -37,7 +37,9 @@ def _opened(history: History, record: Snapshot) -> dict[Handle, str]:
     """Return the names that a node's clients have open, according to the responses that they received."""
     found: dict[Handle, str] = {}
     for program in programs(history, record.service):
-        if program.life != record.life or (program.ended is not None and program.ended.at < record.at):
+        if program.incarnation != record.incarnation or (
+            program.ended is not None and program.ended.at < record.at
+        ):
             continue
         for call in program.calls.values():
             if call.until > record.at or not call.done:
@@ -52,10 +54,11 @@ def _opened(history: History, record: Snapshot) -> dict[Handle, str]:
 def _compare(references: References, record: Snapshot, other: Snapshot) -> None:
     """Check that another node counts the same references for a node as that node does itself."""
     ours = references.here(record.content)
-    theirs = references.by(other.content, record.life[0])
+    theirs = references.by(other.content, record.incarnation[0])
     if ours != theirs:
         raise Violation(
             PROPERTY,
-            f"programs of {name(record.life)} have {dict(ours)} open, {name(other.life)} counts {theirs}",
+            f"programs of {name(record.incarnation)} have {dict(ours)} open, {name(other.incarnation)}"
+            f" counts {theirs}",
             (record, other),
         )

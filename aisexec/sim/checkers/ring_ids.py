@@ -28,7 +28,7 @@ def check(history: History) -> None:
         return
     disks: dict[int, _Disk] = {}
     for record in index(history).numbers:
-        nodeid = record.life[0]
+        nodeid = record.incarnation[0]
         disk = disks.setdefault(nodeid, _Disk())
         if isinstance(record, Ended):
             if record.how == "lost":
@@ -46,11 +46,13 @@ def check(history: History) -> None:
 
 def _check_reuse(rings: Mapping[Ring, Sequence[Tenure]]) -> None:
     known: dict[RingId, Ring] = {}
-    for ring, passages in rings.items():
+    for ring, tenures in rings.items():
         other = known.setdefault(ring.id, ring)
         if other != ring:
-            both = rings[other][0], passages[0]
-            descriptions = (f"{name(one.life)} at {one.at:.6f} with {list(one.members)}" for one in both)
+            both = rings[other][0], tenures[0]
+            descriptions = (
+                f"{name(one.incarnation)} at {one.at:.6f} with {list(one.members)}" for one in both
+            )
             raise Violation(
                 PROPERTY,
                 f"two rings have the id {ring.id}, installed by {' and by '.join(descriptions)}",
@@ -63,7 +65,8 @@ def _check_start(record: Started, disk: _Disk) -> None:
     if record.ring_seq != before:
         raise Violation(
             PROPERTY,
-            f"{name(record.life)} starts at {record.at:.6f} with sequence number {record.ring_seq:x}, but its"
+            f"{name(record.incarnation)} starts at {record.at:.6f} with sequence number"
+            f" {record.ring_seq:x}, but its"
             f" disk has {before:x}",
             (record,) if disk.stored is None else (disk.stored, record),
         )
@@ -73,7 +76,7 @@ def _check_stored(record: Stored, disk: _Disk) -> None:
     if disk.stored is not None and record.ring_seq <= disk.stored.ring_seq:
         raise Violation(
             PROPERTY,
-            f"{name(record.life)} stores sequence number {record.ring_seq:x} at {record.at:.6f} after"
+            f"{name(record.incarnation)} stores sequence number {record.ring_seq:x} at {record.at:.6f} after"
             f" {disk.stored.ring_seq:x} at {disk.stored.at:.6f}",
             (disk.stored, record),
         )
@@ -84,14 +87,16 @@ def _check_installed(record: Regular, disk: _Disk) -> None:
     if before is not None and seq <= before.ring.seq:
         raise Violation(
             PROPERTY,
-            f"{name(record.life)} installs ring {record.ring} at {record.at:.6f}, after ring {before.ring}"
+            f"{name(record.incarnation)} installs ring {record.ring} at {record.at:.6f}, after ring"
+            f" {before.ring}"
             f" at {before.at:.6f}",
             (before, record),
         )
     if disk.stored is None or disk.stored.ring_seq < seq:
         raise Violation(
             PROPERTY,
-            f"{name(record.life)} installs ring {record.ring} at {record.at:.6f} before its number is on the"
+            f"{name(record.incarnation)} installs ring {record.ring} at {record.at:.6f} before its number"
+            " is on the"
             " disk",
             (record,),
         )

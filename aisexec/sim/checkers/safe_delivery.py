@@ -19,42 +19,42 @@ def check(history: History) -> None:
     safe = {number for number, sent in indexed.unique.items() if sent.safe}
     if not safe:
         return
-    for passages in indexed.rings.values():
+    for tenures in indexed.rings.values():
         # A node without a next ring either failed, or is still in this ring and may be a rotation behind.
-        advanced = [passage for passage in passages if passage.follower is not None]
-        _check_regular(history, passages, advanced, safe)
-        for passage in advanced:
-            _check_transitional(history, passage, advanced, safe)
+        advanced = [tenure for tenure in tenures if tenure.next_ring is not None]
+        _check_regular(history, tenures, advanced, safe)
+        for tenure in advanced:
+            _check_transitional(history, tenure, advanced, safe)
 
 
 def _check_regular(
-    history: History, passages: list[Tenure], advanced: list[Tenure], safe: set[int]
+    history: History, tenures: list[Tenure], advanced: list[Tenure], safe: set[int]
 ) -> None:
     wanted: dict[Message, Tenure] = {}
-    for passage in passages:
-        for message in passage.regular:
+    for tenure in tenures:
+        for message in tenure.regular:
             if message[1] in safe:
-                wanted.setdefault(message, passage)
-    for passage in advanced if wanted else ():
-        missing = wanted.keys() - set(passage.delivered)
+                wanted.setdefault(message, tenure)
+    for tenure in advanced if wanted else ():
+        missing = wanted.keys() - set(tenure.delivered)
         if missing:
             message = min(missing)
-            raise _missing(history, wanted[message], passage, message, "in the regular configuration")
+            raise _missing(history, wanted[message], tenure, message, "in the regular configuration")
 
 
 def _check_transitional(
-    history: History, passage: Tenure, advanced: list[Tenure], safe: set[int]
+    history: History, tenure: Tenure, advanced: list[Tenure], safe: set[int]
 ) -> None:
-    wanted = {message for message in passage.after if message[1] in safe}
-    announced = passage.transitional
+    wanted = {message for message in tenure.after if message[1] in safe}
+    announced = tenure.transitional
     if not wanted or announced is None:
         return
     for other in advanced:
-        if other.life[0] in announced.members:
+        if other.incarnation[0] in announced.members:
             missing = wanted - set(other.delivered)
             if missing:
                 where = f"in the transitional configuration of {announced.members}"
-                raise _missing(history, passage, other, min(missing), where)
+                raise _missing(history, tenure, other, min(missing), where)
 
 
 def _missing(history: History, one: Tenure, two: Tenure, message: Message, where: str) -> Violation:
@@ -62,8 +62,8 @@ def _missing(history: History, one: Tenure, two: Tenure, message: Message, where
     at = evidence[0].at if evidence else one.at
     return Violation(
         PROPERTY,
-        f"{name(one.life)} delivers {show(history, message)} at {at:.6f} as safe {where} of ring"
-        f" {one.ring}; {name(two.life)}, a member, installs ring {two.follower} at {two.left_at:.6f}"
+        f"{name(one.incarnation)} delivers {show(history, message)} at {at:.6f} as safe {where} of ring"
+        f" {one.ring}; {name(two.incarnation)}, a member, installs ring {two.next_ring} at {two.left_at:.6f}"
         " without it",
         evidence,
     )

@@ -22,19 +22,19 @@ def check(history: History) -> None:
     if history.corrupted:
         return
     indexed = index(history)
-    for life in indexed.passages:
-        whole = life not in indexed.ended and history.settled_at is not None
-        _check_life(history, indexed, life, whole=whole)
-    for passages in indexed.rings.values():
-        _check_witnesses(history, indexed, passages)
+    for incarnation in indexed.tenures:
+        whole = incarnation not in indexed.ended and history.settled_at is not None
+        _check_life(history, indexed, incarnation, whole=whole)
+    for tenures in indexed.rings.values():
+        _check_witnesses(history, indexed, tenures)
 
 
-def _check_life(history: History, indexed: Index, life: Incarnation, *, whole: bool) -> None:
+def _check_life(history: History, indexed: Index, incarnation: Incarnation, *, whole: bool) -> None:
     """Check one incarnation. Messages whose bytes occur in several streams are skipped as ambiguous."""
-    passages = indexed.passages[life]
-    every = sequences(passages)
+    tenures = indexed.tenures[incarnation]
+    every = sequences(tenures)
     times = Counter(message for sequence in every for message in {sent.message for sent in sequence})
-    own = [record for passage in passages for record in passage.records if record.sender == life[0]]
+    own = [record for tenure in tenures for record in tenure.records if record.sender == incarnation[0]]
     for sequence in every:
         sent = [one for one in sequence if times[one.message] == 1]
         ours = {one.message for one in sent}
@@ -58,31 +58,31 @@ def _check_sequence(
 def _check_delay(history: History, indexed: Index, waiting: Submitted, since: float) -> None:
     """Check that a message does not wait in one synchronised ring for longer than the settling deadline."""
     timeout = history.must_settle_by - history.healed_at
-    end = min(indexed.until(waiting.life), history.ended_at)
-    for passage in indexed.passages[waiting.life]:
-        if passage.synchronised_at is None:
+    end = min(indexed.until(waiting.incarnation), history.ended_at)
+    for tenure in indexed.tenures[waiting.incarnation]:
+        if tenure.synchronised_at is None:
             continue
-        begin = max(since, passage.synchronised_at)
-        until = min(passage.left_at, end)
+        begin = max(since, tenure.synchronised_at)
+        until = min(tenure.left_at, end)
         if until - begin > timeout:
             raise _never(
                 history,
                 waiting,
-                f"and does not deliver it in ring {passage.ring} from {begin:.6f} until {until:.6f}",
+                f"and does not deliver it in ring {tenure.ring} from {begin:.6f} until {until:.6f}",
             )
 
 
-def _check_witnesses(history: History, indexed: Index, passages: list[Tenure]) -> None:
+def _check_witnesses(history: History, indexed: Index, tenures: list[Tenure]) -> None:
     """Check that a sender delivers every own message that another member of the same ring delivered."""
-    advanced = {passage.life: passage for passage in passages if passage.follower is not None}
+    advanced = {tenure.incarnation: tenure for tenure in tenures if tenure.next_ring is not None}
     delivered: dict[Incarnation, dict[int, Delivered]] = defaultdict(dict)
-    for passage in passages:
-        for record in passage.records:
+    for tenure in tenures:
+        for record in tenure.records:
             sent = indexed.unique.get(record.message)
             if sent is not None:
-                delivered[sent.life].setdefault(record.message, record)
-    for life, messages in delivered.items():
-        sender = advanced.get(life)
+                delivered[sent.incarnation].setdefault(record.message, record)
+    for incarnation, messages in delivered.items():
+        sender = advanced.get(incarnation)
         if sender is None:
             continue
         missing = messages.keys() - {record.message for record in sender.records}
@@ -91,15 +91,16 @@ def _check_witnesses(history: History, indexed: Index, passages: list[Tenure]) -
             raise _never(
                 history,
                 indexed.unique[witness.message],
-                f"in ring {sender.ring}, where {name(witness.life)} delivers it at {witness.at:.6f}, and"
-                f" installs ring {sender.follower} without having delivered it",
+                f"in ring {sender.ring}, where {name(witness.incarnation)} delivers it at {witness.at:.6f},"
+                " and"
+                f" installs ring {sender.next_ring} without having delivered it",
                 witness,
             )
 
 
 def _show(history: History, sent: Submitted) -> str:
-    message: Message = sent.life[0], sent.message
-    return f"{name(sent.life)} sends {show(history, message)} at {sent.at:.6f}"
+    message: Message = sent.incarnation[0], sent.message
+    return f"{name(sent.incarnation)} sends {show(history, message)} at {sent.at:.6f}"
 
 
 def _instead(history: History, sent: Submitted, record: Delivered) -> Violation:

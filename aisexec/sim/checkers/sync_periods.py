@@ -16,7 +16,7 @@ Done = tuple[ClientHistory, Call]
 class SyncPeriod:
     """One incarnation's time in one ring, starting when the services were synchronised."""
 
-    life: Incarnation
+    incarnation: Incarnation
     ring: Ring | None
     begin: Snapshot
     end: Snapshot | None = None
@@ -33,35 +33,35 @@ def sync_periods(history: History, service: str) -> list[SyncPeriod]:
         for call in program.calls.values()
     }
     rings = {
-        (life, passage.ring.id): passage.ring
-        for life, passages in index(history).passages.items()
-        for passage in passages
-        if passage.ring is not None
+        (incarnation, tenure.ring.id): tenure.ring
+        for incarnation, tenures in index(history).tenures.items()
+        for tenure in tenures
+        if tenure.ring is not None
     }
     found: list[SyncPeriod] = []
     present: dict[Incarnation, SyncPeriod] = {}
     for record in index(history).for_services:
         if isinstance(record, Answered):
-            if record.life in present and id(record) in answers:
-                present[record.life].answered.append(answers[id(record)])
+            if record.incarnation in present and id(record) in answers:
+                present[record.incarnation].answered.append(answers[id(record)])
         elif isinstance(record, Snapshot) and record.service == service:
             if record.moment == "in step":
-                period = SyncPeriod(record.life, rings.get((record.life, record.ring)), record)
-                present[record.life] = period
+                period = SyncPeriod(record.incarnation, rings.get((record.incarnation, record.ring)), record)
+                present[record.incarnation] = period
                 found.append(period)
-            elif record.life in present and record.moment in ("leaving", "end"):
-                present.pop(record.life).end = record
+            elif record.incarnation in present and record.moment in ("leaving", "end"):
+                present.pop(record.incarnation).end = record
     return found
 
 
-def together(history: History, service: str) -> Iterator[list[Snapshot]]:
+def concurrent_snapshots(history: History, service: str) -> Iterator[list[Snapshot]]:
     """Yield groups of snapshots that different nodes took at the same position in the total order."""
     by_ring: dict[tuple[Ring | None, str], list[Snapshot]] = {}
     latest: dict[Incarnation, Ring | None] = {}
     for period in sync_periods(history, service):
-        latest[period.life] = period.ring
+        latest[period.incarnation] = period.ring
         by_ring.setdefault((period.ring, "in step"), []).append(period.begin)
     for record in index(history).for_services:
         if isinstance(record, Snapshot) and record.service == service and record.moment in ("end", "rest"):
-            by_ring.setdefault((latest.get(record.life), record.moment), []).append(record)
+            by_ring.setdefault((latest.get(record.incarnation), record.moment), []).append(record)
     yield from by_ring.values()

@@ -22,44 +22,46 @@ def check(history: History) -> None:
     for record in indexed.misplaced:
         raise Violation(
             PROPERTY,
-            f"{name(record.life)} finishes syncing ring {record.ring} at {record.at:.6f}, which is not its"
+            f"{name(record.incarnation)} finishes syncing ring {record.ring} at {record.at:.6f}, which is"
+            " not its"
             " ring or was already synchronised",
             (record,),
         )
     _check_between_rings(history)
-    for passages in indexed.rings.values():
-        done = [passage for passage in passages if passage.synchronised_at is not None]
-        for passage in passages if done else ():
-            _compare(done[0], passage)
+    for tenures in indexed.rings.values():
+        done = [tenure for tenure in tenures if tenure.synchronised_at is not None]
+        for tenure in tenures if done else ():
+            _compare(done[0], tenure)
 
 
 def _check_between_rings(history: History) -> None:
     between: dict[Incarnation, Transitional] = {}
     for record in history.records:
         if isinstance(record, Transitional):
-            between[record.life] = record
+            between[record.incarnation] = record
         elif isinstance(record, Regular):
-            between.pop(record.life, None)
-        elif isinstance(record, Submitted) and record.life in between:
-            what = f"{name(record.life)} sends a message between two rings at {record.at:.6f}"
-            raise Violation(PROPERTY, what, (between[record.life], record))
+            between.pop(record.incarnation, None)
+        elif isinstance(record, Submitted) and record.incarnation in between:
+            what = f"{name(record.incarnation)} sends a message between two rings at {record.at:.6f}"
+            raise Violation(PROPERTY, what, (between[record.incarnation], record))
 
 
-def _compare(first: Tenure, passage: Tenure) -> None:
+def _compare(first: Tenure, tenure: Tenure) -> None:
     place = first.synchronised_place
-    if passage.synchronised_at is not None:
-        if passage.synchronised_place != place:
-            raise _wrong(first, passage, f"at {passage.synchronised_at:.6f} after message"
-                         f" {passage.synchronised_place}")  # fmt: skip
-    elif len(passage.regular) >= place:
-        raise _wrong(first, passage, f"not yet after {len(passage.regular)} messages")
+    if tenure.synchronised_at is not None:
+        if tenure.synchronised_place != place:
+            raise _wrong(first, tenure, f"at {tenure.synchronised_at:.6f} after message"
+                         f" {tenure.synchronised_place}")  # fmt: skip
+    elif len(tenure.regular) >= place:
+        raise _wrong(first, tenure, f"not yet after {len(tenure.regular)} messages")
 
 
-def _wrong(first: Tenure, passage: Tenure, instead: str) -> Violation:
-    records = (*first.records[: first.synchronised_place][-1:], *passage.records[-1:])
+def _wrong(first: Tenure, tenure: Tenure, instead: str) -> Violation:
+    records = (*first.records[: first.synchronised_place][-1:], *tenure.records[-1:])
     return Violation(
         PROPERTY,
-        f"in ring {first.ring} {name(first.life)} finishes sync at {first.synchronised_at:.6f} after message"
-        f" {first.synchronised_place}, {name(passage.life)} {instead}",
+        f"in ring {first.ring} {name(first.incarnation)} finishes sync at {first.synchronised_at:.6f} after"
+        " message"
+        f" {first.synchronised_place}, {name(tenure.incarnation)} {instead}",
         records,
     )

@@ -15,14 +15,14 @@ PROPERTY = "virtual synchrony"
 def check(history: History) -> None:
     if history.corrupted:
         return
-    for passages in index(history).rings.values():
+    for tenures in index(history).rings.values():
         by_follower: dict[Ring, Tenure] = {}
-        for passage in passages:
-            if passage.follower is None:
+        for tenure in tenures:
+            if tenure.next_ring is None:
                 continue
-            other = by_follower.setdefault(passage.follower, passage)
-            if other is not passage:
-                _same(history, other, passage)
+            other = by_follower.setdefault(tenure.next_ring, tenure)
+            if other is not tenure:
+                _same(history, other, tenure)
     _check_last(history)
 
 
@@ -32,10 +32,10 @@ def _check_last(history: History) -> None:
         return
     indexed = index(history)
     first: dict[Ring, Tenure] = {}
-    for life, passages in indexed.passages.items():
-        passage = passages[-1]
-        if life not in indexed.ended and passage.ring is not None:
-            _same(history, first.setdefault(passage.ring, passage), passage)
+    for incarnation, tenures in indexed.tenures.items():
+        tenure = tenures[-1]
+        if incarnation not in indexed.ended and tenure.ring is not None:
+            _same(history, first.setdefault(tenure.ring, tenure), tenure)
 
 
 def _same(history: History, one: Tenure, two: Tenure) -> None:
@@ -61,17 +61,17 @@ def _difference(
     )
     seen: list[str] = []
     evidence: list[Record] = []
-    for passage, side in ((one, left), (two, right)):
+    for tenure, side in ((one, left), (two, right)):
         if at < len(side):
-            record = passage.records[offset + at]
+            record = tenure.records[offset + at]
             evidence.append(record)
             seen.append(f"{show(history, side[at])} at {record.at:.6f}")
         else:
             seen.append("nothing more")
-    together = f" go to ring {one.follower} together, and" if one.follower is not None else ""
+    together = f" go to ring {one.next_ring} together, and" if one.next_ring is not None else ""
     return Violation(
         PROPERTY,
-        f"{name(one.life)} and {name(two.life)}{together} differ in {where}ring {one.ring}:"
+        f"{name(one.incarnation)} and {name(two.incarnation)}{together} differ in {where}ring {one.ring}:"
         f" message {at + 1} of {len(left)} and of {len(right)} is {seen[0]}, and {seen[1]}",
         (*evidence, *(p.transitional for p in (one, two) if p.transitional is not None)),
     )

@@ -37,7 +37,7 @@ class Agenda:
     def push(self, at: float, action: Callable[..., object], arguments: tuple[object, ...]) -> None:
         """Like at(), with the arguments as a tuple."""
 
-    def happen(self) -> bool:
+    def process_events(self) -> bool:
         """Process events until a process is woken or `until` is reached. Return True if `condition` became
         true.
 

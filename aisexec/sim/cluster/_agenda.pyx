@@ -64,7 +64,7 @@ cdef class Agenda:
             heap[place] = last
         return first
 
-    def happen(self):
+    def process_events(self):
         cdef Entry entry
         while not self.woken:
             if not self.heap or (<Entry>self.heap[0]).at > self.until:

@@ -13,7 +13,7 @@ cdef class Process:
     cdef public list frames
     cdef readonly object sockets
     cdef public double pace
-    cdef readonly bint stands_still
+    cdef readonly bint suspended
     cdef readonly bint ended
     cdef public double waited
     cdef Agenda network
@@ -32,10 +32,10 @@ cdef class Process:
 
     cpdef double now(self) except? -1
     cpdef object do(self, callback)
-    cpdef object go_on(self)
+    cpdef object advance(self)
     cpdef bint wait(self, int clients, bint frames, double seconds) except -1
     cdef int run(self) except -1
     cdef object next_callback(self)
-    cdef bint has_come(self, Waiting waiting) except -1
+    cdef bint is_ready(self, Waiting waiting) except -1
     cdef int wait_for(self, Waiting waiting, double seconds) except -1
     cdef int wake(self) except -1

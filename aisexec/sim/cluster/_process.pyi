@@ -22,7 +22,7 @@ class Process:
     sockets: Sockets
     pace: float
     """Seconds between two polls of sockets and timers; 0 means no delay."""
-    stands_still: bool
+    suspended: bool
     ended: bool
     waited: float
     """Seconds spent blocked in turns since this counter was last reset."""
@@ -42,7 +42,7 @@ class Process:
     def arrive(self, frame: bytes, sender: str) -> None:
         """Queue a frame from the network."""
 
-    def stand_still(self) -> None:
+    def suspend(self) -> None:
         """Suspend the process. Frames accumulate in its sockets."""
 
     def resume(self) -> None:
@@ -51,7 +51,7 @@ class Process:
     def end(self) -> None:
         """Kill the process immediately."""
 
-    def go_on(self) -> None:
+    def advance(self) -> None:
         """Let the process handle pending work, or wake it if it was waiting for that work."""
 
     def pause(self, seconds: float) -> None:

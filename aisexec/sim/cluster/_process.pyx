@@ -27,7 +27,7 @@ cdef class Process:
         self.shown = -INFINITY
         self.receive = receive
         self.frames = []
-        self.sockets = Sockets(self.go_on)
+        self.sockets = Sockets(self.advance)
         self.soon = deque()
         self.watchers = []
 
@@ -39,29 +39,29 @@ cdef class Process:
 
     cpdef object do(self, callback):
         self.soon.append(callback)
-        self.go_on()
+        self.advance()
 
     def arrive(self, frame, sender):
         self.frames.append((frame, sender))
-        self.go_on()
+        self.advance()
 
-    def stand_still(self):
-        self.stands_still = True
+    def suspend(self):
+        self.suspended = True
 
     def resume(self):
-        self.stands_still = False
-        self.go_on()
+        self.suspended = False
+        self.advance()
 
     def end(self):
         self.ended = True
         if self.waiting != NOT_WAITING:
             self.wake()
 
-    cpdef object go_on(self):
-        if self.stands_still or self.ended:
+    cpdef object advance(self):
+        if self.suspended or self.ended:
             return
         if self.waiting != NOT_WAITING:
-            if self.has_come(self.waiting):
+            if self.is_ready(self.waiting):
                 self.wake()
         elif not self.runs:
             if not self.pace:
@@ -72,7 +72,7 @@ cdef class Process:
 
     def _paced_turn(self):
         self.paced = False
-        if not (self.stands_still or self.ended or self.runs):
+        if not (self.suspended or self.ended or self.runs):
             self.run()
 
     cdef int run(self) except -1:
@@ -92,13 +92,13 @@ cdef class Process:
 
     cdef object next_callback(self):
         cdef Watcher watcher
-        if self.stands_still or self.ended:
+        if self.suspended or self.ended:
             return None
         if self.soon:
             return self.soon.popleft()
         if self.frames:
             return self.receive
-        if self.sockets.calling or self.sockets.roomy:
+        if self.sockets.calling or self.sockets.has_room:
             for watcher in self.watchers:
                 if watcher.callback is not None and self.sockets.is_readable(watcher.fd):
                     return watcher.callback
@@ -112,16 +112,16 @@ cdef class Process:
     cpdef bint wait(self, int clients, bint frames, double seconds) except -1:
         self.clients = clients
         self.wait_for(FOR_CLIENTS_OR_FRAMES if frames else FOR_CLIENTS, seconds)
-        return self.has_come(FOR_CLIENTS)
+        return self.is_ready(FOR_CLIENTS)
 
-    cdef bint has_come(self, Waiting waiting) except -1:
+    cdef bint is_ready(self, Waiting waiting) except -1:
         if waiting == TIME_IS_OVER or (waiting == FOR_CLIENTS_OR_FRAMES and self.frames):
             return True
         return waiting != FOR_TIME and self.sockets.is_readable(self.clients)
 
     cdef int wait_for(self, Waiting waiting, double seconds) except -1:
         cdef double begin = self.network.now
-        if self.has_come(waiting):
+        if self.is_ready(waiting):
             return 0
         self.waits += 1
         self.waiting = waiting
@@ -135,7 +135,7 @@ cdef class Process:
     def _time_over(self, long long number):
         if number == self.waits and self.waiting != NOT_WAITING:
             self.waiting = TIME_IS_OVER
-            self.go_on()
+            self.advance()
 
     cdef int wake(self) except -1:
         self.waiting = NOT_WAITING

@@ -3,7 +3,7 @@
 
 from aisexec.net._transport cimport FrameTransport
 from aisexec.sim.cluster._process cimport Process
-from aisexec.totem._reception cimport token_among
+from aisexec.totem._reception cimport contains_token
 from aisexec.turn._environment cimport Call, Environment
 
 from aisexec.net.limits import OWN_FRAMES_PAUSE
@@ -77,7 +77,7 @@ cdef class VirtualTransport(FrameTransport):
             return [] if wait else self.take_own()
         self.process.frames = []
         frames = self.opened(frames)
-        if token_among(frames):
+        if contains_token(frames):
             self.process.waited = 0.0
             self.has_token = True
         return frames + self.take_own()

@@ -70,7 +70,7 @@ class Client:
 
     # Requests.
 
-    def go_on(self) -> None:
+    def advance(self) -> None:
         """Write the program's next requests, unless it awaits a response or has too many outstanding."""
         self._send_scheduled = False
         program = self.program
@@ -107,7 +107,7 @@ class Client:
     def _schedule_send(self, delay: float) -> None:
         if not self._send_scheduled:
             self._send_scheduled = True
-            self._clients.later(delay, self.go_on)
+            self._clients.later(delay, self.advance)
 
     def taken(self) -> None:
         """Handle the daemon's reading of the next request."""
@@ -138,7 +138,7 @@ class Client:
     def _end_backoff(self) -> None:
         if self.program is not None:
             self.program.backing_off = False
-            self.go_on()
+            self.advance()
 
     def dispatch_events(self) -> None:
         """Dispatch all pending events. Their ring space stays occupied while the program is in a callback."""
@@ -168,7 +168,7 @@ class Client:
             self._clients.close(program, "exit")
         elif seconds:
             program.busy_until = max(program.busy_until, now) + seconds
-            self._clients.later(program.busy_until - now, self.go_on)
+            self._clients.later(program.busy_until - now, self.advance)
 
     def _has_read(self, size: int) -> None:
         self.event.unread = max(0, self.event.unread - size)
@@ -192,4 +192,4 @@ class Client:
     def close(self) -> None:
         """Handle the daemon's closing of the connection."""
         if self.program is not None and self.connection is not None:
-            self._clients.close(self.program, self.connection.doomed or "")
+            self._clients.close(self.program, self.connection.close_reason or "")

@@ -30,13 +30,13 @@ class Node(Protocol):
     """The interface that the clients need from their node."""
 
     nodeid: int
-    life: Incarnation
+    incarnation: Incarnation
     up: bool
     paused: bool
     executive: WatchedExecutive
     process: Process
     runner: Runner
-    programs_held: SimulatedPrograms
+    guard: SimulatedPrograms
     leaving: bool
 
     @property
@@ -49,8 +49,8 @@ class Node(Protocol):
     def carry_out(self) -> None: ...
 
 
-def _note_caught_up(world: World, life: Incarnation, pid: int) -> None:
-    world.record(CaughtUp(world.now, life, pid))
+def _note_caught_up(world: World, incarnation: Incarnation, pid: int) -> None:
+    world.record(CaughtUp(world.now, incarnation, pid))
 
 
 class Clients:
@@ -94,10 +94,10 @@ class Clients:
         for program in busy:
             self._connected[program.client].read_all()
 
-    def go_on(self) -> None:
+    def advance(self) -> None:
         """Let all clients send pending requests after an external change."""
         for client in list(self._connected.values()):
-            client.go_on()
+            client.advance()
 
     # Connecting.
 
@@ -117,7 +117,7 @@ class Clients:
         if program is not None and program.service == service:
             action(program)
             if client := self._connected.get(program.client):
-                client.go_on()
+                client.advance()
 
     def _admit_waiting(self) -> None:
         if not self._node.executive.ready:
@@ -144,11 +144,11 @@ class Clients:
         connection = runner.server.connect(service, creds, cast("Any", socket), rings, str(pid))
         client.connection = connection
         self._connected[connection.id] = client
-        program = PROGRAMS[service](node.world, node.life, connection.id, pid)
+        program = PROGRAMS[service](node.world, node.incarnation, connection.id, pid)
         self.programs[connection.id] = program
         program.woken = client.wake
         client.dispatch_events()
-        client.go_on()
+        client.advance()
 
     def launch(self, component: str) -> None:
         """Connect a program that the guard has started, retrying until the daemon admits it."""
@@ -156,7 +156,7 @@ class Clients:
         pid = FIRST_LAUNCHED * self._node.nodeid + self._launched
 
         def connect() -> None:
-            if not self._node.programs_held.runs(component):
+            if not self._node.guard.runs(component):
                 return
             self.connect(pid, "amf")
             self._node.later(0.0, begin)
@@ -202,18 +202,20 @@ class Clients:
         if others > DELAY_THRESHOLD and client.program is not None:
             world = self._node.world
             world.record(
-                RequestDelayed(world.now, self._node.life, client.program.pid, others, len(self.programs))
+                RequestDelayed(
+                    world.now, self._node.incarnation, client.program.pid, others, len(self.programs)
+                )
             )
 
     def behind(self) -> tuple[int, ...]:
         """Return the pids of clients with events queued in the daemon, and record when each one catches up.
         """
-        world, life = self._node.world, self._node.life
+        world, incarnation = self._node.world, self._node.incarnation
         found = []
         for client in self._connected.values():
             program, connection = client.program, client.connection
             if program is not None and connection is not None and connection.event_queue:
-                note = partial(_note_caught_up, world, life, program.pid)
+                note = partial(_note_caught_up, world, incarnation, program.pid)
                 client.after_events(len(connection.event_queue), note)
                 found.append(program.pid)
         return tuple(found)

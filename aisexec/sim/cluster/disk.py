@@ -102,7 +102,7 @@ class Disk:
         segments = {number: bytes(data) for number, data in self._synced.items()}
         return Stored(segments, self._random.getrandbits(64))
 
-    def carry_out(self, step: Step, done: Callable[[str | None], None]) -> None:
+    def perform(self, step: Step, done: Callable[[str | None], None]) -> None:
         """Perform a journal step and then call `done`, unless a power cut or a restart comes first."""
         delay = max(0.0, self._slow_until - self._clock.now) + self._random.uniform(0.0, SYNC_TIME)
         starts, power_cuts = self._starts, self._power_cuts

@@ -25,7 +25,7 @@ class Started(NamedTuple):
     """A node started with the given persisted ring sequence number (0 for an empty disk)."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     ring_seq: int
     token: float = 0.0
     """The node's token timeout in seconds."""
@@ -35,7 +35,7 @@ class Ended(NamedTuple):
     """An incarnation ended: "crash", "leave" (clean stop) or "lost" (crash that lost the state directory)."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     how: str
 
 
@@ -43,7 +43,7 @@ class Submitted(NamedTuple):
     """Totem accepted a message for sending."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     message: int
     safe: bool
     synchronising: bool = False
@@ -54,7 +54,7 @@ class Cancelled(NamedTuple):
     """The last submitted message was cancelled and will not be sent."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     message: int
 
 
@@ -62,7 +62,7 @@ class Delivered(NamedTuple):
     """Totem delivered a complete message."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     sender: int
     message: int
 
@@ -71,7 +71,7 @@ class Transitional(NamedTuple):
     """A transitional configuration was delivered. `ring` is the id of the next regular configuration."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     ring: RingId
     members: tuple[int, ...]
 
@@ -80,7 +80,7 @@ class Regular(NamedTuple):
     """A regular configuration was delivered."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     ring: RingId
     members: tuple[int, ...]
     left: tuple[int, ...]
@@ -91,7 +91,7 @@ class Synchronised(NamedTuple):
     """The services finished synchronising after a regular configuration."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     ring: RingId
 
 
@@ -99,7 +99,7 @@ class QuorumState(NamedTuple):
     """A node's quorum state at the end of a synchronisation."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     ring: RingId
     members: tuple[int, ...]
     quorate: bool
@@ -115,7 +115,7 @@ class Reached(NamedTuple):
     """
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     ring: RingId
     synchronised: bool
     behind: tuple[int, ...] = ()
@@ -126,7 +126,7 @@ class CaughtUp(NamedTuple):
     """A lagging client has received all events before the oldest Reached record that lists it."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     pid: int
 
 
@@ -134,7 +134,7 @@ class Reconfigured(NamedTuple):
     """A node applied new timeouts. `token` is in seconds."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     token: float
 
 
@@ -142,7 +142,7 @@ class Stored(NamedTuple):
     """A node persisted a ring sequence number."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     ring_seq: int
 
 
@@ -150,7 +150,7 @@ class TokenHeld(NamedTuple):
     """A member held the token for a long time while it waited for its clients."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     seconds: float
 
 
@@ -158,7 +158,7 @@ class SendStarved(NamedTuple):
     """A member had queued messages but sent none in `visits` consecutive token visits."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     visits: int
 
 
@@ -167,7 +167,7 @@ class RequestDelayed(NamedTuple):
     """
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     pid: int
     others: int
     programs: int
@@ -177,7 +177,7 @@ class Sizes(NamedTuple):
     """A sample of the sizes of a node's queues and tables. `History.limits` holds their limits."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     sizes: Mapping[str, int]
 
 
@@ -185,7 +185,7 @@ class ProgramJoined(NamedTuple):
     """A client's cpg_join returned OK."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     pid: int
     group: bytes
 
@@ -194,7 +194,7 @@ class ProgramSent(NamedTuple):
     """The daemon accepted a client's CPG multicast."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     pid: int
     group: bytes
     message: int
@@ -206,7 +206,7 @@ class ProgramDelivered(NamedTuple):
     """A client received a complete CPG message, reassembled if it was fragmented."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     pid: int
     sender: Process
     message: int
@@ -216,7 +216,7 @@ class ProgramView(NamedTuple):
     """A client received a configuration change of its group. The reason codes are those of cpg.h."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     pid: int
     members: tuple[Process, ...]
     left: tuple[tuple[int, int, int], ...]
@@ -232,7 +232,7 @@ class ProgramEnded(NamedTuple):
     """
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     pid: int
     how: str
 
@@ -241,7 +241,7 @@ class Refused(NamedTuple):
     """A CPG request failed with the given cs_error_t."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     pid: int
     request: str
     error: int
@@ -251,7 +251,7 @@ class Connected(NamedTuple):
     """A client connected to a service other than CPG."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     pid: int
     service: str
 
@@ -260,7 +260,7 @@ class Called(NamedTuple):
     """The daemon read a client's request. Retries after TRY_AGAIN are not recorded."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     pid: int
     call: int
     """The number of the call; each client counts from 1."""
@@ -268,7 +268,7 @@ class Called(NamedTuple):
     """The plan verb of the request, such as "ckpt.open"."""
     about: tuple[Any, ...]
     """The arguments, as defined by the client's class in aisexec.sim.services."""
-    patience: float = 0.0
+    timeout: float = 0.0
     """The timeout of the call in seconds."""
 
 
@@ -276,7 +276,7 @@ class Answered(NamedTuple):
     """A client's call returned with the given cs_error_t."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     pid: int
     call: int
     """The number of the call, or 0 for an unsolicited response."""
@@ -288,7 +288,7 @@ class Notified(NamedTuple):
     """A client received a callback. Events of the guard and of the machine have pid 0."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     pid: int
     event: str
     content: tuple[Any, ...]
@@ -298,7 +298,7 @@ class Snapshot(NamedTuple):
     """A snapshot of one service's state on a node, ordered relative to its clients' calls and events."""
 
     at: float
-    life: Incarnation
+    incarnation: Incarnation
     service: str
     moment: str
     """When the snapshot was taken.
@@ -350,7 +350,7 @@ class Mark(NamedTuple):
     """An annotation for traces, such as a log line or an injected fault. Checkers ignore it."""
 
     at: float
-    life: Incarnation | None
+    incarnation: Incarnation | None
     """The incarnation concerned, or None for the whole network."""
     kind: str
     """The category, such as "log", "fault", "state" or "work"."""
@@ -370,7 +370,7 @@ class History:
     """The limit for each name in a Sizes record."""
     healed_at: float = 0.0
     """The time at which all faults were removed."""
-    stood_still: list[tuple[float, float, int]] = field(default_factory=list)
+    pauses: list[tuple[float, float, int]] = field(default_factory=list)
     """The periods in which a running node was paused, as (begin, end, nodeid)."""
     jitter: float = 0.0
     """The largest jitter that the plan injected, in seconds."""
@@ -405,16 +405,16 @@ class History:
         return votes is None or bool(votes.provider and not votes.two_node and not votes.device)
 
     @property
-    def one_holder(self) -> bool:
+    def has_exclusive_takeover(self) -> bool:
         """True if the quorum settings prevent a partition from taking over what another may still hold."""
         votes = self.votes
         return votes is None or bool(votes.provider and not (votes.two_node and votes.takeover))
 
-    def lives(self) -> dict[Incarnation, list[Record]]:
+    def incarnations(self) -> dict[Incarnation, list[Record]]:
         """Return the records of each incarnation, in order."""
         result: dict[Incarnation, list[Record]] = defaultdict(list)
         for record in self.records:
-            result[record.life].append(record)
+            result[record.incarnation].append(record)
         return dict(result)
 
 
@@ -428,8 +428,3 @@ class Violation(AssertionError):
         self.evidence = evidence
 
 
-Life = Incarnation  # HANDOFF
-Held = Snapshot  # HANDOFF
-Heard = Notified  # HANDOFF
-Verdict = QuorumState  # HANDOFF
-TakenBack = Cancelled  # HANDOFF

@@ -96,7 +96,7 @@ class KnetNode(Node):
         packets, self.core.packets = self.core.packets, []
         self.world.carry(self.nodeid, packets)
         for note in self.core.notes:
-            self.world.mark(self.life, "log", note.text)
+            self.world.mark(self.incarnation, "log", note.text)
         self.core.notes.clear()
         self._schedule_beat()
 

@@ -103,7 +103,7 @@ def measure(nodes: int) -> Measured:
     simulation.conductor.do(partition)
 
     def apart() -> bool:
-        return all(network.nodes[n].in_step(side) for side in half for n in side)
+        return all(network.nodes[n].is_synchronised(side) for side in half for n in side)
 
     until(apart, "splitting")
     simulation.conductor.heal()

@@ -13,9 +13,9 @@ from aisexec.node.executive import ExecutiveOptions
 from aisexec.sim.cluster._agenda import Agenda
 from aisexec.sim.cluster._process import Process
 from aisexec.sim.cluster.arbiter import Arbiter
+from aisexec.sim.cluster.fence_devices import FenceDevices
 from aisexec.sim.cluster.history import History, Incarnation, Mark, Sizes
 from aisexec.sim.cluster.node import Node
-from aisexec.sim.cluster.outlets import Outlets
 from aisexec.sim.cluster.programs import SimulatedPrograms
 from aisexec.sim.plans.plan import NetworkProfile
 from aisexec.sim.programs.program import Program
@@ -96,7 +96,7 @@ class Network(Agenda):
         self.recording = False
         """True if some frames are kept for the `replay` fault."""
         self.nodes = {n: self.node_type(self, n, settings, options, self._clock()) for n in nodeids}
-        self.outlets = Outlets(self.nodes, options.amf.nodes)
+        self.fence_devices = FenceDevices(self.nodes, options.amf.nodes)
         self.names = {n: f"node{n}" for n in nodeids}
 
     def _clock(self) -> tuple[float, float]:
@@ -105,10 +105,10 @@ class Network(Agenda):
 
     # The World interface.
 
-    def mark(self, life: Incarnation | None, kind: str, text: str) -> None:
+    def mark(self, incarnation: Incarnation | None, kind: str, text: str) -> None:
         """Add an annotation to the trace."""
         if self.traced:
-            self.history.marks.append((len(self.history.records), Mark(self.now, life, kind, text)))
+            self.history.marks.append((len(self.history.records), Mark(self.now, incarnation, kind, text)))
 
     def intern(self, message: bytes) -> int:
         """Return the number of a message, assigning one if its bytes are new."""
@@ -144,7 +144,7 @@ class Network(Agenda):
 
     def programs(self, nodeid: int) -> SimulatedPrograms:
         """Return a node's simulated guard."""
-        return self.nodes[nodeid].programs_held
+        return self.nodes[nodeid].guard
 
     def unicast(self, source: int, target: int, frame: bytes) -> None:
         """Send a frame to one node. Faults do not affect a node's frames to itself."""
@@ -245,14 +245,14 @@ class Network(Agenda):
         self._main = getcurrent()
         self._runs = True
         try:
-            held: bool = greenlet(self._go_on).switch()
+            held: bool = greenlet(self._advance).switch()
         finally:
             self._runs = False
         return held
 
-    def _go_on(self) -> bool:
+    def _advance(self) -> bool:
         """Process events in a greenlet. If a daemon blocks in a turn, a new greenlet takes over."""
-        held = self.happen()
+        held = self.process_events()
         if self.woken and not held:
             getcurrent().parent = self._parked.pop(self.woken.pop(0))
         return held
@@ -266,12 +266,12 @@ class Network(Agenda):
             return
         # The node was called from outside run(), so advance time just until it is woken.
         self.until, self.condition = float("inf"), None
-        greenlet(self._go_on).switch()
+        greenlet(self._advance).switch()
 
     def _start(self) -> None:
         """Spawn the event greenlets. Each inherits its creator's recursion depth, which stays small here."""
         while True:
-            greenlet(self._go_on, self._main).switch()
+            greenlet(self._advance, self._main).switch()
 
     def end(self) -> None:
         """Unwind all blocked processes, because objects referenced by a blocked greenlet are never collected.

@@ -88,7 +88,7 @@ class Node:
         self.options = options
         self.links: Links | None = None
         """The link status, if the transport provides one."""
-        self.life: Incarnation = (nodeid, -1)
+        self.incarnation: Incarnation = (nodeid, -1)
         self.up = False
         self.powered = True
         self.paused = False
@@ -99,17 +99,17 @@ class Node:
         self.runner: Runner
         self._clock = self._offset, self._rate = clock
         self.machine = SimulatedMachine(nodeid, self._offset)
-        self.machine.programs = self.programs_held = SimulatedPrograms(self)
+        self.machine.programs = self.guard = SimulatedPrograms(self)
         self.disk = self._new_disk()
         self.leaving = False
         """True while the node is shutting down cleanly."""
         self.programs_end_timeout = PROGRAMS_END_TIMEOUT
         self._starts_again = False
-        self.in_step_since = 0.0
+        self.synchronised_since = 0.0
         self._lingers_until = 0.0
 
     def _new_disk(self) -> Disk:
-        disk = Disk(self.world, f"{self.world.seed} {self.nodeid} {self.life[1]}")
+        disk = Disk(self.world, f"{self.world.seed} {self.nodeid} {self.incarnation[1]}")
         self.machine.disk = disk
         return disk
 
@@ -123,10 +123,10 @@ class Node:
     def later(self, delay: float, action: Callable[[], None]) -> None:
         """Schedule an action on the simulator's clock. It is skipped if this incarnation has ended by then.
         """
-        life = self.life
+        incarnation = self.incarnation
 
         def act() -> None:
-            if self.up and self.life == life:
+            if self.up and self.incarnation == incarnation:
                 action()
 
         self.world.later(delay, act)
@@ -147,18 +147,18 @@ class Node:
         if self.up:
             self._starts_again = self.leaving
             return
-        self.life = (self.nodeid, self.life[1] + 1)
+        self.incarnation = (self.nodeid, self.incarnation[1] + 1)
         self.up, self.paused, self.powered = True, False, True
         self.leaving = self._starts_again = False
         self.clients.on_node_start()
         self.settings = self.file or self.settings  # an operator would fix an invalid file first
-        self.world.record(Started(self.world.now, self.life, self.disk.ring_seq, self.settings.token))
+        self.world.record(Started(self.world.now, self.incarnation, self.disk.ring_seq, self.settings.token))
         if not self.disk.ring_seq:
             self._store_ring_seq(self.world.begin_ring_seq())
         self.executive = WatchedExecutive(self, self.settings, self.disk.ring_seq, self.options)
-        self._token_watch = TokenWatch(self.world, self.life, self.executive.totem.core)
+        self._token_watch = TokenWatch(self.world, self.incarnation, self.executive.totem.core)
         self._make_process()
-        self.programs_held.executive_started()
+        self.guard.on_executive_started()
         self.process.do(self.runner.start)
         self._start_device()
 
@@ -216,7 +216,7 @@ class Node:
         self.process.do(leave)
 
     @property
-    def programs_linger(self) -> bool:
+    def programs_stopping(self) -> bool:
         """True while the node's programs are still stopping."""
         return self.world.now < self._lingers_until
 
@@ -230,12 +230,12 @@ class Node:
         self._end(how)
 
     def _end(self, how: str) -> None:
-        self.executive.tell_maintenance()  # the last delivered message may have ended maintenance
+        self.executive.update_maintenance()  # the last delivered message may have ended maintenance
         self.up = False
         self.process.end()
-        self.programs_held.executive_ended(how)
+        self.guard.on_executive_exited(how)
         self.clients.on_node_end()
-        self.world.record(Ended(self.world.now, self.life, how))
+        self.world.record(Ended(self.world.now, self.incarnation, how))
         if self._starts_again:
             self.start()
 
@@ -244,8 +244,8 @@ class Node:
         self.powered = self._starts_again = False
         self.end("crash")
         self.disk.lose_power()
-        self.programs_held.executive_ended("lost")
-        self.world.record(Notified(self.world.now, self.life, 0, "off", ()))
+        self.guard.on_executive_exited("lost")
+        self.world.record(Notified(self.world.now, self.incarnation, 0, "off", ()))
 
     def power_on(self) -> None:
         """Boot the machine and start the daemon."""
@@ -257,13 +257,13 @@ class Node:
         if not self.paused:
             self.paused, self._paused_at = True, self.world.now
         if self.up:
-            self.process.stand_still()
+            self.process.suspend()
 
     def resume(self) -> None:
         if not self.paused:
             return
         self.paused = False
-        self.world.history.stood_still.append((self._paused_at, self.world.now, self.nodeid))
+        self.world.history.pauses.append((self._paused_at, self.world.now, self.nodeid))
         if self.up:
             self.process.resume()
 
@@ -295,9 +295,9 @@ class Node:
         if self.serving:
             self.process.do(submit)
 
-    def program_event(self, event: ProgramEvent, life: Incarnation) -> None:
+    def program_event(self, event: ProgramEvent, incarnation: Incarnation) -> None:
         """Pass an event from the guard to the given incarnation, if it is still running."""
-        if self.up and life == self.life:
+        if self.up and incarnation == self.incarnation:
             self.process.do(lambda: self.runner.program_event(event))
 
     # Configuration.
@@ -322,9 +322,9 @@ class Node:
         """Request a cluster-wide configuration reload on this node."""
         if not self.serving:
             return
-        service, life = self.executive.services[Reload.id], self.life
+        service, incarnation = self.executive.services[Reload.id], self.incarnation
         assert isinstance(service, Reload)
-        service.request(lambda error: self.world.mark(life, "work", f"reload: {error.name}"))
+        service.request(lambda error: self.world.mark(incarnation, "work", f"reload: {error.name}"))
         self.carry_out()
 
     def _on_configuration_read(self, serial: int) -> None:
@@ -334,16 +334,16 @@ class Node:
         self.executive.configuration_read(serial, findings, self.process.now())
         self.runner.carry_out()
 
-    def _journal_written(self, life: Incarnation, error: str | None) -> None:
-        if self.up and self.life == life:
+    def _journal_written(self, incarnation: Incarnation, error: str | None) -> None:
+        if self.up and self.incarnation == incarnation:
             self._journal_results = [error]
-            self.environment.called_away = True
-            self.later(NOTICED_AFTER, lambda: self.process.do(self.look_beside))
+            self.environment.journal_done = True
+            self.later(NOTICED_AFTER, lambda: self.process.do(self.poll_journal))
 
-    def look_beside(self) -> None:
+    def poll_journal(self) -> None:
         """Report a completed journal write. The event loop or the next token visit calls this."""
         written, self._journal_results = self._journal_results, []
-        self.environment.called_away = False
+        self.environment.journal_done = False
         for error in written:
             self.runner.journal_written(error)
 
@@ -391,7 +391,7 @@ class Node:
         match effect:
             case None:
                 if self.up:
-                    self.process.do(self._go_on)
+                    self.process.do(self._advance)
             case StoreRingId(seq):
                 self._store_ring_seq(seq)
             case Log(subsystem, priority, text):
@@ -400,13 +400,13 @@ class Node:
             case ReadConfiguration(serial):
                 self.later(READING_TIME, lambda: self.process.do(lambda: self._on_configuration_read(serial)))
             case WriteJournal(step):
-                self.disk.carry_out(step, partial(self._journal_written, self.life))
+                self.disk.perform(step, partial(self._journal_written, self.incarnation))
             case Shutdown(reason, _, _):
-                self.world.mark(self.life, "fault", f"shut down: {reason}")
+                self.world.mark(self.incarnation, "fault", f"shut down: {reason}")
 
-    def _go_on(self) -> None:
+    def _advance(self) -> None:
         self.runner.carry_out()
-        self.clients.go_on()
+        self.clients.advance()
 
     def report_membership(self, text: str) -> None:
         """Ignore the report: the simulator has no service manager to notify."""
@@ -417,17 +417,17 @@ class Node:
 
     def _log(self, subsystem: str, priority: int, text: str) -> None:
         if self.world.traced and priority <= 7:
-            self.world.mark(self.life, "log", f"{priority} [{subsystem}] {text}")
+            self.world.mark(self.incarnation, "log", f"{priority} [{subsystem}] {text}")
 
     def _store_ring_seq(self, seq: int) -> None:
         self.disk.ring_seq = seq
-        self.world.record(Stored(self.world.now, self.life, seq))
+        self.world.record(Stored(self.world.now, self.incarnation, seq))
 
     # State for the run's settling test and the checkers.
 
-    def in_step(self, members: tuple[int, ...]) -> bool:
+    def is_synchronised(self, members: tuple[int, ...]) -> bool:
         """Return True if the node is synchronised in a ring of `members`, with nothing to send or missing."""
-        if not self.serving or self.leaving or self.executive.will_compare_files:
+        if not self.serving or self.leaving or self.executive.is_config_comparison_pending:
             return False
         core = self.executive.totem.core
         return (
@@ -441,17 +441,17 @@ class Node:
     def _has_work(self, program: Program) -> bool:
         """Return True if a client has work left. A call that is blocked for lack of quorum does not count."""
         # Allow one token timeout for ordinary responses, and for votes to be counted after a synchronisation.
-        for_long = self.world.now > max(self.in_step_since, program.awaited_since) + self.settings.token
+        for_long = self.world.now > max(self.synchronised_since, program.awaited_since) + self.settings.token
         no_quorum = self.options.votequorum and not self.executive.quorate
         waits = program.awaited is not None and for_long and no_quorum
-        if self.world.now > self.in_step_since + self.settings.token and self._waits_for_state(program):
+        if self.world.now > self.synchronised_since + self.settings.token and self._waits_for_state(program):
             return False
         return program.backing_off or program.busy or (self.clients.has_more(program) and not waits)
 
     def _waits_for_state(self, program: Program) -> bool:
         """Return True if the client waits for durable state, which may be newer on nodes that are down."""
         durable = self.executive.services.get(Durable.id)
-        return program.service in ("ckpt", "msg") and isinstance(durable, Durable) and durable.waits
+        return program.service in ("ckpt", "msg") and isinstance(durable, Durable) and durable.is_unavailable
 
     def position(self) -> tuple[object, int]:
         """Return the ring id and the highest delivered sequence number."""
@@ -460,4 +460,4 @@ class Node:
 
     def sizes(self) -> Sizes:
         """Return a sample of the node's queue and table sizes."""
-        return Sizes(self.world.now, self.life, sizes(self.executive))
+        return Sizes(self.world.now, self.incarnation, sizes(self.executive))

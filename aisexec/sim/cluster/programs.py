@@ -29,7 +29,7 @@ from aisexec.services.programs import (
 )
 from aisexec.sim.cluster.agents import SimulatedAgents, is_agent_action
 from aisexec.sim.cluster.fence_devices import FenceDevices
-from aisexec.sim.cluster.history import Heard, Life, Record
+from aisexec.sim.cluster.history import Incarnation, Notified, Record
 from aisexec.sim.cluster.machine import SimulatedMachine
 
 REACTION: Final = 0.005
@@ -61,7 +61,7 @@ class World(Protocol):
 
     now: float
 
-    outlets: FenceDevices
+    fence_devices: FenceDevices
 
     def record(self, record: Record) -> None: ...
     def later(self, delay: float, action: Callable[[], None]) -> None: ...
@@ -70,7 +70,7 @@ class World(Protocol):
 class Executive(Protocol):
     """The part of the node's current or latest executive that the guard uses."""
 
-    def tell_maintenance(self) -> None: ...
+    def update_maintenance(self) -> None: ...
 
 
 class Clients(Protocol):
@@ -86,7 +86,7 @@ class Clients(Protocol):
 class Node(Protocol):
     """The part of the simulated node that the guard uses."""
 
-    life: Life
+    incarnation: Incarnation
     powered: bool
     machine: SimulatedMachine
 
@@ -95,7 +95,7 @@ class Node(Protocol):
     @property
     def world(self) -> World: ...
     def common(self, at: float) -> float: ...
-    def program_event(self, event: ProgramEvent, life: Life) -> None: ...
+    def program_event(self, event: ProgramEvent, incarnation: Incarnation) -> None: ...
     @property
     def clients(self) -> Clients: ...
     def carry_out(self) -> None: ...
@@ -115,7 +115,7 @@ class SimulatedPrograms:
         """The end time of each injected fault, by kind of fault and service."""
         self._until = self._requested_until = float("-inf")
         """The lease end that the guard enforces, and the latest that the executive has sent."""
-        self._owner: Life | None = None
+        self._owner: Incarnation | None = None
         self._agents = SimulatedAgents(self)
         self._kept: dict[str, Held] = {}
         """The components that may keep running without an executive, as the next one will be told of them."""
@@ -197,19 +197,19 @@ class SimulatedPrograms:
 
     def break_fence_devices(self, how: str, seconds: float) -> None:
         """Set `fails` or `lies` on the fence devices for `seconds`."""
-        outlets = self._node.world.outlets
-        setattr(outlets, how, True)
-        self._node.world.later(seconds, lambda: setattr(outlets, how, False))
+        fence_devices = self._node.world.fence_devices
+        setattr(fence_devices, how, True)
+        self._node.world.later(seconds, lambda: setattr(fence_devices, how, False))
 
     def set_maintenance(self, nodes: Set[int], *, known_to_all: bool) -> None:
         """Track the executive's view of maintenance, which begins once the other nodes know of it too."""
-        held = not nodes.isdisjoint((0, self._node.life[0]))
+        held = not nodes.isdisjoint((0, self._node.incarnation[0]))
         if held is (self._maintained_since is None) and (known_to_all or not held):
             self._maintained_since = self._node.world.now if held else None
 
     def _may_end(self, component: str) -> bool:
         """Return True if the node is not in maintenance, or if the stop began before maintenance did."""
-        self._node.executive.tell_maintenance()
+        self._node.executive.update_maintenance()
         if self._maintained_since is None or self._by_force:
             return True
         begun = self._ending_since.get(_service(component), self._node.world.now)
@@ -220,10 +220,10 @@ class SimulatedPrograms:
 
     def later(self, seconds: float, action: Callable[[], None]) -> None:
         """Run an action after `seconds`, unless the executive has restarted by then."""
-        life = self._node.life
+        incarnation = self._node.incarnation
 
         def act() -> None:
-            if self._node.life == life:
+            if self._node.incarnation == incarnation:
                 action()
                 self._node.carry_out()
 
@@ -249,25 +249,25 @@ class SimulatedPrograms:
                 self._node.end("crash")
                 self._node.world.later(RESTARTING, self._node.start)
             else:
-                self._node.machine.returns = True
+                self._node.machine.is_restarting = True
                 self._node.leave()
                 self._node.start()
 
         self._node.world.later(0.0, restart)
 
-    def executive_started(self) -> None:
+    def on_executive_started(self) -> None:
         """Connect a new executive, which can make requests once everything that was not kept has stopped."""
         self._requested_until = float("-inf")
-        self._node.machine.returns = False
+        self._node.machine.is_restarting = False
         self._begin("it begins")
 
     def _begin(self, why: str) -> None:
-        life, self._owner = self._node.life, None
+        incarnation, self._owner = self._node.incarnation, None
 
         def begin() -> None:
-            if self._node.life != life or self._owner is not None:
+            if self._node.incarnation != incarnation or self._owner is not None:
                 return
-            self._owner = life
+            self._owner = incarnation
             if self._kept:
                 self._resume()
                 return
@@ -286,7 +286,7 @@ class SimulatedPrograms:
         for event in dead:
             self._emit(event)
 
-    def executive_ended(self, how: str) -> None:
+    def on_executive_exited(self, how: str) -> None:
         """Handle the executive's exit. `how` is as in its history record; "lost" means a power loss."""
         self._owner = None
         self._unit_watches.clear()
@@ -316,10 +316,10 @@ class SimulatedPrograms:
             self._node.program_event(event, self._owner)
 
     def _soon(self, action: Callable[[], None]) -> None:
-        life = self._owner
+        incarnation = self._owner
 
         def act() -> None:
-            if life is not None and self._owner == life:
+            if incarnation is not None and self._owner == incarnation:
                 action()
 
         self._node.world.later(REACTION, act)
@@ -364,14 +364,14 @@ class SimulatedPrograms:
         return None
 
     def _fence(self, number: int, command: Command, timeout: float) -> None:
-        outlets, life = self._node.world.outlets, self._owner
-        late = outlets.delay >= timeout
+        fence_devices, incarnation = self._node.world.fence_devices, self._owner
+        late = fence_devices.delay >= timeout
 
         def switch() -> None:
-            if life is not None and self._owner == life:
-                self._emit(Ran(number, KILLED if late else outlets.switch(command), late, ""))
+            if incarnation is not None and self._owner == incarnation:
+                self._emit(Ran(number, KILLED if late else fence_devices.switch(command), late, ""))
 
-        self._node.world.later(min(outlets.delay, timeout), switch)
+        self._node.world.later(min(fence_devices.delay, timeout), switch)
 
     def start(self, number: int, component: str, command: Command) -> None:
         def start() -> None:
@@ -517,7 +517,7 @@ class SimulatedPrograms:
 
     def _record(self, what: str, component: str, *how: str) -> None:
         node = self._node
-        node.world.record(Heard(node.world.now, node.life, 0, what, (component, *how)))
+        node.world.record(Notified(node.world.now, node.incarnation, 0, what, (component, *how)))
 
 
 def _service(component: str) -> str:

@@ -297,4 +297,6 @@ class Simulation:
         """
         members = self._alive()
         nodes = [self.network.nodes[n] for n in members]
-        return all(node.in_step(members) for node in nodes) and len({n.position() for n in nodes}) <= 1
+        return (
+            all(node.is_synchronised(members) for node in nodes) and len({n.position() for n in nodes}) <= 1
+        )

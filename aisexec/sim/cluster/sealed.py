@@ -37,7 +37,7 @@ class SealedNode(Node):
             if isinstance(frame, bytes):
                 opened.append((frame, sender))
             self._reply()
-        self.sealer.ask_silent(now)
+        self.sealer.challenge_silent(now)
         self._reply()
         return opened
 

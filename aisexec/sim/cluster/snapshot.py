@@ -11,10 +11,10 @@ from aisexec.sim.services.registry import SERVICES
 def take_snapshot(executive: Executive, service: str) -> Any:
     """Return a snapshot of a service, or None if it is not loaded or defines no snapshot."""
     simulated = SERVICES.get(service)
-    if simulated is None or simulated.hold is None:
+    if simulated is None or simulated.snapshot is None:
         return None
     for engine in executive.services.values():
         if engine.socket == service:
             pids = {number: client.pid for number, (client, _) in executive.clients.items()}
-            return simulated.hold(engine, pids)
+            return simulated.snapshot(engine, pids)
     return None

@@ -40,7 +40,7 @@ class Socket:
     def make_room(self) -> None:
         """Signal that the client has read events."""
         self.made_room = True
-        self._sockets.roomy = True
+        self._sockets.has_room = True
         self._sockets.wake()
 
     # The daemon's side.
@@ -80,7 +80,7 @@ class Sockets:
         self.by_fd: dict[int, Socket] = {}
         self.calling: dict[int, None] = {}
         """The descriptors with announcements or a hang-up, in order of arrival."""
-        self.roomy = False
+        self.has_room = False
         """True if some client may have read events since the last poll."""
         self.wake = ready
         self._numbers = count(3)
@@ -133,7 +133,7 @@ class Poll:
         """Register a socket. One that is watched for writing is reported as writable at once."""
         self._masks[fd] = eventmask
         if eventmask & OUT:
-            self._sockets.by_fd[fd].made_room = self._sockets.roomy = True
+            self._sockets.by_fd[fd].made_room = self._sockets.has_room = True
 
     modify = register
 
@@ -166,7 +166,7 @@ class Poll:
 
     def poll(self, timeout: float = 0) -> list[tuple[int, int]]:
         room = list(self.room())
-        self._sockets.roomy = self._sockets.roomy and not room
+        self._sockets.has_room = self._sockets.has_room and not room
         for fd in room:
             self._sockets.by_fd[fd].made_room = False
         return [*self.events(), *((fd, OUT) for fd in room)]

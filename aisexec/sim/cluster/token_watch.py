@@ -19,9 +19,9 @@ STARVATION_THRESHOLD: Final = 2
 class TokenWatch:
     """Observes the token visits of one incarnation."""
 
-    def __init__(self, world: World, life: Incarnation, core: Core) -> None:
+    def __init__(self, world: World, incarnation: Incarnation, core: Core) -> None:
         self._world = world
-        self._life = life
+        self._life = incarnation
         self._core = core
         self._starved_visits = 0
         """The number of consecutive token visits in which queued messages could not be sent."""

@@ -13,21 +13,21 @@ from aisexec.services.options import Reconfiguration
 from aisexec.services.quorum import Quorum
 from aisexec.services.reload import Reload
 from aisexec.sim.cluster.history import (
+    Cancelled,
     Delivered,
-    Held,
-    Life,
+    Incarnation,
+    QuorumState,
     Reached,
     Reconfigured,
     Regular,
+    Snapshot,
     Submitted,
     Synchronised,
-    TakenBack,
     Transitional,
-    Verdict,
 )
-from aisexec.sim.cluster.holdings import holdings
 from aisexec.sim.cluster.machine import SimulatedMachine
 from aisexec.sim.cluster.programs import SimulatedPrograms
+from aisexec.sim.cluster.snapshot import take_snapshot
 from aisexec.sim.cluster.world import World
 from aisexec.sim.services.registry import multicast_of
 from aisexec.totem.settings import Settings
@@ -48,16 +48,16 @@ class WatchedNode(Protocol):
     """The part of the simulated node that the instrumented executive uses."""
 
     nodeid: int
-    life: Life
+    incarnation: Incarnation
     links: Links | None
     machine: SimulatedMachine
-    programs_held: SimulatedPrograms
-    in_step_since: float
+    guard: SimulatedPrograms
+    synchronised_since: float
 
     @property
     def world(self) -> World: ...
     @property
-    def programs_linger(self) -> bool: ...
+    def programs_stopping(self) -> bool: ...
     @property
     def clients(self) -> Clients: ...
     def reconfigured(self) -> None: ...
@@ -87,7 +87,7 @@ class Notebook:
         self._world = world
         self._behind = behind
 
-    def event(self, record: Reached | Held) -> None:
+    def event(self, record: Reached | Snapshot) -> None:
         """Add a record to the history, stamped with the current time."""
         if isinstance(record, Reached):
             record = record._replace(behind=self._behind())
@@ -107,9 +107,9 @@ class WatchedExecutive(Executive):
         self.multicasts.watch = self.dispatch.watch = self._delivered
         self.dispatch.asked = node.clients.taken
         self.admission.watch = self._admitted
-        self._submit, self._take_back = self.totem.submit, self.totem.take_back
+        self._submit, self._take_back = self.totem.submit, self.totem.cancel
         self.totem.submit = self._watched_submit  # type: ignore[method-assign]
-        self.totem.take_back = self._watched_take_back  # type: ignore[method-assign]
+        self.totem.cancel = self._watched_take_back  # type: ignore[method-assign]
         failover = self.services.get(Amf.id)
         self._failover = failover if isinstance(failover, Amf) else None
         self._saw_admin_command = False
@@ -122,14 +122,14 @@ class WatchedExecutive(Executive):
         if taken:
             node, world = self.node, self.node.world
             message = world.intern(b"".join(parts))
-            world.record(Submitted(world.now, node.life, message, safe, self.sync.running))
+            world.record(Submitted(world.now, node.incarnation, message, safe, self.sync.running))
         return taken
 
     def _watched_take_back(self, group: bytes, parts: Sequence[bytes]) -> bool:
         done = self._take_back(group, parts)
         if done:
             node, world = self.node, self.node.world
-            world.record(TakenBack(world.now, node.life, world.intern(b"".join(parts))))
+            world.record(Cancelled(world.now, node.incarnation, world.intern(b"".join(parts))))
         return done
 
     def _admitted(self, head: bytes, requests: list[bytes]) -> None:
@@ -137,7 +137,7 @@ class WatchedExecutive(Executive):
         for request in requests:
             message, safe = multicast_of(head, request)
             number = world.intern(message)
-            world.record(Submitted(world.now, node.life, number, safe, self.sync.running))
+            world.record(Submitted(world.now, node.incarnation, number, safe, self.sync.running))
             node.clients.taken(request)
 
     def client_request(self, client_id: int, message: bytes, now: float) -> None:
@@ -146,42 +146,42 @@ class WatchedExecutive(Executive):
 
     def _delivered(self, nodeid: int, message: bytes) -> None:
         node, world = self.node, self.node.world
-        world.record(Delivered(world.now, node.life, nodeid, world.intern(message)))
-        self.tell_maintenance()
+        world.record(Delivered(world.now, node.incarnation, nodeid, world.intern(message)))
+        self.update_maintenance()
 
-    def tell_maintenance(self) -> None:
+    def update_maintenance(self) -> None:
         """Tell the simulated guard which nodes are in maintenance, so that it can flag a forbidden stop."""
         if self._failover is not None and not self._failover.status.participates:
-            self.node.programs_held.set_maintenance(set(), known_to_all=False)
+            self.node.guard.set_maintenance(set(), known_to_all=False)
         elif self._failover is not None and (self._saw_admin_command or self._failover.table.admin_time):
             self._saw_admin_command = True
             known_to_all = self._failover.table.may_assign and not self.sync.running
-            self.node.programs_held.set_maintenance(
+            self.node.guard.set_maintenance(
                 self._failover.table.maintenance, known_to_all=known_to_all
             )
 
     @property
-    def will_compare_files(self) -> bool:
+    def is_config_comparison_pending(self) -> bool:
         """True if a reload is in progress, or differing amf.conf files are about to force a new ring."""
         reload = self.services.get(Reload.id)
-        reloads = isinstance(reload, Reload) and reload.is_under_way
+        reloads = isinstance(reload, Reload) and reload.is_in_progress
         return self._failover is not None and (reloads or self._failover.sync.is_comparison_pending)
 
     def deliver(self, group: bytes, nodeid: int, message: bytes) -> None:
         node, world = self.node, self.node.world
-        world.record(Delivered(world.now, node.life, nodeid, world.intern(message)))
+        world.record(Delivered(world.now, node.incarnation, nodeid, world.intern(message)))
         if group != GROUP_SIMULATION:
             super().deliver(group, nodeid, message)
 
     def configuration(self, change: Configuration) -> None:
-        world, life = self.node.world, self.node.life
+        world, incarnation = self.node.world, self.node.incarnation
         # record these as sent in the old ring, as the base class is about to send them
         self._behind_barrier.submit()
         if change.transitional:
-            world.record(Transitional(world.now, life, change.ring_id, change.members))
+            world.record(Transitional(world.now, incarnation, change.ring_id, change.members))
         else:
             world.record(
-                Regular(world.now, life, change.ring_id, change.members, change.left, change.joined)
+                Regular(world.now, incarnation, change.ring_id, change.members, change.left, change.joined)
             )
             self.hold("leaving")
             self._installed = change.ring_id
@@ -191,38 +191,40 @@ class WatchedExecutive(Executive):
     def reconfigure(self, new: Reconfiguration) -> None:
         super().reconfigure(new)
         world = self.node.world
-        world.record(Reconfigured(world.now, self.node.life, new.settings.token))
+        world.record(Reconfigured(world.now, self.node.incarnation, new.settings.token))
         self.node.reconfigured()
 
     def on_synchronised(self) -> None:
-        self.node.world.record(Synchronised(self.node.world.now, self.node.life, self._installed))
-        self.node.in_step_since = self.node.world.now
+        self.node.world.record(Synchronised(self.node.world.now, self.node.incarnation, self._installed))
+        self.node.synchronised_since = self.node.world.now
         super().on_synchronised()
         quorum = self.services.get(Quorum.id)
         if isinstance(quorum, Quorum):
-            world, life = self.node.world, self.node.life
+            world, incarnation = self.node.world, self.node.incarnation
             waits = self.options.quorum.wait_for_all
-            world.record(Verdict(world.now, life, self._installed, quorum.members, quorum.quorate, waits))
+            world.record(
+                QuorumState(world.now, incarnation, self._installed, quorum.members, quorum.quorate, waits)
+            )
         self._reached(synchronised=True)
         self.hold("in step")
 
     def hold(self, moment: str) -> None:
         """Record a snapshot of each service that this run's clients use."""
         for service in self.node.world.services:
-            held = holdings(self, service)
+            held = take_snapshot(self, service)
             if held is not None:
-                record = Held(0.0, self.node.life, service, moment, self._installed, held)
+                record = Snapshot(0.0, self.node.incarnation, service, moment, self._installed, held)
                 self.emit(Event(Notebook.id, (record,)))  # type: ignore[arg-type]
 
     def prepare_leave(self, now: float) -> bool:
         """Prepare to leave, and also wait if the plan makes this node's services slow to stop."""
-        return super().prepare_leave(now) or self.node.programs_linger
+        return super().prepare_leave(now) or self.node.programs_stopping
 
     @property
     def is_stopping_processes(self) -> bool:
-        return self.node.programs_linger or super().is_stopping_processes
+        return self.node.programs_stopping or super().is_stopping_processes
 
     def _reached(self, *, synchronised: bool) -> None:
         # Emitted as an event, so that it is ordered with the clients' events.
-        reached = Reached(0.0, self.node.life, self._installed, synchronised)
+        reached = Reached(0.0, self.node.incarnation, self._installed, synchronised)
         self.emit_event(Event(Notebook.id, (reached,)))  # type: ignore[arg-type]

@@ -7,8 +7,8 @@ from typing import Protocol
 
 from aisexec.sim.cluster._process import Process
 from aisexec.sim.cluster.arbiter import Arbiter
+from aisexec.sim.cluster.fence_devices import FenceDevices
 from aisexec.sim.cluster.history import History, Incarnation, Record
-from aisexec.sim.cluster.outlets import Outlets
 from aisexec.sim.cluster.programs import SimulatedPrograms
 from aisexec.sim.programs.program import Program
 
@@ -19,14 +19,14 @@ class World(Protocol):
     now: float
     seed: int
     history: History
-    outlets: Outlets
+    fence_devices: FenceDevices
     traced: bool
     services: tuple[str, ...]
     """The services of which snapshots are recorded."""
     arbiter: Arbiter
 
     def record(self, record: Record) -> None: ...
-    def mark(self, life: Incarnation | None, kind: str, text: str) -> None: ...
+    def mark(self, incarnation: Incarnation | None, kind: str, text: str) -> None: ...
     def intern(self, message: bytes) -> int: ...
     def new_message(self, size: int) -> bytes: ...
     def begin_ring_seq(self) -> int: ...

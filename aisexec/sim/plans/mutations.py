@@ -175,7 +175,7 @@ def _across_a_hole() -> Patches:
             seq = self.my_high_delivered = following(self.my_high_delivered)
             frame = self.regular_q.get(seq)
             if frame is not None:
-                self.hand_up([frame])
+                self.deliver_packet([frame])
 
     return [(Core, "deliver", deliver)]
 
@@ -191,7 +191,7 @@ def _as_they_come() -> Patches:
             frame = self.regular_q.get(seq)
             if frame is not None and seq not in done:
                 done.add(seq)
-                self.hand_up([frame])
+                self.deliver_packet([frame])
             whole = whole and frame is not None
             if whole:
                 self.my_high_delivered = seq
@@ -491,13 +491,13 @@ def _barrier_skipped() -> Patches:
 @mutation("never-in-step", "nodes with odd ids miss the last synchronisation barrier", "synchronisation",
            "liveness")  # fmt: skip
 def _never_in_step() -> Patches:
-    barrier = sync.Sync._barrier
+    barrier = sync.Sync._on_barrier
 
     def deaf(self: sync.Sync, nodeid: int, message: Any) -> None:
-        if self._index + 1 < len(self._order) or not self._out.core.me % 2:  # type: ignore[attr-defined]
+        if self._index + 1 < len(self._order) or not self._host.core.me % 2:  # type: ignore[attr-defined]
             barrier(self, nodeid, message)
 
-    return [(sync.Sync, "_barrier", deaf)]
+    return [(sync.Sync, "_on_barrier", deaf)]
 
 
 @mutation("joinlist-ignored", "processes on joining nodes are not announced", "group views",
@@ -530,13 +530,13 @@ def _dead_forever() -> Patches:
 @mutation("view-not-sent", "members are not notified of processes that left", "group views",
            "group agreement")  # fmt: skip
 def _view_not_sent() -> Patches:
-    tell = cpg.Cpg._tell_members
+    tell = cpg.Cpg._notify_members
 
     def forget(self: cpg.Cpg, group: bytes, joined: Any, left: Any) -> None:
         if joined:
             tell(self, group, joined, left)
 
-    return [(cpg.Cpg, "_tell_members", forget)]
+    return [(cpg.Cpg, "_notify_members", forget)]
 
 
 @mutation("first-program-only", "only the first local member of a group gets messages",
@@ -554,7 +554,7 @@ def _told_twice() -> Patches:
 
 @mutation("dead-vote", "nodes that have left keep their votes", "quorum")
 def _dead_vote() -> Patches:
-    return [(votequorum_state.Roll, "members", property(list))]
+    return [(votequorum_state.VoterList, "members", property(list))]
 
 
 @mutation("device-vote-unnoticed", "lost nodes that may have had the device's vote are not awaited",
@@ -566,7 +566,7 @@ def _device_vote_unnoticed() -> Patches:
 @mutation("device-older-part-wins", "an older partition with the quorum device's vote may win",
           "one active", profile="amf")  # fmt: skip
 def _device_older_part_wins() -> Patches:
-    return [(newest_quorum.NewestQuorum, "ahead", lambda self, ring_seq: 1)]
+    return [(newest_quorum.NewestQuorum, "epoch_offset", lambda self, ring_seq: 1)]
 
 
 @mutation("told-early", "clients see a membership before all services have synchronised", "one moment",

@@ -58,7 +58,7 @@ def service_work(seed: int, nodes: Sequence[int], times: Times, profile: str) ->
         return []
     steps = _programs(draw, nodes, times, chosen, most, 5000)
     if profile in SERVICES:
-        scenes = SERVICES[profile].draw_scenes(draw, nodes, times)
+        scenes = SERVICES[profile].draw_scenarios(draw, nodes, times)
         steps += scenes + _callback_faults(draw, scenes, times)
     return steps
 
@@ -68,7 +68,7 @@ def scenarios_only(seed: int, nodes: Sequence[int], times: Times, profile: str) 
     draw = random.Random(f"scenes {seed}")
     if profile not in SERVICES or draw.random() >= SCENARIOS_ONLY_CHANCE:
         return []
-    return SERVICES[profile].draw_scenes(draw, nodes, times)
+    return SERVICES[profile].draw_scenarios(draw, nodes, times)
 
 
 def second_service_work(seed: int, nodes: Sequence[int], times: Times, profile: str) -> list[Step]:

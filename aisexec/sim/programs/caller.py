@@ -15,7 +15,7 @@ class Call(NamedTuple):
 
     number: int
     about: tuple[Any, ...]
-    patience: float = 0.0
+    timeout: float = 0.0
 
 
 class Caller(Program):
@@ -26,13 +26,13 @@ class Caller(Program):
     unanswered: ClassVar[frozenset[str]] = frozenset()
     """The verbs for which the client library expects no response."""
 
-    def __init__(self, recorder: Recorder, life: Incarnation, client: int, pid: int) -> None:
-        super().__init__(recorder, life, client, pid)
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
+        super().__init__(recorder, incarnation, client, pid)
         self._calls = 0
         self._made: set[int] = set()
         self.then: Callable[[tuple[Any, ...]], None] | None = None
         """An optional continuation that is called with the result of each call."""
-        recorder.record(Connected(recorder.now, life, pid, self.service))
+        recorder.record(Connected(recorder.now, incarnation, pid, self.service))
 
     def call(
         self, what: str, request: bytes, *about: Any, answered: bool = True, patience: float = 0
@@ -41,14 +41,14 @@ class Caller(Program):
         self._calls += 1
         self.want(Pending(what, request, Call(self._calls, about, patience), answered))
 
-    def taken_one(self, pending: Pending) -> None:
+    def on_request_read(self, pending: Pending) -> None:
         """Record the call once, however often it is retried."""
         number, about, patience = pending.about
         if number not in self._made:
             self._made.add(number)
             recorder = self.recorder
             what = f"{self.service}.{pending.what}"
-            recorder.record(Called(recorder.now, self.life, self.pid, number, what, about, patience))
+            recorder.record(Called(recorder.now, self.incarnation, self.pid, number, what, about, patience))
 
     def answer(self, message: bytes) -> None:
         """Handle a response. An unsolicited one is recorded for the checkers."""
@@ -66,13 +66,13 @@ class Caller(Program):
 
     def _record(self, number: int, error: int, result: tuple[Any, ...]) -> None:
         recorder = self.recorder
-        recorder.record(Answered(recorder.now, self.life, self.pid, number, error, result))
+        recorder.record(Answered(recorder.now, self.incarnation, self.pid, number, error, result))
 
     def result(self, pending: Pending, error: int, answer: bytes) -> tuple[Any, ...]:
         """Decode the fields of a response other than its error code."""
         return ()
 
-    def heard(self, event: str, *content: Any) -> None:
+    def record_event(self, event: str, *content: Any) -> None:
         """Record an event."""
         recorder = self.recorder
-        recorder.record(Notified(recorder.now, self.life, self.pid, event, content))
+        recorder.record(Notified(recorder.now, self.incarnation, self.pid, event, content))

@@ -55,8 +55,8 @@ class CpgProgram(Program):
 
     service: ClassVar[str] = cpg.SERVICE_NAME
 
-    def __init__(self, recorder: Recorder, life: Incarnation, client: int, pid: int) -> None:
-        super().__init__(recorder, life, client, pid)
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
+        super().__init__(recorder, incarnation, client, pid)
         self.group = b""
         """The client's current group, according to the responses received."""
         self._wanted = b""
@@ -123,7 +123,7 @@ class CpgProgram(Program):
         """Skip all requests but joins while the client is in no group, because its join was refused."""
         return pending if self.group or pending.what == "join" else None
 
-    def taken_one(self, pending: Pending) -> None:
+    def on_request_read(self, pending: Pending) -> None:
         """Record a multicast as sent when the daemon reads it."""
         if pending.what == "send":
             self._sent(pending)
@@ -133,12 +133,12 @@ class CpgProgram(Program):
         group, message = pending.about
         number = recorder.intern(message)
         pieces = pending.what != "send"
-        recorder.record(ProgramSent(recorder.now, self.life, self.pid, group, number, pieces))
+        recorder.record(ProgramSent(recorder.now, self.incarnation, self.pid, group, number, pieces))
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
         recorder = self.recorder
         if error != CsError.OK:
-            recorder.record(Refused(recorder.now, self.life, self.pid, pending.what, error))
+            recorder.record(Refused(recorder.now, self.incarnation, self.pid, pending.what, error))
             self._give_up(pending)
         elif pending.what == "last piece":
             self._sent(pending)
@@ -156,11 +156,11 @@ class CpgProgram(Program):
         recorder = self.recorder
         if pending.what == "join":
             self.group = pending.about.group
-            recorder.record(ProgramJoined(recorder.now, self.life, self.pid, self.group))
+            recorder.record(ProgramJoined(recorder.now, self.incarnation, self.pid, self.group))
         elif pending.what == "quit":
             self.group = b""
             self._pieces.clear()
-            recorder.record(ProgramEnded(recorder.now, self.life, self.pid, "leave"))
+            recorder.record(ProgramEnded(recorder.now, self.incarnation, self.pid, "leave"))
 
     def _give_up(self, refused: Pending) -> None:
         """Drop the remaining fragments of a refused message, or forget a refused join."""
@@ -191,12 +191,12 @@ class CpgProgram(Program):
         joined = tuple((a.nodeid, a.pid, a.reason) for a in change.joined)
         for nodeid, pid, _ in left:
             self._pieces.pop((nodeid, pid), None)
-        recorder.record(ProgramView(recorder.now, self.life, self.pid, members, left, joined))
+        recorder.record(ProgramView(recorder.now, self.incarnation, self.pid, members, left, joined))
 
     def _delivered(self, sender: tuple[int, int], body: bytes) -> None:
         recorder = self.recorder
         number = recorder.intern(body)
-        recorder.record(ProgramDelivered(recorder.now, self.life, self.pid, sender, number))
+        recorder.record(ProgramDelivered(recorder.now, self.incarnation, self.pid, sender, number))
 
     def _piece(self, sender: tuple[int, int], place: int, body: bytes) -> None:
         if place == PartialType.FIRST:

@@ -20,8 +20,8 @@ class QuorumDevice(Program):
 
     service: ClassVar[str] = votequorum.SERVICE_NAME
 
-    def __init__(self, recorder: Recorder, life: Incarnation, client: int, pid: int) -> None:
-        super().__init__(recorder, life, client, pid)
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
+        super().__init__(recorder, incarnation, client, pid)
         self._ring = (0, 0)
         self._members: tuple[int, ...] = ()
         self._votes = False
@@ -43,7 +43,7 @@ class QuorumDevice(Program):
     def beat(self) -> None:
         """Ask the arbiter for the vote and report the answer to the daemon."""
         arbiter: Arbiter = self.recorder.arbiter
-        now, node = self.recorder.now, self.life[0]
+        now, node = self.recorder.now, self.incarnation[0]
         if not self._members:
             return
         if arbiter.reaches(node, now):

@@ -62,9 +62,9 @@ class Program:
     service: ClassVar[str]
     """The socket name of the service."""
 
-    def __init__(self, recorder: Recorder, life: Incarnation, client: int, pid: int) -> None:
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
         self.recorder = recorder
-        self.life = life
+        self.incarnation = incarnation
         self.client = client
         self.pid = pid
         self.todo: deque[Pending] = deque()
@@ -107,13 +107,13 @@ class Program:
         """Return the request as it should be sent now, or None to skip it."""
         return pending
 
-    def taken_one(self, pending: Pending) -> None:
+    def on_request_read(self, pending: Pending) -> None:
         """Hook that is called when the daemon has read a request."""
 
     def answered(self, pending: Pending, error: int, answer: bytes) -> None:
         """Hook that is called with the final response to a call."""
 
-    def tries_again(self, pending: Pending) -> bool:
+    def should_retry(self, pending: Pending) -> bool:
         """Return True if the request is retried after TRY_AGAIN."""
         return True
 
@@ -155,14 +155,14 @@ class Program:
             pending = self.todo.popleft()
             if pending.answered:
                 self.awaited, self.awaited_since = pending, self.recorder.now
-            self.taken_one(pending)
+            self.on_request_read(pending)
 
     def answer(self, message: bytes) -> None:
         """Handle the response to the pending call."""
         pending, self.awaited = self.awaited, None
         assert pending is not None, "unsolicited response"
         error = RESPONSE_HEADER.unpack(message).error
-        if error == CsError.TRY_AGAIN and self.tries_again(pending):
+        if error == CsError.TRY_AGAIN and self.should_retry(pending):
             self.todo.appendleft(pending)
             self.backing_off = True
         else:
@@ -171,4 +171,4 @@ class Program:
     def ended(self, how: str) -> None:
         """Record the client's exit."""
         recorder = self.recorder
-        recorder.record(ProgramEnded(recorder.now, self.life, self.pid, how))
+        recorder.record(ProgramEnded(recorder.now, self.incarnation, self.pid, how))

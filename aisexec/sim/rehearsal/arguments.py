@@ -42,7 +42,7 @@ def switches(texts: Sequence[str], model: ClusterModel) -> list[Failure]:
 
 def durations(texts: Sequence[str], model: ClusterModel) -> tuple[Durations, ...]:
     """Return the start and stop times that `--takes` gives. Raises ValueError."""
-    known = [group.label for group in model.played]
+    known = [group.label for group in model.simulated]
     found = []
     for text in texts:
         service, *words = text.split() or [""]

@@ -8,9 +8,9 @@ from typing import Final, NamedTuple, cast
 
 from aisexec.services.amf.model import Kind as ComponentKind
 from aisexec.sim.plans.step import Step
+from aisexec.sim.rehearsal.fixture import RehearsedCluster
 from aisexec.sim.rehearsal.model import ClusterModel
 from aisexec.sim.rehearsal.qnetd import Qnetd
-from aisexec.sim.rehearsal.stage import Stage
 from aisexec.sim.services.amf.program import AmfProgram
 from aisexec_ipc.layouts.amf import SERVICE_NAME
 
@@ -61,7 +61,7 @@ class Kind(NamedTuple):
     """The description, action and duration of a kind of failure."""
 
     text: str
-    do: Callable[[Stage, Failure], None]
+    do: Callable[[RehearsedCluster, Failure], None]
     lasts: bool = True
     """True if the failure persists until it is repaired."""
     is_latent: bool = False
@@ -81,34 +81,34 @@ def listed(words: Sequence[str], last: str = "and") -> str:
     return f" {last} ".join(filter(None, (", ".join(words[:-1]), words[-1]))) if words else ""
 
 
-def _each_node(do: Callable[[Stage, int], None]) -> Callable[[Stage, Failure], None]:
-    def act(stage: Stage, failure: Failure) -> None:
+def _each_node(do: Callable[[RehearsedCluster, int], None]) -> Callable[[RehearsedCluster, Failure], None]:
+    def act(stage: RehearsedCluster, failure: Failure) -> None:
         for nodeid in failure.nodes:
             do(stage, nodeid)
 
     return act
 
 
-def _die(stage: Stage, nodeid: int) -> None:
+def _die(stage: RehearsedCluster, nodeid: int) -> None:
     stage.nodes[nodeid].power_off()
 
 
-def _lose_power(stage: Stage, nodeid: int) -> None:
-    stage.unreachable_outlets.add(nodeid)
+def _lose_power(stage: RehearsedCluster, nodeid: int) -> None:
+    stage.unreachable_fence_devices.add(nodeid)
     _die(stage, nodeid)
 
 
-def _pause(stage: Stage, nodeid: int) -> None:
+def _pause(stage: RehearsedCluster, nodeid: int) -> None:
     stage.pause(nodeid)
     stage.later(stage.subject.lease + 5.0, lambda: stage.resume(nodeid))
 
 
-def _restart(stage: Stage, nodeid: int) -> None:
+def _restart(stage: RehearsedCluster, nodeid: int) -> None:
     stage.nodes[nodeid].leave()
     _start_when_down(stage, nodeid)
 
 
-def _start_when_down(stage: Stage, nodeid: int) -> None:
+def _start_when_down(stage: RehearsedCluster, nodeid: int) -> None:
     node = stage.nodes[nodeid]
     if node.up:
         stage.later(1.0, lambda: _start_when_down(stage, nodeid))
@@ -116,30 +116,30 @@ def _start_when_down(stage: Stage, nodeid: int) -> None:
         stage.later(RESTART_TIME, node.start)
 
 
-def _upgrade(stage: Stage, failure: Failure) -> None:
+def _upgrade(stage: RehearsedCluster, failure: Failure) -> None:
     for place, nodeid in enumerate(failure.nodes):
         stage.later(place * (RESTART_TIME + UPGRADE_PAUSE) + 0.001, partial(_restart, stage, nodeid))
 
 
-def _black_out(stage: Stage, failure: Failure) -> None:
+def _black_out(stage: RehearsedCluster, failure: Failure) -> None:
     for place, nodeid in enumerate(failure.nodes):
         stage.nodes[nodeid].power_off()
         stage.later(OFF_TIME + 2.0 * place, stage.nodes[nodeid].power_on)
 
 
-def _lose_device(stage: Stage, failure: Failure) -> None:
+def _lose_device(stage: RehearsedCluster, failure: Failure) -> None:
     cast("Qnetd", stage.arbiter).is_lost = True
 
 
-def _break_fencing(stage: Stage, failure: Failure) -> None:
+def _break_fencing(stage: RehearsedCluster, failure: Failure) -> None:
     stage.fence_fails = True
 
 
-def _crash(stage: Stage, failure: Failure) -> None:
-    stage.die(failure.service)
+def _crash(stage: RehearsedCluster, failure: Failure) -> None:
+    stage.kill(failure.service)
 
 
-def _move(stage: Stage, failure: Failure) -> None:
+def _move(stage: RehearsedCluster, failure: Failure) -> None:
     """Move a service, as `aisexec-amf move` does."""
     node = next(node for node in stage.nodes.values() if node.serving)
     entity = stage.cluster.instances[stage.group(failure.service).instances[0]].name
@@ -149,23 +149,23 @@ def _move(stage: Stage, failure: Failure) -> None:
     )
 
 
-def _slow_start(stage: Stage, failure: Failure) -> None:
-    stage.conduct_of(failure.service).start = SLOW_START
+def _slow_start(stage: RehearsedCluster, failure: Failure) -> None:
+    stage.behaviour_of(failure.service).start = SLOW_START
     _crash(stage, failure)
 
 
-def _slow_stop(stage: Stage, failure: Failure) -> None:
-    stage.conduct_of(failure.service).stop = SLOW_STOP
+def _slow_stop(stage: RehearsedCluster, failure: Failure) -> None:
+    stage.behaviour_of(failure.service).stop = SLOW_STOP
 
 
-def _slow_answer(stage: Stage, failure: Failure) -> None:
-    conduct = stage.conduct_of(failure.service)
-    before, conduct.answer = conduct.answer, SLOW_ANSWER
-    stage.later(BUSY_TIME, lambda: setattr(conduct, "answer", before))
+def _slow_answer(stage: RehearsedCluster, failure: Failure) -> None:
+    behaviour = stage.behaviour_of(failure.service)
+    before, behaviour.answer = behaviour.answer, SLOW_ANSWER
+    stage.later(BUSY_TIME, lambda: setattr(behaviour, "answer", before))
 
 
-def _refuse(stage: Stage, failure: Failure) -> None:
-    stage.conduct_of(failure.service).refuses |= set(failure.nodes)
+def _refuse(stage: RehearsedCluster, failure: Failure) -> None:
+    stage.behaviour_of(failure.service).refuses |= set(failure.nodes)
 
 
 KINDS: Final[Mapping[str, Kind]] = {
@@ -180,7 +180,7 @@ KINDS: Final[Mapping[str, Kind]] = {
     ),
     "uplink": Kind(
         "the switch of {nodes} loses its uplink",
-        lambda stage, failure: stage.part(failure.nodes, failure.link),
+        lambda stage, failure: stage.split_link(failure.nodes, failure.link),
     ),
     "device": Kind("the quorum device is unreachable", _lose_device, is_latent=True),
     "fence": Kind("fencing fails", _break_fencing, is_latent=True),
@@ -229,7 +229,7 @@ def single(model: ClusterModel, together: Sequence[Failure]) -> Iterator[Failure
     if model.fence:
         yield Failure("fence")
     yield from _of_services(model, "hang", "move", "busy", "slow stop")
-    for group in model.played:
+    for group in model.simulated:
         units = (model.services.units[number] for number in group.units)
         yield from (Failure("refusal", (unit.nodeid,), group.label) for unit in units)
     yield Failure("blackout", nodes)
@@ -239,7 +239,7 @@ def single(model: ClusterModel, together: Sequence[Failure]) -> Iterator[Failure
 def _of_services(model: ClusterModel, *kinds: str) -> Iterator[Failure]:
     """Yield failures of the given kinds for each service that runs a program."""
     programs = {ComponentKind.PROGRAM, ComponentKind.COMMANDS, ComponentKind.AGENT}
-    for group in model.played:
+    for group in model.simulated:
         components = (one for number in group.units for one in model.services.units[number].components)
         if any(one.kind in programs for one in components):
             yield from (Failure(kind, service=group.label) for kind in kinds)

@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from aisexec.sim.rehearsal.edits import Edit
 from aisexec.sim.rehearsal.failures import Failure
+from aisexec.sim.rehearsal.fixture import Cause
 from aisexec.sim.rehearsal.scenario import Effect, Outcome, Scenario
-from aisexec.sim.rehearsal.stage import Cause
 
 FailureSet = frozenset[Failure]
 """A set of failures that together cause a problem."""

@@ -33,7 +33,7 @@ AWAKE_TIME: Final = 0.05
 
 
 @dataclass
-class Conduct:
+class Behaviour:
     """The current behaviour of a service's processes on all nodes."""
 
     start: float = 1.0
@@ -50,11 +50,11 @@ class World(Protocol):
     """The part of the rehearsed cluster that its guards use."""
 
     def service_of(self, component: str) -> str: ...
-    def conduct(self, component: str) -> Conduct: ...
+    def behaviour(self, component: str) -> Behaviour: ...
     def changed(self) -> None:
         """Re-evaluate which services users can reach."""
 
-    def switch_off(self, nodeid: int, target: str) -> bool:
+    def fence(self, nodeid: int, target: str) -> bool:
         """Fence `target` on behalf of a node. Return False if that node cannot reach the fence device."""
 
     def is_on(self, target: str) -> bool: ...
@@ -107,13 +107,13 @@ class RehearsedPrograms(SimulatedPrograms):
         """Start a process, which exists at once and serves requests after its start time."""
 
         def start() -> None:
-            conduct = self._stage.conduct(component)
-            self._begins(component, conduct.start)
+            behaviour = self._stage.behaviour(component)
+            self._begins(component, behaviour.start)
             self._record_start(component, number)
             self._emit(Started(number, ""))
             if self._components[component].aware:
-                self.later(conduct.start, lambda: self._node.clients.launch(component))
-            if self._machine.nodeid in conduct.refuses:
+                self.later(behaviour.start, lambda: self._node.clients.launch(component))
+            if self._machine.nodeid in behaviour.refuses:
                 self._after(REFUSAL_TIME, lambda: self._refused(number, component))
 
         self._soon(start)
@@ -136,15 +136,15 @@ class RehearsedPrograms(SimulatedPrograms):
             super().run(number, component, command, timeout)
             return
         about, argv = self._components[component], command.argv
-        conduct = self._stage.conduct(component)
+        behaviour = self._stage.behaviour(component)
         if argv[:1] == ("env",):  # an agent's start or stop
             argv = tuple(word for word in argv[1:] if "=" not in word.partition("/")[0])
         if argv == about.instantiate:
-            self._begin_by_command(number, component, conduct, timeout)
+            self._begin_by_command(number, component, behaviour, timeout)
         elif about.check is not None and argv == about.check.argv:
-            self._check(number, component, conduct, timeout)
+            self._check(number, component, behaviour, timeout)
         elif argv == about.terminate:
-            self._end_by_command(number, component, conduct.stop, timeout)
+            self._end_by_command(number, component, behaviour.stop, timeout)
         elif argv == about.cleanup:
             self._end_by_command(number, component, CHECK_TIME, timeout)
         else:
@@ -158,9 +158,9 @@ class RehearsedPrograms(SimulatedPrograms):
 
         self._soon(ran)
 
-    def _begin_by_command(self, number: int, component: str, conduct: Conduct, timeout: float) -> None:
-        late, refused = conduct.start >= timeout, self._machine.nodeid in conduct.refuses
-        seconds = REFUSAL_TIME if refused else min(conduct.start, timeout)
+    def _begin_by_command(self, number: int, component: str, behaviour: Behaviour, timeout: float) -> None:
+        late, refused = behaviour.start >= timeout, self._machine.nodeid in behaviour.refuses
+        seconds = REFUSAL_TIME if refused else min(behaviour.start, timeout)
 
         def begun() -> None:
             if late and not refused:
@@ -184,12 +184,12 @@ class RehearsedPrograms(SimulatedPrograms):
 
         self._after(min(seconds, timeout), ended)
 
-    def _check(self, number: int, component: str, conduct: Conduct, timeout: float) -> None:
+    def _check(self, number: int, component: str, behaviour: Behaviour, timeout: float) -> None:
         about = self._components[component]
         kind, check = about.kind, about.check
         sees = check is None or check.argv[:2] != ASKS_SYSTEMD
         silent = component in self._hung and sees
-        late = silent or conduct.answer >= timeout
+        late = silent or behaviour.answer >= timeout
 
         def answered() -> None:
             runs = self.runs(component)
@@ -199,7 +199,7 @@ class RehearsedPrograms(SimulatedPrograms):
                 status = NOT_RUNNING if kind is Kind.AGENT else UNIT_NOT_RUNNING[0]
             self._emit(Ran(number, KILLED if late else status, late, ""))
 
-        self._after(timeout if late else conduct.answer, answered)
+        self._after(timeout if late else behaviour.answer, answered)
 
     def _after(self, seconds: float, action: Callable[[], object]) -> None:
         """Run an action after `seconds`, unless the executive has exited by then."""
@@ -217,7 +217,7 @@ class RehearsedPrograms(SimulatedPrograms):
     def stop(self, number: int, component: str, timeout: float, *, asked: bool = False) -> None:
         """Stop a component. A process is killed after the timeout, whereas an agent's stop fails."""
         kind = self._components[component].kind if component in self._components else Kind.PROGRAM
-        seconds = self._stage.conduct(component).stop if self.runs(component) and not asked else 0.0
+        seconds = self._stage.behaviour(component).stop if self.runs(component) and not asked else 0.0
         late = seconds >= timeout
         if kind is not Kind.AGENT and component in self._hung:
             seconds, late = timeout, True
@@ -249,16 +249,16 @@ class RehearsedPrograms(SimulatedPrograms):
 
         self._after(MOUNT_TIME, mounted)
 
-    def executive_ended(self, how: str) -> None:
+    def on_executive_exited(self, how: str) -> None:
         self._dies = how == "lost"
-        super().executive_ended(how)
+        super().on_executive_exited(how)
         self._dies = False
 
     def _end_all(self, kept: Container[str] = ()) -> None:
         """Kill all components at once, except that an agent's stop action takes its usual time."""
         for component in reversed([one for one in self._held if one not in kept]):
             about = self._components.get(component)
-            seconds = min(self._stage.conduct(component).stop, ENDING_TIME)
+            seconds = min(self._stage.behaviour(component).stop, ENDING_TIME)
             if about is None or about.kind is not Kind.AGENT or self._dies or seconds <= REACTION:
                 self._record_end(component)
                 continue
@@ -292,7 +292,7 @@ class RehearsedPrograms(SimulatedPrograms):
         def switched() -> None:
             status = 0
             if action == "off":
-                status = 0 if self._stage.switch_off(self._machine.nodeid, target) else 1
+                status = 0 if self._stage.fence(self._machine.nodeid, target) else 1
             elif action == "status":
                 status = IS_ON if self._stage.is_on(target) else IS_OFF
             self._emit(Ran(number, status, False, ""))

@@ -67,7 +67,7 @@ def _run(arguments: argparse.Namespace) -> int:
     loaded, model = read(files)
     if model is None:
         raise UsageError(check_report(loaded))
-    if not model.played:
+    if not model.simulated:
         raise UsageError(f"aisexec-rehearse: {files.amf.name} has no service that can be rehearsed")
     try:
         together = switches(arguments.together, model)

@@ -79,7 +79,7 @@ class ClusterModel:
         return next(iter(self.options.values())).amf
 
     @property
-    def played(self) -> tuple[Group, ...]:
+    def simulated(self) -> tuple[Group, ...]:
         """The services that can be simulated: all but the self-managed ones and their dependants."""
         groups, out = self.services.groups, {group.number for group in self.self_managed}
         while more := {one.number for one in groups if out & {*one.beside, *one.needs}} - out:
@@ -89,7 +89,7 @@ class ClusterModel:
     @property
     def left_out(self) -> tuple[Group, ...]:
         """The services that cannot be simulated."""
-        return tuple(group for group in self.services.groups if group not in self.played)
+        return tuple(group for group in self.services.groups if group not in self.simulated)
 
     @property
     def self_managed(self) -> tuple[Group, ...]:
@@ -108,7 +108,7 @@ class ClusterModel:
     @property
     def related(self) -> tuple[tuple[str, str], ...]:
         """Pairs of services that should share a node but are not configured to."""
-        return related(self.services, self.played)
+        return related(self.services, self.simulated)
 
     @property
     def lease(self) -> float:

@@ -107,7 +107,7 @@ class Rehearsal:
         self._run_scenarios(list(self._random_scenarios(singles)), "random failures")
         self._run_scenarios(list(self._parts()), "random failures")
         results, related = self._results, self._model.related
-        results.times = [self._times(group.label) for group in self._model.played]
+        results.times = [self._times(group.label) for group in self._model.simulated]
         results.alone = {times.service: self._alone(times.service) for times in results.times}
         results.findings = self._with_remedies(found(self._outcomes, related))
         return results
@@ -152,7 +152,7 @@ class Rehearsal:
     def _pairs(self, singles: Sequence[Failure]) -> Iterator[tuple[Failure, ...]]:
         """Yield pairs of failures, latent one first. Skip pairs whose parts alone already stop all services.
         """
-        services = {group.label for group in self._model.played}
+        services = {group.label for group in self._model.simulated}
         ends: dict[Failure, set[str]] = {}
         for outcome in self._outcomes:
             for problem, effect in problems(outcome, ()):

@@ -13,8 +13,8 @@ from aisexec.sim.rehearsal.edits import Edit, indentation, last_line
 from aisexec.sim.rehearsal.failures import SLOW_START
 from aisexec.sim.rehearsal.files import Files
 from aisexec.sim.rehearsal.findings import Finding, Problem, Remedy
+from aisexec.sim.rehearsal.fixture import Cause
 from aisexec.sim.rehearsal.model import ClusterModel
-from aisexec.sim.rehearsal.stage import Cause
 
 START_TIME: Final = f"{3 * SLOW_START:.0f}s"
 TOKEN: Final = 3000
@@ -286,8 +286,8 @@ _BY_CAUSE: Final[Mapping[Cause, Callable[[Remedies, Finding], Iterator[Remedy]]]
     Cause.NODES: lambda remedies, finding: iter(()),
     Cause.NETWORK: Remedies._link,
     Cause.QUORUM: Remedies._quorum,
-    Cause.PARTNER: Remedies._partner,
+    Cause.PEER: Remedies._partner,
     Cause.FENCE: Remedies._trust_lease,
-    Cause.PLACES: Remedies._places,
+    Cause.PLACEMENT: Remedies._places,
     Cause.PROGRAM: Remedies._program,
 }

@@ -10,9 +10,9 @@ from aisexec.sim.cluster.run import Result
 from aisexec.sim.plans.plan import Plan
 from aisexec.sim.rehearsal.failures import KINDS, Failure, step_of
 from aisexec.sim.rehearsal.files import Files
-from aisexec.sim.rehearsal.guard import Conduct
+from aisexec.sim.rehearsal.fixture import Cause, RehearsedCluster
+from aisexec.sim.rehearsal.guard import Behaviour
 from aisexec.sim.rehearsal.model import ClusterModel, model_of
-from aisexec.sim.rehearsal.stage import Cause, Stage
 
 EVENTS_MAX: Final = 3_000_000
 RECOVERY_TIMEOUT: Final = 60.0
@@ -67,10 +67,6 @@ class Effect(NamedTuple):
     reasons: tuple[str, ...] = ()
     """The daemon's own explanation of the outage."""
 
-    @property
-    def away(self) -> float:  # HANDOFF
-        return self.downtime
-
 
 class Outcome(NamedTuple):
     """The result of running a scenario."""
@@ -94,8 +90,10 @@ class Run:
         assert model is not None, "files with errors are not rehearsed"
         self.model: ClusterModel = model
         self.scenario = scenario
-        conduct = {one.service: Conduct(one.start, one.stop) for one in setting.durations}
-        self.stage = Stage(model, scenario.seed, watchdog=setting.watchdog, conduct=conduct, traced=traced)
+        behaviour = {one.service: Behaviour(one.start, one.stop) for one in setting.durations}
+        self.stage = RehearsedCluster(
+            model, scenario.seed, watchdog=setting.watchdog, behaviour=behaviour, traced=traced
+        )
         self._random = random.Random(scenario.seed)
         self._began = 0.0
         self._failed_at: list[float] = []
@@ -146,7 +144,7 @@ class Run:
 
     def _effect(self, label: str, before: tuple[int, ...]) -> Effect:
         stage, line = self.stage, self.stage.timelines[label]
-        dead = not line.is_reached
+        dead = not line.is_available
         return Effect(
             label,
             sum(span.seconds for span in line.downtime(self._began, stage.now)),

@@ -45,7 +45,7 @@ class Timeline:
             self.changes.append(Change(at, reached, held))
 
     @property
-    def is_reached(self) -> bool:
+    def is_available(self) -> bool:
         """True if the service is available now."""
         return bool(self.changes and self.changes[-1].reached)
 

@@ -8,8 +8,8 @@ from typing import Final
 
 from aisexec.sim.rehearsal.failures import Failure, listed
 from aisexec.sim.rehearsal.findings import Finding, Problem
+from aisexec.sim.rehearsal.fixture import Cause
 from aisexec.sim.rehearsal.scenario import Scenario
-from aisexec.sim.rehearsal.stage import Cause
 
 SETS_SHOWN: Final = 4
 """The limit of failure sets that are listed for one finding."""

@@ -41,9 +41,9 @@ class SimulatedService:
     """What the service's clients do, phrased to complete "programs that ..."."""
     draw_work: Callable[[Worker], list[Step]]
     """Return the random plan steps of one client."""
-    hold: Callable[[Any, Mapping[int, int]], Any] | None = None
+    snapshot: Callable[[Any, Mapping[int, int]], Any] | None = None
     """Return a snapshot of an engine's state for the checkers, given the pids of its clients."""
-    left_behind: Callable[[Any, int], Iterator[str]] = _nothing_left
+    leaks: Callable[[Any, int], Iterator[str]] = _nothing_left
     """Describe the leaks in a snapshot taken, at the given time, after all clients have exited."""
     references: References | None = None
     waits_in_the_end: Callable[[History], bool] = lambda history: False
@@ -54,7 +54,7 @@ class SimulatedService:
     """Adjust the nodes' options for runs that include clients of this service."""
     keys: Callable[[int], Mapping[str, Value]] = lambda seed: {}
     """Return the service's cmap keys for the run with a given seed."""
-    draw_scenes: Callable[[random.Random, Sequence[int], Times], list[Step]] = lambda draw, nodes, times: []
+    draw_scenarios: Callable[[random.Random, Sequence[int], Times], list[Step]] = lambda *_: []
     """Return random scenarios of several clients and faults, used in the service's own profile."""
 
     @property

@@ -165,14 +165,14 @@ class _Reader:
             self._delivered(record)
             return
         if isinstance(record, Called):
-            self._calls[record.life, record.pid, record.call] = record
+            self._calls[record.incarnation, record.pid, record.call] = record
         described = self._describe(record)
         is_evidence = id(record) in self._evidence
         if described is None and is_evidence:
             described = "record", str(record)
         if described is not None:
-            self._flush(record.life[0])
-            self._add(Moment(record.at, record.life[0], *described, is_evidence))
+            self._flush(record.incarnation[0])
+            self._add(Moment(record.at, record.incarnation[0], *described, is_evidence))
 
     def _describe(self, record: Record) -> tuple[str, str] | None:
         match record:
@@ -200,8 +200,8 @@ class _Reader:
                 return "program", f"{pid}: {request} refused: {_error(error)}"
             case Connected(_, _, pid, service):
                 return "program", f"{pid} uses {service}"
-            case Answered(_, life, pid, call, error, result):
-                called = self._calls.get((life, pid, call))
+            case Answered(_, incarnation, pid, call, error, result):
+                called = self._calls.get((incarnation, pid, call))
                 asked = "?" if called is None else _brief(called.request, *called.about)
                 return "program", f"{pid}: {asked}: {_error(error)}{_brief('', *result)}"
             case Notified(_, _, pid, event, content):
@@ -209,7 +209,7 @@ class _Reader:
         return None
 
     def _delivered(self, record: Delivered | ProgramDelivered | Notified) -> None:
-        node = record.life[0]
+        node = record.incarnation[0]
         mine = self._open.get(node)
         is_evidence = id(record) in self._evidence
         if mine is not None and (is_evidence or mine.shown or record.at - mine.first > self._span):
@@ -254,7 +254,7 @@ class _Reader:
                 self._fault(mark)
 
     def _log(self, mark: Mark) -> None:
-        node = mark.life[0] if mark.life else None
+        node = mark.incarnation[0] if mark.incarnation else None
         state = entered(mark)
         if state is not None:
             # The regular configuration already shows that the node is operational.
@@ -300,7 +300,7 @@ class _Reader:
         verb = mark.text.partition(" ")[0]
         if verb in ("start", "crash", "lose", "leave"):
             return  # the node's own record shows this, if the step had an effect
-        node = mark.life[0] if mark.life else None
+        node = mark.incarnation[0] if mark.incarnation else None
         text = mark.text
         match mark.text.split():
             case "pause", name, seconds:

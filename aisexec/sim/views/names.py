@@ -37,7 +37,7 @@ class Names:
         for record in history.records:
             if isinstance(record, Submitted):
                 if not self._service(record.message):
-                    self._count(self._serials, self._counts, record.life[0], record.message)
+                    self._count(self._serials, self._counts, record.incarnation[0], record.message)
             elif isinstance(record, ProgramSent):
                 self._count(self._program_serials, self._program_counts, record.pid, record.message)
 

@@ -220,9 +220,9 @@ class Picture:
         times = f"{span.begin:.4f} to {span.end:.4f} s"
         if span.state not in (SYNCHRONISING, SYNCHRONISED) or span.ring is None:
             cls = span.state.lower() if span.state in ("GATHER", "COMMIT", "RECOVERY") else "gather"
-            text = f"node {span.life[0]}: {span.state}, {times}"
+            text = f"node {span.incarnation[0]}: {span.state}, {times}"
             return self._bar(span.begin, span.end, lane.bar_top, lane.bar, cls, text)
-        text = f"node {span.life[0]}: {span.state}, ring {span.ring}: {numbers(span.members)}; {times}"
+        text = f"node {span.incarnation[0]}: {span.state}, ring {span.ring}: {numbers(span.members)}; {times}"
         cls = "sync" if span.state == SYNCHRONISING else "step"
         colour = self._colour(span.ring)
         return self._bar(span.begin, span.end, lane.bar_top, lane.bar, cls, text, fill=colour)
@@ -235,7 +235,7 @@ class Picture:
         counts: dict[int, Counter[int]] = {node: Counter() for node in self.lanes}
         for record in self.history.records:
             if isinstance(record, Delivered):
-                counts[record.life[0]][min(int(record.at / self.end * BINS), BINS - 1)] += 1
+                counts[record.incarnation[0]][min(int(record.at / self.end * BINS), BINS - 1)] += 1
         most = max((max(c.values(), default=0) for c in counts.values()), default=0)
         for node, found in counts.items():
             lane, path = self.lanes[node], []
@@ -277,8 +277,8 @@ class Picture:
                 self._label(fault.begin, fault.end, HEAD + ROW * number_ + 10, text, "f")
         self._ring_labels()
         for item in stream(self.history):
-            if item.life is not None and item.life[0] in self.lanes:
-                self._item(item, self.lanes[item.life[0]])
+            if item.incarnation is not None and item.incarnation[0] in self.lanes:
+                self._item(item, self.lanes[item.incarnation[0]])
 
     def _phases(self) -> None:
         tall = self.bottom - self.top + 10
@@ -307,8 +307,8 @@ class Picture:
         line = element("line", cls="guilt", y2=tall)
         self._mark(at, self.top - 10, line, label, titled(result.what))
         for record in evidence:
-            if record.life[0] in self.lanes:
-                lane = self.lanes[record.life[0]]
+            if record.incarnation[0] in self.lanes:
+                lane = self.lanes[record.incarnation[0]]
                 circle = element("circle", titled(str(record)), r=lane.bar / 2 + 3, cls="guilty")
                 self._mark(record.at, lane.bar_top + lane.bar / 2, circle)
 
@@ -332,26 +332,26 @@ class Picture:
 
     def _item(self, item: object, lane: Lane) -> None:
         match item:
-            case Started(at, life, ring_seq):
-                text = f"node {life[0]} starts, incarnation {life[1] + 1}"
+            case Started(at, incarnation, ring_seq):
+                text = f"node {incarnation[0]} starts, incarnation {incarnation[1] + 1}"
                 text += f", ring seq {ring_seq:x} on disk, {at:.4f} s"
                 shape = element("path", titled(text), d="M0 -7L5 2H-5z", cls="birth")
                 self._mark(at, lane.bar_top + lane.bar / 2, shape)
-            case Ended(at, life, how):
-                text = f"node {life[0]} {ENDS.get(how, how)}, {at:.4f} s"
+            case Ended(at, incarnation, how):
+                text = f"node {incarnation[0]} {ENDS.get(how, how)}, {at:.4f} s"
                 leaves = element("path", titled(text), d="M0 5L5 -4H-5z", cls="leave")
                 crashes = element("path", titled(text), d="M-5 -5L5 5M-5 5L5 -5", cls="death")
                 self._mark(at, lane.bar_top + lane.bar / 2, leaves if how == "leave" else crashes)
-            case Regular(at, life, ring, members, left, joined):
-                text = f"node {life[0]}: ring {ring}: {numbers(members)}"
+            case Regular(at, incarnation, ring, members, left, joined):
+                text = f"node {incarnation[0]}: ring {ring}: {numbers(members)}"
                 text += f"; left {numbers(left)}" if left else ""
                 text += f"; joined {numbers(joined)}" if joined else ""
                 line = element("line", titled(f"{text}; {at:.4f} s"), cls="ring", y2=lane.bar + 4)
                 self._mark(at, lane.bar_top - 2, line)
-            case ProgramView(at, life, pid, members):
-                text = f"program {pid} on node {life[0]} sees {len(members)} members, {at:.4f} s"
+            case ProgramView(at, incarnation, pid, members):
+                text = f"program {pid} on node {incarnation[0]} sees {len(members)} members, {at:.4f} s"
                 self._mark(at, lane.top + 3, element("circle", titled(text), r=1.6, cls="view"), cls="v")
-            case Mark(at, life, "log", line) if _warning(line):
+            case Mark(at, incarnation, "log", line) if _warning(line):
                 shape = element("path", titled(f"{line}, {at:.4f} s"), d="M0 -4L4 3H-4z", cls="warn")
                 self._mark(at, lane.top + 6, shape, cls="w")
 

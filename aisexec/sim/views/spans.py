@@ -47,7 +47,7 @@ class StateSpan(NamedTuple):
 
     begin: float
     end: float
-    life: Incarnation
+    incarnation: Incarnation
     state: str
     """A state of the membership protocol, SYNCHRONISING or SYNCHRONISED."""
     ring: RingId | None
@@ -109,9 +109,9 @@ class _Lane:
     def read(self, item: Record | Mark) -> None:
         """Update the state from a record or mark. Log lines follow the records of the same instant."""
         match item:
-            case Started(at, life, _):
+            case Started(at, incarnation, _):
                 self.close(at)
-                self._life, self._state, self._ring = life, "GATHER", None
+                self._life, self._state, self._ring = incarnation, "GATHER", None
             case Ended(at):
                 self.close(at)
                 self._life = None
@@ -134,8 +134,8 @@ def state_spans(history: History) -> dict[int, list[StateSpan]]:
     """Return each node's state intervals in order. There are none while a node is down."""
     lanes: dict[int, _Lane] = defaultdict(_Lane)
     for item in stream(history):
-        if item.life is not None:
-            lanes[item.life[0]].read(item)
+        if item.incarnation is not None:
+            lanes[item.incarnation[0]].read(item)
     for lane in lanes.values():
         lane.close(history.ended_at)
     return {node: lanes[node].spans for node in sorted(lanes)}
@@ -143,18 +143,18 @@ def state_spans(history: History) -> dict[int, list[StateSpan]]:
 
 def paused(plan: Plan, history: History) -> dict[int, list[tuple[float, float]]]:
     """Return the disjoint intervals in which each running node was paused."""
-    lives: dict[int, list[list[float]]] = defaultdict(list)
+    incarnations: dict[int, list[list[float]]] = defaultdict(list)
     for record in history.records:
         if isinstance(record, Started):
-            lives[record.life[0]].append([record.at, history.ended_at])
+            incarnations[record.incarnation[0]].append([record.at, history.ended_at])
         elif isinstance(record, Ended):
-            lives[record.life[0]][-1][1] = record.at
+            incarnations[record.incarnation[0]][-1][1] = record.at
     result: dict[int, list[tuple[float, float]]] = defaultdict(list)
     for span in fault_spans(plan):
         if span.verb != "pause":
             continue
         known = result[span.nodes[0]]
-        for begin, end in lives[span.nodes[0]]:
+        for begin, end in incarnations[span.nodes[0]]:
             if not begin <= span.begin < end:
                 continue
             first, last = span.begin, min(span.end, end)

@@ -41,7 +41,7 @@ from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, Entity, Op
 from aisexec_ipc.layouts.sa import pack_name
 from tests.fuzz.executive import MEMBERS, Stage
 from tests.fuzz.records import Step, join, mutation_of
-from tests.fuzz.session import HANG_UP, MESSAGE, OTHER, PROPER, RING, TIME, NoticeLibrary, Session
+from tests.fuzz.session import DISCONNECT, MESSAGE, OTHER, PROPER, RING, TIME, NoticeLibrary, Session
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
@@ -87,7 +87,7 @@ def _guard(stage: Stage, step: Step) -> None:
     ends = Ran(number, status, False, "x"), Ended(number, status, "")
     event = (Started(number, ""), Stopped(number, ""), *ends)[step.where % 4]
     stage.executive.program_event(event, stage.now)
-    stage.carry_out()
+    stage.apply_effects()
 
 
 def _layouts(function: int) -> tuple[Layout[Any], ...]:
@@ -163,7 +163,7 @@ def seeds() -> Sequence[bytes]:
         [step for request in requests for step in (request, time)],
         [*requests[:4], time, *said],
         [*said[:3], time, *guard, *requests[:5], ring, said[-1], time, *requests[5:]],
-        [*requests[:2], ring, said[-1], time, *guard, Step(HANG_UP, 0, b""), time],
+        [*requests[:2], ring, said[-1], time, *guard, Step(DISCONNECT, 0, b""), time],
     ]
     return [join(session) for session in sessions]
 

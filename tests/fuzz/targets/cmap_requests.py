@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 SECONDS = 5.0
 
-REQUEST, PROPER, RING, TIME, HANG_UP = range(5)
+REQUEST, PROPER, RING, TIME, DISCONNECT = range(5)
 """Values of Step.what. PROPER has a correct size. Step.where selects the client or the ring's members."""
 
 CLIENTS: Final = 3
@@ -160,7 +160,7 @@ def seeds() -> Sequence[bytes]:
         calls = [*_of_key(key), *walk, *ends]
         around = [Step(RING, 2, b""), Step(TIME, 0, b""), Step(RING, 14, b""), Step(TIME, 0, b"")]
         plain = [Step(PROPER, 0, call) for call in calls]
-        sessions.append([*plain, *around, Step(HANG_UP, 0, b"")])
+        sessions.append([*plain, *around, Step(DISCONNECT, 0, b"")])
         sessions.append([plain[0], *plain[2:6], *around, *plain[1:]])
         sessions.append([Step(PROPER, 1, stats), *(Step(PROPER, 1, call) for call in calls), *around])
     return [join(session) for session in sessions]

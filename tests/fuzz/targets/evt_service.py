@@ -20,7 +20,7 @@ from aisexec_ipc.layouts.sa import pack_name
 from aisexec_ipc.limits import MESSAGE_SIZE
 from tests.fuzz.executive import LibraryModel, Stage, header_of
 from tests.fuzz.records import Step, join, mutation_of
-from tests.fuzz.session import HANG_UP, MESSAGE, PROPER, RING, TIME, Session
+from tests.fuzz.session import DISCONNECT, MESSAGE, PROPER, RING, TIME, Session
 from tests.unit.services.evt import support as calls
 
 if TYPE_CHECKING:
@@ -122,7 +122,7 @@ def seeds() -> Sequence[bytes]:
         [step for request in requests for step in (request, time)],
         [*requests[:4], time, *remote],
         [*remote[:3], *requests[:5], ring, remote[6], time, *requests[5:]],
-        [*requests[:2], ring, remote[6], time, *remote[:4], Step(HANG_UP, 0, b""), time],
+        [*requests[:2], ring, remote[6], time, *remote[:4], Step(DISCONNECT, 0, b""), time],
     ]
     return [join(session) for session in sessions]
 

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 SECONDS = 10.0
 
-ANSWER, RESPOND, EVENT, FIELD, CHUNK, SCRIBBLE, TRUNCATE, BYTES, HANG_UP, CALL = range(10)
+ANSWER, RESPOND, EVENT, FIELD, CHUNK, SCRIBBLE, TRUNCATE, BYTES, DISCONNECT, CALL = range(10)
 """The values of Step.what.  Step.where selects a ring, field or call.  The handshake response comes first."""
 
 MESSAGE_MAX: Final = 3000
@@ -265,7 +265,9 @@ def seeds() -> Sequence[bytes]:
             found.append([good, *corrupted, *(Step(CALL, n, b"") for n in (0, 4, 7, 8))])
         found.append([good, Step(TRUNCATE, 1, number), Step(CALL, 0, b""), Step(TRUNCATE, 130, number)])
         found.append([good, Step(CHUNK, 129, number), Step(CHUNK, 130, number), Step(CALL, 0, b"")])
-    found.append([good, Step(BYTES, 200, b""), Step(CALL, 7, b""), Step(HANG_UP, 0, b""), Step(CALL, 0, b"")])
+    found.append(
+        [good, Step(BYTES, 200, b""), Step(CALL, 7, b""), Step(DISCONNECT, 0, b""), Step(CALL, 0, b"")]
+    )
     fixed = ConnectResponse(CONNECT_ID, CONNECT_RESPONSE.size, 0, 1, MESSAGE_MAX, 1, b"/a", b"/b", b"/c")
     found.append([Step(ANSWER, 1, CONNECT_RESPONSE.pack(fixed)[:64]), Step(CALL, 0, b"")])
     found.append([Step(ANSWER, 2, CONNECT_RESPONSE.pack(fixed))])

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 SECONDS = 5.0
 
-REQUEST, PROPER, HUGE, TOKEN, RING, FULL, HANG_UP, SETTLE = range(8)
+REQUEST, PROPER, HUGE, TOKEN, RING, FULL, DISCONNECT, SETTLE = range(8)
 """The values of Step.what.  Step.where selects the client and a repeat count, or the ring's members.
 
 A PROPER request has the correct size in its header.
@@ -135,9 +135,14 @@ def seeds() -> Sequence[bytes]:
         [*entered, Step(PROPER, 0, leave), Step(TOKEN, 0, b""), Step(PROPER, 0, members)],
         [*entered, Step(PROPER, 0, alloc), Step(PROPER, 0, execute), Step(PROPER, 0, free)],
         [*entered, *(Step(PROPER, 0, one) for one in (*iterations, *walk))],
-        [*entered, Step(RING, 2, b""), Step(PROPER, 0, mcast_request(b"x")), Step(HANG_UP, 0, b"")],
+        [*entered, Step(RING, 2, b""), Step(PROPER, 0, mcast_request(b"x")), Step(DISCONNECT, 0, b"")],
         [*entered, Step(FULL, 0, b""), Step(PROPER, 0, mcast_request(b"x")), Step(HUGE, 255, zero(4))],
-        [*entered, Step(PROPER, 1, join_request(GROUP, 7)), Step(PROPER, 0, zero(8)), Step(HANG_UP, 0, b"")],
+        [
+            *entered,
+            Step(PROPER, 1, join_request(GROUP, 7)),
+            Step(PROPER, 0, zero(8)),
+            Step(DISCONNECT, 0, b""),
+        ],
     ]
     return [join(parts) for parts in (*singles, *sessions)]
 

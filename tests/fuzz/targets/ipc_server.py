@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 SECONDS = 5.0
 
 (
-    RAW, CONNECT, BYTES, WRITE, FIELD, CHUNK, SCRIBBLE, TRUNCATE, TURN, HANG_UP, DESCRIPTORS, FLOW, RENAME,
+    RAW, CONNECT, BYTES, WRITE, FIELD, CHUNK, SCRIBBLE, TRUNCATE, TURN, DISCONNECT, DESCRIPTORS, FLOW, RENAME,
 ) = range(13)  # fmt: skip
 """The values of Step.what.  Step.where selects the client (bits 0-1), the ring (bits 2-3) and a variant."""
 
@@ -356,10 +356,10 @@ def seeds() -> Sequence[bytes]:
         [Step(RAW, 0, good[:1]), Step(DESCRIPTORS, 0, good[1:]), Step(TURN, 128, b"")],
         [Step(CONNECT, 0, _number(0xFFFFFFFF)), echo],
         [connect, echo, events, echo, Step(FLOW, 1, b""), echo, echo, Step(FLOW, 0, b""), echo],
-        [connect, echo, Step(HANG_UP, 0, b""), connect, Step(HANG_UP, 128, b""), Step(TURN, 0, b"")],
+        [connect, echo, Step(DISCONNECT, 0, b""), connect, Step(DISCONNECT, 128, b""), Step(TURN, 0, b"")],
         [connect, *(Step(WRITE, n % 2 * 16, request) for n, request in enumerate(buffers))],
-        [connect, Step(RENAME, 128, b""), Step(HANG_UP, 0, b"")],
-        [connect, Step(RENAME, 0, b""), Step(HANG_UP, 0, b"")],
+        [connect, Step(RENAME, 128, b""), Step(DISCONNECT, 0, b"")],
+        [connect, Step(RENAME, 0, b""), Step(DISCONNECT, 0, b"")],
         [connect, *[events] * 30],
     ]
     for ring in range(3):

@@ -22,7 +22,7 @@ from aisexec_ipc.layouts.lck import LckMode, LckNotice, LckRequest
 from aisexec_ipc.layouts.sa import pack_name
 from tests.fuzz.executive import Stage
 from tests.fuzz.records import Step, join, mutation_of
-from tests.fuzz.session import HANG_UP, MESSAGE, PROPER, RING, TIME, NoticeLibrary, Session
+from tests.fuzz.session import DISCONNECT, MESSAGE, PROPER, RING, TIME, NoticeLibrary, Session
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
@@ -105,7 +105,7 @@ def seeds() -> Sequence[bytes]:
         [step for request in requests for step in (request, time)],
         [*requests[:4], time, *said],
         [*said[:3], *requests[:5], ring, said[4], time, *requests[5:]],
-        [*requests[:2], ring, said[4], time, *said[:4], Step(HANG_UP, 0, b""), time],
+        [*requests[:2], ring, said[4], time, *said[:4], Step(DISCONNECT, 0, b""), time],
     ]
     return [join(session) for session in sessions]
 

@@ -22,7 +22,7 @@ from aisexec_ipc.layouts.msg import MsgAttributes, MsgMessage, MsgNotice, MsgPol
 from aisexec_ipc.layouts.sa import pack_name
 from tests.fuzz.executive import Stage
 from tests.fuzz.records import Step, join, mutation_of
-from tests.fuzz.session import HANG_UP, MESSAGE, PROPER, RING, TIME, NoticeLibrary, Session
+from tests.fuzz.session import DISCONNECT, MESSAGE, PROPER, RING, TIME, NoticeLibrary, Session
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
@@ -151,7 +151,7 @@ def seeds() -> Sequence[bytes]:
         [step for request in requests for step in (request, time)],
         [*requests[:7], time, *remote],
         [*remote[:3], *requests[:7], ring, remote[6], time, *requests[7:]],
-        [*requests[:8], ring, remote[6], time, *remote[:8], Step(HANG_UP, 0, b""), time],
+        [*requests[:8], ring, remote[6], time, *remote[:8], Step(DISCONNECT, 0, b""), time],
     ]
     return [join(session) for session in sessions]
 

@@ -42,7 +42,7 @@ class Wire:
         self.taken: set[tuple[int, bytes, bytes]] = set()
         for nodeid in NODES:
             self._record(nodeid)
-        self.nodes.meet()
+        self.nodes.connect_all()
         self.captured: list[bytes] = [datagram for _, datagram in self.nodes.wire[-KEPT:]]
 
     def _record(self, nodeid: int) -> None:
@@ -138,7 +138,7 @@ def _take(wire: Wire, step: Step) -> None:
         case 4:
             wire.nodes.now += int.from_bytes(step.data[:2], "little") / 100
             for each in NODES:
-                wire.nodes[each].ask_silent(wire.nodes.now)
+                wire.nodes[each].challenge_silent(wire.nodes.now)
             wire.carry()
         case 5:
             wire.restart(nodeid)

@@ -59,7 +59,7 @@ def fuzz(data: bytes) -> None:
             totem.core.assembly = totem._regular
             continue
         for _ in range(1 + (step.what & 3)):
-            totem.core.hand_up([frame_head(sender) + step.data])
+            totem.core.deliver_packet([frame_head(sender) + step.data])
             given += len(step.data)
         for assembly in (totem._regular, totem._transitional):
             assert len(assembly.open_sizes) <= SENDERS

@@ -190,7 +190,7 @@ class Socketed(Datagrams, Wire):
     def has_frames(self) -> bool:
         return self.sockets.has_frames()
 
-    def send_with_care(self, datagrams: Sequence[bytes], address: bytes) -> None:
+    def send_slow_path(self, datagrams: Sequence[bytes], address: bytes) -> None:
         """Send datagrams one by one, as on a kernel without UDP segmentation offload."""
         for datagram in datagrams:
             self.send_to_one(datagram, address)
@@ -214,7 +214,7 @@ class RecordingClient:
     """A mock client connection that records all events. Its ring appears full, which disables the fast path.
     """
 
-    doomed = None
+    close_reason = None
     service = "cpg"
     event_queue = (b"the first",)
 

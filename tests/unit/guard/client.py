@@ -8,9 +8,9 @@ import subprocess
 import time
 from pathlib import Path
 
+from aisexec_guard.codec import decode_report, encode
 from aisexec_guard.groups import remove_cgroup
 from aisexec_guard.launch import launch
-from aisexec_guard.lines import decode_report, encode
 from aisexec_guard.protocol import Alive, Clean, Heard, Lease, Notice
 from aisexec_guard.record import Record
 

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from aisexec_guard.codec import decode_report
 from aisexec_guard.groups import Groups, own_cgroup, remove_cgroup
-from aisexec_guard.lines import decode_report
 from aisexec_guard.protocol import (
     OUTPUT_MAX,
     UNKNOWN_STATUS,

@@ -6,7 +6,7 @@ import uuid
 
 import pytest
 
-from aisexec_guard.lines import encode
+from aisexec_guard.codec import encode
 from aisexec_guard.protocol import Ended, Ran, Run, Stop, Stopped, Unwatch, Watched, WatchUnit
 from tests.harness.systemd_bus import Bus, Systemd, Unit
 from tests.harness.wait import wait_until

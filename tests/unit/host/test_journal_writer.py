@@ -150,7 +150,7 @@ def test_finished_commit_interrupts_the_wait_for_the_token(start):
     node.put(b"a", b"1")
     node.wait_for_disk()
     node.put(b"a", b"2")
-    wait_until(lambda: node.environment.called_away, 30, "the commit is done", 0)
+    wait_until(lambda: node.environment.journal_done, 30, "the commit is done", 0)
     assert node.journal.synced < node.journal.lsn
     node.wait_for_disk()
-    assert not node.environment.called_away
+    assert not node.environment.journal_done

@@ -22,7 +22,7 @@ from aisexec.services.programs import (
     Stopped,
 )
 from tests.harness.wait import wait_until
-from tests.unit.guard.talk import alive, processes_with
+from tests.unit.guard.client import alive, processes_with
 
 TIMEOUT = 20
 

@@ -642,7 +642,7 @@ def test_event_bytes_match_events_and_are_batched(world: World) -> None:
     assert client.notification_bytes() == 0
     assert client.events.read() is None
     assert conn.stats.dispatched == 500
-    assert conn.owed == 0
+    assert conn.unnotified == 0
     assert list(world.server.stats.events_per_notification.items()) == [(512, 1)]
     assert list(world.server.stats.requests_per_turn.items()) == [(2, 1)]
 
@@ -710,10 +710,10 @@ def test_notifications_survive_a_full_socket(world: World) -> None:
     for number in range(2000):
         conn.event(struct.pack("<I", number))
         world.server.flush()
-    assert conn.owed > 0
+    assert conn.unnotified > 0
     for number in range(2000):
         assert client.next_event() == struct.pack("<I", number)
-    assert (conn.owed, client.notification_bytes()) == (0, 0)
+    assert (conn.unnotified, client.notification_bytes()) == (0, 0)
 
 
 def test_client_that_never_reads_is_closed(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -999,14 +999,14 @@ def test_handler_may_close_clients_and_flush_during_a_turn(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clients = [world.client(SERVICE + suffix) for suffix in ("", "b", "", "b")]
-    doomed = {conn.id for conn in world.toy.alive.values() if conn.id in (1, 2)}
+    close_reason = {conn.id for conn in world.toy.alive.values() if conn.id in (1, 2)}
     seen: list[int] = []
 
     def refuse(conn: Connection, message: bytes) -> bool:
         seen.append(conn.id)
         assert conn.id in world.toy.alive
         for other in list(world.toy.alive.values()):
-            if other.id in doomed:
+            if other.id in close_reason:
                 other.close("in the middle")
         world.server.flush()
         return False

@@ -63,7 +63,7 @@ def kept(monkeypatch):
         ("crm_attribute -p -N beta -v 1000", ("master-db.pgsql", "beta", Scope.NODE)),
         ("crm_master -Q -l reboot -v 1000", ("master-db.pgsql", "", Scope.NODE)),
         ("crm_attribute -l reboot -N beta -n master-x -v 1000", ("master-x", "beta", Scope.NODE)),
-        ("crm_attribute -l forever -N beta -n x-status -v 1000", ("x-status", "beta", Scope.NODE_FOR_GOOD)),
+        ("crm_attribute -l forever -N beta -n x-status -v 1000", ("x-status", "beta", Scope.NODE_PERMANENT)),
         ("crm_attribute --type crm_config --name X_INFO -s redis -v 1000", ("X_INFO", "", Scope.CLUSTER)),
         ("attrd_updater -p -n db-gtid -U 1000", ("db-gtid", "", Scope.NODE)),
         ("attrd_updater -n db-gtid -N beta -U 1000", ("db-gtid", "beta", Scope.NODE)),
@@ -76,7 +76,7 @@ def test_attribute_writes_use_the_right_name_node_and_scope(kept, line, key):
 
 def test_attribute_queries_print_pacemakers_format(kept, capsys):
     kept["db-gtid", "beta", Scope.NODE] = "0-1-7"
-    kept["x", "beta", Scope.NODE_FOR_GOOD] = "LATEST"
+    kept["x", "beta", Scope.NODE_PERMANENT] = "LATEST"
     assert run("attrd_updater -p -N beta -n db-gtid -Q") == 0
     assert run("crm_attribute -l forever -N beta -n x -G -q") == 0
     assert run("crm_attribute -N beta -l forever --query --name x") == 0

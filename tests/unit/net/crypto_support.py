@@ -72,7 +72,7 @@ class Nodes:
         self.pass_replies()
         return result
 
-    def meet(self) -> None:
+    def connect_all(self) -> None:
         """Complete the handshakes between all pairs of nodes."""
         for source in self.nodeids:
             for target in self.nodeids:

@@ -32,7 +32,7 @@ from tests.unit.net.crypto_support import Nodes, keys
 @pytest.fixture
 def nodes() -> Nodes:
     made = Nodes()
-    made.meet()
+    made.connect_all()
     return made
 
 
@@ -87,7 +87,7 @@ def test_arbitrary_handshake_content_is_tolerated(content: bytes) -> None:
     nodes = Nodes((1, 2))
     for known in (False, True):
         if known:
-            nodes.meet()
+            nodes.connect_all()
         datagram = nodes[1]._seal(Purpose.HANDSHAKE, 2, nodes[2].session + content)
         assert isinstance(nodes[2].open(datagram, nodes.now), Verdict)
         assert bool(nodes.proven) is known
@@ -175,7 +175,7 @@ def test_keys_rotate_at_frame_limit(nodes: Nodes) -> None:
     for number in range(3):
         assert nodes.send(1, 2, bytes([number])) == bytes([number])
     nodes.now += KEEPALIVE_AFTER + 1
-    nodes[2].ask_silent(nodes.now)
+    nodes[2].challenge_silent(nodes.now)
     nodes.pass_replies()  # handshakes use separate keys
     sides = (nodes[1]._keys, nodes[2]._peers[1].keys)
     assert all(side is not None and len(side._ciphers) <= 4 for side in sides)
@@ -281,7 +281,7 @@ def test_first_frame_of_session_only_starts_handshake() -> None:
 def test_frames_sealed_before_handshake_are_rejected() -> None:
     nodes = Nodes((1, 2))
     before = [nodes[1].seal(bytes([number]), nodes.now) for number in range(20)]
-    nodes.meet()
+    nodes.connect_all()
     assert {nodes[2].open(datagram, nodes.now) for datagram in before} == {Verdict.REPLAYED}
 
 
@@ -294,7 +294,7 @@ def test_handshake_completes_despite_loss(seed: int) -> None:
         nodes[target].open(nodes[source].seal(b"join", nodes.now), nodes.now)
         nodes.pass_replies(lambda target, datagram: rng.random() < 0.6)
         nodes.now += 0.05
-    nodes.meet()
+    nodes.connect_all()
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -312,7 +312,7 @@ def test_handshake_completes_despite_reordering(seed: int) -> None:
             nodes[target].open(datagram, nodes.now)
         del in_flight[: len(in_flight) // 2]
         nodes.now += 0.05
-    nodes.meet()
+    nodes.connect_all()
     assert sorted(nodes.proven) == [(1, 2, False), (2, 1, False)]
 
 
@@ -331,7 +331,7 @@ def test_restart_replaces_old_session(nodes: Nodes) -> None:
 def test_duplicate_nodeid_does_not_flap_between_sessions(nodes: Nodes) -> None:
     first = nodes[1]
     second = nodes.start(1)
-    nodes.meet()
+    nodes.connect_all()
     proofs = len(nodes.proven)
     for _ in range(20):
         nodes.now += 1
@@ -390,9 +390,9 @@ def test_challenge_depends_on_node_session_generation_and_time(nodes: Nodes) -> 
 
 
 def test_challenge_for_old_session_is_ignored(nodes: Nodes) -> None:
-    nodes[1].ask_silent(nodes.now)
+    nodes[1].challenge_silent(nodes.now)
     nodes.now += KEEPALIVE_AFTER + 1
-    nodes[1].ask_silent(nodes.now)
+    nodes[1].challenge_silent(nodes.now)
     challenge = next(datagram for target, datagram in nodes[1].replies if target == 2)
     nodes[1].replies = []
     nodes.start(2)
@@ -402,7 +402,7 @@ def test_challenge_for_old_session_is_ignored(nodes: Nodes) -> None:
 
 def test_response_from_trusted_session_changes_nothing(nodes: Nodes) -> None:
     nodes.now += KEEPALIVE_AFTER + 1
-    nodes[2].ask_silent(nodes.now)
+    nodes[2].challenge_silent(nodes.now)
     before = nodes[1].seal(b"overtaken", nodes.now)
     assert nodes.pass_replies() >= 2
     assert nodes[2].open(before, nodes.now) == b"overtaken"
@@ -420,7 +420,7 @@ def test_challenges_expire() -> None:
     nodes[2].open(answer, nodes.now)
     assert nodes.proven == []
     nodes[2].replies = []
-    nodes.meet()
+    nodes.connect_all()
 
 
 def test_replayed_traffic_is_rejected_after_restarts() -> None:
@@ -439,7 +439,7 @@ def test_replayed_traffic_is_rejected_after_restarts() -> None:
 
     rng = random.Random(4)
     for life in range(4):
-        nodes.meet()
+        nodes.connect_all()
         traffic()
         if life < 3:
             nodes.start(1 + life % 3)
@@ -470,7 +470,7 @@ def test_keepalive_keeps_silent_session_trusted(nodes: Nodes) -> None:
     for _ in range(100):
         nodes.now += 1
         for sealer in nodes.sealers.values():
-            sealer.ask_silent(nodes.now)
+            sealer.challenge_silent(nodes.now)
         nodes.pass_replies()
     assert nodes.send(1, 2) == b"frame"
     # One challenge and one response per ordered pair, slightly more than KEEPALIVE_AFTER seconds apart.
@@ -548,7 +548,7 @@ def test_memory_does_not_grow_with_restarts() -> None:
     for _ in range(3 * CLOSED_SESSIONS_MAX):
         nodes.start(1)
         nodes.now += 1
-        nodes.meet()
+        nodes.connect_all()
     peer = nodes[2]._peers[1]
     assert len(peer.closed) == CLOSED_SESSIONS_MAX
     assert len(nodes[2]._replies_limit._entries) <= 1024

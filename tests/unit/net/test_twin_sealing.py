@@ -35,7 +35,7 @@ class Batches:
 
     def _challenge_silent(self, now: float) -> float:
         self.asked += 1
-        return self.sealer.ask_silent(now)
+        return self.sealer.challenge_silent(now)
 
     def open(self, datagrams: list[bytes]) -> list[bytes]:
         """Open datagrams in GRO batches, and check that each frame keeps its sender's name."""
@@ -50,7 +50,7 @@ class Batches:
 
 def connected_nodes(algorithm: str = "aes256", model: str | None = None) -> Nodes:
     nodes = Nodes(make_keys=lambda nodeid: keys(algorithm=algorithm, model=model))
-    nodes.meet()
+    nodes.connect_all()
     return nodes
 
 
@@ -146,7 +146,7 @@ def test_random_traffic_matches_single_frame_sealer(seed: int) -> None:
         taken += len(frames) - (len(receiver.left) - len(refused))
         seen.update(refused)
         receiver.left.clear()
-        twin.ask_silent(nodes.now)
+        twin.challenge_silent(nodes.now)
         assert state(receiver.sealer) == state(twin)
         answers = carry(nodes, twin)
         nodes.now += SILENCE_MAX + 1 if draw.random() < 0.03 else draw.choice((0.0, 0.01, 0.1, 0.5))
@@ -181,7 +181,7 @@ def test_ended_sessions_are_rejected() -> None:
     former, receiver = nodes[1], Batches(nodes, 2)
     nodes.start(1)
     assert receiver.open([former.seal(b"x", nodes.now)]) == [b"x"]
-    nodes.meet()
+    nodes.connect_all()
     assert receiver.open([former.seal(b"x", nodes.now)]) == []
     assert receiver.left.pop() is Verdict.OUTDATED
     nodes[2].set_members((1, 2))

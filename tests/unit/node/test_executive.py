@@ -256,7 +256,7 @@ def test_requests_that_send_wait_for_synchronisation_and_room() -> None:
     node.executive.configuration(Configuration(True, (1,), (), (), ring))
     for number, call in cpg.CALLS.items():
         request = struct.pack("<i4xi4x", number, call.request.size).ljust(call.request.size, b"\0")
-        assert node.executive.has_room_for("cpg", request) is not (call.flow_control or call.settled)
+        assert node.executive.has_room_for("cpg", request) is not (call.flow_control or call.needs_sync)
     node.request(client, join)
     node.request(client, mcast_request(b"dropped"))
     assert node.errors(client) == [CsError.TRY_AGAIN]
@@ -338,7 +338,7 @@ def test_key_changes_apply_after_a_failed_reload(monkeypatch: pytest.MonkeyPatch
     def broken(keys: Icmap, new: object) -> None:
         raise ZeroDivisionError
 
-    monkeypatch.setattr("aisexec.node.executive.take_over", broken)
+    monkeypatch.setattr("aisexec.node.executive.apply_keys", broken)
     with pytest.raises(ZeroDivisionError):
         executive.reconfigure(Reconfiguration(FAST, ExecutiveOptions()))
     keys = ("config.reload_in_progress", "config.totemconfig_reload_in_progress", "config.reload_status")

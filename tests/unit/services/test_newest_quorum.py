@@ -13,13 +13,13 @@ class Node:
     def has_quorum(self, *rings: int) -> int:
         """A node in a ring of its own with the given sequence number."""
         for ring_seq in rings:
-            self.quorum.heard(ring_seq, self.quorum.ahead(ring_seq))
+            self.quorum.on_offset(ring_seq, self.quorum.epoch_offset(ring_seq))
         return self.quorum.of(rings[-1])
 
 
 def together(*nodes: Node) -> None:
     for node in nodes:
-        node.quorum.heard(100, nodes[0].quorum.ahead(100))
+        node.quorum.on_offset(100, nodes[0].quorum.epoch_offset(100))
 
 
 def test_later_device_vote_gives_a_higher_epoch() -> None:
@@ -49,4 +49,4 @@ def test_offset_fits_its_field_after_years() -> None:
     one = Node(5.0)
     together(one)
     one.now += 1e12
-    assert one.quorum.ahead(104) == AHEAD_MAX + 1
+    assert one.quorum.epoch_offset(104) == AHEAD_MAX + 1

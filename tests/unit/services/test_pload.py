@@ -46,7 +46,7 @@ def test_run_logs_its_results_and_exits(pload: Pload, context: StageContext) -> 
     pload.messages()[START].handler(1, context.sent.pop())
     context.alarms.run(0.0)
     while pload.wants_token:
-        pload.token_passed()
+        pload.on_token_passed()
     assert len(context.sent) == 600
     assert {len(message) for message in context.sent} == {100}
     assert EXEC_HEADER.unpack(context.sent[0]) == (4 << 16 | 1, 116)
@@ -71,5 +71,5 @@ def test_sending_waits_while_the_queue_is_full(pload: Pload, context: StageConte
     context.alarms.run(0.0)
     assert pload.wants_token
     context.room = 100
-    pload.token_passed()
+    pload.on_token_passed()
     assert not pload.wants_token

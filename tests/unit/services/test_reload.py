@@ -212,7 +212,7 @@ def test_departed_node_is_not_awaited() -> None:
     for nodeid in (1, 2):
         stage = ring.stages[nodeid]
         stage.members, stage.aisexec_members = (1, 2), frozenset({1, 2})
-        ring.services[nodeid].synchronised()
+        ring.services[nodeid].on_synchronised()
     del ring.services[3]
     ring.deliver()
     assert ring.answers == [CsError.OK]
@@ -229,7 +229,7 @@ def test_joining_node_is_asked() -> None:
     for stage in ring.stages.values():
         stage.members, stage.aisexec_members = (1, 2, 3), frozenset({1, 2, 3})
     for service in ring.services.values():
-        service.synchronised()
+        service.on_synchronised()
     ring.deliver()
     ring.read(2, good())
     ring.deliver()
@@ -247,7 +247,7 @@ def test_messages_wait_for_room() -> None:
     ring.read(1, good())
     waited = ring.services[1].wants_token
     ring.stages[1].room = 10
-    ring.services[1].token_passed()
+    ring.services[1].on_token_passed()
     assert waited
     assert not ring.services[1].wants_token
     assert ring.deliver() == [(16, 0)]
@@ -295,7 +295,7 @@ def test_repeated_checks_do_not_displace_the_reload_message() -> None:
     ring.request(2)
     ring.read(2, good())
     ring.stages[2].room = 1000
-    ring.services[2].token_passed()
+    ring.services[2].on_token_passed()
     assert len(ring.stages[2].sent) == 3  # the verdict that had room, the newest one, the order
     ring.deliver()
     assert ring.answers == [CsError.OK]

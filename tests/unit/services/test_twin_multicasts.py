@@ -110,7 +110,7 @@ def test_cpg_clients_get_the_same_events(seed: int) -> None:
     for client in range(6):
         group = draw.choice(GROUPS)
         for node in pair:
-            node.cpg.connected(Client(client, client, 0, 0))
+            node.cpg.on_connected(Client(client, client, 0, 0))
             handler = node.cpg.requests()[CpgRequest.JOIN].handler
             handler(Client(client, client, 0, 0), join_request(group, client))
             node.deliver(1, proc(PROCJOIN, client, group))
@@ -123,7 +123,7 @@ def test_cpg_clients_get_the_same_events(seed: int) -> None:
             client = draw.randrange(6)
             for node in pair:
                 if client in node.cpg._clients:
-                    node.cpg.disconnected(Client(client, client, 0, 0))
+                    node.cpg.on_disconnected(Client(client, client, 0, 0))
             continue
         for node in pair:
             node.packet(nodeid, message)
@@ -148,7 +148,7 @@ def test_evs_clients_get_the_same_events(seed: int) -> None:
     clients = [Client(number, number, 0, 0) for number in range(4)]
     for node in pair:
         for client in clients:
-            node.evs.connected(client)
+            node.evs.on_connected(client)
     for _ in range(100):
         nodeid, message = draw.choice(NODES), evs_mcast(draw)
         if draw.random() < 0.1:

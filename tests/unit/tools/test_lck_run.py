@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.harness.wait import wait_until
-from tests.unit.guard.talk import PATIENCE, processes_with
+from tests.unit.guard.client import PATIENCE, processes_with
 
 ROOT = Path(__file__).parents[3]
 NOBODY = 65534

@@ -11,7 +11,7 @@ import pytest
 
 OURS = {
     "aisexec_tools.corosync.console", "aisexec_tools.corosync.stock_options", "aisexec_ipc._event_batch",
-    "aisexec_ipc._ring", "aisexec_ipc.addresses", "aisexec_ipc.annotations", "aisexec_ipc.client",
+    "aisexec_ipc._ring", "aisexec_ipc.addresses", "aisexec_ipc.client",
     "aisexec_ipc.connection", "aisexec_ipc.errors", "aisexec_ipc.layout", "aisexec_ipc.layouts",
     "aisexec_ipc.layouts.calls", "aisexec_ipc.layouts.cmap", "aisexec_ipc.layouts.headers",
     "aisexec_ipc.limits", "aisexec_ipc.structure", "aisexec_ipc.waiting", "libais._cmap_iteration",
@@ -33,7 +33,7 @@ COMMANDS = {
 PYTHONS = {
     "abc", "array", "collections", "contextlib", "cython_runtime", "enum", "errno", "functools", "importlib",
     "itertools", "keyword", "math", "operator", "reprlib", "select", "selectors", "signal", "socket",
-    "struct", "threading", "types", "warnings", "weakref",
+    "copyreg", "re", "struct", "threading", "types", "typing", "warnings", "weakref",
 }  # fmt: skip
 """The allowed standard library modules. Their private helper modules are not listed."""
 

@@ -174,7 +174,7 @@ def suspecting(me: int = 1) -> Connectivity:
 
 def probe(connectivity: Connectivity, now: float, **rows: set[int]) -> ProbeRound:
     """Run a probe round with the given receive lists (n3={1, 3}) that ends in a ring of this node alone."""
-    assert connectivity.survey_begins({1}, now)
+    assert connectivity.start_probe_round({1}, now)
     current = connectivity.probe
     assert current is not None
     for name, row in rows.items():
@@ -225,7 +225,7 @@ def test_long_lived_ring_clears_suspicion() -> None:
         connectivity.on_ring_ended(now)
         seen.append(connectivity.suspected)
     assert seen == [True, False]
-    assert not connectivity.survey_begins({1, 9}, 30.0)
+    assert not connectivity.start_probe_round({1, 9}, 30.0)
 
 
 def test_the_back_off_doubles_up_to_a_limit_and_ends_when_the_node_is_a_member() -> None:
@@ -237,8 +237,8 @@ def test_the_back_off_doubles_up_to_a_limit_and_ends_when_the_node_is_a_member()
         connectivity.apply_probe_result([1], now)
         entry = connectivity.excluded[3]
         waits.append(round((entry.opens_at - now) / ATTEMPT))
-        assert connectivity.shuts_out(3, entry.opens_at - 0.01)
-        assert not connectivity.shuts_out(3, entry.opens_at)
+        assert connectivity.ignores_frame(3, entry.opens_at - 0.01)
+        assert not connectivity.ignores_frame(3, entry.opens_at)
         now = entry.opens_at
     assert waits == [1, 2, 4, 8, 16, 32, 64, 64, 64]
     assert max(waits) * ATTEMPT < connectivity.rejoin_bound
@@ -257,21 +257,21 @@ def test_excluded_node_may_join_after_half_its_back_off_or_when_a_link_is_repair
     wants_us = Join(3, 3, (1, 3), (), 8)
     marks_us_failed = Join(3, 3, (1, 3), (1,), 8)
     early, half = 25.4 + ATTEMPT, 25.4 + 4 * ATTEMPT
-    assert connectivity.shuts_out_join(wants_us, early - 0.01)
-    assert not connectivity.shuts_out_join(wants_us, early + 0.01), "now it hears us"
-    assert connectivity.shuts_out_join(idle, early + 0.01)
-    assert connectivity.shuts_out_join(marks_us_failed, early + 0.01)
-    assert connectivity.shuts_out_join(Join(4, 4, (1, 4), (), 8), early + 0.01), "it did all the time"
-    assert not connectivity.shuts_out_join(idle, half + 0.01)
-    assert not connectivity.shuts_out_join(Join(5, 5, (5,), (), 8), early), "never heard of"
+    assert connectivity.ignores_join(wants_us, early - 0.01)
+    assert not connectivity.ignores_join(wants_us, early + 0.01), "now it hears us"
+    assert connectivity.ignores_join(idle, early + 0.01)
+    assert connectivity.ignores_join(marks_us_failed, early + 0.01)
+    assert connectivity.ignores_join(Join(4, 4, (1, 4), (), 8), early + 0.01), "it did all the time"
+    assert not connectivity.ignores_join(idle, half + 0.01)
+    assert not connectivity.ignores_join(Join(5, 5, (5,), (), 8), early), "never heard of"
 
 
 def test_node_that_leaves_cleanly_may_rejoin_at_once() -> None:
     connectivity = suspecting()
     probe(connectivity, 10.0, n3={1, 3})
     connectivity.apply_probe_result([1], 10.0)
-    assert connectivity.shuts_out_join(Join(0, 3, (), (3,), 8), 10.1)
-    assert not connectivity.shuts_out_join(Join(3, 3, (3,), (), 8), 10.2)
+    assert connectivity.ignores_join(Join(0, 3, (), (3,), 8), 10.1)
+    assert not connectivity.ignores_join(Join(3, 3, (3,), (), 8), 10.2)
 
 
 def test_broken_link_and_its_repair_are_logged() -> None:
@@ -306,7 +306,7 @@ def test_fruitless_probing_is_suspended_with_growing_pauses() -> None:
     probe(connectivity, 10.0, n3={1, 3})
     connectivity.apply_probe_result([1], 10.0)
     now = 10.0
-    while connectivity.survey_begins({1}, now):
+    while connectivity.start_probe_round({1}, now):
         connectivity.agreed(())
         now += 0.5
         assert now < 40
@@ -319,7 +319,7 @@ def test_fruitless_probing_is_suspended_with_growing_pauses() -> None:
             connectivity.heard(3, now)
             connectivity.on_consensus_timeout([3], now)
         waits.append(now - paused_at)
-        while connectivity.survey_begins({1}, now):
+        while connectivity.start_probe_round({1}, now):
             connectivity.agreed(())
     assert waits[0] > ATTEMPT
     assert waits[0] < waits[1] < waits[2]
@@ -350,7 +350,7 @@ def test_forged_senders_neither_exhaust_memory_nor_evict_real_nodes() -> None:
     probe(connectivity, 12.2, n3={1, 3})
     connectivity.apply_probe_result([1], 12.2)
     assert len(connectivity.excluded) <= PROCESSOR_COUNT_MAX
-    assert connectivity.shuts_out(3, 12.3)
+    assert connectivity.ignores_frame(3, 12.3)
 
 
 def test_exclusion_of_a_silent_node_expires() -> None:

@@ -31,9 +31,9 @@ class Pair:
         self._twin.add(parts, guarantee)
         self._compare()
 
-    def take_back(self, message: bytes) -> bool:
-        taken = self._packer.take_back(message)
-        assert taken == self._twin.take_back(message)
+    def cancel(self, message: bytes) -> bool:
+        taken = self._packer.cancel(message)
+        assert taken == self._twin.cancel(message)
         self._compare()
         return taken
 
@@ -71,7 +71,7 @@ def test_random_streams(seed: int) -> None:
         parts = message(draw, net_mtu)
         pair.add(parts, guarantee)
         if draw.random() < 0.2:
-            pair.take_back(b"".join(parts)[draw.choice((0, 0, 0, 1)) :])
+            pair.cancel(b"".join(parts)[draw.choice((0, 0, 0, 1)) :])
     pair.flush()
     assert len(pair.sizes) > 10
     assert max(pair.sizes) <= net_mtu
@@ -119,20 +119,20 @@ def test_only_the_last_message_can_be_cancelled() -> None:
     pair = Pair(210)
     pair.add([b"first"], 0)
     pair.add([b"second"], 0)
-    assert not pair.take_back(b"first")
-    assert not pair.take_back(b"cond")
-    assert pair.take_back(b"second")
-    assert pair.take_back(b"first")
+    assert not pair.cancel(b"first")
+    assert not pair.cancel(b"cond")
+    assert pair.cancel(b"second")
+    assert pair.cancel(b"first")
     pair.add([b"third"], 0)
     pair.flush()
-    assert not pair.take_back(b"third")
+    assert not pair.cancel(b"third")
     assert len(pair.sizes) == 1
 
 
 def test_tail_of_a_fragmented_message_cannot_be_cancelled() -> None:
     pair = Pair(210)
     pair.add([b"x" * 250], 0)
-    assert not any(pair.take_back(b"x" * size) for size in range(250))
+    assert not any(pair.cancel(b"x" * size) for size in range(250))
 
 
 def test_fragment_numbers_wrap() -> None:

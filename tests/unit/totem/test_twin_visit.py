@@ -42,7 +42,7 @@ NOT_COMPARED = {
     "window",
     "assembly",
     "deliver",
-    "hand_up",
+    "deliver_packet",
     "slots_free",
     "wants_staged",
     "visit",

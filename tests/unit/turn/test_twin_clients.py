@@ -164,7 +164,7 @@ class Side:
 
     def closed(self, conn: Connection) -> None:
         self.past[conn.id] = conn.stats
-        reason = re.sub(r"/qb-\S*", "", (conn.doomed or "").replace(self.run_dir, ""))
+        reason = re.sub(r"/qb-\S*", "", (conn.close_reason or "").replace(self.run_dir, ""))
         self.closed_for.append((conn.id, reason[:30]))
         self.executive.client_closed(conn.id, self.now)
 
@@ -277,7 +277,7 @@ class Side:
         )
 
     def pending(self, conn: Connection) -> int:
-        return 0 if conn.doomed is not None else conn.rings.request.pending()
+        return 0 if conn.close_reason is not None else conn.rings.request.pending()
 
     # Steps.
 

@@ -23,7 +23,7 @@ from aisexec.services.amf.table.attributes import (
 from aisexec.services.base import Client, Context
 from aisexec.totem.types import LOG_WARNING
 from aisexec_ipc.errors import CsError
-from aisexec_ipc.layouts.amf import AmfRequest, Keep, Scope, pack_text, unpack_attribute
+from aisexec_ipc.layouts.amf import AmfRequest, AttributeOperation, Scope, pack_text, unpack_attribute
 
 
 class AttributeRequests:
@@ -55,7 +55,7 @@ class AttributeRequests:
             self._respond(client.id, CsError.NOT_EXIST)
             return
         key = AttributeKey(nodeid, name, persistent=head.scope != Scope.NODE)
-        if head.what == Keep.READ:
+        if head.what == AttributeOperation.READ:
             known = self._read(key)
             self._respond(client.id, CsError.NOT_EXIST if known is None else CsError.OK, known or "")
         elif len(message) > ATTRIBUTE_BYTES_MAX or "\0" in name + value or not name:
@@ -63,7 +63,7 @@ class AttributeRequests:
         elif not self._status.table.attributes.has_room(key):
             self._respond(client.id, CsError.NO_SPACE)
         else:
-            self._write(client, key, None if head.what == Keep.REMOVE else value)
+            self._write(client, key, None if head.what == AttributeOperation.REMOVE else value)
 
     def _read(self, key: AttributeKey) -> str | None:
         known = self._status.table.attributes.value(key)

@@ -54,8 +54,8 @@ class ServiceLease:
 
     def start_if_needed(self) -> None:
         """Start renewing the lease if this node has been assigned work."""
-        if not self.lease.runs and self._has_work:
-            self.lease.watch()
+        if not self.lease.is_running and self._has_work:
+            self.lease.start()
 
     def update_maintenance(self) -> None:
         """Suspend the lease when maintenance begins on this node, and reinstate it when maintenance ends."""
@@ -65,12 +65,12 @@ class ServiceLease:
         all_know = status.synchronised and (self._context.quorate or not self._takeover.lost.provided)
         status.in_maintenance = status.table.is_in_maintenance(status.nodeid) and (before or all_know)
         if before and not status.in_maintenance and all_know:
-            self.lease.needed_again()  # the `Go` that would renew it may not have arrived yet
+            self.lease.restart()  # the `Go` that would renew it may not have arrived yet
         if self._readoption.is_pending:
             if status.in_maintenance is not before:
                 self._extend_guard_lease(self._context.rotation_began_at + lease(self._context))
-        elif self._local.is_busy and not self.lease.runs and self._takeover.may_be_replaced:
-            self.lease.watch()  # it expired while it was not needed
+        elif self._local.is_busy and not self.lease.is_running and self._takeover.may_be_replaced:
+            self.lease.start()  # it expired while it was not needed
         elif self._guard_lease_end:
             self._extend_guard_lease(self._guard_lease_end)
 

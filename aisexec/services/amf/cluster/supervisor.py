@@ -249,7 +249,7 @@ class Supervisor:
             return True  # the guard knows whether a lease applies
         # Until the ring is synchronised, `DaemonRestarting` may not get out, and this node would be fenced.
         is_safe_from_fencing = self.readoption.has_all_hellos or not takeover.fencing.config.command
-        return machine.returns and takeover.services_survive_daemon and is_safe_from_fencing
+        return machine.is_restarting and takeover.services_survive_daemon and is_safe_from_fencing
 
     @property
     def is_stopping(self) -> bool:

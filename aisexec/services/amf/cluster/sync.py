@@ -82,15 +82,15 @@ class TableSync:
 
     def send_state(self) -> bool:
         """Send the next part of this node's state. Return True when everything has been sent."""
-        return self._exchange.speak(self._context.members_with(SERVICE), self._context.multicast)
+        return self._exchange.send_next(self._context.members_with(SERVICE), self._context.multicast)
 
     def on_state(self, nodeid: int, message: bytes) -> None:
         """Receive a part of a member's state."""
-        self._exchange.hear(nodeid, message)
+        self._exchange.on_state(nodeid, message)
 
     def agree(self) -> Agreement:
         """Choose the winning table and amf.conf, and record in the table which members have another file."""
-        digests = {nodeid: state.latest for nodeid, state in self._exchange.heard.items()}
+        digests = {nodeid: state.latest for nodeid, state in self._exchange.announcements.items()}
         versions = self._exchange.versions()
         winner = min(versions, key=lambda version: _precedence(version, digests), default=None)
         agreed = digests[min(winner.members)] if winner is not None else self._digest

@@ -131,7 +131,7 @@ class AgentDriver(ProcessDriver):
         unit, host = self._env.unit, self._env.host
         variables = {
             **ocf.base_variables(component, unit.node),
-            **host.context.machine.for_agents,
+            **host.context.machine.agent_environment,
             **super()._prepare_command(component).env,
             "SA_AMF_ACTIVE_NODE": " ".join(nodes_with_role(host.table, unit, ACTIVE, confirmed=False)),
         }
@@ -158,7 +158,7 @@ class AgentDriver(ProcessDriver):
 
     def _with_variables(self, component: Component) -> Component:
         host, component = self._env.host, self.effective(component)
-        shared, clone = host.context.machine.for_agents, clone_variables(host.table, self._env.unit)
+        shared, clone = host.context.machine.agent_environment, clone_variables(host.table, self._env.unit)
         return replace(component, env=(*shared.items(), *clone.items(), *component.env))
 
     def _notify_timeout(self, component: Component) -> float:

@@ -38,5 +38,5 @@ AMF = SimulatedService(
     mutations=MUTATIONS,
     configure=configure,
     keys=fenced.keys,
-    draw_scenes=draw_scenarios,
+    draw_scenarios=draw_scenarios,
 )

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.calls import held
+from aisexec.sim.checkers.calls import snapshots_of
 from aisexec.sim.checkers.index import name
-from aisexec.sim.cluster.history import Held, History, Violation
+from aisexec.sim.cluster.history import History, Snapshot, Violation
 from aisexec.totem.types import RingId
 
 PROPERTY = "failover agreement"
@@ -15,8 +15,8 @@ def check(history: History) -> None:
     if history.corrupted:
         return
     moments = ("in step", "rest") if history.settled_at is not None else ("in step",)
-    first: dict[tuple[RingId, str, int], Held] = {}
-    for record in held(history, "amf", *moments):
+    first: dict[tuple[RingId, str, int], Snapshot] = {}
+    for record in snapshots_of(history, "amf", *moments):
         if not record.content.digest:
             continue
         other = first.setdefault((record.ring, record.moment, record.content.digest), record)
@@ -27,7 +27,8 @@ def check(history: History) -> None:
             differ = set(record.content.entries) ^ set(other.content.entries)
             raise Violation(
                 PROPERTY,
-                f"{name(record.life)} and {name(other.life)} differ in {record.ring} ({record.moment}) in"
+                f"{name(record.incarnation)} and {name(other.incarnation)} differ in {record.ring}"
+                f" ({record.moment}) in"
                 f" {sorted(differ)[:4] or 'the order of their entries'}",
                 (other, record),
             )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from aisexec.sim.cluster.history import Heard, History, Violation
+from aisexec.sim.cluster.history import History, Notified, Violation
 from aisexec.sim.cluster.programs import MOMENT, REACTION
 from aisexec.sim.services.amf.cluster import STEPS, USED, USER
 
@@ -16,17 +16,17 @@ def check(history: History) -> None:
     A step that dies by itself is exempt for a moment, as the guard may already have been asked to start the
     next.
     """
-    running: dict[tuple[int, str], dict[str, Heard]] = {}
+    running: dict[tuple[int, str], dict[str, Notified]] = {}
     died: dict[tuple[int, str, str], float] = {}
     """The time when the executive could notice that a step had died, by node, service and step."""
-    users: dict[int, Heard] = {}
+    users: dict[int, Notified] = {}
     """The start record of the service that uses another service's file system, by node."""
     for record in history.records:
-        if not isinstance(record, Heard) or record.event not in ("runs", "ended") or record.pid:
+        if not isinstance(record, Notified) or record.event not in ("runs", "ended") or record.pid:
             continue
         name, _, rest = record.content[0].removeprefix("safComp=").partition(",")
         service = rest.rpartition("=")[2]
-        node = record.life[0]
+        node = record.incarnation[0]
         if service == USER and record.event == "runs":
             if DISK not in running.get((node, USED), {}):
                 raise Violation(PROPERTY, f"{USER} is started on node {node} without {USED}", (record,))
@@ -58,5 +58,5 @@ def check(history: History) -> None:
 
 def _noticed(history: History, node: int, at: float) -> float:
     """Return the earliest time from `at` on at which the node's executive is not paused."""
-    stands = (until for since, until, who in history.stood_still if who == node and since <= at <= until)
+    stands = (until for since, until, who in history.pauses if who == node and since <= at <= until)
     return max(stands, default=at)

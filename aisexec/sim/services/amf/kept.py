@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.calls import held
+from aisexec.sim.checkers.calls import snapshots_of
 from aisexec.sim.checkers.index import name
-from aisexec.sim.cluster.history import Ended, Heard, History, Started, Violation
+from aisexec.sim.cluster.history import Ended, History, Notified, Started, Violation
 from aisexec.sim.services.amf.cluster import ON_ONE
 
 PROPERTY = "failover keeps"
@@ -20,11 +20,14 @@ def check(history: History) -> None:
         return
     (survivor,) = history.alive
     kept = _running_when_left_alone(history, survivor)
-    for record in held(history, "amf", "rest"):
+    for record in snapshots_of(history, "amf", "rest"):
         content = record.content
         for service in sorted(kept) if not content.has_admin_state else ():
             if not content.active[service] and not content.failed[service]:
-                text = f"{name(record.life)}: {service!r} ran when the other node was lost, but has stopped"
+                text = (
+                    f"{name(record.incarnation)}: {service!r} ran when the other node was lost, but has"
+                    " stopped"
+                )
                 raise Violation(PROPERTY, text, (record,))
 
 
@@ -33,12 +36,12 @@ def _running_when_left_alone(history: History, survivor: int) -> set[str]:
     kept: set[str] = set()
     for record in history.records:
         if isinstance(record, Ended):
-            if record.life[0] == survivor:
+            if record.incarnation[0] == survivor:
                 return set()  # the survivor has restarted and lost its table
             kept = set(running)
-        elif isinstance(record, Started) and record.life[0] != survivor:
+        elif isinstance(record, Started) and record.incarnation[0] != survivor:
             kept = set()
-        elif isinstance(record, Heard) and record.life[0] == survivor and not record.pid:
+        elif isinstance(record, Notified) and record.incarnation[0] == survivor and not record.pid:
             service = record.content[0].rpartition("=")[2] if record.content else ""
             if service in ON_ONE and record.event == "runs":
                 running.add(service)

@@ -8,14 +8,23 @@ from typing import ClassVar, Final
 from aisexec.services.amf.model import Recovery
 from aisexec.services.amf.names import resource_name
 from aisexec.services.amf.table.attributes import SCORE_PREFIX
-from aisexec.sim.cluster.history import Life
+from aisexec.sim.cluster.history import Incarnation
 from aisexec.sim.cluster.programs import KILLED, SimulatedPrograms
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
 from aisexec.sim.services.amf.cluster import HEALTHCHECK, MEMBERS, STEPS
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts import amf
-from aisexec_ipc.layouts.amf import AmfNotice, AmfRequest, Callbacks, HaState, Invoked, Keep, Operation, Scope
+from aisexec_ipc.layouts.amf import (
+    AmfNotice,
+    AmfRequest,
+    AttributeOperation,
+    Callbacks,
+    HaState,
+    Invoked,
+    Operation,
+    Scope,
+)
 from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.sa import pack_name
 
@@ -53,9 +62,9 @@ class AmfProgram(Caller):
         "watch": "NODE PID TIME: all services must be running again TIME after the last fault has healed",
     }
 
-    def __init__(self, recorder: Recorder, life: Life, client: int, pid: int) -> None:
-        super().__init__(recorder, life, client, pid)
-        node = f"node{life[0]}"
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
+        super().__init__(recorder, incarnation, client, pid)
+        node = f"node{incarnation[0]}"
         self._component = f"safComp=member,safSu={node},safSg={MEMBERS},safApp={MEMBERS}"
         self._silent = 0.0
         """The time until which the client ignores callbacks."""
@@ -73,16 +82,16 @@ class AmfProgram(Caller):
 
     def want_score(self) -> None:
         """Set the replica's promotion score, which differs after each start."""
-        score = (31 * self.life[0] + 17 * self.life[1] + self.pid) % SCORES
+        score = (31 * self.incarnation[0] + 17 * self.incarnation[1] + self.pid) % SCORES
         name, value = f"{SCORE_PREFIX}{resource_name(self._component)}".encode(), str(score).encode()
         layout, node = amf.AMF_ATTRIBUTE_REQUEST, pack_name(b"")
         size = layout.size + len(name) + len(value)
-        fields = AmfRequest.ATTRIBUTE, size, Keep.WRITE, Scope.NODE, len(name), len(value), node
+        fields = AmfRequest.ATTRIBUTE, size, AttributeOperation.WRITE, Scope.NODE, len(name), len(value), node
         self.call("score", pack(layout, *fields) + name + value, score, self._component)
 
     @property
     def _programs(self) -> SimulatedPrograms:
-        return self.recorder.programs(self.life[0])
+        return self.recorder.programs(self.incarnation[0])
 
     def _do(self, what: str, then: Callable[[], None]) -> None:
         """Handle a callback by calling `then`, unless an injected fault makes the client crash, hang or be
@@ -92,7 +101,7 @@ class AmfProgram(Caller):
         crashes = programs.has_fault(f"crash {what}", component)
         if self._hangs or programs.has_fault(f"hang {what}", component) or (crashes and not self.component):
             self._hangs = True
-            self.heard("hangs", component)
+            self.record_event("hangs", component)
         elif crashes:
             programs.end(component, KILLED)
         elif now >= self._busy and not programs.has_fault(f"slow {what}", component):
@@ -100,7 +109,7 @@ class AmfProgram(Caller):
         else:
             self._busy = max(now, self._busy) + SLOW * programs.has_fault(f"slow {what}", component)
             if what == "healthcheck" and self._busy > now + SLOW:
-                self.heard("hangs", component)
+                self.record_event("hangs", component)
             programs.later(self._busy - now, lambda: None if self._hangs or self._dead else then())
 
     def ended(self, how: str) -> None:
@@ -152,9 +161,9 @@ class AmfProgram(Caller):
         elif kind is AmfNotice.CSI_REMOVE:
             role = "remove"
         if role:
-            self.heard("role", role, self._component)
+            self.record_event("role", role, self._component)
         if self.recorder.now < self._silent:
-            self.heard("hangs", self._component)
+            self.record_event("hangs", self._component)
             return
         invocation = amf.AMF_COMPONENT_NOTICE.unpack(event).invocation
         self._do(role or kind.name.lower(), lambda: self._reply(role or kind.name.lower(), invocation))
@@ -163,15 +172,15 @@ class AmfProgram(Caller):
         """Record that a successful registration or unregistration resets the component's role."""
         super().answered(pending, error, answer)
         if pending.what in ("register", "unregister") and error == CsError.OK:
-            self.heard("role", "", self._component)
+            self.record_event("role", "", self._component)
 
     def _reply(self, what: str, invocation: int) -> None:
         layout = amf.AMF_RESPONSE_REQUEST
         if what in ("standby", "quiesced", "remove"):
-            self.heard("stopped", self._component)
+            self.record_event("stopped", self._component)
         self.call("answer", pack(layout, AmfRequest.RESPONSE, layout.size, invocation, CsError.OK))
         if what == "quiescing":
-            self.heard("stopped", self._component)
+            self.record_event("stopped", self._component)
             request = pack(layout, AmfRequest.QUIESCING_COMPLETE, layout.size, invocation, CsError.OK)
             self.call("complete", request)
         elif what == "terminate":
@@ -201,23 +210,23 @@ class AmfProgram(Caller):
             self.want_order("gone", f"node{member}")
 
     def want_kill(self, service: str) -> None:
-        self.recorder.programs(self.life[0]).kill(service)
+        self.recorder.programs(self.incarnation[0]).kill(service)
 
     def want_kill_first(self, service: str) -> None:
         step = next(step for step in STEPS[service] if step in ("program", "user"))
-        self.recorder.programs(self.life[0]).kill(service, step)
+        self.recorder.programs(self.incarnation[0]).kill(service, step)
 
     def want_fail(self, service: str, time: str) -> None:
-        self.recorder.programs(self.life[0]).inject("fail", service, float(time))
+        self.recorder.programs(self.incarnation[0]).inject("fail", service, float(time))
 
     def want_ill(self, service: str, time: str) -> None:
-        self.recorder.programs(self.life[0]).inject("ill", service, float(time))
+        self.recorder.programs(self.incarnation[0]).inject("ill", service, float(time))
 
     def want_busy(self, service: str, time: str) -> None:
-        self.recorder.programs(self.life[0]).inject("busy", service, float(time))
+        self.recorder.programs(self.incarnation[0]).inject("busy", service, float(time))
 
     def want_stuck(self, service: str, time: str) -> None:
-        self.recorder.programs(self.life[0]).inject("stuck", service, float(time))
+        self.recorder.programs(self.incarnation[0]).inject("stuck", service, float(time))
 
     def want_watch(self, time: str) -> None:
         """Do nothing. The step only extends the run by `time` seconds."""

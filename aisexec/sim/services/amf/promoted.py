@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from aisexec.sim.cluster.history import Called, Ended, Heard, History, Life, Regular, Violation
+from aisexec.sim.cluster.history import Called, Ended, History, Incarnation, Notified, Regular, Violation
 from aisexec.sim.services.amf.cluster import REPLICATED
 
 PROPERTY = "failover replicas"
@@ -30,40 +30,42 @@ class _Replica:
 
 def check(history: History) -> None:
     """Check the promotions against the scores that the agents have set."""
-    if history.corrupted or not history.one_holder:
+    if history.corrupted or not history.has_exclusive_takeover:
         return
     replicas: dict[int, _Replica] = {}
-    promoted: dict[str, Heard] = {}
+    promoted: dict[str, Notified] = {}
     ordered = False
-    last: Life | None = None
+    last: Incarnation | None = None
     """The incarnation of the node that was promoted last, or was about to be."""
     for record in history.records:
         if isinstance(record, Regular):
-            replicas.setdefault(record.life[0], _Replica()).ring = record.members, record.at
+            replicas.setdefault(record.incarnation[0], _Replica()).ring = record.members, record.at
         elif isinstance(record, Ended):
-            if not promoted and _is_best(record.life[0], replicas):
-                last = record.life
-            replicas[record.life[0]] = _Replica()
+            if not promoted and _is_best(record.incarnation[0], replicas):
+                last = record.incarnation
+            replicas[record.incarnation[0]] = _Replica()
         elif isinstance(record, Called) and record.request == "amf.order":
             ordered = True  # an operator may have locked the best replica
         elif isinstance(record, Called) and record.request == "amf.score":
-            replicas.setdefault(record.life[0], _Replica()).score = record.about[0], record.at
-        elif isinstance(record, Heard) and record.event in CHANGES and not record.pid:
+            replicas.setdefault(record.incarnation[0], _Replica()).score = record.about[0], record.at
+        elif isinstance(record, Notified) and record.event in CHANGES and not record.pid:
             service = record.content[0].rpartition("=")[2]
             if service not in REPLICATED or "safComp=replica" not in record.content[0]:
                 continue
             if record.event == "ended":
-                replicas.setdefault(record.life[0], _Replica()).score = None
+                replicas.setdefault(record.incarnation[0], _Replica()).score = None
             elif record.event == "demoted":
                 promoted.pop(service, None)
             else:
                 _check_one(service, record, promoted.get(service))
                 promoted[service] = record
                 # A node whose executive has restarted keeps its assignment, as no replica has newer data.
-                stays = last is not None and last[0] == record.life[0] and last != record.life
-                if not (ordered or stays):
+                sync_periods = (
+                    last is not None and last[0] == record.incarnation[0] and last != record.incarnation
+                )
+                if not (ordered or sync_periods):
                     _check_best(record, replicas, KNOWN_TIME + HOPS * history.jitter)
-                last = record.life
+                last = record.incarnation
 
 
 def _is_best(nodeid: int, replicas: dict[int, _Replica]) -> bool:
@@ -71,14 +73,16 @@ def _is_best(nodeid: int, replicas: dict[int, _Replica]) -> bool:
     return nodeid in scores and scores[nodeid] == max(scores.values())
 
 
-def _check_one(service: str, record: Heard, other: Heard | None) -> None:
+def _check_one(service: str, record: Notified, other: Notified | None) -> None:
     if other is not None:
-        text = f"{service} is promoted on node {record.life[0]} and still on node {other.life[0]}"
+        text = (
+            f"{service} is promoted on node {record.incarnation[0]} and still on node {other.incarnation[0]}"
+        )
         raise Violation(PROPERTY, text, (other, record))
 
 
-def _check_best(record: Heard, replicas: dict[int, _Replica], known_time: float) -> None:
-    here = replicas.setdefault(record.life[0], _Replica())
+def _check_best(record: Notified, replicas: dict[int, _Replica], known_time: float) -> None:
+    here = replicas.setdefault(record.incarnation[0], _Replica())
     members, since = here.ring
     if here.score is None or record.at - since < known_time:
         return
@@ -86,5 +90,5 @@ def _check_best(record: Heard, replicas: dict[int, _Replica], known_time: float)
         other = replicas.get(nodeid, here)
         known = other.score is not None and record.at - max(other.score[1], other.ring[1]) > known_time
         if known and other.score is not None and other.score[0] > here.score[0]:
-            text = f"node {record.life[0]} with score {here.score[0]} is promoted, not node {nodeid}"
+            text = f"node {record.incarnation[0]} with score {here.score[0]} is promoted, not node {nodeid}"
             raise Violation(PROPERTY, f"{text}, which has {other.score[0]}", (record,))

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.calls import held
+from aisexec.sim.checkers.calls import snapshots_of
 from aisexec.sim.checkers.index import name
-from aisexec.sim.cluster.history import Held, History, Violation
+from aisexec.sim.cluster.history import History, Snapshot, Violation
 from aisexec.sim.services.amf.cluster import ON_ONE, REPLICATED, SA_AWARE
 
 PROPERTY = "failover repairs"
@@ -14,7 +14,7 @@ def check(history: History) -> None:
     """Check in the final tables that each service has an active unit and, where possible, a standby."""
     if history.corrupted or history.settled_at is None:
         return
-    for record in held(history, "amf", "rest"):
+    for record in snapshots_of(history, "amf", "rest"):
         content = record.content
         if not content.may_assign or content.has_admin_state:
             continue
@@ -29,5 +29,5 @@ def check(history: History) -> None:
                 raise _violation(record, f"{service!r} has {usable} usable units but no standby")
 
 
-def _violation(record: Held, what: str) -> Violation:
-    return Violation(PROPERTY, f"{name(record.life)}: {what} at the end of the run", (record,))
+def _violation(record: Snapshot, what: str) -> Violation:
+    return Violation(PROPERTY, f"{name(record.incarnation)}: {what} at the end of the run", (record,))

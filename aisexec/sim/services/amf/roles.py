@@ -9,7 +9,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from aisexec.sim.cluster.history import Called, Heard, History, Life, ProgramEnded, Regular, Violation
+from aisexec.sim.cluster.history import (
+    Called,
+    History,
+    Incarnation,
+    Notified,
+    ProgramEnded,
+    Regular,
+    Violation,
+)
 from aisexec.sim.services.amf.cluster import HEALTHCHECK, MEMBERS
 from aisexec.totem.types import RingId
 
@@ -28,22 +36,25 @@ NEXT: Final = {
 
 class _Roles:
     def __init__(self) -> None:
-        self.roles: dict[tuple[Life, int], tuple[str, Heard]] = {}
-        self.working: dict[str, Heard] = {}
+        self.roles: dict[tuple[Incarnation, int], tuple[str, Notified]] = {}
+        self.working: dict[str, Notified] = {}
         """The ACTIVE callback of the currently active component, by service."""
-        self.rings: dict[Life, tuple[RingId, float]] = {}
+        self.rings: dict[Incarnation, tuple[RingId, float]] = {}
 
-    def role(self, record: Heard) -> None:
+    def role(self, record: Notified) -> None:
         """Check and record a role callback."""
         role, component = record.content
-        program = record.life, record.pid
+        program = record.incarnation, record.pid
         if not role:
             self.roles.pop(program, None)
-            self.stopped(record.life, component)
+            self.stopped(record.incarnation, component)
             return
         before, evidence = self.roles.get(program, ("", record))
         if role not in NEXT[before]:
-            text = f"program {record.pid} of node {record.life[0]} is told {role} after {before or 'nothing'}"
+            text = (
+                f"program {record.pid} of node {record.incarnation[0]} is told {role} after"
+                f" {before or 'nothing'}"
+            )
             raise Violation(PROPERTY, text, (evidence, record))
         self.roles[program] = role, record
         if role != "active":
@@ -52,59 +63,59 @@ class _Roles:
         other = self.working.get(service)
         if other is not None and self._excludes(service, other, record):
             text = (
-                f"{service}: program {record.pid} of node {record.life[0]} is told to be active, while"
-                f" program {other.pid} of node {other.life[0]} has not stopped"
+                f"{service}: program {record.pid} of node {record.incarnation[0]} is told to be active, while"
+                f" program {other.pid} of node {other.incarnation[0]} has not stopped"
             )
             raise Violation(PROPERTY, text, (other, record))
         self.working[service] = record
 
-    def _excludes(self, service: str, other: Heard, new: Heard) -> bool:
+    def _excludes(self, service: str, other: Notified, new: Notified) -> bool:
         if service != MEMBERS:
             return True
-        role, callback = self.roles[other.life, other.pid]
+        role, callback = self.roles[other.incarnation, other.pid]
         if role != "active" and (role != "quiesced" or new.at - callback.at > HEALTHCHECK.duration):
             return False  # AMF may have given up on it
-        ring, since = self.rings.get(other.life, (None, 0.0))
-        return self.rings.get(new.life, (None, 0.0))[0] == ring and since < other.at
+        ring, since = self.rings.get(other.incarnation, (None, 0.0))
+        return self.rings.get(new.incarnation, (None, 0.0))[0] == ring and since < other.at
 
     def finished(self, record: Called) -> None:
         """Record that a component has completed quiescing, which makes it quiesced without a callback."""
-        role, callback = self.roles.get((record.life, record.pid), ("", None))
+        role, callback = self.roles.get((record.incarnation, record.pid), ("", None))
         if role == "quiescing" and callback is not None:
-            self.roles[record.life, record.pid] = "quiesced", callback
+            self.roles[record.incarnation, record.pid] = "quiesced", callback
 
-    def stopped(self, life: Life, component: str) -> None:
+    def stopped(self, incarnation: Incarnation, component: str) -> None:
         """Record that a component is no longer active, or is beyond AMF's control."""
         other = self.working.get(_service(component))
-        if other is not None and other.life[0] == life[0] and other.content[1] == component:
+        if other is not None and other.incarnation[0] == incarnation[0] and other.content[1] == component:
             del self.working[_service(component)]
 
     def gone(self, record: ProgramEnded) -> None:
         """Record the exit of an external component. One that a guard started counts until the guard stops it.
         """
         other = self.working.get(MEMBERS)
-        if other is not None and (other.life, other.pid) == (record.life, record.pid):
+        if other is not None and (other.incarnation, other.pid) == (record.incarnation, record.pid):
             del self.working[MEMBERS]
 
 
 def check(history: History) -> None:
     """Check the role callbacks that the clients have received."""
-    if history.corrupted or not history.one_holder:
+    if history.corrupted or not history.has_exclusive_takeover:
         return
     roles = _Roles()
     for record in history.records:
         if isinstance(record, Regular):
-            roles.rings[record.life] = record.ring, record.at
+            roles.rings[record.incarnation] = record.ring, record.at
         elif isinstance(record, ProgramEnded):
             roles.gone(record)
         elif isinstance(record, Called) and record.request == "amf.complete":
             roles.finished(record)
-        elif isinstance(record, Heard) and record.event == "role":
+        elif isinstance(record, Notified) and record.event == "role":
             roles.role(record)
-        elif isinstance(record, Heard) and record.event in ("stopped", "hangs", "ended"):
+        elif isinstance(record, Notified) and record.event in ("stopped", "hangs", "ended"):
             hangs = record.event == "hangs" and _service(record.content[0]) != MEMBERS
             if not hangs:
-                roles.stopped(record.life, record.content[0])
+                roles.stopped(record.incarnation, record.content[0])
 
 
 def _service(component: str) -> str:

@@ -7,8 +7,8 @@ faults are healed and the transfers have had time to finish.
 from __future__ import annotations
 
 from aisexec.sim.checkers.index import name
-from aisexec.sim.checkers.stays import together
-from aisexec.sim.cluster.history import Held, History, Violation
+from aisexec.sim.checkers.sync_periods import concurrent_snapshots
+from aisexec.sim.cluster.history import History, Snapshot, Violation
 from aisexec.sim.services.ckpt.snapshot import CheckpointSnapshot
 
 PROPERTY = "checkpoint agreement"
@@ -18,7 +18,7 @@ def check(history: History) -> None:
     """Compare the snapshots that nodes took at the same point in the total order."""
     if history.corrupted:
         return
-    for records in together(history, "ckpt"):
+    for records in concurrent_snapshots(history, "ckpt"):
         first = records[0]
         for record in records:
             if record.moment != "in step":
@@ -29,23 +29,23 @@ def check(history: History) -> None:
             _compare(records, ident)
 
 
-def _check_complete(record: Held) -> None:
+def _check_complete(record: Snapshot) -> None:
     for held in record.content.checkpoints.values():
-        if not held.whole:
-            what = f"{name(record.life)} still lacks part of {held.name!r} at {record.at:.6f}"
+        if not held.complete:
+            what = f"{name(record.incarnation)} still lacks part of {held.name!r} at {record.at:.6f}"
             raise Violation(PROPERTY, what, (record,))
 
 
-def _compare(records: list[Held], ident: tuple[int, int]) -> None:
+def _compare(records: list[Snapshot], ident: tuple[int, int]) -> None:
     """Compare one checkpoint's metadata on all nodes, and its sections on the nodes with a complete copy."""
     first = records[0]
     head = _head(first.content.checkpoints[ident])
-    whole: Held | None = None
+    whole: Snapshot | None = None
     for record in records:
         held: CheckpointSnapshot = record.content.checkpoints[ident]
         if _head(held) != head:
             raise _differ(first, record, f"the metadata of {held.name!r}: {head} and {_head(held)}")
-        if not held.whole:
+        if not held.complete:
             continue
         whole = whole or record
         ours, theirs = whole.content.checkpoints[ident].sections, held.sections
@@ -59,9 +59,10 @@ def _head(held: CheckpointSnapshot) -> tuple[object, ...]:
     return held.name, held.unlinked, held.attributes, held.opens
 
 
-def _differ(one: Held, two: Held, what: str) -> Violation:
+def _differ(one: Snapshot, two: Snapshot, what: str) -> Violation:
     return Violation(
         PROPERTY,
-        f"{name(one.life)} and {name(two.life)} ({one.moment}, ring {one.ring}) differ in {what[:400]}",
+        f"{name(one.incarnation)} and {name(two.incarnation)} ({one.moment}, ring {one.ring}) differ in"
+        f" {what[:400]}",
         (one, two),
     )

@@ -7,7 +7,7 @@ checkers cover the other nodes and merges.
 from __future__ import annotations
 
 from aisexec.sim.checkers.calls import programs
-from aisexec.sim.checkers.stays import Stay, stays
+from aisexec.sim.checkers.sync_periods import SyncPeriod, sync_periods
 from aisexec.sim.cluster.history import History, Violation
 from aisexec.sim.services.ckpt.snapshot import CheckpointSnapshot
 from aisexec.sim.services.ckpt.writes import Write, Writes
@@ -23,7 +23,7 @@ def check(history: History) -> None:
     if history.corrupted or not programs(history, "ckpt"):
         return
     writes = Writes(history)
-    for stay in stays(history, "ckpt"):
+    for stay in sync_periods(history, "ckpt"):
         latest: Latest = {}
         for program, call in stay.answered:
             write = writes.by_call.get(id(call))
@@ -37,7 +37,7 @@ def check(history: History) -> None:
         _check_end(stay, latest, writes)
 
 
-def _check_end(stay: Stay, latest: Latest, writes: Writes) -> None:
+def _check_end(stay: SyncPeriod, latest: Latest, writes: Writes) -> None:
     end = stay.end
     if end is None:
         return
@@ -50,5 +50,5 @@ def _check_end(stay: Stay, latest: Latest, writes: Writes) -> None:
             raise Violation(PROPERTY, f"{write.program} has the missing {write.name!r} open", (end,))
         section = held.sections.get(key)
         data = None if section is None else section.data
-        if held.whole and (why := writes.lost(write, data, end.at)):
+        if held.complete and (why := writes.lost(write, data, end.at)):
             raise Violation(PROPERTY, f"its node leaves its ring: {why}", (write.call.called, end))

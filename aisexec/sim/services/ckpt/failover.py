@@ -5,10 +5,10 @@ acknowledged.
 from __future__ import annotations
 
 from aisexec.icmap import Value, text
-from aisexec.sim.checkers.calls import held, programs
+from aisexec.sim.checkers.calls import programs, snapshots_of
 from aisexec.sim.checkers.index import index, name
-from aisexec.sim.checkers.stays import Stay, stays
-from aisexec.sim.cluster.history import Held, History, Violation
+from aisexec.sim.checkers.sync_periods import SyncPeriod, sync_periods
+from aisexec.sim.cluster.history import History, Snapshot, Violation
 from aisexec.sim.services.ckpt.snapshot import CheckpointSnapshot
 from aisexec.sim.services.ckpt.writes import Write, Writes
 
@@ -28,8 +28,8 @@ def check(history: History) -> None:
     if history.corrupted or history.keys.get(GUARANTEE) != SAFE or not programs(history, "ckpt"):
         return
     writes = Writes(history)
-    left = held(history, "ckpt", "leaving")
-    for stay in stays(history, "ckpt"):
+    left = snapshots_of(history, "ckpt", "leaving")
+    for stay in sync_periods(history, "ckpt"):
         if stay.end is not None:
             continue
         latest: dict[tuple[str, bytes], Write] = {}
@@ -52,31 +52,35 @@ def _is_open(write: Write) -> bool:
     return not closed and program.ended is not None and program.ended.how == "node"
 
 
-def _survivors(history: History, stay: Stay, left: list[Held]) -> list[Held]:
+def _survivors(history: History, stay: SyncPeriod, left: list[Snapshot]) -> list[Snapshot]:
     """Return the snapshots that the survivors of the failed node's last ring took when they left it."""
     indexed = index(history)
     if stay.ring is None:
         return []
-    passages = indexed.rings[stay.ring]
-    if any(p.life == stay.life and p.transitional is not None for p in passages):
+    tenures = indexed.rings[stay.ring]
+    if any(p.incarnation == stay.incarnation and p.transitional is not None for p in tenures):
         return []  # the node was partitioned from some members before it failed
-    lives = {passage.life for passage in passages if passage.follower is not None}
-    return [record for record in left if record.life in lives and record.ring == stay.begin.ring]
+    incarnations = {tenure.incarnation for tenure in tenures if tenure.next_ring is not None}
+    return [
+        record for record in left if record.incarnation in incarnations and record.ring == stay.begin.ring
+    ]
 
 
-def _check(stay: Stay, record: Held, latest: dict[tuple[str, bytes], Write], writes: Writes) -> None:
+def _check(
+    stay: SyncPeriod, record: Snapshot, latest: dict[tuple[str, bytes], Write], writes: Writes
+) -> None:
     for write in latest.values():
-        one = _find(record, write.name, stay.life[0])
-        if one is None or not one.whole:
+        one = _find(record, write.name, stay.incarnation[0])
+        if one is None or not one.complete:
             continue
         section = one.sections.get(write.key)
         why = writes.lost(write, None if section is None else section.data, record.at)
         if why:
-            what = f"{name(stay.life)} has failed, and {name(record.life)} survives: {why}"
+            what = f"{name(stay.incarnation)} has failed, and {name(record.incarnation)} survives: {why}"
             raise Violation(PROPERTY, what, (write.call.called, record))
 
 
-def _find(record: Held, checkpoint: str, nodeid: int) -> CheckpointSnapshot | None:
+def _find(record: Snapshot, checkpoint: str, nodeid: int) -> CheckpointSnapshot | None:
     """Return the checkpoint of this name that the node has open, or None unless there is exactly one."""
     found = [
         one for one in record.content.checkpoints.values() if one.name == checkpoint and nodeid in one.opens

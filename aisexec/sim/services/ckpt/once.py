@@ -11,7 +11,7 @@ import re
 
 from aisexec.sim.checkers.calls import Call, programs, serial
 from aisexec.sim.checkers.index import index, name
-from aisexec.sim.cluster.history import Held, History, Record, Violation
+from aisexec.sim.cluster.history import History, Record, Snapshot, Violation
 
 PROPERTY = "checkpoint changes once"
 
@@ -32,7 +32,7 @@ def check(history: History) -> None:
             if call.request in _MESSAGE_AT and call.answer is not None and not call.done:
                 refused[serial(history, call.about[_MESSAGE_AT[call.request]])] = call
     for record in index(history).for_services:
-        if isinstance(record, Held) and record.service == "ckpt":
+        if isinstance(record, Snapshot) and record.service == "ckpt":
             _check(record, refused)
     for program in using:
         for call in program.calls.values():
@@ -52,13 +52,13 @@ def _violation(number: int, call: Call, what: str, record: Record) -> Violation:
     return Violation(PROPERTY, text, (call.called, record))
 
 
-def _check(record: Held, refused: dict[int, Call]) -> None:
-    goes_on = record.content.goes_on and record.moment != "leaving"
+def _check(record: Snapshot, refused: dict[int, Call]) -> None:
+    goes_on = record.content.is_writable and record.moment != "leaving"
     for one in record.content.checkpoints.values():
         places: dict[int, bytes] = {}
         for key, section in one.sections.items():
             for number in _numbers(section.data):
-                where = f"section {key!r} of {one.name!r} on {name(record.life)} at {record.at:.6f}"
+                where = f"section {key!r} of {one.name!r} on {name(record.incarnation)} at {record.at:.6f}"
                 if number in refused:
                     call = refused[number]
                     if not one.durable or (goes_on and call.until < record.at):

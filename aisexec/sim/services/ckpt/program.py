@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from aisexec.sim.cluster.history import Life
+from aisexec.sim.cluster.history import Incarnation
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
 from aisexec_ipc.errors import CsError
@@ -55,8 +55,8 @@ class CkptProgram(Caller):
         "read": "NODE PID SECTION",
     }
 
-    def __init__(self, recorder: Recorder, life: Life, client: int, pid: int) -> None:
-        super().__init__(recorder, life, client, pid)
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
+        super().__init__(recorder, incarnation, client, pid)
         self._number = 0
         self._name = ""
         """The name of the checkpoint that will be open once all queued calls have completed."""
@@ -184,7 +184,7 @@ class CkptProgram(Caller):
     def _expiration(self, time: str) -> int:
         if time == FOREVER:
             return TIME_END
-        return self.recorder.wall_time(self.life[0]) + _nanoseconds(time)
+        return self.recorder.wall_time(self.incarnation[0]) + _nanoseconds(time)
 
     # Communication with the daemon.
 

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from aisexec.sim.checkers.calls import programs
-from aisexec.sim.checkers.index import Passage, Ring, index, name
-from aisexec.sim.checkers.stays import Stay, stays
-from aisexec.sim.cluster.history import Held, History, Life, Violation
+from aisexec.sim.checkers.index import Ring, Tenure, index, name
+from aisexec.sim.checkers.sync_periods import SyncPeriod, sync_periods
+from aisexec.sim.cluster.history import History, Incarnation, Snapshot, Violation
 from aisexec.sim.services.ckpt.failover import GUARANTEE, SAFE
 from aisexec.sim.services.ckpt.writes import Write, Writes
 
@@ -24,13 +24,13 @@ class _SyncedRing:
     """A ring and the nodes that completed its synchronisation."""
 
     ring: Ring
-    stays: list[Stay]
-    passages: list[Passage]
+    sync_periods: list[SyncPeriod]
+    tenures: list[Tenure]
     """The passages of all members, including those that did not complete the synchronisation."""
 
     @property
     def quorate(self) -> bool:
-        return any(p.verdict is not None and p.verdict.quorate for p in self.passages)
+        return any(p.verdict is not None and p.verdict.quorate for p in self.tenures)
 
 
 def check(history: History) -> None:
@@ -43,7 +43,7 @@ def check(history: History) -> None:
     rings = _synced_rings(history)
     for place, ring in enumerate(rings):
         if ring.quorate:
-            for stay in ring.stays:
+            for stay in ring.sync_periods:
                 for write in _acknowledged(stay, writes):
                     _follow(write, stay, ring, rings[place + 1 :], writes)
 
@@ -51,14 +51,14 @@ def check(history: History) -> None:
 def _synced_rings(history: History) -> list[_SyncedRing]:
     """Return the synchronised rings in chronological order."""
     found: dict[Ring, _SyncedRing] = {}
-    for stay in stays(history, "ckpt"):
+    for stay in sync_periods(history, "ckpt"):
         if stay.ring is not None:
-            passages = index(history).rings[stay.ring]
-            found.setdefault(stay.ring, _SyncedRing(stay.ring, [], passages)).stays.append(stay)
+            tenures = index(history).rings[stay.ring]
+            found.setdefault(stay.ring, _SyncedRing(stay.ring, [], tenures)).sync_periods.append(stay)
     return list(found.values())
 
 
-def _acknowledged(stay: Stay, writes: Writes) -> Iterator[Write]:
+def _acknowledged(stay: SyncPeriod, writes: Writes) -> Iterator[Write]:
     latest: dict[tuple[int, int, bytes], Write] = {}
     for program, call in stay.answered:
         write = writes.by_call.get(id(call))
@@ -67,51 +67,61 @@ def _acknowledged(stay: Stay, writes: Writes) -> Iterator[Write]:
     yield from latest.values()
 
 
-def _follow(write: Write, stay: Stay, ring: _SyncedRing, later: list[_SyncedRing], writes: Writes) -> None:
+def _follow(
+    write: Write, stay: SyncPeriod, ring: _SyncedRing, later: list[_SyncedRing], writes: Writes
+) -> None:
     """Check a write in all later rings, until one has quorum without any node that has the write."""
-    knowing = {one.life for one in ring.stays if _has_all(one, write)}
-    since = {passage.life: write.call.called.at for passage in ring.passages}
-    for one in ring.stays:
+    knowing = {one.incarnation for one in ring.sync_periods if _has_all(one, write)}
+    since = {tenure.incarnation: write.call.called.at for tenure in ring.tenures}
+    for one in ring.sync_periods:
         _check_member(one, stay, write, writes)
     _check_write(write, stay.end, [], since, writes)
     for next_ring in later:
-        members = {one.life for one in next_ring.stays}
+        members = {one.incarnation for one in next_ring.sync_periods}
         if not members & knowing:
             if next_ring.quorate:
                 return
             continue
-        for passage in next_ring.passages:
-            since.setdefault(passage.life, passage.at)
-        knowing |= {one.life for one in next_ring.stays if _has_all(one, write)}
-        for one in next_ring.stays:
-            if one.life == stay.life:
-                _check_write(write, one.begin, [other.begin for other in next_ring.stays], since, writes)
+        for tenure in next_ring.tenures:
+            since.setdefault(tenure.incarnation, tenure.at)
+        knowing |= {one.incarnation for one in next_ring.sync_periods if _has_all(one, write)}
+        for one in next_ring.sync_periods:
+            if one.incarnation == stay.incarnation:
+                _check_write(
+                    write, one.begin, [other.begin for other in next_ring.sync_periods], since, writes
+                )
                 _check_write(write, one.end, [], since, writes)
 
 
-def _check_member(one: Stay, own: Stay, write: Write, writes: Writes) -> None:
+def _check_member(one: SyncPeriod, own: SyncPeriod, write: Write, writes: Writes) -> None:
     """Check that a member has a write that was acknowledged in its ring when it leaves that ring."""
     if one.end is None or own.end is None:
         return
     ident = own.end.content.handles.get((write.program.connected.pid, write.call.about[0]))
     held = one.end.content.checkpoints.get(ident)
-    if held is None or not held.whole:
+    if held is None or not held.complete:
         return
     section = held.sections.get(write.key)
     why = writes.lost(write, None if section is None else section.data, one.end.at)
     if why:
-        raise Violation(PROPERTY, f"{name(one.life)} leaves the ring: {why}", (write.call.called, one.end))
+        raise Violation(
+            PROPERTY, f"{name(one.incarnation)} leaves the ring: {why}", (write.call.called, one.end)
+        )
 
 
-def _has_all(stay: Stay, write: Write) -> bool:
+def _has_all(stay: SyncPeriod, write: Write) -> bool:
     """Return True if the node left the ring with complete copies of all checkpoints of the write's name."""
     if stay.end is None:
         return False
-    return all(one.whole for one in stay.end.content.checkpoints.values() if one.name == write.name)
+    return all(one.complete for one in stay.end.content.checkpoints.values() if one.name == write.name)
 
 
 def _check_write(
-    write: Write, record: Held | None, others: list[Held], since: dict[Life, float], writes: Writes
+    write: Write,
+    record: Snapshot | None,
+    others: list[Snapshot],
+    since: dict[Incarnation, float],
+    writes: Writes,
 ) -> None:
     """Check that the writer's node has the write while the writer keeps the checkpoint open.
 
@@ -122,12 +132,12 @@ def _check_write(
         return
     ident = record.content.handles[handle]
     one = record.content.checkpoints.get(ident)
-    if one is not None and not one.whole:
-        copies = [c for other in others if (c := other.content.checkpoints.get(ident)) and c.whole]
+    if one is not None and not one.complete:
+        copies = [c for other in others if (c := other.content.checkpoints.get(ident)) and c.complete]
         if not copies:
             return
         one = copies[0]
     section = one.sections.get(write.key) if one is not None else None
     why = writes.lost(write, None if section is None else section.data, record.at, since)
     if why:
-        raise Violation(PROPERTY, f"{name(record.life)}: {why}", (write.call.called, record))
+        raise Violation(PROPERTY, f"{name(record.incarnation)}: {why}", (write.call.called, record))

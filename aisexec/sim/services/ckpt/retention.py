@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.calls import held, programs
+from aisexec.sim.checkers.calls import programs, snapshots_of
 from aisexec.sim.checkers.index import name
-from aisexec.sim.checkers.stays import stays
-from aisexec.sim.cluster.history import Held, History, Life, Violation
+from aisexec.sim.checkers.sync_periods import sync_periods
+from aisexec.sim.cluster.history import History, Incarnation, Snapshot, Violation
 
 PROPERTY = "checkpoint retention"
 
@@ -25,17 +25,17 @@ def check(history: History) -> None:
         for call in program.calls.values():
             if call.request == "ckpt.retain":
                 durations.setdefault(call.about[1], []).append(call.about[2])
-    for stay in stays(history, "ckpt"):
+    for stay in sync_periods(history, "ckpt"):
         if stay.end is not None:
             _check(stay.begin, stay.end, unlinked, durations)
-    last: dict[Life, Held] = {}
-    for record in held(history, "ckpt", "end", "soon"):
+    last: dict[Incarnation, Snapshot] = {}
+    for record in snapshots_of(history, "ckpt", "end", "soon"):
         if record.moment == "soon" and history.settled_at is not None:
-            _check(last[record.life], record, unlinked, durations)
-        last[record.life] = record
+            _check(last[record.incarnation], record, unlinked, durations)
+        last[record.incarnation] = record
 
 
-def _check(begin: Held, end: Held, unlinked: set[str], durations: dict[str, list[int]]) -> None:
+def _check(begin: Snapshot, end: Snapshot, unlinked: set[str], durations: dict[str, list[int]]) -> None:
     lasted = end.at - begin.at
     for ident, one in begin.content.checkpoints.items():
         if not one.opens or one.name in unlinked or ident in end.content.checkpoints:
@@ -44,7 +44,8 @@ def _check(begin: Held, end: Held, unlinked: set[str], durations: dict[str, list
         if lasted < least / 1e9 * (1 - CLOCK_TOLERANCE):
             raise Violation(
                 PROPERTY,
-                f"{name(begin.life)} had {one.name!r} at {begin.at:.6f}, open at {dict(one.opens)}, but it is"
+                f"{name(begin.incarnation)} had {one.name!r} at {begin.at:.6f}, open at {dict(one.opens)},"
+                " but it is"
                 f" gone at {end.at:.6f} despite a retention of {least / 1e9} s",
                 (begin, end),
             )

@@ -30,7 +30,7 @@ class CheckpointSnapshot(NamedTuple):
     attributes: CkptAttributes
     opens: Mapping[int, int]
     """The open count on each node."""
-    whole: bool
+    complete: bool
     """True if the node has all of the checkpoint's data."""
     sections: Mapping[bytes, SectionSnapshot]
     durable: bool = False
@@ -46,7 +46,7 @@ class ServiceSnapshot(NamedTuple):
     """The node's wall clock in nanoseconds."""
     keeps_idle: bool = False
     """True if the node keeps unused checkpoints because it has no quorum."""
-    goes_on: bool = False
+    is_writable: bool = False
     """True if durable checkpoints may change, which implies that the node has the newest state."""
     deleted: frozenset[tuple[int, int]] = frozenset()
 

@@ -30,8 +30,8 @@ def draw_work(worker: Worker) -> list[Step]:
         match draw.choices(CALLS, WEIGHTS)[0]:
             case "create":
                 name = draw.choice((section, section, "-"))
-                life = draw.choice(("end", "end", worker.span(0.3, 1, 2)))
-                steps.append(worker.step("ckpt.create", name, size, life))
+                incarnation = draw.choice(("end", "end", worker.span(0.3, 1, 2)))
+                steps.append(worker.step("ckpt.create", name, size, incarnation))
             case "write":
                 steps.append(worker.step("ckpt.write", section, draw.choice((0, 10, 50)), count, size))
             case "overwrite":

@@ -6,8 +6,8 @@ import math
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from aisexec.sim.checkers.calls import Call, UsingProgram, programs
-from aisexec.sim.cluster.history import History, Life
+from aisexec.sim.checkers.calls import Call, ClientHistory, programs
+from aisexec.sim.cluster.history import History, Incarnation
 
 FOREVER = 2**63 - 1
 
@@ -15,7 +15,7 @@ FOREVER = 2**63 - 1
 class Write(NamedTuple):
     """A call that tried to change a section."""
 
-    program: UsingProgram
+    program: ClientHistory
     call: Call
     name: str
     key: bytes
@@ -49,7 +49,7 @@ class Writes:
                     self.by_call[id(write.call)] = write
 
     def lost(
-        self, write: Write, data: bytes | None, at: float, since: Mapping[Life, float] | None = None
+        self, write: Write, data: bytes | None, at: float, since: Mapping[Incarnation, float] | None = None
     ) -> str:
         """Explain why `data` shows that `write` was lost by time `at`. Return an empty string if it does not.
 
@@ -63,7 +63,7 @@ class Writes:
             and (
                 since is None
                 or other.call.until < write.call.called.at
-                or since.get(other.program.life, math.inf) <= other.call.until
+                or since.get(other.program.incarnation, math.inf) <= other.call.until
             )
         ]
         others = [o for o in known if o is not write and o.call.until >= write.call.called.at]
@@ -81,7 +81,7 @@ class Writes:
         )
 
 
-def _writes(history: History, program: UsingProgram) -> Iterator[Write]:
+def _writes(history: History, program: ClientHistory) -> Iterator[Write]:
     for call in program.calls.values():
         about = call.about
         match call.request:

@@ -57,7 +57,7 @@ class ClmProgram(Caller):
         if RESPONSE_HEADER.unpack(event).id == ClmEvent.TRACK:
             head = clm.CLM_TRACK_EVENT.unpack(event)
             found = clm.unpack_notifications(event, clm.CLM_TRACK_EVENT.size, head.notification_count)
-            self.heard("view", head.view_number, head.member_count, *map(_told, found))
+            self.record_event("view", head.view_number, head.member_count, *map(_told, found))
 
 
 def _told(notification: ClmNotification) -> tuple[int, clm.ClmNode, int]:

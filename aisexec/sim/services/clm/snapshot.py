@@ -9,13 +9,13 @@ from aisexec.services.clm.engine import Clm
 from aisexec_ipc.layouts.clm import ClmNode
 
 
-class ViewHeld(NamedTuple):
+class ViewSnapshot(NamedTuple):
     """Snapshot of the current view of the cluster membership service."""
 
     number: int
     nodes: Mapping[int, ClmNode]
 
 
-def hold(engine: Clm, pids: Mapping[int, int]) -> ViewHeld:
+def hold(engine: Clm, pids: Mapping[int, int]) -> ViewSnapshot:
     """Return a snapshot of the engine's current view."""
-    return ViewHeld(engine._view_number, dict(engine._nodes))
+    return ViewSnapshot(engine._view_number, dict(engine._nodes))

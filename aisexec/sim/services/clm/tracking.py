@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.calls import UsingProgram, held, programs
+from aisexec.sim.checkers.calls import ClientHistory, programs, snapshots_of
 from aisexec.sim.checkers.index import index
-from aisexec.sim.cluster.history import Heard, Held, History, Violation
+from aisexec.sim.cluster.history import History, Notified, Snapshot, Violation
 from aisexec_ipc.layouts.clm import ClmChange
 
 PROPERTY = "cluster tracking"
@@ -14,29 +14,29 @@ def check(history: History) -> None:
     """Check the notifications of each membership client."""
     if history.corrupted:
         return
-    ends = {record.life: record for record in held(history, "clm", "end")}
+    ends = {record.incarnation: record for record in snapshots_of(history, "clm", "end")}
     for program in programs(history, "clm"):
         rings = {
-            passage.ring.id.seq: frozenset(passage.members)
-            for passage in index(history).passages[program.life]
-            if passage.ring is not None
+            tenure.ring.id.seq: frozenset(tenure.members)
+            for tenure in index(history).tenures[program.incarnation]
+            if tenure.ring is not None
         }
         known: frozenset[int] | None = None
-        for record in program.heard:
+        for record in program.events:
             known = _after(program, record, known, rings)
         _check_missing(history, program)
-        end = ends.get(program.life)
+        end = ends.get(program.incarnation)
         if end is not None and known is not None and _tracks_until(program, end.at):
             there = frozenset(end.content.nodes)
             if known != there:
                 raise Violation(
                     PROPERTY,
                     f"{program} has heard of members {sorted(known)} in the end, there are {sorted(there)}",
-                    (program.heard[-1], end),
+                    (program.events[-1], end),
                 )
 
 
-def _check_missing(history: History, program: UsingProgram) -> None:
+def _check_missing(history: History, program: ClientHistory) -> None:
     """Raise Violation if a tracking client was not notified of a view whose members changed."""
     since = until = float("inf")
     for call in program.calls.values():
@@ -46,15 +46,15 @@ def _check_missing(history: History, program: UsingProgram) -> None:
             until = call.called.at
     if program.ended is not None:
         until = min(until, program.ended.at)
-    heard = {record.content[0] for record in program.heard}
+    heard = {record.content[0] for record in program.events}
     installed = {
-        passage.ring.id: passage.at
-        for passage in index(history).passages[program.life]
-        if passage.ring is not None
+        tenure.ring.id: tenure.at
+        for tenure in index(history).tenures[program.incarnation]
+        if tenure.ring is not None
     }
-    before: Held | None = None
-    for record in held(history, "clm", "in step"):  # an aborted view need not be reported
-        if record.life != program.life:
+    before: Snapshot | None = None
+    for record in snapshots_of(history, "clm", "in step"):  # an aborted view need not be reported
+        if record.incarnation != program.incarnation:
             continue
         changed = before is not None and before.content.nodes.keys() != record.content.nodes.keys()
         # The change may have been reported in a synchronisation that was later aborted.
@@ -70,7 +70,7 @@ def _check_missing(history: History, program: UsingProgram) -> None:
         before = record
 
 
-def _tracks_until(program: UsingProgram, end: float) -> bool:
+def _tracks_until(program: ClientHistory, end: float) -> bool:
     requests = {call.request for call in program.calls.values() if call.about != ("current",)}
     return (
         "clm.stop" not in requests
@@ -80,7 +80,7 @@ def _tracks_until(program: UsingProgram, end: float) -> bool:
 
 
 def _after(
-    program: UsingProgram, record: Heard, known: frozenset[int] | None, rings: dict[int, frozenset[int]]
+    program: ClientHistory, record: Notified, known: frozenset[int] | None, rings: dict[int, frozenset[int]]
 ) -> frozenset[int] | None:
     """Check one notification and return the members that the client now knows; None if it knows only some."""
     number, count, *nodes = record.content

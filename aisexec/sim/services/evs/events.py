@@ -9,18 +9,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from aisexec.sim.checkers.calls import UsingProgram, programs, serial
+from aisexec.sim.checkers.calls import ClientHistory, programs, serial
 from aisexec.sim.cluster.history import (
     Called,
     Connected,
     Delivered,
-    Heard,
-    Held,
     History,
-    Life,
+    Incarnation,
+    Notified,
     ProgramEnded,
     Record,
     Regular,
+    Snapshot,
     Transitional,
     Violation,
 )
@@ -48,19 +48,19 @@ def check(history: History) -> None:
         for called, _ in groups_of(program)
         if called.request in ("evs.send", "evs.tell")
     }
-    lives = {program.life for program in using}
-    streams: dict[Life, list[Record]] = {life: [] for life in lives}
+    incarnations = {program.incarnation for program in using}
+    streams: dict[Incarnation, list[Record]] = {incarnation: [] for incarnation in incarnations}
     for record in history.records:
-        if record.life in lives:
-            streams[record.life].append(record)
+        if record.incarnation in incarnations:
+            streams[record.incarnation].append(record)
     for program in using:
-        expected = list(_expected(history, program, streams[program.life], groups, targets))
+        expected = list(_expected(history, program, streams[program.incarnation], groups, targets))
         _compare(history, program, expected)
 
 
 def _expected(
     history: History,
-    program: UsingProgram,
+    program: ClientHistory,
     stream: Iterable[Record],
     groups: dict[int, frozenset[str]],
     targets: dict[int, frozenset[str]],
@@ -89,7 +89,7 @@ def _expected(
                 continue
             case ProgramEnded() if record is program.ended:
                 return
-            case Held(_, _, "evs", "end") if here:
+            case Snapshot(_, _, "evs", "end") if here:
                 yield END
                 continue
             case _:
@@ -99,10 +99,10 @@ def _expected(
             yield last
 
 
-def _compare(history: History, program: UsingProgram, expected: list[Expected]) -> None:
+def _compare(history: History, program: ClientHistory, expected: list[Expected]) -> None:
     due = expected.index(END) if END in expected else 0
     expected = [entry for entry in expected if entry is not END]
-    for place, record in enumerate(program.heard):
+    for place, record in enumerate(program.events):
         said = _content(history, record)
         wanted = expected[place] if place < len(expected) else None
         if said != wanted:
@@ -112,13 +112,13 @@ def _compare(history: History, program: UsingProgram, expected: list[Expected]) 
                 f" delivered {wanted or 'nothing more'} to its groups",
                 (record,),
             )
-    if len(program.heard) < due:
+    if len(program.events) < due:
         raise Violation(
-            PROPERTY, f"{program} never hears {expected[len(program.heard)]}, which its node delivered"
+            PROPERTY, f"{program} never hears {expected[len(program.events)]}, which its node delivered"
         )
 
 
-def _content(history: History, record: Heard) -> Expected:
+def _content(history: History, record: Notified) -> Expected:
     if record.event == "message":
         sender, message = record.content
         return "message", (sender, serial(history, message))

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from aisexec.sim.checkers.calls import UsingProgram
+from aisexec.sim.checkers.calls import ClientHistory
 from aisexec.sim.cluster.history import Called
 
 
-def groups_of(program: UsingProgram) -> Iterator[tuple[Called, frozenset[str]]]:
+def groups_of(program: ClientHistory) -> Iterator[tuple[Called, frozenset[str]]]:
     """Yield each call of a client with its groups after that call, or with the groups that it addresses."""
     groups: frozenset[str] = frozenset()
     for call in program.calls.values():

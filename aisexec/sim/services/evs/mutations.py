@@ -32,7 +32,7 @@ def _evs_first_only() -> Patches:
 
 @mutation("evs-no-transitional", "clients receive only regular configurations", "evs events")
 def _evs_no_transitional() -> Patches:
-    tell = evs.Evs.configuration
+    tell = evs.Evs.on_configuration
 
     def skip(self: evs.Evs, change: Configuration) -> None:
         if not change.transitional:

@@ -91,7 +91,7 @@ class EvsProgram(Caller):
         """Record a configuration change or a delivered message."""
         if RESPONSE_HEADER.unpack(event).id == EvsEvent.CONFCHG:
             change = evs.unpack_confchg(event)
-            self.heard(
+            self.record_event(
                 "configuration",
                 change.transitional,
                 RingId(change.ring_nodeid, change.ring_seq),
@@ -101,7 +101,7 @@ class EvsProgram(Caller):
             )
         else:
             sender = evs.EVS_DELIVER_EVENT.unpack(event).nodeid
-            self.heard("message", sender, self.recorder.intern(event[evs.EVS_DELIVER_EVENT.size :]))
+            self.record_event("message", sender, self.recorder.intern(event[evs.EVS_DELIVER_EVENT.size :]))
 
 
 def _key(group: str) -> bytes:

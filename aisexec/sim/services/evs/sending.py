@@ -18,9 +18,9 @@ def check(history: History) -> None:
     if not using:
         return
     submitted: dict[int, list[Submitted]] = {}
-    for passages in index(history).passages.values():
-        for passage in passages:
-            for record in passage.submitted:
+    for tenures in index(history).tenures.values():
+        for tenure in tenures:
+            for record in tenure.submitted:
                 submitted.setdefault(serial(history, record.message), []).append(record)
     for program in using:
         for called, groups in groups_of(program):

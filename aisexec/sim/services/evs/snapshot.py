@@ -8,20 +8,20 @@ from typing import NamedTuple
 from aisexec.services.evs.engine import Evs
 
 
-class GroupsHeld(NamedTuple):
+class GroupsSnapshot(NamedTuple):
     """The number of EVS groups with local members, and the total number of memberships."""
 
     groups: int
     joined: int
 
 
-def hold(engine: Evs, pids: Mapping[int, int]) -> GroupsHeld:
+def hold(engine: Evs, pids: Mapping[int, int]) -> GroupsSnapshot:
     """Return a snapshot of the engine's group counters."""
     counters = engine.counters()
-    return GroupsHeld(counters["groups"], counters["joined"])
+    return GroupsSnapshot(counters["groups"], counters["joined"])
 
 
-def left_behind(content: GroupsHeld, clock: int) -> Iterator[str]:
+def left_behind(content: GroupsSnapshot, clock: int) -> Iterator[str]:
     """Describe the group memberships that remain after all clients have exited."""
     if any(content):
         yield f"{content.joined} programs in {content.groups} groups"

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from aisexec.sim.checkers.calls import Call, UsingProgram, programs
+from aisexec.sim.checkers.calls import Call, ClientHistory, programs
 from aisexec.sim.cluster.history import Answered, History, Violation
 
 PROPERTY = "event delivery"
@@ -25,7 +25,7 @@ class Taken(NamedTuple):
     message: int
 
 
-def taken(program: UsingProgram) -> Iterator[Taken]:
+def taken(program: ClientHistory) -> Iterator[Taken]:
     """Yield all events that a client received."""
     for call in program.calls.values():
         if call.request == "evt.take" and call.answer is not None:
@@ -55,7 +55,7 @@ def check(history: History) -> None:
             if sent is None:
                 raise _wrong(program, got, "which was never published")
             publisher, call = sent
-            if call.about[1] != names[got.channel] or publisher.life[0] != got.node:
+            if call.about[1] != names[got.channel] or publisher.incarnation[0] != got.node:
                 raise _wrong(program, got, f"that {publisher} published on {call.about[1]!r}")
             if (got.channel, got.event) in seen:
                 raise _wrong(program, got, "for the second time")
@@ -68,6 +68,6 @@ def check(history: History) -> None:
             last[got.channel, id(publisher)] = call
 
 
-def _wrong(program: UsingProgram, got: Taken, what: str) -> Violation:
+def _wrong(program: ClientHistory, got: Taken, what: str) -> Violation:
     event = f"event {got.event:x} (#{got.message}) of node {got.node}"
     return Violation(PROPERTY, f"{program} gets {event} at {got.answer.at:.6f}, {what}", (got.answer,))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from aisexec.sim.cluster.history import Life
+from aisexec.sim.cluster.history import Incarnation
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
 from aisexec_ipc.errors import CsError
@@ -43,8 +43,8 @@ class EvtProgram(Caller):
         "unsubscribe": "NODE PID",
     }
 
-    def __init__(self, recorder: Recorder, life: Life, client: int, pid: int) -> None:
-        super().__init__(recorder, life, client, pid)
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
+        super().__init__(recorder, incarnation, client, pid)
         self._number = 0
         self._name = ""
         """Name of the channel that will be open once all queued calls have finished."""

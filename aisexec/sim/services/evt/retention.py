@@ -5,10 +5,10 @@ A cleared event never comes back.
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.calls import UsingProgram, held, programs
+from aisexec.sim.checkers.calls import ClientHistory, programs, snapshots_of
 from aisexec.sim.checkers.index import name
-from aisexec.sim.checkers.stays import stays
-from aisexec.sim.cluster.history import Held, History, Life, Violation
+from aisexec.sim.checkers.sync_periods import sync_periods
+from aisexec.sim.cluster.history import History, Incarnation, Snapshot, Violation
 from aisexec.sim.services.evt.delivery import taken
 
 PROPERTY = "event retention"
@@ -26,17 +26,17 @@ def check(history: History) -> None:
     _check_cleared(history, using)
     if history.settled_at is None:
         return
-    ends = held(history, "evt", "end")
+    ends = snapshots_of(history, "evt", "end")
     for record in ends:
         if record.content.retained != ends[0].content.retained:
             raise _differ(ends[0], record)
-    at = {record.life: record for record in ends}
+    at = {record.incarnation: record for record in ends}
     for program in using:
-        if program.life in at:
-            _check_subscriber(program, at[program.life])
+        if program.incarnation in at:
+            _check_subscriber(program, at[program.incarnation])
 
 
-def _check_cleared(history: History, using: list[UsingProgram]) -> None:
+def _check_cleared(history: History, using: list[ClientHistory]) -> None:
     """Check that a cleared event is gone from the clearing node at once, and from all nodes at the end."""
     cleared = {
         call.about[2]: call
@@ -44,19 +44,22 @@ def _check_cleared(history: History, using: list[UsingProgram]) -> None:
         for call in program.calls.values()
         if call.request == "evt.clear" and call.done
     }
-    for record in held(history, "evt", "leaving", "in step", "end"):
+    for record in snapshots_of(history, "evt", "leaving", "in step", "end"):
         for event in record.content.retained.keys() & cleared.keys():
             call = cleared[event]
-            if record.at > call.until and (record.moment == "end" or record.life == call.called.life):
+            if record.at > call.until and (
+                record.moment == "end" or record.incarnation == call.called.incarnation
+            ):
                 raise Violation(
                     PROPERTY,
-                    f"{name(record.life)} retains event {event:x} at {record.at:.6f}, which was cleared at"
+                    f"{name(record.incarnation)} retains event {event:x} at {record.at:.6f}, which was"
+                    " cleared at"
                     f" {call.until:.6f}",
                     (call.called, record),
                 )
 
 
-def _check_times(history: History, using: list[UsingProgram]) -> None:
+def _check_times(history: History, using: list[ClientHistory]) -> None:
     """Check that the publisher's node keeps an event for its retention time, within the same ring."""
     ended = {
         call.about[-1] if call.request == "evt.clear" else call.about[0]
@@ -64,13 +67,13 @@ def _check_times(history: History, using: list[UsingProgram]) -> None:
         for call in program.calls.values()
         if call.request in ("evt.clear", "evt.unlink")
     }
-    seen: dict[tuple[Life, int], float] = {}
+    seen: dict[tuple[Incarnation, int], float] = {}
     """When a client on a node first got an event, which proves that the node had delivered it."""
     for program in using:
         for got in taken(program):
-            key = program.life, got.event
+            key = program.incarnation, got.event
             seen[key] = min(got.answer.at, seen.get(key, float("inf")))
-    for stay in stays(history, "evt"):
+    for stay in sync_periods(history, "evt"):
         if stay.end is None:
             continue
         for program, call in stay.answered:
@@ -79,7 +82,7 @@ def _check_times(history: History, using: list[UsingProgram]) -> None:
             assert call.answer is not None
             event = call.answer.result[0]
             lasts = call.about[3] / 1e9 * (1 - CLOCK_TOLERANCE)
-            if not seen.get((stay.life, event), float("inf")) < stay.end.at < call.called.at + lasts:
+            if not seen.get((stay.incarnation, event), float("inf")) < stay.end.at < call.called.at + lasts:
                 continue
             if event not in stay.end.content.retained and not {event, call.about[1]} & ended:
                 raise Violation(
@@ -90,7 +93,7 @@ def _check_times(history: History, using: list[UsingProgram]) -> None:
                 )
 
 
-def _check_subscriber(program: UsingProgram, end: Held) -> None:
+def _check_subscriber(program: ClientHistory, end: Snapshot) -> None:
     """Check that a subscriber has received every event that its channel retains at the end."""
     if program.ended is not None and program.ended.at < end.at:
         return
@@ -113,9 +116,11 @@ def _check_subscriber(program: UsingProgram, end: Held) -> None:
                 )
 
 
-def _differ(one: Held, two: Held) -> Violation:
+def _differ(one: Snapshot, two: Snapshot) -> Violation:
     events = one.content.retained.keys() ^ two.content.retained.keys()
     who = one if min(events, default=0) in one.content.retained else two
     other = two if who is one else one
     what = f"retains event {min(events, default=0):x} at {who.at:.6f}"
-    return Violation(PROPERTY, f"{name(who.life)} {what}, {name(other.life)} does not", (one, two))
+    return Violation(
+        PROPERTY, f"{name(who.incarnation)} {what}, {name(other.incarnation)} does not", (one, two)
+    )

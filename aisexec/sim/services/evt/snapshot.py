@@ -9,17 +9,17 @@ from aisexec.services.evt.engine import Evt
 from aisexec.sim.services.simulated import Handle, References
 
 
-class ChannelHeld(NamedTuple):
+class ChannelSnapshot(NamedTuple):
     """A snapshot of one channel: whether it is linked, and the nodes that use it."""
 
     linked: bool
     users: frozenset[int]
 
 
-class EventsHeld(NamedTuple):
+class EventsSnapshot(NamedTuple):
     """A snapshot of the event service on one node."""
 
-    channels: Mapping[tuple[str, int], ChannelHeld]
+    channels: Mapping[tuple[str, int], ChannelSnapshot]
     """The channels, by name and generation."""
     retained: Mapping[int, tuple[str, int]]
     """The channel of each retained event, by event id."""
@@ -30,12 +30,12 @@ class EventsHeld(NamedTuple):
     """The bytes charged to the clients' memory budget."""
 
 
-def hold(engine: Evt, pids: Mapping[int, int]) -> EventsHeld:
+def hold(engine: Evt, pids: Mapping[int, int]) -> EventsSnapshot:
     """Take a snapshot of a node's event service."""
     programs = list(engine.connections)
-    return EventsHeld(
+    return EventsSnapshot(
         {
-            (key.name.decode(), key.generation): ChannelHeld(channel.linked, frozenset(channel.users))
+            (key.name.decode(), key.generation): ChannelSnapshot(channel.linked, frozenset(channel.users))
             for key, channel in engine.channels.items()
         },
         {
@@ -53,7 +53,7 @@ def hold(engine: Evt, pids: Mapping[int, int]) -> EventsHeld:
     )
 
 
-def left_behind(content: EventsHeld, clock: int) -> Iterator[str]:
+def left_behind(content: EventsSnapshot, clock: int) -> Iterator[str]:
     """Describe the state that should be gone once all clients have exited and retention has expired."""
     for key, channel in content.channels.items():
         if channel.users or not channel.linked:
@@ -64,11 +64,11 @@ def left_behind(content: EventsHeld, clock: int) -> Iterator[str]:
         yield f"{len(content.handles)} open channels, {content.waiting} events, {content.bytes} bytes"
 
 
-def _open_here(content: EventsHeld) -> dict[tuple[str, int], int]:
+def _open_here(content: EventsSnapshot) -> dict[tuple[str, int], int]:
     return dict.fromkeys(content.handles.values(), 1)
 
 
-def _open_by(content: EventsHeld, nodeid: int) -> dict[tuple[str, int], int]:
+def _open_by(content: EventsSnapshot, nodeid: int) -> dict[tuple[str, int], int]:
     return {key: 1 for key, one in content.channels.items() if nodeid in one.users}
 
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Container
 
-from aisexec.sim.checkers.calls import Call, UsingProgram, held, programs, serial
-from aisexec.sim.cluster.history import Answered, Delivered, History, Life, Submitted, Violation
+from aisexec.sim.checkers.calls import Call, ClientHistory, programs, serial, snapshots_of
+from aisexec.sim.cluster.history import Answered, Delivered, History, Incarnation, Submitted, Violation
 from aisexec.sim.services.evt.delivery import taken
 from aisexec.sim.services.evt.retention import CLOCK_TOLERANCE
 
@@ -26,14 +26,14 @@ def check(history: History) -> None:
     cleared = {call.about[2] for p in using for call in p.calls.values() if call.request == "evt.clear"}
     messages = _published(history, using)
     delivered = _Deliveries(history, messages)
-    ends = {record.life: record.at for record in held(history, "evt", "end")}
+    ends = {record.incarnation: record.at for record in snapshots_of(history, "evt", "end")}
     for program in using:
-        since = _subscribed(program, ends.get(program.life, 0.0))
+        since = _subscribed(program, ends.get(program.incarnation, 0.0))
         if since is None or since[1] in unlinked:
             continue
         number, name, answer = since
         got = {entry.message for entry in taken(program) if entry.channel == number}
-        for place, record in delivered.at[program.life]:
+        for place, record in delivered.at[program.incarnation]:
             call = messages[record.message]
             if call.about[1] != name or call.about[2] in got:
                 continue
@@ -54,7 +54,7 @@ class _Deliveries:
     """An index of where and when events were delivered."""
 
     def __init__(self, history: History, messages: Container[int]) -> None:
-        self.at: dict[Life, list[tuple[int, Delivered]]] = defaultdict(list)
+        self.at: dict[Incarnation, list[tuple[int, Delivered]]] = defaultdict(list)
         """Each incarnation's deliveries, with their indexes in the history."""
         self.first: dict[int, float] = {}
         """When each event was first delivered on any node, which starts its retention time."""
@@ -64,30 +64,30 @@ class _Deliveries:
             if isinstance(record, Answered):
                 self.answers[id(record)] = place
             elif isinstance(record, Delivered) and record.message in messages:
-                self.at[record.life].append((place, record))
+                self.at[record.incarnation].append((place, record))
                 self.first.setdefault(record.message, record.at)
 
 
-def _published(history: History, using: list[UsingProgram]) -> dict[int, Call]:
+def _published(history: History, using: list[ClientHistory]) -> dict[int, Call]:
     """Return the successful publish calls, by the number of their Totem message."""
     calls = {
-        (program.life, serial(history, call.about[2])): call
+        (program.incarnation, serial(history, call.about[2])): call
         for program in using
         for call in program.calls.values()
         if call.request == "evt.publish" and call.done
     }
     found: dict[int, Call] = {}
-    first: set[tuple[Life, int]] = set()
+    first: set[tuple[Incarnation, int]] = set()
     for record in history.records:
         if isinstance(record, Submitted):
-            key = record.life, serial(history, record.message)
+            key = record.incarnation, serial(history, record.message)
             if key in calls and key not in first:
                 first.add(key)
                 found[record.message] = calls[key]
     return found
 
 
-def _subscribed(program: UsingProgram, end: float) -> tuple[int, str, Answered] | None:
+def _subscribed(program: ClientHistory, end: float) -> tuple[int, str, Answered] | None:
     """Return the handle, channel name and response of a subscription that lasts until `end`, or None."""
     if (program.ended is not None and program.ended.at < end) or not end:
         return None

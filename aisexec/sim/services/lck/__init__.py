@@ -3,7 +3,7 @@
 from aisexec.sim.services.lck import exclusion, holders, jobs_once, keeps, numbers, orphans, progress
 from aisexec.sim.services.lck.mutations import MUTATIONS
 from aisexec.sim.services.lck.program import LckProgram
-from aisexec.sim.services.lck.scenarios import draw_scenes
+from aisexec.sim.services.lck.scenarios import draw_scenarios
 from aisexec.sim.services.lck.snapshot import REFERENCES, hold, left_behind
 from aisexec.sim.services.lck.work import draw_work
 from aisexec.sim.services.simulated import SimulatedService
@@ -25,5 +25,5 @@ LCK = SimulatedService(
         progress.check,
     ),
     mutations=MUTATIONS,
-    draw_scenes=draw_scenes,
+    draw_scenarios=draw_scenarios,
 )

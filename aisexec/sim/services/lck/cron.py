@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import Any, Protocol, cast
 
-from aisexec.sim.cluster.history import Life
+from aisexec.sim.cluster.history import Incarnation
 from aisexec.sim.programs.program import Program, Recorder
 from aisexec.sim.services.ckpt.program import FOREVER, CkptProgram
 from aisexec_ipc.jobs import Job
@@ -23,13 +23,13 @@ class Locker(Protocol):
     """The part of the simulated lock client that a cron job uses."""
 
     recorder: Recorder
-    life: Life
+    incarnation: Incarnation
     pid: int
     then: Callable[[Result], None] | None
 
     def want_try(self, mode: str) -> None: ...
     def want_close(self) -> None: ...
-    def heard(self, event: str, *content: Any) -> None: ...
+    def record_event(self, event: str, *content: Any) -> None: ...
 
 
 def begin_job(locker: Locker, minute: int) -> None:
@@ -49,11 +49,14 @@ def begin_job(locker: Locker, minute: int) -> None:
         locker.then = notes.then = resume
         next(calls)
 
-    locker.recorder.connect(locker.life[0], locker.pid + OTHER_CONNECTION, CkptProgram.service, begin)
+    locker.recorder.connect(locker.incarnation[0], locker.pid + OTHER_CONNECTION, CkptProgram.service, begin)
 
 
 def _run(locker: Locker, notes: CkptProgram, minute: int) -> Calls:
-    job, nodeid = Job("report", "/bin/report", 60.0 * minute + locker.life[0] % 10), locker.life[0]
+    job, nodeid = (
+        Job("report", "/bin/report", 60.0 * minute + locker.incarnation[0] % 10),
+        locker.incarnation[0],
+    )
     notes.want_open("aisexec-lck", FOREVER)
     yield
     if (yield from _is_done(job, notes, nodeid)):
@@ -64,13 +67,13 @@ def _run(locker: Locker, notes: CkptProgram, minute: int) -> Calls:
     for section in job.to_write:
         notes.note(section, job.note(nodeid))
         yield
-    locker.heard("job", minute)
+    locker.record_event("job", minute)
     return True
 
 
 def _is_done(job: Job, notes: CkptProgram, nodeid: int) -> Calls:
     for section in job.to_read:
         notes.look_up(section)
-        if any(job.is_of_another(note, nodeid) for note in (yield)):
+        if any(job.was_run_elsewhere(note, nodeid) for note in (yield)):
             return True
     return False

@@ -10,7 +10,7 @@ from collections import defaultdict
 
 from aisexec.services.lease_length import STOPPING
 from aisexec.sim.checkers.calls import programs
-from aisexec.sim.cluster.history import Called, Ended, Heard, History, Violation
+from aisexec.sim.cluster.history import Called, Ended, History, Notified, Violation
 from aisexec.sim.services.lck.grants import Grant, grants
 
 PROPERTY = "lock exclusion"
@@ -18,7 +18,7 @@ PROPERTY = "lock exclusion"
 
 def check(history: History) -> None:
     """Check every pair of grants on the same resource."""
-    if history.corrupted or not history.one_holder:
+    if history.corrupted or not history.has_exclusive_takeover:
         return
     by_name = defaultdict(list)
     for program in programs(history, "lck"):
@@ -35,7 +35,7 @@ def _check_pair(history: History, one: Grant, other: Grant) -> None:
     if not (one.exclusive or other.exclusive):
         return
     first, second = sorted((one, other), key=lambda grant: grant.since)
-    uses: list[Called | Heard] = [use.called for use in first.uses if use.called.at < first.until]
+    uses: list[Called | Notified] = [use.called for use in first.uses if use.called.at < first.until]
     uses += _work_of_command(history, first, second)
     for use in uses:
         at = use.at
@@ -48,24 +48,26 @@ def _check_pair(history: History, one: Grant, other: Grant) -> None:
             )
 
 
-def _work_of_command(history: History, first: Grant, second: Grant) -> list[Heard]:
+def _work_of_command(history: History, first: Grant, second: Grant) -> list[Notified]:
     """Return the work that a command did under `first`.
 
     Return nothing if its machine was paused, or if all nodes may have forgotten the lock.
     """
-    lock, node = first.asked.about[2], first.program.life[0]
-    work = [one for one in first.program.heard if (one.event, one.content) == ("works", (lock,))]
-    if not work or any(who == node and first.since < end for _, end, who in history.stood_still):
+    lock, node = first.asked.about[2], first.program.incarnation[0]
+    work = [one for one in first.program.events if (one.event, one.content) == ("works", (lock,))]
+    if not work or any(who == node and first.since < end for _, end, who in history.pauses):
         return []
-    ends = (one.at for one in history.records if isinstance(one, Ended) and one.life[0] != node)
-    is_known = second.program.life[0] != node and not any(first.since < at < second.since for at in ends)
+    ends = (one.at for one in history.records if isinstance(one, Ended) and one.incarnation[0] != node)
+    is_known = second.program.incarnation[0] != node and not any(
+        first.since < at < second.since for at in ends
+    )
     return work if is_known else []
 
 
 def _was_paused(history: History, first: Grant, second: Grant, until: float) -> bool:
     """Return True if the first holder's node was paused during the second grant and has only just resumed."""
-    node = first.program.life[0]
+    node = first.program.incarnation[0]
     return any(
         name == node and begin < second.since + STOPPING and second.since < end <= until <= end + STOPPING
-        for begin, end, name in history.stood_still
+        for begin, end, name in history.pauses
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from aisexec.sim.checkers.calls import Call, UsingProgram
+from aisexec.sim.checkers.calls import Call, ClientHistory
 from aisexec.sim.cluster.history import Called
 from aisexec_ipc.layouts.lck import LckStatus
 
@@ -20,7 +20,7 @@ class Outcome(NamedTuple):
 class Grant(NamedTuple):
     """A lock that a simulated client was granted."""
 
-    program: UsingProgram
+    program: ClientHistory
     asked: Called
     resource: str
     exclusive: bool
@@ -30,11 +30,11 @@ class Grant(NamedTuple):
     until: float
     """Time at which the client released the lock or exited."""
     uses: list[Call]
-    stays: bool
+    sync_periods: bool
     """True for a lock with the ORPHAN flag, which outlives its client."""
 
 
-def grants(program: UsingProgram) -> list[Grant]:
+def grants(program: ClientHistory) -> list[Grant]:
     """Return all locks that one client was granted."""
     found = []
     for call in program.calls.values():
@@ -47,19 +47,19 @@ def grants(program: UsingProgram) -> list[Grant]:
         open_as, name, lock, mode = call.about
         until = _end(program, open_as, lock)
         uses = [one for one in program.calls.values() if one.request == "lck.use" and one.about[2] == lock]
-        exclusive, stays = mode != "shared", mode == "orphan"
-        found.append(Grant(program, call.called, name, exclusive, since, number, until, uses, stays))
+        exclusive, sync_periods = mode != "shared", mode == "orphan"
+        found.append(Grant(program, call.called, name, exclusive, since, number, until, uses, sync_periods))
     return found
 
 
-def _outcome(program: UsingProgram, call: Call) -> Outcome | None:
+def _outcome(program: ClientHistory, call: Call) -> Outcome | None:
     if call.request == "lck.lock":
         return None if call.answer is None else Outcome(call.answer.at, *call.answer.result)
-    heard = (one for one in program.heard if one.event == "granted" and one.content[0] == call.about[2])
+    heard = (one for one in program.events if one.event == "granted" and one.content[0] == call.about[2])
     return next((Outcome(one.at, *one.content[1:]) for one in heard), None)
 
 
-def _end(program: UsingProgram, open_as: int, lock: int) -> float:
+def _end(program: ClientHistory, open_as: int, lock: int) -> float:
     ends = [
         other.called.at
         for other in program.calls.values()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.calls import held
+from aisexec.sim.checkers.calls import snapshots_of
 from aisexec.sim.checkers.index import name
 from aisexec.sim.cluster.history import History, Violation
 
@@ -11,9 +11,9 @@ PROPERTY = "lock holders"
 
 def check(history: History) -> None:
     """Raise Violation for a stale holder, which would make its node renew the lease for ever."""
-    for record in held(history, "lck", "in step", "end", "soon", "rest"):
+    for record in snapshots_of(history, "lck", "in step", "end", "soon", "rest"):
         resources = record.content.resources.values()
         granted = {key for resource in resources for key, number in resource.locks.items() if number}
         stale = sorted(record.content.relied_on - granted)
         if stale:
-            raise Violation(PROPERTY, f"{name(record.life)} has stale holders of {stale}", (record,))
+            raise Violation(PROPERTY, f"{name(record.incarnation)} has stale holders of {stale}", (record,))

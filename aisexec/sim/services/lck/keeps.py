@@ -14,9 +14,9 @@ def check(history: History) -> None:
     votes = history.votes
     if history.corrupted or votes is None or not (votes.provider and votes.two_node) or votes.takeover:
         return
-    ended = {one.life for one in history.records if isinstance(one, Ended)}
+    ended = {one.incarnation for one in history.records if isinstance(one, Ended)}
     for program in programs(history, "lck"):
-        for heard in program.heard:
-            if heard.event == "lost" and program.life not in ended:
+        for heard in program.events:
+            if heard.event == "lost" and program.incarnation not in ended:
                 text = f"{program} loses a lock that no other node may take over"
                 raise Violation(PROPERTY, text, (heard,))

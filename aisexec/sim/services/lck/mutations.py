@@ -61,7 +61,7 @@ def _lck_command_outlives() -> Patches:
 
 @mutation("lck-job-forgotten", "a job runs whenever its lock is free", "jobs once")
 def _lck_job_forgotten() -> Patches:
-    return [(Job, "is_of_another", lambda self, note, nodeid: False)]
+    return [(Job, "was_run_elsewhere", lambda self, note, nodeid: False)]
 
 
 @mutation("lck-nobody-stops", "holders dropped by a merge get no time to stop", "lock exclusion")
@@ -86,15 +86,15 @@ def _try_retake(self: relocks.Relocks, last: relocks.Unlocked) -> bool:
 
 @mutation("lck-lease-from-now", "a lease starts when the grant is processed, however late", "lock exclusion")
 def _lck_lease_from_now() -> Patches:
-    watch = lease.Lease.watch
+    watch = lease.Lease.start
 
     def watch_from_now(self: lease.Lease) -> None:
-        if not self.runs:
+        if not self.is_running:
             self._since = self._context.now
         watch(self)
 
     return [
-        (lease.Lease, "watch", watch_from_now),
+        (lease.Lease, "start", watch_from_now),
         (engine.Lck, "_can_rely_on_grants", lambda self: self._leaving is None),
     ]
 

@@ -6,7 +6,7 @@ Nodes that never learnt of a token, or have lost their disks since, can rely onl
 from __future__ import annotations
 
 from aisexec.sim.checkers.calls import programs
-from aisexec.sim.checkers.index import Passage, index
+from aisexec.sim.checkers.index import Tenure, index
 from aisexec.sim.cluster.history import History, Started, Violation
 from aisexec.sim.services.lck.grants import Grant, grants
 
@@ -15,7 +15,7 @@ PROPERTY = "lock numbers"
 
 def check(history: History) -> None:
     """A token counts as earlier if its client had it before the other lock was requested."""
-    if history.corrupted or not history.one_holder:
+    if history.corrupted or not history.has_exclusive_takeover:
         return
     granted = [grant for program in programs(history, "lck") for grant in grants(program)]
     by_number = {grant.number: grant for grant in granted}
@@ -52,20 +52,22 @@ def _may_be_ahead(history: History, one: Grant) -> bool:
 
 def _unheard_of(history: History, one: Grant, later: Grant) -> bool:
     """Return True if knowledge of the token of `one` cannot have reached the ring that granted `later`."""
-    stays = [stay for some in index(history).passages.values() for stay in some]
+    sync_periods = [stay for some in index(history).tenures.values() for stay in some]
     lost = [start for start in history.records if isinstance(start, Started) and not start.ring_seq]
     knowing = _ring_of(history, one)
-    happened: list[Passage | Started] = [*lost, *stays]
+    happened: list[Tenure | Started] = [*lost, *sync_periods]
     for each in sorted(happened, key=lambda each: each.at):
         if not one.since < each.at <= later.since:
             continue
         if isinstance(each, Started):
-            knowing.discard(each.life[0])
+            knowing.discard(each.incarnation[0])
         elif each.synchronised_at is not None and knowing.intersection(each.members):
-            knowing.add(each.life[0])
+            knowing.add(each.incarnation[0])
     return knowing.isdisjoint(_ring_of(history, later))
 
 
 def _ring_of(history: History, grant: Grant) -> set[int]:
-    stays = index(history).passages[grant.program.life]
-    return {nodeid for stay in stays if stay.at <= grant.since <= stay.left_at for nodeid in stay.members}
+    sync_periods = index(history).tenures[grant.program.incarnation]
+    return {
+        nodeid for stay in sync_periods if stay.at <= grant.since <= stay.left_at for nodeid in stay.members
+    }

@@ -11,12 +11,12 @@ PROPERTY = "lock orphans"
 
 def check(history: History) -> None:
     """Raise Violation if a conflicting lock is granted while an orphan lock should still exist."""
-    if history.corrupted or not history.one_holder:
+    if history.corrupted or not history.has_exclusive_takeover:
         return
     using = programs(history, "lck")
     found = [grant for program in using for grant in grants(program)]
     calls = [call for program in using for call in program.calls.values()]
-    for first in (grant for grant in found if grant.stays and _is_left(grant)):
+    for first in (grant for grant in found if grant.sync_periods and _is_left(grant)):
         purges = (one for one in calls if one.request == "lck.purge" and one.about[1] == first.resource)
         purged = min((one.called.at for one in purges), default=float("inf"))
         for later in found:
@@ -34,15 +34,15 @@ def _is_left(grant: Grant) -> bool:
 
 def _is_known(history: History, first: Grant, later: Grant) -> bool:
     """Return True if all nodes delivered a later message from the holder's node, and no other has stopped."""
-    life, unaware = first.program.life, {record.life[0] for record in history.records}
-    others, sent = unaware - {life[0]}, set[int]()
+    incarnation, unaware = first.program.incarnation, {record.incarnation[0] for record in history.records}
+    others, sent = unaware - {incarnation[0]}, set[int]()
     for record in history.records:
         if not first.since < record.at < later.since:
             continue
-        if isinstance(record, Submitted) and record.life == life:
+        if isinstance(record, Submitted) and record.incarnation == incarnation:
             sent.add(record.message)
         elif isinstance(record, Delivered) and record.message in sent:
-            unaware.discard(record.life[0])
-        elif record.life[0] in {Transitional: unaware, Ended: others}.get(type(record), ()):
+            unaware.discard(record.incarnation[0])
+        elif record.incarnation[0] in {Transitional: unaware, Ended: others}.get(type(record), ()):
             return False
     return bool(others) and not unaware

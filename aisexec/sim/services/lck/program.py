@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar
 
-from aisexec.sim.cluster.history import Life
+from aisexec.sim.cluster.history import Incarnation
 from aisexec.sim.cluster.programs import MOMENT
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
@@ -57,8 +57,8 @@ class LckProgram(Caller):
         "purge": "NODE PID: release the orphan locks on its resource",
     }
 
-    def __init__(self, recorder: Recorder, life: Life, client: int, pid: int) -> None:
-        super().__init__(recorder, life, client, pid)
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
+        super().__init__(recorder, incarnation, client, pid)
         self._resource = 0
         self._name = ""
         """Name of the resource that will be open once all queued calls are done."""
@@ -149,9 +149,9 @@ class LckProgram(Caller):
             self._command_until = min(self._command_until, self.recorder.now + COMMAND_STOPS)
 
     def _work(self, lock: int) -> None:
-        if self._command_until is None or self.recorder.programs(self.life[0]).is_off:
+        if self._command_until is None or self.recorder.programs(self.incarnation[0]).is_off:
             return
-        self.heard("works", lock)
+        self.record_event("works", lock)
         left = self._command_until - self.recorder.now
         if left > 0:
             self.recorder.later(min(left + MOMENT, WORK_TIME), lambda: self._work(lock))
@@ -192,16 +192,16 @@ class LckProgram(Caller):
             request = pack(layout, LckRequest.UNLOCK, layout.size, number, 0)
         return pending._replace(request=request, about=pending.about._replace(about=(*about[:2], number)))
 
-    def taken_one(self, pending: Pending) -> None:
+    def on_request_read(self, pending: Pending) -> None:
         """Update the client's view of its lock once the daemon has accepted a call."""
-        super().taken_one(pending)
+        super().on_request_read(pending)
         if pending.what in ("unlock", "take_back", "close"):
             self._held = self._asked = 0
             self._stops_at = float("inf")
         elif pending.what == "ask":
             self._asked = pending.about.about[2]
 
-    def tries_again(self, pending: Pending) -> bool:
+    def should_retry(self, pending: Pending) -> bool:
         """Return False for a no-wait lock request, which is not retried after TRY_AGAIN."""
         is_lock = pending.what == "lock" and len(pending.request) == lck.LCK_LOCK_REQUEST.size
         return not (is_lock and lck.LCK_LOCK_REQUEST.unpack(pending.request).flags & LckFlag.NO_QUEUE)
@@ -237,14 +237,14 @@ class LckProgram(Caller):
         kind = RESPONSE_HEADER.unpack(event).id
         if kind == LckNotice.GRANTED:
             notice = lck.LCK_GRANTED_NOTICE.unpack(event)
-            self.heard("granted", notice.lock, int(notice.status), notice.number)
+            self.record_event("granted", notice.lock, int(notice.status), notice.number)
             if notice.lock == self._asked:
                 self._asked = 0
                 if notice.error == CsError.OK and notice.status == LckStatus.GRANTED:
                     self._held = notice.lock
         elif kind == LckNotice.LOST:
             number = lck.LCK_LOST_NOTICE.unpack(event).lock
-            self.heard("lost", number)
+            self.record_event("lost", number)
             if self._command_until is not None:
                 self._end_command()
                 return

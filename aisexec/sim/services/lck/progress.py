@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from aisexec.sim.checkers.calls import held
+from aisexec.sim.checkers.calls import snapshots_of
 from aisexec.sim.checkers.index import name
 from aisexec.sim.cluster.history import History, Violation
 
@@ -13,19 +13,20 @@ def check(history: History) -> None:
     """Check that at the end no request waits for a free resource, and all lock tables agree."""
     if history.corrupted or history.settled_at is None:
         return
-    ends = held(history, "lck", "end")
+    ends = snapshots_of(history, "lck", "end")
     for record in ends:
         for resource, content in record.content.resources.items():
             here = any(nodeid in history.alive for nodeid, _ in content.locks)
             if record.content.grants and here and not any(content.locks.values()):
                 raise Violation(
                     PROPERTY,
-                    f"{name(record.life)}: {sorted(content.locks)} wait for {resource!r}, which is free",
+                    f"{name(record.incarnation)}: {sorted(content.locks)} wait for {resource!r}, which is"
+                    " free",
                     (record,),
                 )
         if record.content.resources != ends[0].content.resources:
             raise Violation(
                 PROPERTY,
-                f"{name(record.life)} and {name(ends[0].life)} have different lock tables",
+                f"{name(record.incarnation)} and {name(ends[0].incarnation)} have different lock tables",
                 (ends[0], record),
             )

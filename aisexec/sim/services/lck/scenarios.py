@@ -199,7 +199,7 @@ SCENARIOS: Sequence[Callable[[_Scenario], None]] = (
 )
 
 
-def draw_scenes(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
+def draw_scenarios(draw: random.Random, nodes: Sequence[int], times: Times) -> list[Step]:
     """Return the steps of up to two random lock scenarios, and sometimes a cron job."""
     if len(nodes) < 2:
         return []

@@ -10,7 +10,7 @@ from aisexec.services.lck.engine import Lck
 from aisexec.sim.services.simulated import Handle, References
 
 
-class ResourceHeld(NamedTuple):
+class ResourceSnapshot(NamedTuple):
     """Snapshot of one resource. Handles and locks are keyed by (node id, serial number)."""
 
     opens: frozenset[tuple[int, int]]
@@ -19,10 +19,10 @@ class ResourceHeld(NamedTuple):
     orphans: frozenset[tuple[int, int]] = frozenset()
 
 
-class LocksHeld(NamedTuple):
+class LocksSnapshot(NamedTuple):
     """Snapshot of the lock service on one node."""
 
-    resources: Mapping[str, ResourceHeld]
+    resources: Mapping[str, ResourceSnapshot]
     handles: Mapping[Handle, str]
     """The resource name of each handle that a local client has open."""
     relied_on: frozenset[tuple[int, int]] = frozenset()
@@ -31,11 +31,11 @@ class LocksHeld(NamedTuple):
     """True if the node grants all locks. Otherwise the locks of lost nodes are kept."""
 
 
-def hold(engine: Lck, pids: Mapping[int, int]) -> LocksHeld:
+def hold(engine: Lck, pids: Mapping[int, int]) -> LocksSnapshot:
     """Return a snapshot of the engine's lock state."""
-    return LocksHeld(
+    return LocksSnapshot(
         {
-            name.decode(): ResourceHeld(
+            name.decode(): ResourceSnapshot(
                 frozenset(resource.opens),
                 {lock.key: lock.number for lock in (*resource.held.values(), *resource.waiting.values())},
                 frozenset(key for key, lock in resource.held.items() if lock.orphan),
@@ -52,7 +52,7 @@ def hold(engine: Lck, pids: Mapping[int, int]) -> LocksHeld:
     )
 
 
-def left_behind(content: LocksHeld, clock: int) -> Iterator[str]:
+def left_behind(content: LocksSnapshot, clock: int) -> Iterator[str]:
     """Describe each resource that should have disappeared when all clients exited."""
     for name, resource in content.resources.items() if content.grants else ():
         locks = resource.locks.keys() - resource.orphans
@@ -60,11 +60,11 @@ def left_behind(content: LocksHeld, clock: int) -> Iterator[str]:
             yield f"resource {name!r}, opened by {sorted(resource.opens)}, with locks {sorted(locks)}"
 
 
-def _open_here(content: LocksHeld) -> Mapping[str, int]:
+def _open_here(content: LocksSnapshot) -> Mapping[str, int]:
     return Counter(content.handles.values())
 
 
-def _open_by(content: LocksHeld, nodeid: int) -> Mapping[str, int]:
+def _open_by(content: LocksSnapshot, nodeid: int) -> Mapping[str, int]:
     counts = {name: sum(key[0] == nodeid for key in one.opens) for name, one in content.resources.items()}
     return {name: count for name, count in counts.items() if count}
 

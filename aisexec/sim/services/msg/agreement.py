@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from aisexec.sim.checkers.index import name
-from aisexec.sim.checkers.stays import together
-from aisexec.sim.cluster.history import Held, History, Violation
-from aisexec.sim.services.msg.snapshot import QueueHeld
+from aisexec.sim.checkers.sync_periods import concurrent_snapshots
+from aisexec.sim.cluster.history import History, Snapshot, Violation
+from aisexec.sim.services.msg.snapshot import QueueSnapshot
 
 PROPERTY = "message agreement"
 
@@ -14,7 +14,7 @@ def check(history: History) -> None:
     """Compare the snapshots that nodes took at the same point in the total order."""
     if history.corrupted:
         return
-    for records in together(history, "msg"):
+    for records in concurrent_snapshots(history, "msg"):
         first = records[0]
         for record in records:
             one, other = first.content, record.content
@@ -28,7 +28,7 @@ def check(history: History) -> None:
                 raise _differ(first, record, f"groups or awaited replies: {one[1:3]} and {other[1:3]}")
 
 
-def _agree(one: QueueHeld, other: QueueHeld) -> bool:
+def _agree(one: QueueSnapshot, other: QueueSnapshot) -> bool:
     """Return whether two queues are equal, treating a placeholder as equal to any message."""
     return (
         one._replace(messages=()) == other._replace(messages=())
@@ -37,9 +37,10 @@ def _agree(one: QueueHeld, other: QueueHeld) -> bool:
     )
 
 
-def _differ(one: Held, two: Held, what: str) -> Violation:
+def _differ(one: Snapshot, two: Snapshot, what: str) -> Violation:
     return Violation(
         PROPERTY,
-        f"{name(one.life)} and {name(two.life)} ({one.moment}, ring {one.ring}) differ in {what[:600]}",
+        f"{name(one.incarnation)} and {name(two.incarnation)} ({one.moment}, ring {one.ring}) differ in"
+        f" {what[:600]}",
         (one, two),
     )

@@ -6,7 +6,7 @@ import random
 from typing import Final
 
 from aisexec.icmap import Value, text
-from aisexec.sim.checkers.calls import held
+from aisexec.sim.checkers.calls import snapshots_of
 from aisexec.sim.cluster.history import History
 
 GUARANTEE: Final = "msg.guarantee"
@@ -41,4 +41,4 @@ def waits(history: History) -> bool:
 
 def waits_in_the_end(history: History) -> bool:
     """Return whether a node is still waiting for quorum when the run ends."""
-    return waits(history) and any(one.content.waits for one in held(history, "msg", "end", "rest"))
+    return waits(history) and any(one.content.waits for one in snapshots_of(history, "msg", "end", "rest"))

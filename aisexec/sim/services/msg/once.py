@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from aisexec.sim.checkers.calls import held, programs, serial
+from aisexec.sim.checkers.calls import programs, serial, snapshots_of
 from aisexec.sim.checkers.index import index
-from aisexec.sim.cluster.history import History, Life, Started, Violation
+from aisexec.sim.cluster.history import History, Incarnation, Started, Violation
 from aisexec.sim.services.msg.keys import is_safe, removes_first, waits
 from aisexec.sim.services.msg.power import is_durable
 from aisexec.sim.services.msg.reads import Read, Sent, lost_with_readers, read, sent
@@ -59,11 +59,11 @@ def _may_be_undone(history: History, one: Read) -> bool:
     """Return whether the read was from a durable queue just as its node was cut off from the majority."""
     if not is_durable(history) or removes_first(history):
         return False
-    for passage in index(history).passages[one.program.life]:
-        change = passage.transitional
-        if change is not None and passage.at <= one.at <= passage.left_at:
-            nodes = {life[0] for life in index(history).passages}
-            cut_off = len(change.members) < len(passage.members) and 2 * len(change.members) <= len(nodes)
+    for tenure in index(history).tenures[one.program.incarnation]:
+        change = tenure.transitional
+        if change is not None and tenure.at <= one.at <= tenure.left_at:
+            nodes = {incarnation[0] for incarnation in index(history).tenures}
+            cut_off = len(change.members) < len(tenure.members) and 2 * len(change.members) <= len(nodes)
             return cut_off and change.at - one.at < RING_CHANGE_TOKENS * _token(history)
     return False
 
@@ -77,44 +77,51 @@ def _were_together(history: History, one: Read, again: Read) -> bool:
 
     With `removal: first` the node may die, because the removal was delivered before the read.
     """
-    life, other = one.program.life, again.program.life
-    until = min(index(history).until(life), again.at)
+    incarnation, other = one.program.incarnation, again.program.incarnation
+    until = min(index(history).until(incarnation), again.at)
     if until < again.at and not removes_first(history):
         return False
     between = one.at, until
-    return _was_member(history, life, other[0], *between) and _was_member(history, other, life[0], *between)
-
-
-def _was_member(history: History, life: Life, nodeid: int, begin: float, end: float) -> bool:
-    """Return whether `nodeid` was in every ring of the incarnation `life` between `begin` and `end`."""
-    stays = [
-        passage for passage in index(history).passages[life] if passage.at <= end and passage.left_at >= begin
-    ]
-    return all(
-        nodeid in passage.members and (passage.transitional is None or _along(passage, nodeid, end))
-        for passage in stays
+    return _was_member(history, incarnation, other[0], *between) and _was_member(
+        history, other, incarnation[0], *between
     )
 
 
-def _along(passage: object, nodeid: int, until: float) -> bool:
-    change = passage.transitional  # type: ignore[attr-defined]
+def _was_member(history: History, incarnation: Incarnation, nodeid: int, begin: float, end: float) -> bool:
+    """Return whether `nodeid` was in every ring of the incarnation `incarnation` between `begin` and `end`.
+    """
+    sync_periods = [
+        tenure
+        for tenure in index(history).tenures[incarnation]
+        if tenure.at <= end and tenure.left_at >= begin
+    ]
+    return all(
+        nodeid in tenure.members and (tenure.transitional is None or _along(tenure, nodeid, end))
+        for tenure in sync_periods
+    )
+
+
+def _along(tenure: object, nodeid: int, until: float) -> bool:
+    change = tenure.transitional  # type: ignore[attr-defined]
     return change.at > until or nodeid in change.members
 
 
 def _must_survive(history: History, one: Sent) -> bool:
     """Return whether a message must survive: its sender's node does, or with `safe` a member of its ring."""
-    indexed, life, at = index(history), one.program.life, one.call.until
-    if indexed.until(life) == float("inf"):
+    indexed, incarnation, at = index(history), one.program.incarnation, one.call.until
+    if indexed.until(incarnation) == float("inf"):
         return True
     if not is_safe(history):
         return False
-    rings = [passage.ring for passage in indexed.passages[life] if passage.at <= at <= passage.left_at]
-    lives = {passage.life for ring in rings if ring is not None for passage in indexed.rings[ring]}
-    return any(indexed.until(other) == float("inf") for other in lives)
+    rings = [tenure.ring for tenure in indexed.tenures[incarnation] if tenure.at <= at <= tenure.left_at]
+    incarnations = {
+        tenure.incarnation for ring in rings if ring is not None for tenure in indexed.rings[ring]
+    }
+    return any(indexed.until(other) == float("inf") for other in incarnations)
 
 
 def _check_lost(history: History, messages: dict[int, Sent], reads: dict[int, list[Read]]) -> None:
-    ends = held(history, "msg", "end")
+    ends = snapshots_of(history, "msg", "end")
     if not ends:
         return
     calls = [call for program in programs(history, "msg") for call in program.calls.values()]

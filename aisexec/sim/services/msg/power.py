@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from aisexec.sim.checkers.calls import held, held_since, programs, serial
+from aisexec.sim.checkers.calls import programs, serial, snapshots_of, snapshots_since
 from aisexec.sim.checkers.index import name
 from aisexec.sim.cluster.history import History, Started, Violation
 from aisexec.sim.services.msg.keys import removes_first
@@ -24,7 +24,9 @@ def is_durable(history: History) -> bool:
 
 def waits_in_the_end(history: History) -> bool:
     """Return whether durable state is unavailable at the end, because an absent node may have newer state."""
-    return is_durable(history) and any(not one.content.goes_on for one in held(history, "msg", "end"))
+    return is_durable(history) and any(
+        not one.content.is_writable for one in snapshots_of(history, "msg", "end")
+    )
 
 
 def check(history: History) -> None:
@@ -32,12 +34,14 @@ def check(history: History) -> None:
     using = programs(history, "msg")
     if history.corrupted or not is_durable(history) or not using:
         return
-    if history.disks_lost >= {record.life[0] for record in history.records if isinstance(record, Started)}:
+    if history.disks_lost >= {
+        record.incarnation[0] for record in history.records if isinstance(record, Started)
+    }:
         return  # every disk was lost, so no copy can have survived
     messages, reads = sent(history), read(history)
     excused = lost_with_readers(history)
-    for record, since in held_since(history, "msg"):
-        if not record.content.goes_on:
+    for record, since in snapshots_since(history, "msg"):
+        if not record.content.is_writable:
             continue
         queues = record.content.queues.values()
         waiting = {number for queue in queues for number in queue.messages}
@@ -54,9 +58,14 @@ def check(history: History) -> None:
         ]
         if len(missing) > excused:
             one = missing[0]
-            what = f"{name(record.life)} resumed without what {one.program} sent at {one.call.until:.6f}"
+            what = (
+                f"{name(record.incarnation)} resumed without what {one.program} sent at {one.call.until:.6f}"
+            )
             raise Violation(PROPERTY, what, (one.call.called, record))
         for number, found in reads.items() if removes_first(history) else ():
             if found[0].at < since and serial(history, number) in waiting:
-                what = f"{name(record.life)} has a message that {found[0].program} got at {found[0].at:.6f}"
+                what = (
+                    f"{name(record.incarnation)} has a message that {found[0].program} got at"
+                    f" {found[0].at:.6f}"
+                )
                 raise Violation(PROPERTY, what, (found[0].call.called, record))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from aisexec.sim.cluster.history import Life
+from aisexec.sim.cluster.history import Incarnation
 from aisexec.sim.programs.caller import Caller
 from aisexec.sim.programs.program import Pending, Recorder, pack
 from aisexec_ipc.errors import CsError
@@ -52,8 +52,8 @@ class MsgProgram(Caller):
         "get": "NODE PID COUNT TIME: read COUNT messages, waiting TIME seconds for each; reply to requests",
     }
 
-    def __init__(self, recorder: Recorder, life: Life, client: int, pid: int) -> None:
-        super().__init__(recorder, life, client, pid)
+    def __init__(self, recorder: Recorder, incarnation: Incarnation, client: int, pid: int) -> None:
+        super().__init__(recorder, incarnation, client, pid)
         self._number = 0
         self._name = ""
         """Name of the queue that will be open once all queued calls have finished."""
@@ -67,9 +67,9 @@ class MsgProgram(Caller):
             return
         self._number += 1
         self._name = name
-        stays = time == FOREVER
-        retention = TIME_END if stays else int(float(time) * 1e9)
-        flags = MsgCreationFlag.PERSISTENT if stays else 0
+        sync_periods = time == FOREVER
+        retention = TIME_END if sync_periods else int(float(time) * 1e9)
+        flags = MsgCreationFlag.PERSISTENT if sync_periods else 0
         attributes = MsgAttributes((int(size),) * msg.PRIORITIES, retention, flags)
         layout = msg.MSG_OPEN_REQUEST
         request = pack(
@@ -81,7 +81,7 @@ class MsgProgram(Caller):
             MsgOpenFlag.CREATE | (MsgOpenFlag.RECEIVE_CALLBACK if self.pid % 2 else 0),
             pack_name(name.encode()),
         )
-        self.call("open", request, self._number, name, stays)
+        self.call("open", request, self._number, name, sync_periods)
 
     def want_close(self) -> None:
         """Close the open queue, and keep the connection."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import NamedTuple
 
-from aisexec.sim.checkers.calls import Call, UsingProgram, programs
+from aisexec.sim.checkers.calls import Call, ClientHistory, programs
 from aisexec.sim.cluster.history import History
 from aisexec.sim.services.msg.keys import removes_first
 
@@ -13,7 +13,7 @@ from aisexec.sim.services.msg.keys import removes_first
 class Sent(NamedTuple):
     """The client and the call that sent a message."""
 
-    program: UsingProgram
+    program: ClientHistory
     call: Call
 
     @property
@@ -24,7 +24,7 @@ class Sent(NamedTuple):
 class Read(NamedTuple):
     """One delivery of a message from a queue to a client."""
 
-    program: UsingProgram
+    program: ClientHistory
     call: Call
     message: int
 
@@ -68,5 +68,5 @@ def lost_with_readers(history: History) -> int:
     return sum(call.request == "msg.get" and call.answer is None for call in calls)
 
 
-def _has_died(program: UsingProgram) -> bool:
+def _has_died(program: ClientHistory) -> bool:
     return program.ended is not None and program.ended.how == "exit"

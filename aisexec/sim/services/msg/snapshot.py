@@ -15,7 +15,7 @@ from aisexec.sim.services.simulated import Handle, References
 _SERIAL = re.compile(rb"message (\d+) ")
 
 
-class QueueHeld(NamedTuple):
+class QueueSnapshot(NamedTuple):
     """A snapshot of one queue."""
 
     name: str
@@ -29,27 +29,27 @@ class QueueHeld(NamedTuple):
     """Used bytes for each priority."""
 
 
-class QueuesHeld(NamedTuple):
+class QueuesSnapshot(NamedTuple):
     """A snapshot of the message service on one node."""
 
-    queues: Mapping[tuple[int, int], QueueHeld]
+    queues: Mapping[tuple[int, int], QueueSnapshot]
     groups: Mapping[str, tuple[tuple[int, int], ...]]
     """Each group's queues in round-robin order, starting with the next to get a message."""
     awaited: frozenset[int]
     handles: Mapping[Handle, str]
     read: tuple[str, ...]
     """Names of the queues that local clients have a reader for."""
-    goes_on: bool = False
+    is_writable: bool = False
     """True if durable queues are writable, which implies that the node has the newest state."""
     waits: bool = False
     """True if the service is waiting for quorum."""
 
 
-def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesHeld:
+def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesSnapshot:
     """Take a snapshot of a node's message service."""
     programs = engine.calls.connections.values()
     readers = [engine.calls.reading.get(opened.serial) for one in programs for opened in one.opens.values()]
-    return QueuesHeld(
+    return QueuesSnapshot(
         {key: _queue(queue) for key, queue in engine.table.queues.items()},
         {
             name.decode(): tuple(
@@ -69,8 +69,8 @@ def hold(engine: Msg, pids: Mapping[int, int]) -> QueuesHeld:
     )
 
 
-def _queue(queue: Queue) -> QueueHeld:
-    return QueueHeld(
+def _queue(queue: Queue) -> QueueSnapshot:
+    return QueueSnapshot(
         queue.name.decode(),
         queue.linked,
         queue.persistent,
@@ -85,7 +85,7 @@ def _serial(item: bytes) -> int:
     return int(found[1]) if found else 0
 
 
-def left_behind(content: QueuesHeld, clock: int) -> Iterator[str]:
+def left_behind(content: QueuesSnapshot, clock: int) -> Iterator[str]:
     """Describe the state that should be gone once all clients have exited."""
     for queue in content.queues.values():
         if queue.opener is not None or not queue.linked or not queue.persistent:
@@ -94,11 +94,11 @@ def left_behind(content: QueuesHeld, clock: int) -> Iterator[str]:
         yield f"awaited replies {sorted(content.awaited)[:5]}"
 
 
-def _open_here(content: QueuesHeld) -> Mapping[str, int]:
+def _open_here(content: QueuesSnapshot) -> Mapping[str, int]:
     return Counter(content.read)
 
 
-def _open_by(content: QueuesHeld, nodeid: int) -> Mapping[str, int]:
+def _open_by(content: QueuesSnapshot, nodeid: int) -> Mapping[str, int]:
     openers = ((queue.name, queue.opener) for queue in content.queues.values())
     return Counter(name for name, opener in openers if opener is not None and opener[0] == nodeid)
 

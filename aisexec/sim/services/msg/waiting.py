@@ -22,9 +22,9 @@ def check(history: History) -> None:
         return
     for program in using:
         without = [
-            (passage.verdict.at, passage.left_at)
-            for passage in index(history).passages[program.life]
-            if passage.verdict is not None and not passage.verdict.quorate
+            (tenure.verdict.at, tenure.left_at)
+            for tenure in index(history).tenures[program.incarnation]
+            if tenure.verdict is not None and not tenure.verdict.quorate
         ]
         for call in program.calls.values():
             if call.request == "msg.open" or not call.done:

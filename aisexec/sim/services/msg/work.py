@@ -21,8 +21,8 @@ def draw_work(worker: Worker) -> list[Step]:
 
     def opened(at: float) -> Step:
         name, size = worker.name(), draw.choice((100_000, 100_000, 100_000, 300))
-        stays = "end" if name == PERMANENT_QUEUE else draw.choice(("end", worker.span(0.3, 2)))
-        return worker.step("msg.open", name, size, stays, at=at)
+        sync_periods = "end" if name == PERMANENT_QUEUE else draw.choice(("end", worker.span(0.3, 2)))
+        return worker.step("msg.open", name, size, sync_periods, at=at)
 
     steps = [opened(worker.begin)]
     for _ in range(draw.randint(4, 16)):

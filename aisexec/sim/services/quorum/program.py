@@ -42,4 +42,4 @@ class QuorumProgram(Caller):
         """Record a quorum notification."""
         if RESPONSE_HEADER.unpack(event).id == QuorumEvent.NOTIFICATION:
             head, members = quorum.unpack_notification(event)
-            self.heard("quorum", bool(head.quorate), head.ring_seq, members)
+            self.record_event("quorum", bool(head.quorate), head.ring_seq, members)

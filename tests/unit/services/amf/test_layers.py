@@ -9,7 +9,7 @@ from aisexec.services import amf
 
 ROOT = Path(amf.__file__).parent
 PREFIX = f"{amf.__name__}."
-SOURCES = sorted(path for path in ROOT.rglob("*.py") if "# HANDOFF" not in path.read_text()[:200])
+SOURCES = sorted(ROOT.rglob("*.py"))
 
 BASE = {"model", "names", "limits", "fence_agents", "messages"}
 MAY_IMPORT = {

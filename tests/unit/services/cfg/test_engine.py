@@ -50,7 +50,7 @@ class Stage:
     def client(self, number: int) -> Client:
         if number not in self.clients:
             self.clients[number] = Client(number, 1000 + number, 0, 0)
-            self.service.connected(self.clients[number])
+            self.service.on_connected(self.clients[number])
         return self.clients[number]
 
     def call(self, number: int, request: CfgRequest, message: bytes | None = None) -> bytes | None:
@@ -166,7 +166,7 @@ def test_disconnected_tracker_counts_as_agreeing(stage: Stage) -> None:
     stage.track(3)
     assert stage.shut_down(1) is None
     assert stage.asked() == [(3, CsError.OK), (2, CsError.OK)]
-    stage.service.disconnected(stage.client(3))
+    stage.service.on_disconnected(stage.client(3))
     stage.reply(2, 1)
     assert stage.answers_to(1) == [CsError.OK]
     assert stage.announced() == 1
@@ -220,7 +220,7 @@ def test_regardless_shuts_down_after_the_timeout(stage: Stage) -> None:
 def test_vote_is_cancelled_when_the_requester_disconnects(stage: Stage) -> None:
     stage.track(2)
     stage.shut_down(1)
-    stage.service.disconnected(stage.client(1))
+    stage.service.on_disconnected(stage.client(1))
     assert stage.reply(2, 1) is CsError.ACCESS
     stage.wait(10)
     assert stage.announced() == 0
@@ -233,7 +233,7 @@ def test_shutdown_announcement_waits_for_room(stage: Stage) -> None:
         stage.shut_down(1, ShutdownFlag.IMMEDIATE)
     assert stage.service.wants_token
     stage.context.room = 1000
-    stage.service.token_passed()
+    stage.service.on_token_passed()
     assert stage.announced() == CFG_OUTBOX_MAX
     assert not stage.service.wants_token
 

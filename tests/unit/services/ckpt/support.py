@@ -99,7 +99,7 @@ class Ring:
             node.context.members = members
             node.context.aisexec_members = frozenset(members)
             node.context.synchronising = True
-            node.ckpt.configuration(Configuration(True, members, (), (), RingId(min(members), self.seq)))
+            node.ckpt.on_configuration(Configuration(True, members, (), (), RingId(min(members), self.seq)))
             node.context.quorate = self.quorate
             node.ckpt.sync_init((), members, RingId(min(members), self.seq))
 
@@ -115,7 +115,7 @@ class Ring:
             node.ckpt.sync_activate()
         for node in self.nodes:
             node.context.synchronising = False
-            node.ckpt.synchronised()
+            node.ckpt.on_synchronised()
 
     def abort_sync(self, steps: int, hearing: Sequence[CkptNode]) -> None:
         """Run some steps of the synchronisation, then deliver one last round to `hearing` only."""
@@ -136,7 +136,7 @@ class Ring:
                 some = True
                 self.deliver_to_all(sender.nodeid, queue.popleft())
             if not urgent and sender.ckpt.wants_token:
-                sender.ckpt.token_passed()
+                sender.ckpt.on_token_passed()
         for node in self.nodes:
             node.context.pass_time(0)
         return some or any(not urgent and node.context.ordinary for node in self.nodes)
@@ -166,7 +166,7 @@ class Program:
         self.node = node
         node.clients += 1
         self.client = Client(node.clients, 100, 0, 0)
-        node.ckpt.connected(self.client)
+        node.ckpt.on_connected(self.client)
         self.last = 0
 
     def send(self, request: CkptRequest, *parts: Buffer) -> None:
@@ -263,7 +263,7 @@ class Program:
         return layouts.CKPT_STATUS_RESPONSE.unpack(answer)
 
     def die(self) -> None:
-        self.node.ckpt.disconnected(self.client)
+        self.node.ckpt.on_disconnected(self.client)
 
 
 def checkpoint_request(request: CkptRequest, checkpoint: int) -> bytes:

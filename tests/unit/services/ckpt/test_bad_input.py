@@ -39,7 +39,7 @@ def ring() -> Ring:
 def configure(node: CkptNode, **values: int) -> None:
     for name, value in values.items():
         node.context.map.set(f"ckpt.{name}", u64(value) if name == "bytes" else u32(value))
-    node.ckpt.reconfigured(ExecutiveOptions(), ExecutiveOptions())
+    node.ckpt.on_reconfigured(ExecutiveOptions(), ExecutiveOptions())
 
 
 def test_configured_limits_are_enforced(ring: Ring) -> None:

@@ -206,7 +206,7 @@ def test_operation_waits_for_room_in_the_send_queue(ring: Ring, program: Program
     assert program.node.context.token_wanted
     before = len(program.answers())
     program.node.context.room = 1
-    program.node.ckpt.token_passed()
+    program.node.ckpt.on_token_passed()
     ring.run()
     assert len(program.answers()) == before + 1
     assert agree(ring.nodes)

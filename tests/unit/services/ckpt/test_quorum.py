@@ -208,7 +208,7 @@ def test_quorum_changes_without_a_ring_change_are_tracked() -> None:
     for quorate, text in ((False, b"without"), (True, b"with"), (False, b"without again")):
         for node in nodes:
             node.context.quorate = quorate
-            node.ckpt.quorum_changed()
+            node.ckpt.on_quorum_changed()
         ring.run()
         overwrite(ring, users[0], text)
         changes = {one.quorate_change for node in nodes for one in node.ckpt.registry.table}
@@ -224,7 +224,7 @@ def test_quorum_report_waits_for_room_in_the_send_queue() -> None:
     nodes[0].context.room = 0
     for node in nodes:
         node.context.quorate = False
-        node.ckpt.quorum_changed()
+        node.ckpt.on_quorum_changed()
     assert nodes[0].ckpt.wants_token
     nodes[0].context.room = 1000
     ring.run()
@@ -237,7 +237,7 @@ def break_ring(ring: Ring, *sides: tuple[CkptNode, ...]) -> None:
     for side in sides:
         members = tuple(node.nodeid for node in side)
         for node in side:
-            node.ckpt.configuration(Configuration(True, members, (), (), RingId(members[0], ring.seq + 4)))
+            node.ckpt.on_configuration(Configuration(True, members, (), (), RingId(members[0], ring.seq + 4)))
         for sender, message in sent.items():
             for node in side if sender in side else ():
                 node.deliver(sender.nodeid, message)

@@ -137,7 +137,7 @@ def test_request_while_others_still_merge_does_not_stall_the_transfer() -> None:
         ring.step(urgent=True)
     for node in ring.nodes:
         node.context.synchronising = False
-        node.ckpt.synchronised()
+        node.ckpt.on_synchronised()
     ring.run()
     assert len(reader.answers()) == 2
     assert two.content()[b"c"][b"a"] == b"new"

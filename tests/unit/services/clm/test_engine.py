@@ -238,13 +238,13 @@ def test_name_change_is_announced_at_once() -> None:
     node = cluster.nodes[1]
     old = node.context.options
     node.context.options = replace(old, names={1: "renamed"})
-    node.clm.reconfigured(old, node.context.options)
+    node.clm.on_reconfigured(old, node.context.options)
     node.context.room = 0
-    node.clm.token_passed()
+    node.clm.on_token_passed()
     assert not node.context.sent
     assert node.clm.wants_token
     node.context.room = 1
-    node.clm.token_passed()
+    node.clm.on_token_passed()
     cluster.exchange([1, 2])
     assert cluster.told(2) == [[(1, ClmChange.RECONFIGURED), (2, ClmChange.NO_CHANGE)]]
     renamed = cluster.nodes[2].get(1)[1]

@@ -36,7 +36,7 @@ class Stage:
         self.engine = Cmap(self.context)
         self.requests = self.engine.requests()
         self.client = Client(1, 100, 0, 0)
-        self.engine.connected(self.client)
+        self.engine.on_connected(self.client)
 
     def ask(self, number: CmapRequest, message: bytes) -> bytes:
         """Return the response to a request, or b"" if there is none."""
@@ -178,7 +178,7 @@ def test_tracks_per_client_are_limited_and_removed_on_disconnect() -> None:
     assert errors[-1] is CsError.NO_RESOURCES
     stage.context.map.set("some.key", u8(1))
     assert len(stage.context.events) == CMAP_TRACKS_PER_CLIENT_MAX
-    stage.engine.disconnected(stage.client)
+    stage.engine.on_disconnected(stage.client)
     stage.context.map.delete("some.key")
     stage.context.map.set("some.key", u8(1))
     assert len(stage.context.events) == CMAP_TRACKS_PER_CLIENT_MAX
@@ -189,11 +189,11 @@ def test_total_tracks_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     stage = Stage()
     others = [Client(number, 100, 0, 0) for number in (2, 3)]
     for other in others:
-        stage.engine.connected(other)
+        stage.engine.on_connected(other)
         stage.requests[CmapRequest.TRACK_ADD].handler(other, stage.track())
     assert stage.error(CmapRequest.TRACK_ADD, stage.track()) is CsError.OK
     assert stage.error(CmapRequest.TRACK_ADD, stage.track()) is CsError.NO_RESOURCES
-    stage.engine.disconnected(others[0])
+    stage.engine.on_disconnected(others[0])
     assert stage.error(CmapRequest.TRACK_ADD, stage.track()) is CsError.OK
 
 
@@ -201,7 +201,7 @@ def test_handles_are_private_to_a_client() -> None:
     stage = Stage()
     answer = cmap.HANDLE_RESPONSE.unpack(stage.ask(CmapRequest.ITER_INIT, stage.named(CmapRequest.ITER_INIT)))
     other = Client(2, 101, 0, 0)
-    stage.engine.connected(other)
+    stage.engine.on_connected(other)
     stage.context.answers.clear()
     stage.requests[CmapRequest.ITER_NEXT].handler(other, stage.handle(CmapRequest.ITER_NEXT, answer.handle))
     (_, reply), *_ = stage.context.answers

@@ -32,7 +32,7 @@ class Node:
         self.seq = 1
 
     def join(self, client: int, pid: int, group: bytes = b"g") -> None:
-        self.cpg.connected(Client(client, pid, 0, 0))
+        self.cpg.on_connected(Client(client, pid, 0, 0))
         self.request(client, CpgRequest.JOIN, join_request(group, pid))
         self.deliver(1, PROCJOIN, self.context.sent[-1])
 
@@ -68,7 +68,7 @@ class Node:
             if own:
                 self.deliver(nodeid, JOINLIST, pack_joinlist(own))
         self.cpg.sync_activate()
-        self.cpg.synchronised()
+        self.cpg.on_synchronised()
         return sent
 
     def waits(self) -> bool:
@@ -140,7 +140,7 @@ def test_iterations_are_in_the_order_of_corosync() -> None:
 
 def test_state_changes_on_delivery_not_on_request() -> None:
     node = Node()
-    node.cpg.connected(Client(1, 10, 0, 0))
+    node.cpg.on_connected(Client(1, 10, 0, 0))
     node.request(1, CpgRequest.JOIN, join_request(b"g", 10))
     assert len(node.cpg.processes) == 0
     assert node.views(1) == []
@@ -163,7 +163,7 @@ def test_join_reason_is_fixed_and_leave_reason_comes_from_the_sender() -> None:
 
 def test_join_that_finds_no_room_changes_nothing() -> None:
     node = Node()
-    node.cpg.connected(Client(1, 10, 0, 0))
+    node.cpg.on_connected(Client(1, 10, 0, 0))
     node.context.room = 0
     node.request(1, CpgRequest.JOIN, join_request(b"g", 10))
     assert RESPONSE_HEADER.unpack(node.context.answers[-1][1]).error == CsError.TRY_AGAIN
@@ -177,14 +177,14 @@ def test_leave_of_a_disconnected_client_waits_for_room() -> None:
     node.join(1, 10)
     node.join(2, 11)
     node.context.room = 0
-    node.cpg.disconnected(Client(1, 10, 0, 0))
-    node.cpg.disconnected(Client(2, 11, 0, 0))
+    node.cpg.on_disconnected(Client(1, 10, 0, 0))
+    node.cpg.on_disconnected(Client(2, 11, 0, 0))
     assert node.waits()
     node.context.room = 1
-    node.cpg.token_passed()
+    node.cpg.on_token_passed()
     assert node.waits()
     node.context.room = 1
-    node.cpg.token_passed()
+    node.cpg.on_token_passed()
     assert not node.waits()
     pids = [messages.CPG_PROC.unpack(m).pid for m in node.context.sent[-2:]]
     assert pids == [10, 11]
@@ -196,15 +196,15 @@ def test_leave_of_a_disconnected_client_waits_for_synchronisation() -> None:
     node.cpg.sync_init((1,), (1, 2), RingId(1, 9))
     assert node.cpg.sync_process()
     count = len(node.context.sent)
-    node.cpg.disconnected(Client(1, 10, 0, 0))
-    node.cpg.token_passed()
+    node.cpg.on_disconnected(Client(1, 10, 0, 0))
+    node.cpg.on_token_passed()
     assert len(node.context.sent) == count
     assert not node.waits()
     node.cpg.sync_abort()
     node.cpg.sync_init((1,), (1,), RingId(1, 13))
     node.cpg.sync_process()
     node.cpg.sync_activate()
-    node.cpg.synchronised()
+    node.cpg.on_synchronised()
     assert messages.EXEC_HEADER.unpack(node.context.sent[-1]).id == messages.exec_id(2, PROCLEAVE)
 
 
@@ -399,13 +399,13 @@ def test_full_table_refuses_joins(monkeypatch: pytest.MonkeyPatch) -> None:
     node = Node()
     for number in (1, 2):
         node.join(number, number)
-    node.cpg.connected(Client(3, 3, 0, 0))
+    node.cpg.on_connected(Client(3, 3, 0, 0))
     node.request(3, CpgRequest.JOIN, join_request(b"g", 3))
     node.process(PROCJOIN, 2, 20)  # comes first
     with pytest.raises(AnomalyError, match="more than 3"):
         node.process(PROCJOIN, 1, 3)
     assert [client for client, _ in node.context.closed] == [3]
-    node.cpg.connected(Client(4, 4, 0, 0))
+    node.cpg.on_connected(Client(4, 4, 0, 0))
     node.request(4, CpgRequest.JOIN, join_request(b"g", 4))
     assert errors(node, 4) == [CsError.NO_RESOURCES]
 
@@ -415,7 +415,7 @@ def test_mass_joins_are_throttled(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("aisexec.services.cpg.engine.JOIN_EVENTS_MAX", 50)
     node = Node()
     for number in range(1, 21):
-        node.cpg.connected(Client(number, number, 0, 0))
+        node.cpg.on_connected(Client(number, number, 0, 0))
         node.request(number, CpgRequest.JOIN, join_request(b"g", number))
     answers = [errors(node, number)[0] for number in range(1, 21)]
     under_way = answers.count(CsError.OK)
@@ -458,7 +458,7 @@ def test_entries_of_open_iterations_are_bounded(monkeypatch: pytest.MonkeyPatch)
     assert any("process 1 dropped: 20 entries" in line for line in node.context.lines)
     assert node.cpg.counters()["iterations_dropped"] == 5
     for client in (1, 2, 3, 4):
-        node.cpg.disconnected(Client(client, client, 0, 0))
+        node.cpg.on_disconnected(Client(client, client, 0, 0))
     assert node.cpg._queries._entries == 0
 
 

@@ -62,10 +62,10 @@ class Node:
     def __init__(self, clients: int) -> None:
         self.context = StageContext(1)
         self.evs = Evs(self.context)
-        self.evs.configuration(REGULAR)
+        self.evs.on_configuration(REGULAR)
         self.clients = [Client(number, 100 + number, 0, 0) for number in range(clients)]
         for client in self.clients:
-            self.evs.connected(client)
+            self.evs.on_connected(client)
 
     def ask(self, client: int, request: bytes) -> CsError | None:
         """Make a call and return the error of its response, or None if there is no response."""
@@ -102,7 +102,7 @@ def test_client_in_several_addressed_groups_gets_the_message_once() -> None:
     node.ask(3, to_joined(b"to nobody"))
     assert node.deliver() == [(0, b"to a and b"), (1, b"to a and b"), *((n, b"to all") for n in (0, 1, 2))]
     assert node.leave(0, "b") is CsError.OK
-    node.evs.disconnected(node.clients[1])
+    node.evs.on_disconnected(node.clients[1])
     node.ask(0, to_groups(["b", "c"], b"x"))
     node.ask(0, to_joined(b"y"))
     assert node.deliver() == [(2, b"x"), (0, b"y")]
@@ -129,9 +129,9 @@ def test_configurations_reach_all_clients_in_order() -> None:
     message = EVS_MCAST.pack(EvsMcast(node.evs.header(MCAST, 0), 1)) + keys(["a"])
     handler = node.evs.messages()[MCAST].handler
     handler(2, message + b"before")
-    node.evs.configuration(Configuration(True, (1,), (2,), (), RingId(1, 13)))
+    node.evs.on_configuration(Configuration(True, (1,), (2,), (), RingId(1, 13)))
     handler(2, message + b"between")
-    node.evs.configuration(Configuration(False, (1, 3), (), (3,), RingId(1, 13)))
+    node.evs.on_configuration(Configuration(False, (1, 3), (), (3,), RingId(1, 13)))
     kinds = [RESPONSE_HEADER.unpack(event).id for _, event in node.context.events]
     assert kinds == [EvsEvent.DELIVER, EvsEvent.CONFCHG, EvsEvent.DELIVER, EvsEvent.CONFCHG]
     changes = [unpack_confchg(event) for _, event in node.context.events[1::2]]

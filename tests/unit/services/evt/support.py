@@ -49,7 +49,7 @@ class FakeClient:
     def __init__(self, node: Node, id: int) -> None:
         self.node = node
         self.client = Client(id, id, 0, 0)
-        node.evt.connected(self.client)
+        node.evt.on_connected(self.client)
 
     def call(self, request: bytes) -> bytes:
         """Send a request, deliver all messages, and return the response."""
@@ -124,7 +124,7 @@ class FakeClient:
         return [event for event in mine if RESPONSE_HEADER.unpack(event).id == kind]
 
     def exit(self) -> None:
-        self.node.evt.disconnected(self.client)
+        self.node.evt.on_disconnected(self.client)
         self.node.cluster.run()
 
 
@@ -196,7 +196,9 @@ class Cluster:
                 node.ring = tuple(ring)
                 node.context.members = tuple(ring)
                 node.context.aisexec_members = frozenset(ring)
-                node.evt.configuration(Configuration(False, tuple(ring), (), (), RingId(ring[0], self._seq)))
+                node.evt.on_configuration(
+                    Configuration(False, tuple(ring), (), (), RingId(ring[0], self._seq))
+                )
                 node.evt.sync_init(came_along[node], ring, RingId(ring[0], self._seq))
             unfinished = list(nodes)
             while unfinished:
@@ -205,7 +207,7 @@ class Cluster:
             for node in nodes:
                 node.evt.sync_activate()
             for node in nodes:
-                node.evt.synchronised()
+                node.evt.on_synchronised()
             for node in nodes:
                 node.context.sent[node.read : node.read] = waiting[node]
         self.run()
@@ -213,7 +215,7 @@ class Cluster:
     def break_off(self, nodeid: int) -> None:
         """Isolate a node so that it alone delivers the messages that it sent last."""
         node = self.nodes[nodeid]
-        node.evt.configuration(Configuration(True, (nodeid,), (), (), RingId(nodeid, self._seq + 4)))
+        node.evt.on_configuration(Configuration(True, (nodeid,), (), (), RingId(nodeid, self._seq + 4)))
         for message in self._taken(node):
             node.deliver(nodeid, message)
 

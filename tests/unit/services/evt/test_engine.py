@@ -526,7 +526,7 @@ def test_event_cleared_during_a_transfer_is_removed_everywhere() -> None:
     cluster[1].context.room = 1
     assert client.clear(1, first[-1]) is CsError.OK
     cluster[1].context.room = 100
-    cluster[1].evt.token_passed()
+    cluster[1].evt.on_token_passed()
     cluster.run()
     assert cluster.agreed(lambda evt: (len(evt.retained), evt.retained.digest))[0] == 99
     assert client.clear(1, first[-1]) is CsError.NOT_EXIST
@@ -630,9 +630,9 @@ def test_messages_wait_for_room_in_the_send_queue() -> None:
     assert waits(engine)
     assert context.token_wanted
     context.room = 100
-    engine.token_passed()
+    engine.on_token_passed()
     cluster.run()
-    engine.token_passed()
+    engine.on_token_passed()
     cluster.run()
     assert not waits(engine)
     assert cluster.agreed(lambda evt: len(evt.retained)) == 0
@@ -643,7 +643,7 @@ def quorate(cluster: Cluster, *nodeids: int) -> None:
     """Give quorum to exactly these nodes."""
     for node in cluster.nodes.values():
         node.context.quorate = node.context.nodeid in nodeids
-        node.evt.quorum_changed()
+        node.evt.on_quorum_changed()
 
 
 def linked(cluster: Cluster) -> list[int]:

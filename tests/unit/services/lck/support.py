@@ -51,4 +51,4 @@ class Locks:
         return [(lock.key.nodeid, result) for lock, result in self.table.take_outcomes()]
 
 
-NO_QUEUE, ORPHAN, TELL = map(int, (LckFlag.NO_QUEUE, LckFlag.ORPHAN, LckFlag.TELL))
+NO_QUEUE, ORPHAN, NOTIFY_HOLDER = map(int, (LckFlag.NO_QUEUE, LckFlag.ORPHAN, LckFlag.NOTIFY_HOLDER))

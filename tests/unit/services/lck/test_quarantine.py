@@ -31,7 +31,7 @@ class Survivor(Node):
         self.receives(encode(Open(0, b"r", 1, create=True)))
         self.program = LockClient(self, 1)
         context.ring_ended_at = context.now
-        self.lck.configuration(Configuration(True, (1,), (2,), (), RingId(1, 12)))
+        self.lck.on_configuration(Configuration(True, (1,), (2,), (), RingId(1, 12)))
         self.receives(encode(LockRequest(AHEAD, b"r", 2, 1, 1, 1, 0, 7, LckMode.EXCLUSIVE, flags)))
         self.ring(12, (1,))
 
@@ -40,7 +40,7 @@ class Survivor(Node):
 
     def ring(self, seq, members):
         self.context.members, self.context.aisexec_members = members, frozenset(members)
-        self.lck.configuration(Configuration(False, members, (), (), RingId(1, seq)))
+        self.lck.on_configuration(Configuration(False, members, (), (), RingId(1, seq)))
         self.lck.sync_init((1,), members, RingId(1, seq))
         if 2 in members:
             self.receives(pack_state(exec_id(SERVICE, Function.STATE), State(seq, 0, 0, Origin(0, 2))))
@@ -48,7 +48,7 @@ class Survivor(Node):
             self.deliver()
         self.deliver()
         self.lck.sync_activate()
-        self.lck.synchronised()
+        self.lck.on_synchronised()
         self.deliver()
 
     def asks(self, flags=0):
@@ -84,14 +84,14 @@ def test_request_cancelled_during_quarantine_is_answered():
 def test_withheld_grant_does_not_become_an_orphan():
     node = Survivor(0)
     node.asks(LckFlag.ORPHAN)
-    node.lck.disconnected(node.program.client)
+    node.lck.on_disconnected(node.program.client)
     node.waits(10.0)
     assert not node.lck.table.locks
 
 
 def test_late_holder_is_notified_of_waiters():
     node = Survivor(0)
-    node.asks(LckFlag.TELL)
+    node.asks(LckFlag.NOTIFY_HOLDER)
     LockClient(node, 2).lock(1, 100 * SECOND)
     node.waits(10.0)
     notices = [RESPONSE_HEADER.unpack(event).id for _, event in node.context.events]

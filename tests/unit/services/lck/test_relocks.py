@@ -136,7 +136,8 @@ def test_fast_path_ends_when_the_reserved_tokens_run_out(node: Node) -> None:
 
 
 @pytest.mark.parametrize(
-    "other", [{"mode": LckMode.SHARED}, {"flags": LckFlag.ORPHAN}, {"flags": LckFlag.TELL}, {"thread": 2}]
+    "other",
+    [{"mode": LckMode.SHARED}, {"flags": LckFlag.ORPHAN}, {"flags": LckFlag.NOTIFY_HOLDER}, {"thread": 2}],
 )
 def test_different_mode_flags_or_thread_disable_the_fast_path(node: Node, other: dict[str, int]) -> None:
     program = holder(node)

@@ -31,13 +31,13 @@ class Node:
         self.handlers = self.lck.requests()
         self.lck.start()
         ring = RingId(1, 4)
-        self.lck.configuration(Configuration(False, (1,), (), (), ring))
+        self.lck.on_configuration(Configuration(False, (1,), (), (), ring))
         self.lck.sync_init((1,), (1,), ring)
         while not self.lck.sync_process():
             self.deliver()
         self.deliver()
         self.lck.sync_activate()
-        self.lck.synchronised()
+        self.lck.on_synchronised()
         self.deliver()
 
     def deliver(self) -> None:
@@ -56,7 +56,7 @@ class LockClient:
     def __init__(self, node: Node, number: int, resource: bytes = b"r") -> None:
         self.node = node
         self.client = Client(number, 1000, 0, 0)
-        node.lck.connected(self.client)
+        node.lck.on_connected(self.client)
         self.call(lck.LCK_OPEN_REQUEST, LckRequest.RESOURCE_OPEN, 1, 1, pack_name(resource))
 
     def send(self, layout: Layout[Any], call: LckRequest, *values: Any) -> None:
@@ -84,7 +84,7 @@ def test_uncollected_outcomes_are_limited_and_freed_on_disconnect() -> None:
         node.pass_time(1.1)
     refused = other.lock(LCK_CALLS_MAX)
     assert (refused.error, refused.status) == (CsError.NO_RESOURCES, LckStatus.NO_MORE)
-    node.lck.disconnected(other.client)
+    node.lck.on_disconnected(other.client)
     node.deliver()
     assert not node.lck._requests._pending
     assert not len(node.lck._requests._tickets)
@@ -173,7 +173,7 @@ class TestLeaving:
         ask(other, 1)
         node.deliver()
         node.context.answers.clear()
-        assert node.lck.leaving()
+        assert node.lck.on_leaving()
         node.deliver()
         assert [(client, RESPONSE_HEADER.unpack(event).id) for client, event in node.context.events] == [
             (1, LckNotice.LOST)
@@ -190,7 +190,7 @@ class TestLeaving:
     def test_unresponsive_holder_is_awaited_while_processes_are_being_stopped(self) -> None:
         node = Node()
         LockClient(node, 1).lock(1)
-        node.lck.leaving()
+        node.lck.on_leaving()
         node.context.others_are_stopping_processes = True
         node.pass_time(20)
         assert node.lck.table.locks, "another service is still stopping processes"
@@ -201,5 +201,5 @@ class TestLeaving:
     def test_new_requests_are_refused(self) -> None:
         node = Node()
         program = LockClient(node, 1)
-        node.lck.leaving()
+        node.lck.on_leaving()
         assert program.lock(1).error == CsError.TRY_AGAIN

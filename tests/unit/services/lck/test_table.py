@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from aisexec.services.lck.table import Result
 from aisexec.services.serials import Key
-from tests.unit.services.lck.support import EX, NO_QUEUE, ORPHAN, PR, TELL, Locks
+from tests.unit.services.lck.support import EX, NO_QUEUE, NOTIFY_HOLDER, ORPHAN, PR, Locks
 
 
 def test_shared_locks_coexist_and_exclusive_locks_do_not() -> None:
@@ -129,7 +129,7 @@ def test_orphan_lock_blocks_until_purged() -> None:
 
 def test_notified_holder_can_break_a_cycle() -> None:
     locks = Locks(1, 2)
-    shared = locks.ask(1, PR, flags=TELL)
+    shared = locks.ask(1, PR, flags=NOTIFY_HOLDER)
     assert locks.now(1, EX) == Result.WAITS_IN_CYCLE
     (wanted,) = locks.table.blocking
     assert wanted.held is shared
@@ -140,7 +140,7 @@ def test_notified_holder_can_break_a_cycle() -> None:
 
 def test_unbroken_cycle_is_reported_as_deadlock() -> None:
     locks = Locks(1, 2)
-    locks.ask(1, PR, flags=TELL)
+    locks.ask(1, PR, flags=NOTIFY_HOLDER)
     waits = locks.ask(1, EX)
     locks.table.take_outcomes()
     locks.table.check_deadlock(waits.key, 5000)

@@ -162,7 +162,7 @@ class World:
         members = {one.nodeid for one in group}
         self.came[node] = members if node in self.settled else members & self.came[node]
         node.context.between = True
-        node.msg.configuration(Configuration(True, tuple(sorted(members)), (), (), RingId(1, self.seq)))
+        node.msg.on_configuration(Configuration(True, tuple(sorted(members)), (), (), RingId(1, self.seq)))
 
     def _install(self, node: Node, ids: tuple[int, ...], ring: Ring) -> None:
         if node in self.ever:
@@ -172,7 +172,7 @@ class World:
         context.between, context.synchronising = False, True
         context.members, context.aisexec_members = ids, frozenset(ids)
         context.quorate = 2 * len(ids) > self.count
-        node.msg.configuration(Configuration(False, ids, (), (), ring_id))
+        node.msg.on_configuration(Configuration(False, ids, (), (), ring_id))
         node.msg.sync_init(sorted(self.came[node] & set(ids)), ids, ring_id)
 
     def _activate(self, nodes: Iterable[Node]) -> None:
@@ -187,7 +187,7 @@ class World:
             node.context.synchronising = False
             node.context.ordinary += node.context.urgent
             node.context.urgent.clear()
-            node.msg.synchronised()
+            node.msg.on_synchronised()
 
     def _deliver(self, group: Iterable[Node], sender: Node, message: bytes) -> None:
         for node in group:
@@ -204,7 +204,7 @@ class World:
                 some = True
                 self._deliver(ring.nodes, sender, sender.context.ordinary.popleft())
             if sender.msg.wants_token:
-                sender.msg.token_passed()
+                sender.msg.on_token_passed()
         return some
 
     def _agree(self, ring: Ring) -> None:
@@ -244,7 +244,7 @@ class World:
                 quorate = not ring.nodes[0].context.quorate
                 for node in ring.nodes:
                     node.context.quorate = quorate
-                    node.msg.quorum_changed()
+                    node.msg.on_quorum_changed()
 
     # Clients.
 
@@ -283,7 +283,7 @@ class World:
                     self.reads[received(answer)[1]].append(Read(user.node, self.step_number))
             elif call == GET_MANY:
                 user.has_open = error is not CsError.BAD_HANDLE
-                for one in msg.answers_in(answer):
+                for one in msg.split_responses(answer):
                     self.reads[received(one)[1]].append(Read(user.node, self.step_number))
             elif error is CsError.OK:
                 holders = self.ring_of(user.node).nodes if self.safe else [user.node]

@@ -131,8 +131,8 @@ class Ring:
             node.context.aisexec_members = frozenset(members)
             node.context.synchronising = True
             trans = tuple(other.nodeid for other in nodes if other.origin is node.origin or other is node)
-            node.msg.configuration(Configuration(True, trans, (), (), ring_id))
-            node.msg.configuration(Configuration(False, members, (), (), ring_id))
+            node.msg.on_configuration(Configuration(True, trans, (), (), ring_id))
+            node.msg.on_configuration(Configuration(False, members, (), (), ring_id))
             node.msg.sync_init(trans, members, ring_id)
         if synchronise:
             self.synchronise()
@@ -155,7 +155,7 @@ class Ring:
             node.origin = self
         for node in self.nodes:
             node.context.synchronising = False
-            node.msg.synchronised()
+            node.msg.on_synchronised()
 
     def step(self, *, urgent: bool = False) -> bool:
         """Deliver one message from each node, and return whether there was any."""
@@ -168,7 +168,7 @@ class Ring:
                 for node in self.nodes:
                     node.deliver(sender.nodeid, message)
             if not urgent and sender.msg.wants_token:
-                sender.msg.token_passed()
+                sender.msg.on_token_passed()
         return some
 
     def run(self) -> None:
@@ -198,7 +198,7 @@ class FakeClient:
         self.node = node
         node.clients += 1
         self.client = Client(node.clients, pid or 1000 + node.clients, 0, 0)
-        node.msg.connected(self.client)
+        node.msg.on_connected(self.client)
         self.seen = 0
 
     def send(self, request: bytes) -> None:
@@ -267,7 +267,7 @@ class FakeClient:
         return [event for event in mine if RESPONSE_HEADER.unpack(event).id == kind]
 
     def exit(self) -> None:
-        self.node.msg.disconnected(self.client)
+        self.node.msg.on_disconnected(self.client)
         assert self.node.ring is not None
         self.node.ring.run()
 

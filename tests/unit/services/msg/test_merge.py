@@ -341,7 +341,7 @@ def test_message_to_a_full_queue_during_a_ring_break_matches_its_senders_result(
     for node in nodes:
         if node.nodeid != in_time:
             ring_id = RingId(1, Ring.last + 4)
-            node.msg.configuration(Configuration(True, (node.nodeid,), (), (), ring_id))
+            node.msg.on_configuration(Configuration(True, (node.nodeid,), (), (), ring_id))
         node.deliver(1, message)
     split(nodes, (in_time,), tuple({1, 2, 3} - {in_time}))
     (answer,) = one.answers()
@@ -388,4 +388,4 @@ def test_peer_with_an_older_protocol_version_is_refused(version: int, refused: l
     ring = Ring(node, Node(2), synchronise=False)
     node.deliver(2, pack_state(exec_id(SERVICE, Function.STATE), State(ring.seq, version, 0, Origin(0, 2))))
     assert node.context.outdated == refused
-    assert (2 in node.msg._sync._exchange.heard) == (not refused)
+    assert (2 in node.msg._sync._exchange.announcements) == (not refused)

@@ -126,18 +126,18 @@ def test_partition_without_quorum_waits() -> None:
     for node in nodes:
         node.context.options = ExecutiveOptions(votequorum=True)
         node.context.quorate = True
-        node.msg.quorum_changed()
+        node.msg.on_quorum_changed()
     one = FakeClient(nodes[0])
     assert one.open() == OK
     split(nodes, (1,), (2, 3))
     nodes[0].context.quorate = False
-    nodes[0].msg.quorum_changed()
+    nodes[0].msg.on_quorum_changed()
     one.answers()
     one.send(pack(msg.MSG_QUEUE_REQUEST, MsgRequest.QUEUE_CLOSE, 1))
     assert not one.answers()
     (ring,) = split(nodes, (1, 2, 3))
     nodes[0].context.quorate = True
-    nodes[0].msg.quorum_changed()
+    nodes[0].msg.on_quorum_changed()
     ring.run()
     assert len(one.answers()) == 1
     assert ring.agree()
@@ -146,12 +146,12 @@ def test_partition_without_quorum_waits() -> None:
 def test_reload_to_partition_go_ends_the_wait_for_quorum() -> None:
     nodes = nodes_with(partition=text("wait"))
     options = nodes[0].context.options = ExecutiveOptions(votequorum=True)
-    nodes[0].msg.quorum_changed()
+    nodes[0].msg.on_quorum_changed()
     one = FakeClient(nodes[0])
     one.send(pack(msg.MSG_NAME_REQUEST, MsgRequest.PURGE, pack_name(b"q")))
     assert not one.answers()
     nodes[0].context.map.set("msg.partition", text("go"))
-    nodes[0].msg.reconfigured(options, options)
+    nodes[0].msg.on_reconfigured(options, options)
     assert nodes[0].ring
     nodes[0].ring.run()
     assert len(one.answers()) == 1

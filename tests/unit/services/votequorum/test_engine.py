@@ -227,7 +227,7 @@ def test_forged_votes_do_not_break_anything() -> None:
         node.info(nodeid, votes=0xFFFFFFFF, expected=0xFFFFFFFF, flags=0xFFFFFFFF)
     with pytest.raises(AnomalyError):
         node.info(1000)
-    assert len(node.ballot.roll) == 384
+    assert len(node.ballot.voters) == 384
     node.ring(1, 2)
     assert isinstance(node.announced(), Flag)
 
@@ -238,7 +238,7 @@ def test_node_cannot_announce_votes_of_another() -> None:
     for nodeid in (1, 3):
         with pytest.raises(AnomalyError):
             node.info(nodeid, sender=2, votes=9)
-    assert {voter.nodeid: voter.votes for voter in node.ballot.roll.members} == {1: 1, 2: 1}
+    assert {voter.nodeid: voter.votes for voter in node.ballot.voters.members} == {1: 1, 2: 1}
 
 
 def test_synchronisation_resumes_after_a_full_queue() -> None:
@@ -268,14 +268,14 @@ def test_full_voter_list_evicts_a_dead_node() -> None:
         node.info(nodeid)
     with pytest.raises(AnomalyError):  # all of them are alive
         node.info(1000)
-    for voter in node.ballot.roll:
+    for voter in node.ballot.voters:
         voter.state = NodeState.MEMBER if voter.nodeid in (1, 1000) else NodeState.DEAD
     node.ballot.members = (1, 1000)
     node.info(1000)
-    assert len(node.ballot.roll) == PROCESSOR_COUNT_MAX
-    assert node.ballot.roll.get(1000) is not None
-    assert node.ballot.roll.get(3) is None  # node 2 is configured
-    assert node.ballot.roll.get(2) is not None
+    assert len(node.ballot.voters) == PROCESSOR_COUNT_MAX
+    assert node.ballot.voters.get(1000) is not None
+    assert node.ballot.voters.get(3) is None  # node 2 is configured
+    assert node.ballot.voters.get(2) is not None
 
 
 def test_wait_for_all_is_logged_once_per_vote_count() -> None:

@@ -35,7 +35,7 @@ from aisexec.services.votequorum.engine import (
     RECONFIGURE,
 )
 from aisexec.services.votequorum.options import DeviceOptions
-from aisexec.services.votequorum.state import Flag, Roll, Voter
+from aisexec.services.votequorum.state import Flag, Voter, VoterList
 from aisexec.totem.types import RingId
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layout import Layout
@@ -160,13 +160,13 @@ def test_downscale_stops_at_the_configured_votes() -> None:
     node.ring(1, 2, 3, 4, 5)
     assert node.ballot.us.expected_votes == 5
     node.context.sent.clear()
-    assert node.service.leaving()
+    assert node.service.on_leaving()
     assert VOTE_NODE_INFO.unpack(node.context.sent[0]).flags & Flag.LEAVING
     node.ballot.us.flags &= ~Flag.LEAVING
     for leaver in (5, 4, 3):
         node.info(leaver, flags=Flag.LEAVING | Flag.QUORATE)
     assert node.ballot.quorum == 2  # of 3
-    assert not Node(3).service.leaving()
+    assert not Node(3).service.on_leaving()
 
 
 def test_tracked_votes_are_stored_and_bound_expected_votes() -> None:
@@ -327,7 +327,7 @@ def test_track_sends_members_then_quorum_then_the_response() -> None:
         lib.VotequorumEvent.NODELIST_NOTIFICATION,
         lib.VotequorumEvent.QUORUM_NOTIFICATION,
     ]
-    node.service.disconnected(CLIENT)
+    node.service.on_disconnected(CLIENT)
     node.ring(1, 2)
     assert node.events() == []
 
@@ -378,7 +378,7 @@ def test_queue_of_vote_changes_is_bounded() -> None:
     assert node.service.wants_token
     assert node.context.token_wanted
     node.context.room = 1000
-    node.service.token_passed()
+    node.service.on_token_passed()
     assert len(node.context.sent) == VOTES_UNSENT_MAX
     assert not node.service.wants_token
 
@@ -397,7 +397,7 @@ def test_refused_change_has_no_local_effect() -> None:
     assert node.info(2).votes == 1
     assert node.register() == CsError.NO_RESOURCES
     node.context.room = 1000
-    node.service.token_passed()
+    node.service.on_token_passed()
     assert node.register() == CsError.OK
 
 
@@ -412,7 +412,7 @@ def test_device_state_is_sent_later_if_the_queue_is_full() -> None:
     assert node.poll() == CsError.OK
     node.context.sent.clear()
     node.context.room = 1000
-    node.service.token_passed()
+    node.service.on_token_passed()
     assert VOTE_NODE_INFO.unpack(node.context.sent[-1]).flags & Flag.QDEVICE_CAST_VOTE
     assert not node.service.wants_token
 
@@ -429,7 +429,7 @@ def test_unregister_fails_if_the_queue_is_full() -> None:
     assert node.ask(leave, lib.QDEVICE_NAME_REQUEST, b"dev") == CsError.NO_RESOURCES
     assert node.info().flags & lib.InfoFlag.QDEVICE_REGISTERED
     node.context.room = 1000
-    node.service.token_passed()
+    node.service.on_token_passed()
     assert node.ask(leave, lib.QDEVICE_NAME_REQUEST, b"dev") == CsError.OK
     node.loop()
     assert node.info().qdevice_name.rstrip(b"\0") == b""
@@ -471,7 +471,7 @@ def configured(node: Node, **keys: int) -> None:
         value = u8 if key.endswith(("two_node", "wait_for_all")) else u32
         node.context.map.set(key.replace("__", "."), value(number))
     node.context.sent.clear()
-    node.service.reconfigured(None, None)  # type: ignore[arg-type]
+    node.service.on_reconfigured(None, None)  # type: ignore[arg-type]
     node.context.map.set("config.totemconfig_reload_in_progress", u8(0))
 
 
@@ -569,10 +569,10 @@ def test_arbitrary_input_is_handled(words: list[tuple[bool, int, bytes]]) -> Non
 
 def test_nodes_are_listed_in_corosyncs_order() -> None:
     """The highest goes before the last, as in corosync's list; ids are compared signed."""
-    roll = Roll(Voter(2))
+    voters = VoterList(Voter(2))
     for nodeid in (3, 1, 4, 0x80000001):
-        roll.add(nodeid)
-    assert [node.nodeid for node in roll] == [0x80000001, 1, 3, 4, 2]
+        voters.add(nodeid)
+    assert [node.nodeid for node in voters] == [0x80000001, 1, 3, 4, 2]
 
 
 

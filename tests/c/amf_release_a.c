@@ -2,7 +2,7 @@
  * An AMF component that uses release A. It prints one word per callback and reads commands from standard input:
  * register, unregister, report, clear, state INSTANCE, track INSTANCE, untrack INSTANCE.  A failed call is printed.
  *
- *     amf_story COMPONENT
+ *     amf_release_a COMPONENT
  * Libraries: saAmf
  */
 #define _GNU_SOURCE

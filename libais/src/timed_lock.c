@@ -1,4 +1,4 @@
-#include "turn.h"
+#include "timed_lock.h"
 
 #include <time.h>
 

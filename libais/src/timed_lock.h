@@ -1,6 +1,6 @@
 /* A lock that can be acquired with a deadline on the monotonic clock. */
-#ifndef AIS_TURN_H
-#define AIS_TURN_H
+#ifndef AIS_TIMED_LOCK_H
+#define AIS_TIMED_LOCK_H
 
 #include <pthread.h>
 

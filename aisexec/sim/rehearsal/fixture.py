@@ -12,14 +12,14 @@ from aisexec.services.amf.engine import Amf
 from aisexec.services.amf.model import Cluster, Group, Kind, Unit
 from aisexec.services.amf.names import EntityRef
 from aisexec.services.quorum import Quorum
-from aisexec.sim.cluster.history import Delivered, Heard, Record
+from aisexec.sim.cluster.history import Delivered, Notified, Record
 from aisexec.sim.cluster.network import Network
 from aisexec.sim.cluster.node import Node
 from aisexec.sim.plans.plan import NetworkProfile
-from aisexec.sim.rehearsal.guard import Conduct, RehearsedPrograms
-from aisexec.sim.rehearsal.reading import Subject
+from aisexec.sim.rehearsal.guard import Behaviour, RehearsedPrograms
+from aisexec.sim.rehearsal.model import ClusterModel
+from aisexec.sim.rehearsal.qnetd import Qnetd
 from aisexec.sim.rehearsal.timeline import Timeline
-from aisexec.sim.rehearsal.voter import Voter
 from aisexec.totem.core import State
 from aisexec_ipc.layouts.amf import Entity
 
@@ -37,25 +37,26 @@ class Cause(Enum):
     NODES = "no node is left"
     NETWORK = "the nodes cannot reach each other, and no client can reach them"
     QUORUM = "the remaining nodes have no quorum"
-    PARTNER = "the other node cannot know whether it is powered off"
+    PEER = "the other node cannot know whether it is powered off"
     FENCE = "it cannot be fenced"
-    PLACES = "it is not allowed to run on the remaining nodes"
+    PLACEMENT = "it is not allowed to run on the remaining nodes"
     PROGRAM = "its program does not run"
 
 
-class Stage(Network):
+class RehearsedCluster(Network):
     """A rehearsed cluster, with methods that inject failures into it."""
 
     def __init__(
         self,
-        subject: Subject,
+        subject: ClusterModel,
         seed: int,
         *,
         watchdog: float,
-        conduct: Mapping[str, Conduct] = {},
+        behaviour: Mapping[str, Behaviour] = {},
         traced: bool = False,
     ) -> None:
-        """Nodes reset after `watchdog` seconds without a ring. `conduct` sets the behaviour by service name.
+        """Nodes reset after `watchdog` seconds without a ring. `behaviour` sets the behaviour by service
+        name.
         """
         self.subject = subject
         options = next(iter(subject.options.values()))
@@ -63,7 +64,7 @@ class Stage(Network):
         super().__init__(tuple(subject.options), seed, subject.settings, profile, options, traced=traced)
         self.record = self._note
         self._watchdog = watchdog
-        self._conduct = {group.label: Conduct() for group in self.cluster.groups} | dict(conduct)
+        self._conduct = {group.label: Behaviour() for group in self.cluster.groups} | dict(behaviour)
         components = {one.name: one for unit in self.cluster.units for one in unit.components}
         groups = self.cluster.groups
         self._services = {
@@ -72,19 +73,19 @@ class Stage(Network):
         for nodeid, node in self.nodes.items():
             node.options = subject.options[nodeid]
             node.programs_end_timeout = PROGRAMS_END_TIMEOUT
-            node.programs_held = RehearsedPrograms(node, self, components)
-            node.machine.programs = node.programs_held
+            node.guard = RehearsedPrograms(node, self, components)
+            node.machine.programs = node.guard
         if options.quorum.device is not None:
-            self.arbiter = Voter(options.quorum.device, self._reaches_outside)
-        self.timelines = {group.label: Timeline(group.active) for group in subject.played}
+            self.arbiter = Qnetd(options.quorum.device, self._reaches_outside)
+        self.timelines = {group.label: Timeline(group.active) for group in subject.simulated}
         self._dead_links: dict[tuple[int, int], float] = {}
         """The time when each dead link failed, by node and link number."""
         self._split_links: dict[int, Mapping[int, int]] = {}
         """For each link whose switches are disconnected, the switch that each node is attached to."""
         self._split_since: dict[int, float] = {}
-        self.unreachable_outlets: set[int] = set()
+        self.unreachable_fence_devices: set[int] = set()
         self.fence_fails = False
-        self.not_switched_off: set[int] = set()
+        self.fence_failed: set[int] = set()
         """The nodes whose latest fence attempt failed."""
         self.resets: set[int] = set()
         """The nodes that their watchdogs have reset."""
@@ -102,15 +103,15 @@ class Stage(Network):
     def _note(self, record: Record) -> None:
         self.history.records.append(record)
         if isinstance(record, Delivered):
-            self._last_delivery[record.life[0]] = self.now
-        elif isinstance(record, Heard) and record.event == "role":
+            self._last_delivery[record.incarnation[0]] = self.now
+        elif isinstance(record, Notified) and record.event == "role":
             role, component = record.content
             self._roles[component] = role
             self.changed()
 
     def changed(self) -> None:
         """Record on which nodes each service now runs, and on which it is reachable."""
-        for group in self.subject.played:
+        for group in self.subject.simulated:
             units = [self.cluster.units[number] for number in group.units]
             held = frozenset(unit.nodeid for unit in units if self._holds(unit))
             held -= {nodeid for nodeid in held if self.nodes[nodeid].paused}
@@ -132,12 +133,12 @@ class Stage(Network):
         return there and all(guard.works(one.name) for one in unit.components)
 
     def _guard(self, nodeid: int) -> RehearsedPrograms:
-        return cast("RehearsedPrograms", self.nodes[nodeid].programs_held)
+        return cast("RehearsedPrograms", self.nodes[nodeid].guard)
 
     @property
     def all_reached(self) -> bool:
         """True if users can reach every service."""
-        return all(one.is_reached for one in self.timelines.values())
+        return all(one.is_available for one in self.timelines.values())
 
     def group(self, label: str) -> Group:
         """Return the group of the named service."""
@@ -155,14 +156,14 @@ class Stage(Network):
         amf = cast("Amf", best.executive.services[Amf.id])
         if not self._is_quorate(best):
             return Cause.QUORUM
-        if self.not_switched_off:
+        if self.fence_failed:
             return Cause.FENCE
         if self.subject.two_node and len(amf.table.present) < len(self.nodes):
-            return Cause.PARTNER
+            return Cause.PEER
         if not amf.table.may_assign:
             return Cause.QUORUM
         if not any(self.nodes[nodeid].up and not self.is_cut_off(nodeid) for nodeid in nodes):
-            return Cause.PLACES
+            return Cause.PLACEMENT
         return Cause.PROGRAM
 
     def reasons(self, label: str) -> list[str]:
@@ -201,12 +202,12 @@ class Stage(Network):
                 self._dead_links.pop((nodeid, link.number), None)
         self.changed()
 
-    def part(self, nodes: Collection[int], link: int) -> None:
+    def split_link(self, nodes: Collection[int], link: int) -> None:
         """Partition one link between the switch of these nodes and the switch of the others."""
         self._split_links[link] = {nodeid: int(nodeid in nodes) for nodeid in self.nodes}
         self._split_since[link] = self.now
 
-    def mend(self) -> None:
+    def restore_links(self) -> None:
         """Restore all links and switches."""
         self._dead_links.clear()
         self._split_links.clear()
@@ -236,7 +237,7 @@ class Stage(Network):
 
     # Machines.
 
-    def conduct(self, component: str) -> Conduct:
+    def behaviour(self, component: str) -> Behaviour:
         """Return the behaviour of the service that a component belongs to."""
         return self._conduct[self.service_of(component)]
 
@@ -244,7 +245,7 @@ class Stage(Network):
         """Return the name of the service that a component belongs to."""
         return self._services[component]
 
-    def conduct_of(self, service: str) -> Conduct:
+    def behaviour_of(self, service: str) -> Behaviour:
         """Return the behaviour of the named service."""
         return self._conduct[service]
 
@@ -253,7 +254,7 @@ class Stage(Network):
         for nodeid in self.nodes:
             self._guard(nodeid).hang(service)
 
-    def die(self, service: str) -> None:
+    def kill(self, service: str) -> None:
         """Kill a service's processes on all nodes."""
         for nodeid in self.nodes:
             self._guard(nodeid).die(service)
@@ -268,13 +269,13 @@ class Stage(Network):
         self.nodes[nodeid].resume()
         self.changed()
 
-    def switch_off(self, nodeid: int, target: str) -> bool:
+    def fence(self, nodeid: int, target: str) -> bool:
         """Fence `target` on behalf of a node. Return False if that fails."""
         node = self._named(target)
-        if self.fence_fails or self.is_cut_off(nodeid) or node.nodeid in self.unreachable_outlets:
-            self.not_switched_off.add(node.nodeid)
+        if self.fence_fails or self.is_cut_off(nodeid) or node.nodeid in self.unreachable_fence_devices:
+            self.fence_failed.add(node.nodeid)
             return False
-        self.not_switched_off.discard(node.nodeid)
+        self.fence_failed.discard(node.nodeid)
         node.power_off()
         return True
 

@@ -14,7 +14,7 @@ from tests.harness.wait import wait_until
 PATIENCE = 20.0
 
 
-class Told:
+class ComponentProcess:
     """A test component's process on a real node."""
 
     def __init__(self, node: Node, directory: Path, program: str, *arguments: str) -> None:
@@ -41,7 +41,7 @@ class Told:
         """Return the lines printed since the last expectation was met."""
         return self._output.read_text().splitlines()[self._seen :]
 
-    def hears(self, *lines: str) -> None:
+    def expect(self, *lines: str) -> None:
         """Wait for new lines and assert that they are exactly these."""
         wait_until(
             lambda: len(self.new()) >= len(lines),

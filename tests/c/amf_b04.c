@@ -1,7 +1,7 @@
 /*
  * An AMF component that uses the B.04 functions and OpenSAF's string names. It prints its callbacks.
  *
- *     amf_later COMPONENT INSTANCE
+ *     amf_b04 COMPONENT INSTANCE
  * Libraries: saAmf
  */
 #define _GNU_SOURCE

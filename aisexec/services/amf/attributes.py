@@ -1,3 +1,0 @@
-from aisexec.services.amf.table.attributes import ATTRIBUTES_FILE
-
-FILE = ATTRIBUTES_FILE  # HANDOFF

@@ -1,0 +1,43 @@
+"""The part of persistence that checkpoints and queues share."""
+
+from __future__ import annotations
+
+from fnmatch import fnmatchcase
+from typing import ClassVar, Final
+
+from aisexec.services.base import Context
+from aisexec.services.durable.engine import Durable
+
+UNDECIDED: Final = 2**63
+"""Stands in for the position of a change that a ring change may still roll back."""
+
+
+class BasePersistence:
+    """Connects a service to the durable-state service. A subclass adds the records and implements `Owner`."""
+
+    setting: ClassVar[str]
+    """The configuration key that lists the name patterns of durable objects."""
+
+    def __init__(self, context: Context, service: Durable) -> None:
+        self._context = context
+        self._service = service
+
+    @property
+    def is_configured(self) -> bool:
+        """True if the configuration makes any name durable."""
+        return bool(self._context.map.text(self.setting))
+
+    def is_durable(self, name: bytes) -> bool:
+        """Return True if the configuration makes this name durable."""
+        patterns = self._context.map.text(self.setting).replace(",", " ").split()
+        shown = name.decode("utf-8", "surrogateescape")
+        return any(fnmatchcase(shown, pattern) for pattern in patterns)
+
+    @property
+    def is_writable(self) -> bool:
+        """True if durable changes take effect at this point in the total order."""
+        return self._service.is_writable
+
+    def on_transfer_complete(self) -> None:
+        """Report that durable state which this node was missing has arrived."""
+        self._service.progress()

@@ -1,5 +1,0 @@
-"""HANDOFF: the old name of snapshot.py."""
-
-from aisexec.sim.cluster.snapshot import take_snapshot
-
-holdings = take_snapshot  # HANDOFF

@@ -1,3 +1,0 @@
-from aisexec.sim.cluster.fence_devices import FenceDevices
-
-Outlets = FenceDevices  # HANDOFF

@@ -1,3 +1,0 @@
-from aisexec.sim.services.amf.snapshot import AmfSnapshot
-
-AmfHeld = AmfSnapshot  # HANDOFF

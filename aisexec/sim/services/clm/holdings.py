@@ -1,1 +1,0 @@
-from aisexec.sim.services.clm.snapshot import ViewHeld  # noqa: F401  # HANDOFF

@@ -1,1 +1,0 @@
-from aisexec.sim.services.evs.snapshot import GroupsHeld  # noqa: F401  # HANDOFF

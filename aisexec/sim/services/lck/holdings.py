@@ -1,1 +1,0 @@
-from aisexec.sim.services.lck.snapshot import LocksHeld, ResourceHeld  # noqa: F401  # HANDOFF
