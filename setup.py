@@ -85,7 +85,10 @@ AGENTS_COMMAND = "ocf"
 AGENTS_SOURCES = [
     *RING,
     "libais/ocf/command.c",
-    *(f"libais/src/{name}.c" for name in ("call", "connection", "fork", "handles", "handshake", "timed_lock")),
+    *(
+        f"libais/src/{name}.c"
+        for name in ("call", "connection", "fork", "handles", "handshake", "timed_lock")
+    ),
 ]
 
 

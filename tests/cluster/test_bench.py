@@ -14,7 +14,7 @@ from tests.bench.plan import OURS, QUICK, STOCK, Effort, Part
 from tests.bench.ring import CLIENTS
 from tests.bench.rounds import Bench
 from tests.conftest import need, variant
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.rings import Rings
 from tests.harness.wait import wait_until
 from tools.bench.build import client_command
@@ -88,7 +88,7 @@ def test_token_is_held_for_a_client_that_sends_back_to_back(transport: str, ring
         assert result.problems() == []
         return result.messages > 1.5 * (tokens(cluster[2]) - before)
 
-    wait_until(several_at_a_visit, PATIENCE, "more messages than visits of the token")
+    wait_until(several_at_a_visit, TIMEOUT, "more messages than visits of the token")
 
 
 def test_cpg_benchmark_and_profile_print_results(rings: Rings, tmp_path: Path) -> None:
@@ -137,9 +137,9 @@ def test_lock_handover_is_measured_with_a_listening_peer(rings: Rings) -> None:
         output = cluster[1].run([*command, "--json", "--seconds", str(SECONDS), "--warmup", "0"])
         return [json.loads(line)["call"] for line in output.splitlines()]
 
-    wait_until(lambda: calls() == ["lock and unlock", "hand over"], PATIENCE, "the other node's lock")
+    wait_until(lambda: calls() == ["lock and unlock", "hand over"], TIMEOUT, "the other node's lock")
     other.terminate()
-    other.wait(PATIENCE)
+    other.wait(TIMEOUT)
 
 
 @pytest.mark.more

@@ -19,7 +19,7 @@ from libais import ckpt, errors
 from tests.harness.cluster import Cluster
 from tests.harness.conformance import Run
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, ROOT, Node
+from tests.harness.node import ROOT, TIMEOUT, Node
 from tests.harness.programs import compiled
 from tests.harness.wait import wait_until
 
@@ -29,7 +29,7 @@ SEVERAL = ckpt.Attributes(max_sections=100, max_section_size=4_000_000)
 
 def connect(node: Node) -> ckpt.Handle:
     with inside(node):
-        return ckpt.Handle(retry_for=PATIENCE)
+        return ckpt.Handle(retry_for=TIMEOUT)
 
 
 @pytest.fixture
@@ -43,7 +43,7 @@ def handles(ring: Cluster) -> Iterator[list[ckpt.Handle]]:
 
 def seen(mapping: ckpt.Mapping, expected: dict[str, bytes]) -> None:
     """Wait until a mapping has the expected content. Other nodes apply a change slightly later."""
-    wait_until(lambda: dict(mapping) == expected, PATIENCE, lambda: f"{dict(mapping)} is {expected}")
+    wait_until(lambda: dict(mapping) == expected, TIMEOUT, lambda: f"{dict(mapping)} is {expected}")
 
 
 @pytest.mark.parametrize("mode", ["data", "threads", "closing"])
@@ -94,7 +94,7 @@ def test_vectored_writes_reads_and_section_iteration(handles: list[ckpt.Handle])
         checkpoint.section_expiration_time_set("b", expires)
         [section] = checkpoint.sections(ckpt.SectionsChosen.LEQ_EXPIRATION_TIME, expires + 1)
         assert section.expiration_time == pytest.approx(expires)
-        assert section.last_update == pytest.approx(time.time(), abs=PATIENCE)
+        assert section.last_update == pytest.approx(time.time(), abs=TIMEOUT)
 
 
 def test_asynchronous_calls_deliver_events(handles: list[ckpt.Handle]) -> None:
@@ -102,7 +102,7 @@ def test_asynchronous_calls_deliver_events(handles: list[ckpt.Handle]) -> None:
     asynchronous = ckpt.Attributes(creation_flags=ckpt.CreationFlag.WR_ACTIVE_REPLICA)
     handle.open_async(1, "events", asynchronous)
     handle.open_async(2, "missing")
-    events = handle.events(timeout=PATIENCE)
+    events = handle.events(timeout=TIMEOUT)
     answers = [next(events), next(events)]
     opened, refused = sorted(answers, key=lambda event: event.invocation)
     assert isinstance(refused, ckpt.Opened)
@@ -129,7 +129,7 @@ def test_threads_share_a_handle(handles: list[ckpt.Handle]) -> None:
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
     assert wrong == []
     assert checkpoint.status_get().number_of_sections == 6
 
@@ -139,7 +139,7 @@ def test_waiting_calls_do_not_block_greenlets_or_asyncio_tasks(
 ) -> None:
     """The daemon is paused, so the calls have to wait."""
     with inside(ring[1]):
-        handle = ckpt.Handle(waiter=GeventWaiter(), retry_for=PATIENCE)
+        handle = ckpt.Handle(waiter=GeventWaiter(), retry_for=TIMEOUT)
     checkpoint = handle.open("waiting", ckpt.Attributes())
     other = handles[0].open("waiting")
 
@@ -148,14 +148,14 @@ def test_waiting_calls_do_not_block_greenlets_or_asyncio_tasks(
         await asyncio.sleep(0.02)
         assert not reading.done()
         ring[1].resume()
-        return await asyncio.wait_for(reading, PATIENCE)
+        return await asyncio.wait_for(reading, TIMEOUT)
 
     ring[1].pause()
     greenlet = gevent.spawn(checkpoint.section_overwrite, "", b"data")
     gevent.sleep(0.02)
     assert not greenlet.ready()
     ring[1].resume()
-    greenlet.get(timeout=PATIENCE)
+    greenlet.get(timeout=TIMEOUT)
     ring[1].pause()
     assert asyncio.run(main()) == b"data"
     handle.close()

@@ -10,7 +10,7 @@ import pytest
 
 from tests.conftest import NewCluster, variant
 from tests.harness.config_file import Settings
-from tests.harness.node import PATIENCE
+from tests.harness.node import TIMEOUT
 from tests.harness.programs import compiled
 from tests.harness.wait import wait_until
 
@@ -48,15 +48,15 @@ def test_standby_finds_every_acknowledged_write(
     output = tmp_path / "steps"
     with output.open("w") as file:
         worker = cluster[1].popen([program, "work"], stdout=file)
-    wait_until(lambda: last_step(output) >= STEPS, 3 * PATIENCE, lambda: output.read_text()[-100:])
+    wait_until(lambda: last_step(output) >= STEPS, 3 * TIMEOUT, lambda: output.read_text()[-100:])
 
     cluster[1].kill()
     worker.kill()
-    worker.wait(PATIENCE)
+    worker.wait(TIMEOUT)
     began = time.monotonic()
     acknowledged = last_step(output)
     stand_by.stdin.close()
     found = int(stand_by.stdout.readline())
-    assert stand_by.wait(PATIENCE) == 0
+    assert stand_by.wait(TIMEOUT) == 0
     print(f"\n{guarantee}: step {found} found, {acknowledged} acknowledged, {time.monotonic() - began:.1f} s")
     assert acknowledged <= found <= acknowledged + 1

@@ -12,7 +12,7 @@ import pytest
 from libais import ckpt, cpg
 from tests.conftest import need
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.rings import Rings
 
 pytestmark = pytest.mark.alone
@@ -27,7 +27,7 @@ LONGEST_ROUND = 1.0
 
 def connect(node: Node) -> ckpt.Handle:
     with inside(node):
-        return ckpt.Handle(retry_for=PATIENCE)
+        return ckpt.Handle(retry_for=TIMEOUT)
 
 
 class Load:
@@ -52,7 +52,7 @@ class Load:
 
     def __exit__(self, *error: object) -> None:
         self._ended = True
-        self._thread.join(PATIENCE)
+        self._thread.join(TIMEOUT)
         assert not self._thread.is_alive()
 
 
@@ -67,12 +67,12 @@ def test_state_transfer_does_not_stall_clients(rings: Rings) -> None:
     for number in range(COUNT):
         writers[0].section_create(f"{number}", bytes([number % 256]) * SIZE)
     with inside(cluster[2]):
-        group = cpg.Handle(retry_for=PATIENCE)
+        group = cpg.Handle(retry_for=TIMEOUT)
     group.join("bystanders")
 
     def round_trip() -> None:
         group.mcast_joined(b"x")
-        next(event for event in group.events(PATIENCE) if isinstance(event, cpg.Deliver))
+        next(event for event in group.events(TIMEOUT) if isinstance(event, cpg.Deliver))
 
     def overwrite() -> None:
         writers[0].section_overwrite(f"{chance.randrange(COUNT)}", b"new")

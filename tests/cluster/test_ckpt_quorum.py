@@ -6,7 +6,7 @@ from libais import ckpt, quorum
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 
 TOTEM = {"token": 1000, "token_coefficient": 0}
 PROVIDER = {"provider": "corosync_votequorum"}
@@ -17,13 +17,13 @@ class Program:
 
     def __init__(self, node: Node) -> None:
         with inside(node):
-            self.ledger = ckpt.Handle(retry_for=PATIENCE).open("ledger", ckpt.Attributes(max_sections=4))
-            self.quorum = quorum.Handle(retry_for=PATIENCE)
+            self.ledger = ckpt.Handle(retry_for=TIMEOUT).open("ledger", ckpt.Attributes(max_sections=4))
+            self.quorum = quorum.Handle(retry_for=TIMEOUT)
         self.quorum.trackstart()
 
     def wait_view(self, *members: int, quorate: bool) -> None:
         """Wait for a quorum notification with exactly these members."""
-        for event in self.quorum.events(2 * PATIENCE):
+        for event in self.quorum.events(2 * TIMEOUT):
             if isinstance(event, quorum.QuorumChange) and tuple(event.members) == members:
                 assert event.quorate is quorate
                 return

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from libais import linking
 from tests.conftest import NewCluster
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.pages import PAGES, Block, blocks
 from tests.harness.wait import wait_until
 
@@ -77,12 +77,12 @@ def failure(node: Node, command: list[str | Path]) -> str:
         words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True
     ) as program:
         if command[0] == sys.executable:
-            wait_until(lambda: loaded.exists() or program.poll() is not None, PATIENCE, f"{loaded}")
+            wait_until(lambda: loaded.exists() or program.poll() is not None, TIMEOUT, f"{loaded}")
         try:
             output, _ = program.communicate(timeout=RUN_TIME)
         except subprocess.TimeoutExpired:
             os.killpg(program.pid, signal.SIGKILL)
-            output, _ = program.communicate(timeout=PATIENCE)
+            output, _ = program.communicate(timeout=TIMEOUT)
             return output if "Traceback" in output else ""
     return "" if program.returncode == 0 else f"{output}\nexit status {program.returncode}"
 

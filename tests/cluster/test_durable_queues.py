@@ -10,7 +10,7 @@ from libais.errors import CsException
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import wait_until
 
 READ = 20
@@ -20,7 +20,7 @@ CONFIGURATION = "msg {\n    removal: first\n}\n"
 def connect(node: Node) -> msg.Handle:
     """Connect with a timeout long enough for durable state to become available."""
     with inside(node):
-        return msg.Handle(retry_for=2 * PATIENCE)
+        return msg.Handle(retry_for=2 * TIMEOUT)
 
 
 class Sender(threading.Thread):
@@ -47,15 +47,15 @@ def test_sent_messages_survive_and_read_messages_do_not_return(new_cluster: NewC
     queue = messages.open("orders", create=True, persistent=True, durable=True)
     sender.start()
     with inside(cluster[1]):
-        assert [int(queue.get(PATIENCE).data) for _ in range(READ)] == list(range(READ))
-    wait_until(lambda: sender.sent > 3 * READ, PATIENCE, "it sends")
+        assert [int(queue.get(TIMEOUT).data) for _ in range(READ)] == list(range(READ))
+    wait_until(lambda: sender.sent > 3 * READ, TIMEOUT, "it sends")
     for node in cluster.nodes.values():
         node.signal(signal.SIGKILL)
     for node in cluster.nodes.values():
         node.wait()
-    sender.join(PATIENCE)
+    sender.join(TIMEOUT)
     for nodeid in (3, 1, 2):
         cluster[nodeid].start()
     with connect(cluster[3]) as others, others.open("orders") as again, inside(cluster[3]):
-        left = [int(again.get(PATIENCE).data) for _ in range(sender.sent - READ)]
+        left = [int(again.get(TIMEOUT).data) for _ in range(sender.sent - READ)]
         assert left == list(range(READ, sender.sent))

@@ -16,7 +16,7 @@ from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.programs import compiled
 
 SHARED = 500
@@ -24,7 +24,7 @@ SHARED = 500
 
 def connect(node: Node) -> evt.Handle:
     with inside(node):
-        return evt.Handle(retry_for=PATIENCE)
+        return evt.Handle(retry_for=TIMEOUT)
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ def handles(ring: Cluster) -> Iterator[list[evt.Handle]]:
 def datas(handle: evt.Handle, count: int) -> list[bytes]:
     """Wait for the next `count` events, and return their data."""
     found = []
-    for event in handle.events(PATIENCE):
+    for event in handle.events(TIMEOUT):
         assert isinstance(event, evt.Event)
         found.append(event.data)
         if len(found) == count:
@@ -49,7 +49,7 @@ def datas(handle: evt.Handle, count: int) -> list[bytes]:
 
 def test_module_level_publish_and_subscribe(ring: Cluster) -> None:
     with inside(ring[1]):
-        events = evt.subscribe("weather", "europe/*", timeout=PATIENCE)
+        events = evt.subscribe("weather", "europe/*", timeout=TIMEOUT)
     with inside(ring[2]):
         evt.publish("weather", b"no", "asia/tokyo")
         event_id = evt.publish("weather", b"12 degrees", ["europe/rome", "more"], publisher="me")
@@ -122,7 +122,7 @@ def test_several_threads_share_the_events(handles: list[evt.Handle]) -> None:
     for data in sent:
         channel.publish(data)
     for thread in threads:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
     assert sorted(taken) == sorted(sent)
 
 
@@ -139,7 +139,7 @@ def test_interrupted_client_misses_no_event(
 
     monkeypatch.setattr(handle._connection, "_await_response", interrupted)
     with pytest.raises(KeyboardInterrupt):
-        next(handle.events(PATIENCE))
+        next(handle.events(TIMEOUT))
     assert readable(handle)
     assert datas(handle, len(sent)) == sent
 
@@ -153,12 +153,12 @@ def test_cancelled_task_misses_no_event(handles: list[evt.Handle], monkeypatch: 
     def slow(at_most: int) -> list[evt.Event]:
         events = fetch(at_most)
         began.set()
-        goes_on.wait(PATIENCE)
+        goes_on.wait(TIMEOUT)
         return events
 
     async def take(count: int) -> list[bytes]:
         found: list[bytes] = []
-        async for event in handle.aevents(PATIENCE):
+        async for event in handle.aevents(TIMEOUT):
             assert isinstance(event, evt.Event)
             found.append(event.data)
             if len(found) == count:
@@ -167,7 +167,7 @@ def test_cancelled_task_misses_no_event(handles: list[evt.Handle], monkeypatch: 
 
     async def talk() -> list[bytes]:
         task = asyncio.create_task(take(1))
-        await asyncio.to_thread(began.wait, PATIENCE)
+        await asyncio.to_thread(began.wait, TIMEOUT)
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
@@ -228,7 +228,7 @@ def test_callbacks_and_asynchronous_open(ring: Cluster) -> None:
         handle = evt.Handle(
             deliver=lambda _, event: delivered.append(event),
             opened=lambda _, event: opened.append(event),
-            retry_for=PATIENCE,
+            retry_for=TIMEOUT,
         )
     with handle:
         handle.open_async(7, "callbacks")
@@ -249,7 +249,7 @@ def test_callbacks_and_asynchronous_open(ring: Cluster) -> None:
 
 def test_asyncio_client_publishes_and_receives(ring: Cluster) -> None:
     with inside(ring[1]):
-        handle = evt.Handle(retry_for=PATIENCE)
+        handle = evt.Handle(retry_for=TIMEOUT)
 
     async def talk() -> list[bytes]:
         channel = await handle.aopen("asyncio")
@@ -257,7 +257,7 @@ def test_asyncio_client_publishes_and_receives(ring: Cluster) -> None:
         for number in range(3):
             await channel.apublish(b"%d" % number)
         found = []
-        async for event in handle.aevents(PATIENCE):
+        async for event in handle.aevents(TIMEOUT):
             assert isinstance(event, evt.Event)
             found.append(event.data)
             if len(found) == 3:
@@ -289,7 +289,7 @@ def test_retained_events_survive_their_node_and_merge(new_cluster: NewCluster) -
     cluster[3].start()
     cluster.wait_formed()
     with inside(cluster[3]):
-        events = evt.subscribe("news", timeout=PATIENCE, retry_for=PATIENCE)
+        events = evt.subscribe("news", timeout=TIMEOUT, retry_for=TIMEOUT)
     assert sorted(next(events).data for _ in range(3)) == [b"all", b"left", b"right"]
     events.close()  # type: ignore[attr-defined]
     for handle in handles.values():
@@ -301,5 +301,5 @@ def test_closing_the_handle_wakes_a_blocked_thread(handles: list[evt.Handle]) ->
     thread = threading.Thread(target=handles[0].dispatch, args=(evt.Dispatch.BLOCKING,))
     thread.start()
     handles[0].close()
-    thread.join(PATIENCE)
+    thread.join(TIMEOUT)
     assert not thread.is_alive()

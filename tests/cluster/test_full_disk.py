@@ -13,7 +13,7 @@ from tests.cluster.test_power_cut import TOTEM, state
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
 from tests.harness.disk import can_mount, made_disk
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.outage import CONFIGURATION, NAME, connect
 from tests.harness.wait import wait_until
 from tools.state import NOT_WAITING
@@ -52,13 +52,13 @@ def test_full_disk_blocks_only_durable_changes(node: Node) -> None:
 
         writer = threading.Thread(target=write, daemon=True)
         writer.start()
-        wait_until(lambda: state(node)[0] == 1, PATIENCE, "the disk is full")
+        wait_until(lambda: state(node)[0] == 1, TIMEOUT, "the disk is full")
         assert "No space left on device" in state(node)[1]
         with connect(node) as second, second.mapping("in memory") as still:
             still["a"] = b"1"
         assert writer.is_alive()
         (node.state_dir / "useless").unlink()
-        writer.join(PATIENCE)
+        writer.join(TIMEOUT)
         assert not writer.is_alive()
         assert (len(durable["a"]), other["a"]) == (len(MEGABYTE) - WRITES + 1, b"1")
         assert state(node) == (0, f"{NOT_WAITING}\n")

@@ -21,7 +21,7 @@ from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import POLL, wait_until
 from tests.unit.guard.client import processes_with
 from tools.lck_job import JobRecord
@@ -33,18 +33,18 @@ COMMAND = Path(sys.executable).with_name("aisexec-lck")
 
 
 def wait_for(condition: Callable[[], bool]) -> None:
-    wait_until(condition, PATIENCE, "a lock, or its loss")
+    wait_until(condition, TIMEOUT, "a lock, or its loss")
 
 
 def connect(node: Node) -> lck.Handle:
     with inside(node):
-        return lck.Handle(retry_for=PATIENCE)
+        return lck.Handle(retry_for=TIMEOUT)
 
 
 class Waiter(threading.Thread):
     """A thread that waits for a lock."""
 
-    def __init__(self, node: Node, handle: lck.Handle, name: str, timeout: float = PATIENCE) -> None:
+    def __init__(self, node: Node, handle: lck.Handle, name: str, timeout: float = TIMEOUT) -> None:
         super().__init__(daemon=True)
         self.node, self.handle, self.name_, self.timeout = node, handle, name, timeout
         self.lock: lck.Lock | None = None
@@ -59,7 +59,7 @@ class Waiter(threading.Thread):
                 self.error = error
 
     def wait(self) -> lck.Lock:
-        self.join(2 * PATIENCE)
+        self.join(2 * TIMEOUT)
         assert self.lock is not None, self.error
         return self.lock
 
@@ -98,7 +98,7 @@ def test_relocking_causes_little_ring_traffic(ring: Cluster) -> None:
     with connect(node) as handle:
         before = frames_sent(node)
         for _ in range(1000):
-            with handle.exclusive("again", PATIENCE):
+            with handle.exclusive("again", TIMEOUT):
                 pass
         assert frames_sent(node) - before < 2 * 1000, "it would be two for each"
 
@@ -110,7 +110,7 @@ def test_relocking_client_does_not_starve_waiters(ring: Cluster) -> None:
         def go_on() -> None:
             with inside(ring[1]):
                 while not done.is_set():
-                    with one.exclusive("wanted", PATIENCE):
+                    with one.exclusive("wanted", TIMEOUT):
                         pass
 
         thread = threading.Thread(target=go_on, daemon=True)
@@ -122,7 +122,7 @@ def test_relocking_client_does_not_starve_waiters(ring: Cluster) -> None:
                         pass
         finally:
             done.set()
-            thread.join(PATIENCE)
+            thread.join(TIMEOUT)
         assert not thread.is_alive()
 
 
@@ -152,7 +152,7 @@ def test_leader_election(ring: Cluster) -> None:
             first.say("moved")
             wait_for(lambda: two.who_leads("scheduler")[2] == b"moved")
             first.release()
-            second = two.leader("scheduler", "10.0.0.2:8080", PATIENCE)
+            second = two.leader("scheduler", "10.0.0.2:8080", TIMEOUT)
             wait_for(lambda: two.who_leads("scheduler")[2] == b"10.0.0.2:8080")
             second.release()
             wait_for(lambda: two.who_leads("scheduler") is None)
@@ -162,7 +162,7 @@ def test_asyncio_locks(ring: Cluster) -> None:
     order = []
 
     async def use(locks: lck.Handle, name: str) -> None:
-        async with locks.aexclusive("shelf", PATIENCE):
+        async with locks.aexclusive("shelf", TIMEOUT):
             order.append(name)
             await asyncio.sleep(0)
             order.append(name)
@@ -170,7 +170,7 @@ def test_asyncio_locks(ring: Cluster) -> None:
     async def run(locks: lck.Handle) -> None:
         async with locks.aexclusive("shelf") as lock:
             with pytest.raises(lck.DeadlockError):
-                await locks.aexclusive("shelf", PATIENCE)
+                await locks.aexclusive("shelf", TIMEOUT)
             tasks = [asyncio.create_task(use(locks, name)) for name in "ab"]
             late = asyncio.create_task(use(locks, "cancelled"))
             while sum(taken.waits for taken in locks.taken()) < 3:
@@ -179,21 +179,21 @@ def test_asyncio_locks(ring: Cluster) -> None:
             assert not order
             assert not lock.lost
         await asyncio.gather(*tasks)
-        async with locks.aleader("shelf", "x", PATIENCE) as lead:
+        async with locks.aleader("shelf", "x", TIMEOUT) as lead:
             assert lead.mode == lck.Mode.EXCLUSIVE
         while list(locks.taken()):
             await asyncio.sleep(POLL)
 
-    with inside(ring[1]), lck.Handle(retry_for=PATIENCE) as locks:
-        asyncio.run(asyncio.wait_for(run(locks), 3 * PATIENCE))
+    with inside(ring[1]), lck.Handle(retry_for=TIMEOUT) as locks:
+        asyncio.run(asyncio.wait_for(run(locks), 3 * TIMEOUT))
     assert order in (list("aabb"), list("bbaa"))
 
 
 def test_shared_locks_and_self_deadlock_detection(ring: Cluster) -> None:
     with connect(ring[1]) as one, connect(ring[3]) as three:
         with one.shared("data"), three.shared("data"), pytest.raises(lck.DeadlockError):
-            one.exclusive("data", timeout=PATIENCE)
-        with three.exclusive("data", timeout=PATIENCE):
+            one.exclusive("data", timeout=TIMEOUT)
+        with three.exclusive("data", timeout=TIMEOUT):
             pass
 
 
@@ -207,7 +207,7 @@ def test_closing_a_handle_releases_its_locks(ring: Cluster) -> None:
         waiter.wait()
         closed = Waiter(ring[2], two, "x")
         wait_for(lambda: waits(two))
-    closed.join(PATIENCE)
+    closed.join(TIMEOUT)
     assert closed.error is not None
 
 
@@ -238,7 +238,7 @@ def test_two_node_survivor_keeps_its_locks(new_cluster: NewCluster) -> None:
         two.exclusive("report")
         cluster[2].kill()
         refused = Waiter(cluster[1], one, "report", LEASE + STOPPING + 1)
-        refused.join(PATIENCE)
+        refused.join(TIMEOUT)
         assert isinstance(refused.error, lck.LockedError)
         assert not lock.lost
         lock.release()
@@ -265,13 +265,13 @@ def test_command_started_on_all_nodes_runs_on_one(ring: Cluster, tmp_path: Path)
     assert "job" in listed
     assert "exclusive" in listed
     (tmp_path / "end").touch()
-    assert sorted(job.wait(PATIENCE) for job in jobs) == [0, 75, 75]
+    assert sorted(job.wait(TIMEOUT) for job in jobs) == [0, 75, 75]
     assert int(done.read_text()) > 0
 
 
 def run_and_read(node: Node, *arguments: str) -> tuple[int, str]:
     job = run(node, "run", *arguments)
-    out, errors = job.communicate(timeout=PATIENCE)
+    out, errors = job.communicate(timeout=TIMEOUT)
     return job.returncode, out + errors
 
 
@@ -307,7 +307,7 @@ def test_first_node_to_arrive_runs_the_next_minutes_job(
         """Start the job at this time on the node's own clock; return True if it ran."""
         monkeypatch.setattr("tools.lck_job.time.time", lambda: at)
         with inside(ring[nodeid]):
-            job = JobRecord("each-minute", "/bin/true", PATIENCE)
+            job = JobRecord("each-minute", "/bin/true", TIMEOUT)
             if job.ran_elsewhere():
                 return False
             job.note()
@@ -321,19 +321,19 @@ def test_first_node_to_arrive_runs_the_next_minutes_job(
     assert not comes(3, minute + 29), "its clock is more than a minute behind"
     assert not comes(1, minute + 62)
     with inside(ring[2]):
-        JobRecord("each-minute", "/bin/true", PATIENCE).forget()
+        JobRecord("each-minute", "/bin/true", TIMEOUT).forget()
     assert comes(3, minute + 60), "node 2 could not run it"
 
 
 def test_exit_status_and_signals_pass_through(ring: Cluster) -> None:
-    assert run(ring[1], "run", "s", "--", "sh", "-c", "exit 7").wait(PATIENCE) == 7
-    assert run(ring[1], "run", "s", "--", "/does/not/exist").wait(PATIENCE) == 127
+    assert run(ring[1], "run", "s", "--", "sh", "-c", "exit 7").wait(TIMEOUT) == 7
+    assert run(ring[1], "run", "s", "--", "/does/not/exist").wait(TIMEOUT) == 127
     job = run(ring[1], "run", "s", "--", "sleep", "60")
     with connect(ring[2]) as two:
         wait_for(lambda: bool(list(two.taken())))
     job.terminate()
-    assert job.wait(PATIENCE) == 128 + 15
-    assert run(ring[1], "release", "s", "1", str(os.getpid())).wait(PATIENCE) == 1
+    assert job.wait(TIMEOUT) == 128 + 15
+    assert run(ring[1], "release", "s", "1", str(os.getpid())).wait(TIMEOUT) == 1
 
 
 def test_killed_wrapper_releases_the_lock_only_after_its_command_stops(ring: Cluster) -> None:
@@ -343,7 +343,7 @@ def test_killed_wrapper_releases_the_lock_only_after_its_command_stops(ring: Clu
     wait_for(lambda: len(processes_with(hangs)) >= 3)
     with connect(ring[2]) as two:
         job.kill()
-        with inside(ring[2]), two.exclusive("k", timeout=PATIENCE):
+        with inside(ring[2]), two.exclusive("k", timeout=TIMEOUT):
             assert not processes_with(hangs)
     job.communicate()
 
@@ -358,9 +358,9 @@ def test_command_has_stopped_before_another_node_gets_the_lock(new_cluster: NewC
     wait_for(lambda: len(processes_with(hangs)) >= 3)
     with connect(cluster[2]) as two:
         getattr(cluster[1], how)()
-        with inside(cluster[2]), two.exclusive("k", timeout=PATIENCE):
+        with inside(cluster[2]), two.exclusive("k", timeout=TIMEOUT):
             assert set(processes_with(hangs)) <= {job.pid}
-    assert job.wait(PATIENCE) == 1
+    assert job.wait(TIMEOUT) == 1
     job.communicate()
     if how == "pause":
         cluster[1].resume()
@@ -372,7 +372,7 @@ def test_command_survives_a_pause_of_its_wrapper(ring: Cluster) -> None:
     job.send_signal(signal.SIGSTOP)
     time.sleep(LEASE + 0.5)  # the pause must outlast the lease
     job.send_signal(signal.SIGCONT)
-    job.communicate(timeout=PATIENCE)
+    job.communicate(timeout=TIMEOUT)
     assert job.returncode == 0
 
 
@@ -407,7 +407,7 @@ int main(void)
     return saLckFinalize(handle) != SA_AIS_OK;
 }
 """
-    ring[1].run([compiled(source, tmp_path / "opens")], timeout=PATIENCE)
+    ring[1].run([compiled(source, tmp_path / "opens")], timeout=TIMEOUT)
 
 
 def test_orphan_lock_stays_until_purged(ring: Cluster, tmp_path: Path) -> None:
@@ -430,10 +430,10 @@ int main(void)
                              &status) != SA_AIS_OK;
 }
 """
-    ring[1].run([compiled(source, tmp_path / "leaves")], timeout=PATIENCE)
+    ring[1].run([compiled(source, tmp_path / "leaves")], timeout=TIMEOUT)
     with connect(ring[2]) as two:
         wait_for(lambda: [taken.left_behind for taken in two.taken()] == [True])
         with pytest.raises(lck.LockedError):
             two.exclusive("half", timeout=0)
-        assert run(ring[3], "purge", "half").wait(PATIENCE) == 0
-        two.exclusive("half", timeout=PATIENCE)
+        assert run(ring[3], "purge", "half").wait(TIMEOUT) == 0
+        two.exclusive("half", timeout=TIMEOUT)

@@ -18,8 +18,8 @@ from tests.conftest import need
 from tests.harness import process
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.greed import Greedy, Latency, Probe, counters
 from tests.harness.node import Node
+from tests.harness.overload import Greedy, Latency, Probe, counters
 from tests.harness.wait import wait_until
 
 pytestmark = pytest.mark.alone

@@ -19,8 +19,8 @@ from aisexec.totem.types import RingId
 from tests.conftest import need, variant
 from tests.harness import process
 from tests.harness.cluster import Cluster
-from tests.harness.greed import Flood, Latency, Probe, counters
 from tests.harness.node import Node
+from tests.harness.overload import Flood, Latency, Probe, counters
 from tests.harness.rings import Rings
 
 pytestmark = pytest.mark.alone

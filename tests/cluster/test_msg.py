@@ -18,7 +18,7 @@ from tests.conftest import NewCluster
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.programs import compiled
 from tests.harness.wait import wait_until
 
@@ -62,12 +62,12 @@ def handles(ring: Cluster) -> Iterator[list[msg.Handle]]:
 
 def run(node: Node, *arguments: str) -> subprocess.CompletedProcess[str]:
     command = ["ip", "netns", "exec", node.host.name, str(COMMAND), *arguments]
-    return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
+    return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
 
 
 def connect(node: Node) -> msg.Handle:
     with inside(node):
-        return msg.Handle(retry_for=PATIENCE)
+        return msg.Handle(retry_for=TIMEOUT)
 
 
 class Sender(threading.Thread):
@@ -89,7 +89,7 @@ class Sender(threading.Thread):
 
     def stop(self) -> None:
         self.stopping = True
-        self.join(PATIENCE)
+        self.join(TIMEOUT)
         self.messages.close()
 
 
@@ -128,7 +128,7 @@ def test_messages_are_read_once_in_priority_order(handles: list[msg.Handle]) -> 
     with two.open("q", create=True) as queue:
         for number in range(10):
             handles[number % 3].send("q", b"%d" % number, priority=3 if number % 2 else 1, type=number)
-        found = [queue.get(PATIENCE) for _ in range(10)]
+        found = [queue.get(TIMEOUT) for _ in range(10)]
         assert [message.type for message in found] == [0, 2, 4, 6, 8, 1, 3, 5, 7, 9]
         assert [message.data for message in found[:2]] == [b"0", b"2"]
         assert len({message.id for message in found}) == 10
@@ -150,10 +150,10 @@ def test_next_reader_continues_after_a_killed_reader(ring: Cluster, handles: lis
         one.send("q", text)
     node = ring[3]
     command = ["ip", "netns", "exec", node.host.name, sys.executable, "-c", KILLED]
-    assert subprocess.run(command, stdout=subprocess.PIPE, timeout=PATIENCE).stdout == b"first\n"
-    wait_until(lambda: not next(two.queues()).node, PATIENCE, "the end of the reader")
+    assert subprocess.run(command, stdout=subprocess.PIPE, timeout=TIMEOUT).stdout == b"first\n"
+    wait_until(lambda: not next(two.queues()).node, TIMEOUT, "the end of the reader")
     with two.open("q") as queue:
-        assert [queue.get(PATIENCE).data for _ in range(2)] == [b"second", b"third"]
+        assert [queue.get(TIMEOUT).data for _ in range(2)] == [b"second", b"third"]
 
 
 def test_interrupted_calls_lose_no_message(ring: Cluster, handles: list[msg.Handle]) -> None:
@@ -161,7 +161,7 @@ def test_interrupted_calls_lose_no_message(ring: Cluster, handles: list[msg.Hand
     one.open("q", create=True).close()
     reader = ring[1].popen([sys.executable, "-c", INTERRUPTED])
     assert reader.stdout is not None
-    wait_until(lambda: next(one.queues()).node, PATIENCE, "the reader")
+    wait_until(lambda: next(one.queues()).node, TIMEOUT, "the reader")
     for number in range(300):
         one.send("q", b"%d" % number)
         time.sleep(0.002)
@@ -202,15 +202,15 @@ def test_request_and_reply(ring: Cluster, handles: list[msg.Handle]) -> None:
     with two.open("q", create=True) as queue, inside(ring[1]):
         server = Reader(ring[2], queue, answer)
         three.send("q", b"no answer, please")
-        reply = one.ask("q", b"question", PATIENCE)
+        reply = one.ask("q", b"question", TIMEOUT)
         assert (reply.data, reply.type) == (b"QUESTION", 7)
-        wait_until(lambda: len(answered) == 2, PATIENCE, "the server")
+        wait_until(lambda: len(answered) == 2, TIMEOUT, "the server")
         assert answered == [False, True]
-        wait_until(lambda: try_cancel(queue), PATIENCE, "the server's next get")
-        server.join(PATIENCE)
+        wait_until(lambda: try_cancel(queue), TIMEOUT, "the server's next get")
+        server.join(TIMEOUT)
         with pytest.raises(errors.TimedOutError):
             one.ask("q", b"nobody reads", 0.05)
-        late = queue.get(PATIENCE)
+        late = queue.get(TIMEOUT)
         assert late.wants_reply
         assert not late.reply(b"too late")
 
@@ -224,9 +224,9 @@ def test_waiting_reader_does_not_block_other_calls_on_its_handle(
     reader = Reader(ring[1], queue, seen.append)
     for number in range(3):
         one.send("q", b"%d" % number)
-    wait_until(lambda: len(seen) == 3, PATIENCE, "the reader")
+    wait_until(lambda: len(seen) == 3, TIMEOUT, "the reader")
     one.close()
-    reader.join(PATIENCE)
+    reader.join(TIMEOUT)
     assert not reader.is_alive()
 
 
@@ -238,7 +238,7 @@ def test_asyncio_client_is_notified_of_messages(handles: list[msg.Handle]) -> No
 
     async def read() -> list[bytes]:
         found = []
-        async for event in one.aevents(PATIENCE):
+        async for event in one.aevents(TIMEOUT):
             assert isinstance(event, msg.Received)
             found.append(event.queue.get(0).data)
             if len(found) == 3:
@@ -253,7 +253,7 @@ def test_asyncio_client_is_notified_of_messages(handles: list[msg.Handle]) -> No
 
 def test_notifications_report_messages_and_group_changes(handles: list[msg.Handle]) -> None:
     one, two, _ = handles
-    events = one.events(PATIENCE)
+    events = one.events(TIMEOUT)
     with one.open("a", create=True, notify=True) as queue, two.open("b", create=True):
         two.send("a", b"hello")
         assert next(events) == msg.Received(queue)
@@ -310,12 +310,12 @@ def test_no_message_is_lost_with_the_readers_node(new_cluster: NewCluster) -> No
         queue = lost.open("q", create=True)
         reader = Reader(cluster[3], queue, lambda message: read.append(int(message.data)))
         sender = Sender(cluster[1])
-        wait_until(lambda: len(read) > 200, PATIENCE, "the reader")
+        wait_until(lambda: len(read) > 200, TIMEOUT, "the reader")
         cluster[3].kill()
-        reader.join(PATIENCE)
-        wait_until(lambda: not next(next_one.queues()).node, PATIENCE, "the loss of the node")
+        reader.join(TIMEOUT)
+        wait_until(lambda: not next(next_one.queues()).node, TIMEOUT, "the loss of the node")
         before = sender.sent
-        wait_until(lambda: sender.sent > before + 200, PATIENCE, "more messages")
+        wait_until(lambda: sender.sent > before + 200, TIMEOUT, "more messages")
         sender.stop()
         with next_one.open("q") as taken_over:
             rest = [int(message.data) for message in rest_of(taken_over)]
@@ -329,13 +329,13 @@ def test_each_message_is_kept_once_when_a_partition_heals(new_cluster: NewCluste
     with connect(cluster[2]) as messages:
         messages.open("q", create=True).close()
         senders = [Sender(cluster[nodeid]) for nodeid in (1, 2, 3)]
-        wait_until(lambda: min(sender.sent for sender in senders) > 100, PATIENCE, "messages")
+        wait_until(lambda: min(sender.sent for sender in senders) > 100, TIMEOUT, "messages")
         cluster.partition((1, 2), (3,))
         cluster.wait_formed((1, 2))
         before = [sender.sent for sender in senders]
         wait_until(
             lambda: all(sender.sent > sent + 100 for sender, sent in zip(senders, before, strict=True)),
-            PATIENCE,
+            TIMEOUT,
             "messages on both sides",
         )
         cluster.heal()

@@ -68,7 +68,7 @@ def test_page_shows_cluster_changes_promptly(cluster: Cluster, tmp_path: Path) -
             for dark in (False, True):
                 page.resize(width, dark=dark)
                 assert page.run("document.documentElement.scrollWidth") == width
-                page.photograph(tmp_path / f"{width}-{dark}.png")
+                page.screenshot(tmp_path / f"{width}-{dark}.png")
 
         page.run("document.querySelector('summary').focus()")
         cluster.network.unplug(3, link=1)

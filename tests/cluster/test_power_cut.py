@@ -13,7 +13,7 @@ from libais.errors import TryAgainError
 from tests.cluster.test_stored_state import run
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.outage import CONFIGURATION, NAME, Writer, check, connect
 from tests.harness.wait import wait_until
 from tools.state import NOT_WAITING
@@ -36,13 +36,13 @@ def test_acknowledged_writes_survive_killing_all_nodes(new_cluster: NewCluster) 
         writers = [Writer(node, str(n), numbers.get(str(n), 0)) for n, node in cluster.nodes.items()]
         for writer in writers:
             writer.start()
-        wait_until(partial(all_have_written, writers), PATIENCE, "the clients have written")
+        wait_until(partial(all_have_written, writers), TIMEOUT, "the clients have written")
         for node in cluster.nodes.values():
             node.signal(signal.SIGKILL)
         for node in cluster.nodes.values():
             node.wait()
         for writer in writers:
-            writer.join(PATIENCE)
+            writer.join(TIMEOUT)
         for nodeid in order:
             cluster[nodeid].start()
         for nodeid in order:
@@ -58,13 +58,13 @@ def test_durable_state_waits_for_the_node_that_ran_alone(new_cluster: NewCluster
     writer = Writer(alone, "total")
     partner.stop()
     writer.start()
-    wait_until(partial(all_have_written, [writer]), PATIENCE, "the clients have written")
+    wait_until(partial(all_have_written, [writer]), TIMEOUT, "the clients have written")
     alone.kill()
-    writer.join(PATIENCE)
+    writer.join(TIMEOUT)
 
     partner.start()
     text = "Durable state is waiting for node 1, which may have newer data"
-    wait_until(lambda: text in partner.log.text(partner.started_at), PATIENCE, "durable state is waiting")
+    wait_until(lambda: text in partner.log.text(partner.started_at), TIMEOUT, "durable state is waiting")
     with connect(partner, retry_for=0) as handle, pytest.raises(TryAgainError):
         handle.mapping(NAME)
     assert state(partner) == (1, f"{text}.\nIf that data is permanently lost, run: aisexec-state go-on\n")
@@ -76,7 +76,7 @@ def test_durable_state_waits_for_the_node_that_ran_alone(new_cluster: NewCluster
     check({"total": writer.acknowledged}, partner)
     partner.kill()
     alone.start()
-    wait_until(lambda: state(alone)[0] == 1, PATIENCE, "durable state is waiting")
+    wait_until(lambda: state(alone)[0] == 1, TIMEOUT, "durable state is waiting")
     assert "may be stale: this node is waiting for node 2" in run(alone, "backup", tmp_path / "backup")
     assert state(alone, "go-on") == (0, "Durable state resumed without node 2.\n")
     assert check({"total": writer.acknowledged}, alone)
@@ -84,5 +84,5 @@ def test_durable_state_waits_for_the_node_that_ran_alone(new_cluster: NewCluster
 
 def state(node: Node, *words: str) -> tuple[int, str]:
     program = node.popen([COMMAND, *words])
-    output, _ = program.communicate(timeout=PATIENCE)
+    output, _ = program.communicate(timeout=TIMEOUT)
     return program.returncode, output

@@ -10,7 +10,7 @@ import pytest
 from tests.conftest import need
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.greed import Greedy, Probe
+from tests.harness.overload import Greedy, Probe
 
 pytestmark = [pytest.mark.alone, pytest.mark.more, pytest.mark.timeout(300)]
 

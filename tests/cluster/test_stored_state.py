@@ -13,7 +13,7 @@ import pytest
 from aisexec.host.state import JOURNAL_FOLDER
 from tests.conftest import NewCluster
 from tests.harness.config_file import Settings
-from tests.harness.node import PATIENCE, Node
+from tests.harness.node import TIMEOUT, Node
 from tests.harness.outage import CONFIGURATION, NAME, Writer, check, connect
 from tests.harness.wait import wait_until
 
@@ -24,7 +24,7 @@ def run(node: Node, *arguments: str | Path, status: int = 0) -> str:
     """Run aisexec-state on a node, check its exit status, and return its output."""
     command = [*node.host.enter([str(COMMAND)]), *map(str, arguments)]
     environment = {**os.environ, "COROSYNC_MAIN_CONFIG_FILE": str(node.configuration)}
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, env=environment)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, env=environment)
     assert done.returncode == status, done.stdout + done.stderr
     return done.stdout + done.stderr
 
@@ -38,7 +38,7 @@ def test_backup_is_restored_to_empty_nodes(new_cluster: NewCluster, tmp_path: Pa
         ledger["rent"] = b"700"
     writer = Writer(nodes[1], "2", pause=0.02)
     writer.start()
-    wait_until(lambda: writer.written > 20, PATIENCE, "the clients have written")
+    wait_until(lambda: writer.written > 20, TIMEOUT, "the clients have written")
     before = writer.acknowledged
     assert NAME in run(nodes[2], "list")
     assert run(nodes[2], "show", NAME, "rent") == "700"
@@ -47,7 +47,7 @@ def test_backup_is_restored_to_empty_nodes(new_cluster: NewCluster, tmp_path: Pa
     assert "Stop it" in run(nodes[0], "restore", file, status=1)
     for node in nodes:
         node.stop()
-    writer.join(PATIENCE)
+    writer.join(TIMEOUT)
     assert "move this folder away" in run(nodes[0], "restore", file, status=1)
     for node in nodes:
         shutil.rmtree(node.state_dir / JOURNAL_FOLDER)

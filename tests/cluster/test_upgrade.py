@@ -21,7 +21,7 @@ from tests.conftest import NewCluster, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
-from tests.harness.node import PATIENCE, AisexecNode, Node, python_of
+from tests.harness.node import TIMEOUT, AisexecNode, Node, python_of
 from tests.harness.released import BUILD_TIMEOUT, FIRST, released
 from tests.harness.wait import wait_until
 
@@ -68,8 +68,8 @@ class Worker(threading.Thread):
         try:
             with (
                 inside(self._node),
-                lck.Handle(retry_for=PATIENCE) as locks,
-                msg.Handle(retry_for=PATIENCE) as messages,
+                lck.Handle(retry_for=TIMEOUT) as locks,
+                msg.Handle(retry_for=TIMEOUT) as messages,
             ):
                 self._work(locks, messages)
         except Exception as error:
@@ -79,7 +79,7 @@ class Worker(threading.Thread):
         for number in itertools.count():
             if self._ending.wait(0.05):
                 return
-            with locks.exclusive("turn", PATIENCE):
+            with locks.exclusive("turn", TIMEOUT):
                 if not self._jobs.turn.acquire(blocking=False):
                     self._jobs.wrong.append(f"{self._node} was granted a lock that another node holds")
                     return
@@ -90,7 +90,7 @@ class Worker(threading.Thread):
 
     def end(self) -> None:
         self._ending.set()
-        self.join(2 * PATIENCE)
+        self.join(2 * TIMEOUT)
         assert not self.is_alive(), f"a program of {self._node} hangs"
 
 
@@ -107,7 +107,7 @@ class Reader(threading.Thread):
         try:
             with (
                 inside(self._node),
-                msg.Handle(retry_for=PATIENCE) as messages,
+                msg.Handle(retry_for=TIMEOUT) as messages,
                 messages.open("jobs") as queue,
             ):
                 while not self._ending:
@@ -126,7 +126,7 @@ class Reader(threading.Thread):
 
     def end(self, *, drain: bool = False) -> None:
         self._drains, self._ending = drain, True
-        self.join(2 * PATIENCE)
+        self.join(2 * TIMEOUT)
         assert not self.is_alive(), f"the reader on {self._node} hangs"
 
 
@@ -136,7 +136,7 @@ def check_total_order(cluster: Cluster) -> None:
         handles = []
         for node in cluster.nodes.values():
             with inside(node):
-                handles.append(stack.enter_context(cpg.Handle(retry_for=PATIENCE)))
+                handles.append(stack.enter_context(cpg.Handle(retry_for=TIMEOUT)))
             handles[-1].join("order")
         for number, handle in itertools.product(range(MESSAGES), handles):
             handle.mcast_joined(b"%d" % number)
@@ -145,7 +145,7 @@ def check_total_order(cluster: Cluster) -> None:
 
 
 def messages(handle: cpg.Handle) -> Iterator[tuple[int, bytes]]:
-    for event in handle.events(PATIENCE):
+    for event in handle.events(TIMEOUT):
         if isinstance(event, cpg.Deliver):
             yield event.nodeid, event.message
 
@@ -156,11 +156,11 @@ def check_checkpoint(cluster: Cluster, step: bytes) -> None:
         mappings = []
         for node in cluster.nodes.values():
             with inside(node):
-                mappings.append(stack.enter_context(ckpt.Handle(retry_for=PATIENCE)).mapping("state"))
+                mappings.append(stack.enter_context(ckpt.Handle(retry_for=TIMEOUT)).mapping("state"))
         for number, writer in enumerate(mappings):
             writer["step"] = b"%s %d" % (step, number)
             expected = {"kept": b"from the beginning", "step": b"%s %d" % (step, number)}
-            wait_until(partial(all_are, mappings, expected), PATIENCE, f"{expected} on all nodes")
+            wait_until(partial(all_are, mappings, expected), TIMEOUT, f"{expected} on all nodes")
 
 
 def all_are(mappings: Sequence[ckpt.Mapping], expected: Mapping[str, bytes]) -> bool:
@@ -171,7 +171,7 @@ def check_cron_job(cluster: Cluster, done: Path) -> None:
     """Check that a cron job which is started on all nodes runs exactly once."""
     job = ["run", "--no-wait", done.name, "--", "sh", "-c", f"echo done >>{done}"]
     nodes = [node.popen([sys.executable, "-m", "tools.lck", *job]) for node in cluster.nodes.values()]
-    assert sorted(node.wait(PATIENCE) for node in nodes) == [0, 75, 75]
+    assert sorted(node.wait(TIMEOUT) for node in nodes) == [0, 75, 75]
     assert done.read_text() == "done\n"
 
 
@@ -192,12 +192,12 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
         (node.directory / "amf.conf").write_text(f"service job {{\n    run = {run}\n}}\n")
     cluster.start()
     assert all(str(old) in Path(f"/proc/{node.pid}/maps").read_text() for node in cluster.nodes.values())
-    with inside(cluster[1]), ckpt.Handle(retry_for=PATIENCE) as handle:
+    with inside(cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle:
         handle.mapping("state", durable=True)["kept"] = b"from the beginning"
 
-    wait_until(notes.read_text, PATIENCE, "the service starts")
+    wait_until(notes.read_text, TIMEOUT, "the service starts")
     jobs = Jobs()
-    with inside(cluster[2]), msg.Handle(retry_for=PATIENCE) as service:
+    with inside(cluster[2]), msg.Handle(retry_for=TIMEOUT) as service:
         service.open("jobs", create=True, persistent=True, durable=True).close()
     reader = Reader(cluster[3], jobs)
     workers = {nodeid: Worker(node, jobs, 0) for nodeid, node in cluster.nodes.items()}
@@ -224,8 +224,8 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
     assert sorted(jobs.read) == sorted(jobs.sent)
     for node in cluster.nodes.values():
         done = node.popen([python_of(old), "-P", "-c", OLD_PROGRAM], stderr=subprocess.STDOUT)
-        assert (done.communicate(timeout=PATIENCE)[0], done.returncode) == ("", 0)
-    wait_until(lambda: not notes.read_text().splitlines()[-1].startswith("ends"), PATIENCE, notes.read_text)
+        assert (done.communicate(timeout=TIMEOUT)[0], done.returncode) == ("", 0)
+    wait_until(lambda: not notes.read_text().splitlines()[-1].startswith("ends"), TIMEOUT, notes.read_text)
     assert "twice" not in notes.read_text()
     if restart:
         assert len(notes.read_text().splitlines()) == 1
@@ -252,16 +252,16 @@ def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) 
 def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster) -> None:
     old = released(FIRST)
     cluster = mixed_cluster(new_cluster, old, [3])
-    with inside(cluster[1]), ckpt.Handle(retry_for=PATIENCE) as handle:
+    with inside(cluster[1]), ckpt.Handle(retry_for=TIMEOUT) as handle:
         handle.mapping("state")["kept"] = b"from the beginning"
     cluster[3].launch()
     assert cluster[3].wait() != 0
     assert "this node is too old to join aisexec" in cluster[3].log.text()
-    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.3\.4", PATIENCE)
+    cluster[1].log.wait_for(r"Node 3 runs an aisexec older than 1\.3\.4", TIMEOUT)
     cluster.wait_formed((1, 2))
     # The client library of that release still works.
     done = cluster[1].popen([python_of(old), "-P", "-c", OLD_PROGRAM], stderr=subprocess.STDOUT)
-    assert (done.communicate(timeout=PATIENCE)[0], done.returncode) == ("", 0)
+    assert (done.communicate(timeout=TIMEOUT)[0], done.returncode) == ("", 0)
 
 
 @pytest.mark.more
@@ -272,5 +272,5 @@ def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewC
     assert cluster[3].wait() == ExitCode.INIT_SERVICES
     assert "upgrade it to 1.3.4 first" in cluster[3].log.text()
     cluster.wait_formed((1, 2))
-    with inside(cluster[1]), lck.Handle(retry_for=PATIENCE) as locks, locks.exclusive("l", PATIENCE) as lock:
+    with inside(cluster[1]), lck.Handle(retry_for=TIMEOUT) as locks, locks.exclusive("l", TIMEOUT) as lock:
         assert lock.number > 0

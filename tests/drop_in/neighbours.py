@@ -2,7 +2,7 @@
 
     make neighbours        or: python -m tests.drop_in.neighbours docs/operating/moving-from-corosync.md
 
-It uses Debian's corosync, and the development branch if AISEXEC_COROSYNC_SOURCES is set (see
+It uses Debian's corosync, and the development branch if AISEXEC_COROSYNC_NEXT is set (see
 `tests.harness.next_corosync`). In each cluster, all nodes send messages of 1 byte to 1 MB concurrently, and
 one node is killed and restarted. It needs root.
 """

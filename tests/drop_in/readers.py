@@ -20,7 +20,7 @@ SUBNET = "192.0.2"
 
 NUMBERS = {"alpha": 1, "beta": 2, "gamma": 3, "witness": 9}
 
-PATIENCE = 240.0
+TIMEOUT = 240.0
 """Timeout in seconds for a command, or for its expected output to appear."""
 
 RUN_TIME = 5
@@ -136,7 +136,7 @@ class Page:
         output = ""
         for name in on.split():
             machine = self.site.machines[name]
-            status, output = machine.call(f"cd /root\n{command}", PATIENCE, keys)
+            status, output = machine.call(f"cd /root\n{command}", TIMEOUT, keys)
             assert see or status == 0, f"{self.name}: {command} on {machine}: {status}\n{output}"
             if see not in output:
                 output = self._wait_for_output(machine, command, see)
@@ -148,14 +148,14 @@ class Page:
 
         def has_output() -> bool:
             nonlocal output
-            output = machine.call(f"cd /root\n{command}", PATIENCE)[1]
+            output = machine.call(f"cd /root\n{command}", TIMEOUT)[1]
             return see in output
 
         def explain() -> str:
-            log = machine.call("journalctl -n 40 --no-pager", PATIENCE)[1]
+            log = machine.call("journalctl -n 40 --no-pager", TIMEOUT)[1]
             return f"{self.name}: {command} on {machine} did not print {see!r}:\n{output}\n{log}"
 
-        wait_until(has_output, PATIENCE, explain, poll=0.5)
+        wait_until(has_output, TIMEOUT, explain, poll=0.5)
         return output
 
     def block(self, start: str) -> str:

@@ -136,4 +136,4 @@ def test_missing_volume_group_is_named_in_the_log(node: Node) -> None:
     line = "agent = ocf:heartbeat:LVM-activate vgname=nowhere vg_access_mode=tagging tag=here"
     (node.directory / "amf.conf").write_text(f"service disk {{\n{line}\n}}\n")
     node.start()
-    node.log.wait_for(r"does not start: .*nowhere", TIMEOUT)
+    node.log.wait_for(r"failed to start: .*nowhere", TIMEOUT)

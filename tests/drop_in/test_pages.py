@@ -14,10 +14,10 @@ import pytest
 
 from tests.drop_in import debian
 from tests.drop_in.deb import package_for
-from tests.drop_in.readers import PATIENCE, Page, Site, commands
+from tests.drop_in.readers import TIMEOUT, Page, Site, commands
 from tests.harness.pages import PAGES, ROOT, blocks
 
-pytestmark = [pytest.mark.timeout(3000), pytest.mark.flaky(reruns=0)]
+pytestmark = [pytest.mark.timeout(3000)]
 """The timeout includes building the package."""
 
 SERVERS = "alpha beta gamma"
@@ -49,7 +49,7 @@ def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 def on(site: Site, names: str, script: str, keys: str = "") -> None:
     """Run a script that is not on the page, on each of the named machines."""
     for name in names.split():
-        status, output = site.machines[name].call(script, PATIENCE, keys)
+        status, output = site.machines[name].call(script, TIMEOUT, keys)
         assert status == 0, f"{script} on {name}: {status}\n{output}"
 
 

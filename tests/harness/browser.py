@@ -83,7 +83,7 @@ class Browser:
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
         self.do("Emulation.setEmulatedMedia", features=[scheme])
 
-    def photograph(self, path: Path) -> None:
+    def screenshot(self, path: Path) -> None:
         """Save a screenshot of the whole page."""
         answer = self.do("Page.captureScreenshot", captureBeyondViewport=True)
         path.write_bytes(base64.b64decode(answer["data"]))

@@ -11,7 +11,7 @@ from tests.harness.node import Node
 from tests.harness.programs import compiled
 from tests.harness.wait import wait_until
 
-PATIENCE = 20.0
+TIMEOUT = 20.0
 
 
 class ComponentProcess:
@@ -45,7 +45,7 @@ class ComponentProcess:
         """Wait for new lines and assert that they are exactly these."""
         wait_until(
             lambda: len(self.new()) >= len(lines),
-            PATIENCE,
+            TIMEOUT,
             lambda: f"{self._name} hears {lines}, not {self.new()}\n{self.node.log.text(0)[-3000:]}",
         )
         assert self.new() == [*lines], f"{self._name} on {self.node}\n{self.node.log.text(0)[-3000:]}"

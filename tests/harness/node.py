@@ -26,7 +26,6 @@ from tools.lab import Host
 ROOT = Path(__file__).parents[2]
 TIMEOUT = 20.0
 """The timeout for a process to start or exit, in seconds."""
-PATIENCE = TIMEOUT  # HANDOFF
 
 
 def python_of(checkout: Path) -> Path:

@@ -76,20 +76,20 @@ class Systemd:
 
     def __init__(self, address, *units):
         self.units = {unit.name: unit for unit in units}
-        self.heard = []
+        self.calls = []
         """The manager methods that were called, with their arguments."""
         self._address = address
         self._jobs = count(1)
-        self.come()
+        self.connect()
 
-    def come(self):
+    def connect(self):
         """Connect to the bus. After `go`, this simulates a re-executed systemd."""
         self._bus = open_dbus_connection(self._address)
         self._bus.send_and_get_reply(message_bus.RequestName(NAME))
         self._thread = threading.Thread(target=self._serve, args=(self._bus,), daemon=True)
         self._thread.start()
 
-    def go(self):
+    def disconnect(self):
         self._bus.sock.shutdown(2)
         self._thread.join()
         self._bus.close()
@@ -107,7 +107,7 @@ class Systemd:
         member, path = fields[HeaderFields.member], fields[HeaderFields.path]
         if member == "Get":
             return self._property(message, path, message.body[1])
-        self.heard.append((member, *message.body))
+        self.calls.append((member, *message.body))
         if member == "Subscribe":
             return new_method_return(message)
         unit = self.units.get(message.body[0])
@@ -142,7 +142,7 @@ class Systemd:
         self._bus.send(new_signal(DBusAddress(PATH, NAME, f"{NAME}.Manager"), "JobRemoved", "uoss", body))
         self._signal_change(unit)
 
-    def becomes(self, name, state, job=0, result="success"):
+    def set_state(self, name, state, job=0, result="success"):
         """Change the unit's state without a request from a client."""
         unit = self.units[name]
         unit.state, unit.job, unit.result = state, job, result

@@ -18,7 +18,7 @@ from contextlib import ExitStack
 
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
-from tests.harness.node import PATIENCE, ROOT
+from tests.harness.node import ROOT, TIMEOUT
 from tests.harness.outage import CONFIGURATION, Writer, check
 from tests.harness.wait import wait_until
 from tests.outages.disk import VolatileDisk
@@ -63,10 +63,10 @@ def outages(cluster: Cluster, disks: list[VolatileDisk], times: int, draw: rando
         for writer in writers:
             writer.start()
         enough = draw.randint(1, 200)
-        wait_until(lambda: max(one.written for one in writers) >= enough, PATIENCE, "clients write")  # noqa: B023
+        wait_until(lambda: max(one.written for one in writers) >= enough, TIMEOUT, "clients write")  # noqa: B023
         cut(cluster, disks)
         for writer in writers:
-            writer.join(PATIENCE)
+            writer.join(TIMEOUT)
         written += sum(writer.written for writer in writers)
         began = time.monotonic()
         for node in draw.sample(list(cluster.nodes.values()), len(cluster.nodes)):

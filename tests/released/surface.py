@@ -44,7 +44,7 @@ def _commands() -> Iterator[str]:
 
 def _keys() -> Iterator[str]:
     yield from (f"corosync.conf {info.section}.{info.key}" for info in keys())
-    yield from (f"amf.conf service.{word}" for word in (*services.OF_SERVICE, *steps.OF_STEP))
+    yield from (f"amf.conf service.{word}" for word in (*services.SERVICE_KEYS, *steps.STEP_KEYS))
     for block, words in attributes.OF.items():
         yield from (f"amf.conf {block}.{word}" for word in words)
 

@@ -82,7 +82,7 @@ def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
     assert len(starts(cluster, begin + 700)) <= 12
     first, *places = cluster.why("web")
     assert first == "web is not active on any node."
-    assert places[0].startswith("alpha (first choice): it has failed: program ended with status 1; tried")
+    assert places[0].startswith("alpha (first choice): it has failed: program exited with status 1; tried")
     assert all(re.search("tried again after 600 s, [0-9]+ (s|min) ago$", place) for place in places)
     cluster.node("beta").guard.inject("fail", "web", 0)
     assert cluster.order(Operation.REPAIRED, "web/beta") == "OK"
@@ -194,7 +194,7 @@ def test_status_history_and_what_if_describe_the_service(cluster):
     cluster.pass_time(1)
     texts = [f"{row.label} on {row.of}: {row.note}" for row in cluster.rows(AmfRequest.HISTORY, "web/alpha")]
     assert texts == [
-        "web on alpha: program was killed by signal 9; it is started again",
+        "web on alpha: program was killed by signal 9; restarting it",
         "web on alpha: active",
     ]
     (row,) = cluster.what_if("alpha")
@@ -222,7 +222,7 @@ def test_node_with_a_different_amf_conf_runs_nothing_until_it_matches(cluster):
     other = WEB.replace("nginx", "apache")
     cluster.reload(other, "alpha")
     assert cluster.runs("web", "beta")
-    assert "alpha (first choice): node alpha has another amf.conf" in cluster.why("web", at="beta")
+    assert "alpha (first choice): node alpha has a different amf.conf" in cluster.why("web", at="beta")
     cluster.reload(WEB, "alpha")
     cluster.pass_time(10)
     assert cluster.order(Operation.SI_SWAP, "web", "alpha", at="beta") == "OK"
@@ -342,4 +342,4 @@ def test_history_shows_why_the_guard_stopped_a_service(cluster):
     cluster.node("alpha").guard.kill_guard()
     assert cluster.runs("web", "beta", within=2.0)
     (text,) = [row.note for row in cluster.rows(AmfRequest.HISTORY) if row.note.startswith("no longer")]
-    assert text == "no longer active: its programs were ended: its guard was killed"
+    assert text == "no longer active: stopped by the guard: its guard was killed"

@@ -236,7 +236,7 @@ def test_component_that_misses_a_healthcheck_is_restarted(pair):
     assert x.healthcheck("key1", Invoked.BY_AMF) is CsError.OK
     cluster.pass_time(0.4)
     notes = [row.note for row in cluster.rows(AmfRequest.HISTORY, X.partition(",")[2])]
-    assert notes[0].startswith("a has not answered healthcheck key1 in 0.1 s; it is started again")
+    assert notes[0].startswith("a has not answered healthcheck key1 in 0.1 s; restarting it")
     assert y.take_callbacks() == []
 
 

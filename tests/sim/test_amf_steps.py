@@ -113,7 +113,7 @@ def test_busy_file_system_blocks_the_move_and_why_names_its_user():
     cluster.pass_time(15)
     assert cluster.running("db", "mount") == ["alpha"]
     assert cluster.running("db") == []
-    assert any("mount cannot be ended: /srv is used by bash" in line for line in cluster.why("db"))
+    assert any("mount cannot be stopped: /srv is used by bash" in line for line in cluster.why("db"))
     assert cluster.runs("db", "beta")
     assert cluster.running("db", "mount") == ["beta"]
 

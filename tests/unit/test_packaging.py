@@ -146,7 +146,7 @@ def test_c_library_is_built_and_found() -> None:
     flags = [*linking.cflags(), *linking.libs(["ckpt", "evs"])]
     assert flags[0] == f"-I{ROOT / 'libais' / 'include'}"
     assert flags[-2:] == ["-lSaCkpt", "-levs"]
-    with pytest.raises(ValueError, match="no service cmap"):
+    with pytest.raises(ValueError, match="unknown service cmap"):
         linking.libs(["cmap"])
 
 

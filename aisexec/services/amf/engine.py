@@ -393,7 +393,7 @@ class Amf(Service):
             updates.lift_retention(table)
         self._supervisor.mismatch.on_agreement()
         if not status.participates:
-            self._supervisor.void_assignments("its node had another amf.conf")
+            self._supervisor.void_assignments("amf.conf mismatch")
             self._attributes.fail_pending_writes()
         may_run_services = {nodeid for nodeid, node in table.nodes.items() if node.ready}
         may_run_services.update(*table.orphans.values())

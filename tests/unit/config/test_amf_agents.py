@@ -44,9 +44,9 @@ def test_agent_gets_its_parameters_and_default_timeouts_from_its_metadata(tmp_pa
     [
         ("systemd:nginx", "write unit = nginx.service"),
         ("Dummy", "write ocf:heartbeat:NAME"),
-        ("ocf:heartbeat:Dummy fake", "'fake' is no parameter; write NAME=VALUE"),
-        ("ocf:heartbeat:Dummy fake=1 fake=2", "a second 'fake'"),
-        ("ocf:heartbeat:Dummy\ncheck = x", "the agent checks by itself"),
+        ("ocf:heartbeat:Dummy fake", "'fake' is not a parameter; write NAME=VALUE"),
+        ("ocf:heartbeat:Dummy fake=1 fake=2", "duplicate parameter 'fake'"),
+        ("ocf:heartbeat:Dummy\ncheck = x", "the agent has its own monitor action"),
     ],
 )
 def test_invalid_agent_setting_is_rejected(tmp_path: Path, line: str, message: str) -> None:
@@ -75,4 +75,4 @@ def test_meta_data_action_gets_ocf_root(tmp_path: Path) -> None:
 
 def test_result_includes_the_agents_exit_reason() -> None:
     output = "some noise\nocf-exit-reason:no such device\nmore noise"
-    assert describe_result(Ran(1, 5, False, output)) == "something is not installed: no such device"
+    assert describe_result(Ran(1, 5, False, output)) == "not installed: no such device"

@@ -187,7 +187,7 @@ def test_blackbox_command_works_without_executive(tmp_path: Path) -> None:
     found = run()
     assert found.returncode == 0
     assert " info    [CPG   ] before the end\n" in found.stdout
-    assert "No executive answers. This is the recording that the last one left" in found.stderr
+    assert "The daemon is not responding. Showing the recording of its last run" in found.stderr
     env.box.close()
     nothing = run()
     assert (nothing.returncode, nothing.stdout) == (1, "")

@@ -35,7 +35,7 @@ def bus(tmp_path, monkeypatch):
 def systemd(bus):
     systemd = Systemd(bus.address, Unit(WEB))
     yield systemd
-    systemd.go()
+    systemd.disconnect()
 
 
 @pytest.fixture
@@ -70,8 +70,8 @@ def watch(guard, unit=WEB):
 def test_unit_failure_is_reported_at_once(guard, systemd):
     systemd.units[WEB].state = "active"
     watch(guard, "web")
-    systemd.becomes(WEB, "deactivating")
-    systemd.becomes(WEB, "failed", result="signal")
+    systemd.set_state(WEB, "deactivating")
+    systemd.set_state(WEB, "failed", result="signal")
     assert guard.expect(Ended).output == "has ended: signal"
 
 
@@ -86,7 +86,7 @@ def test_automatic_restart_is_reported_as_a_failure(guard, systemd):
     """With Restart= in the unit file, the executive must still be able to count the failures."""
     systemd.units[WEB].state = "active"
     watch(guard)
-    systemd.becomes(WEB, "activating", result="exit-code")
+    systemd.set_state(WEB, "activating", result="exit-code")
     assert guard.expect(Ended).output == "has ended: exit-code"
 
 
@@ -94,8 +94,8 @@ def test_manual_restart_is_not_reported(guard, systemd):
     systemd.units[WEB].state = "active"
     watch(guard)
     for state, job in ("deactivating", 7), ("inactive", 7), ("activating", 7), ("active", 0):
-        systemd.becomes(WEB, state, job)
-    systemd.becomes(WEB, "failed", result="timeout")
+        systemd.set_state(WEB, state, job)
+    systemd.set_state(WEB, "failed", result="timeout")
     assert guard.expect(Ended).output == "has ended: timeout"
 
 
@@ -107,8 +107,8 @@ def test_unwatched_unit_is_not_reported(guard, systemd):
     watch(guard, "other")
     guard.send(Unwatch(number))
     assert systemctl(guard, "is-active", "--quiet", WEB).status == 0
-    systemd.becomes(WEB, "failed")
-    systemd.becomes("other.service", "failed")
+    systemd.set_state(WEB, "failed")
+    systemd.set_state("other.service", "failed")
     assert guard.expect(Ended).number == number + 1
 
 
@@ -134,10 +134,10 @@ def test_start_survives_a_reexec_of_systemd(guard, systemd, called):
     guard.expect(Ended)
     systemd.units[WEB].is_slow = True
     number = guard.request(Run, "unit", ["systemctl", "start", WEB], {}, [], 30.0)
-    wait_until(lambda: ("StartUnit", WEB, "replace") in systemd.heard, 20, "the call")
-    systemd.go()
+    wait_until(lambda: ("StartUnit", WEB, "replace") in systemd.calls, 20, "the call")
+    systemd.disconnect()
     systemd.units[WEB].is_slow = False
-    systemd.come()
+    systemd.connect()
     assert guard.expect(Ran) == Ran(number, 0, False, "")
     assert not called.read_text()
 
@@ -145,9 +145,9 @@ def test_start_survives_a_reexec_of_systemd(guard, systemd, called):
 def test_failure_while_systemd_was_unreachable_is_detected(guard, systemd):
     systemd.units[WEB].state = "active"
     watch(guard)
-    systemd.go()
+    systemd.disconnect()
     systemd.units[WEB].state = "failed"
-    systemd.come()
+    systemd.connect()
     assert guard.expect(Ended).output == "has ended"
 
 
@@ -158,7 +158,7 @@ def test_cancelled_start_stops_the_unit(guard, systemd):
     start = Run(next(guard.numbers), "unit", ["systemctl", "start", WEB], {}, [], 30.0)
     guard.socket.sendall(encode(start) + encode(Stop(next(guard.numbers), "unit", 5.0)))  # before any answer
     assert guard.expect(Stopped).problem == ""
-    wait_until(lambda: ("StopUnit", WEB, "replace") in systemd.heard, 20, "the call")
+    wait_until(lambda: ("StopUnit", WEB, "replace") in systemd.calls, 20, "the call")
 
 
 def test_guard_falls_back_to_systemctl_without_a_bus(guard, systemd, bus, called):
@@ -166,12 +166,12 @@ def test_guard_falls_back_to_systemctl_without_a_bus(guard, systemd, bus, called
     watch(guard)
     systemd.units[WEB].is_slow = True
     number = guard.request(Run, "unit", ["systemctl", "stop", WEB], {}, [], 30.0)
-    wait_until(lambda: ("StopUnit", WEB, "replace") in systemd.heard, 20, "the call")
+    wait_until(lambda: ("StopUnit", WEB, "replace") in systemd.calls, 20, "the call")
     bus.stop()
     reports = {guard.expect((Ran, Watched)), guard.expect((Ran, Watched))}
     assert Ran(number, 0, False, "by systemctl") in reports
     assert any(getattr(report, "problem", "") == "D-Bus closed the connection" for report in reports)
     assert called.read_text() == f"stop {WEB}\n"
     bus.start()
-    systemd.come()
+    systemd.connect()
     assert guard.expect(Watched).problem == ""

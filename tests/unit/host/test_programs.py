@@ -110,7 +110,7 @@ def test_lease_expiry_stops_all_programs(service):
     service.programs.start(1, "web", shell("sleep 1000; :", words=[word]))
     assert service.next() == Started(1, "")
     service.renew(0.1)
-    assert service.next() == Clean("the lease has ended")
+    assert service.next() == Clean("the lease expired")
     assert not processes_with(word)
 
 

@@ -73,7 +73,7 @@ def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
     if shutil.which("cc") is None:
         pytest.skip("needs a C compiler (cc)")
     path = tmp_path_factory.mktemp("core") / "client_core"
-    parts = ("handles", "handshake", "connection", "fork", "turn", "call", "dispatch")
+    parts = ("handles", "handshake", "connection", "fork", "timed_lock", "call", "dispatch")
     core = [f"libais/src/{name}.c" for name in parts]
     ring = [f"ipc/{name}.c" for name in ("guard", "semaphore", "ring", "ring_files")]
     folders = ["-Ilibais/include", "-Ilibais/src", "-Iipc"]

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.harness.wait import wait_until
-from tests.unit.guard.client import PATIENCE, processes_with
+from tests.unit.guard.client import TIMEOUT, processes_with
 
 ROOT = Path(__file__).parents[3]
 NOBODY = 65534
@@ -25,7 +25,7 @@ class Job:
 
     def __init__(self, *argv, python=sys.executable, **options):
         self.executive, lock = socket.socketpair()
-        self.executive.settimeout(PATIENCE)
+        self.executive.settimeout(TIMEOUT)
         holder = ["-m", "tests.unit.tools.lock_holder", str(lock.fileno())]
         self.process = subprocess.Popen(
             [python, *holder, *argv],
@@ -75,16 +75,16 @@ def job(user):
     waits = f"sh -c 'trap \"\" TERM HUP; while :; do sleep 1000; done' {word}"
     job = Job(*shell(f"{waits} & setsid {waits} & (setsid env -i {waits} &) ; {waits}"), **user)
     job.word = word
-    wait_until(lambda: len(processes_with(word)) >= 4, PATIENCE, "all run")
+    wait_until(lambda: len(processes_with(word)) >= 4, TIMEOUT, "all run")
     yield job
     job.process.kill()
     job.process.communicate()
     job.executive.close()
-    wait_until(lambda: not processes_with(word), PATIENCE, "all have ended")
+    wait_until(lambda: not processes_with(word), TIMEOUT, "all have ended")
 
 
 def ended(job):
-    wait_until(lambda: not processes_with(job.word), PATIENCE, "all have ended")
+    wait_until(lambda: not processes_with(job.word), TIMEOUT, "all have ended")
 
 
 AS_NOBODY = pytest.mark.parametrize("user", ["nobody"], indirect=True)
@@ -92,7 +92,7 @@ AS_NOBODY = pytest.mark.parametrize("user", ["nobody"], indirect=True)
 
 def test_killing_the_wrapper_stops_all_processes(job):
     job.process.kill()
-    wait_until(job.lock_is_free, PATIENCE, "the lock is free")
+    wait_until(job.lock_is_free, TIMEOUT, "the lock is free")
     assert not processes_with(job.word), "they had ended before"
 
 
@@ -103,7 +103,7 @@ def test_killing_an_unprivileged_wrapper_stops_all_processes(job):
 
 def test_killing_the_guard_stops_all_processes(job):
     os.kill(job.guard(), signal.SIGKILL)
-    assert "GuardKilledError" in job.process.communicate(timeout=PATIENCE)[1]
+    assert "GuardKilledError" in job.process.communicate(timeout=TIMEOUT)[1]
     assert job.process.returncode == 1
     assert not processes_with(job.word)
 
@@ -111,7 +111,7 @@ def test_killing_the_guard_stops_all_processes(job):
 def test_lock_loss_stops_all_processes(job):
     began = time.monotonic()
     job.executive.send(b"x")
-    assert "LostError" in job.process.communicate(timeout=PATIENCE)[1]
+    assert "LostError" in job.process.communicate(timeout=TIMEOUT)[1]
     assert time.monotonic() - began > 0.4, "they have a moment to end"
     assert not processes_with(job.word)
 
@@ -130,19 +130,19 @@ def test_lock_loss_while_the_wrapper_is_paused(job):
 def test_lock_loss_while_the_guard_is_paused(job):
     os.kill(job.guard(), signal.SIGSTOP)
     job.executive.send(b"x")
-    job.process.wait(PATIENCE)
+    job.process.wait(TIMEOUT)
     assert not processes_with(job.word)
 
 
 def test_signal_stops_the_command_and_its_children(job):
     job.process.terminate()
-    assert job.process.wait(PATIENCE) == 128 + signal.SIGTERM
+    assert job.process.wait(TIMEOUT) == 128 + signal.SIGTERM
     assert not processes_with(job.word)
 
 
 def run(*argv, **options):
     job = Job(*argv, **options)
-    output, _ = job.process.communicate(timeout=PATIENCE)
+    output, _ = job.process.communicate(timeout=TIMEOUT)
     return job.process.returncode, output
 
 

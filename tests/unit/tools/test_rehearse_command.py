@@ -83,7 +83,7 @@ def test_invalid_arguments_are_refused(
 @pytest.mark.parametrize(
     ("amf", "why"),
     [
-        (b"service db {\n    runs = /usr/bin/db\n}\n", "amf.conf:2: 'runs'"),
+        (b"service db {\n    runs = /usr/bin/db\n}\n", "amf.conf:2: unknown"),
         (b"\xff\xfes\0e\0r\0v\0i\0c\0e\0", "amf.conf"),
         (b"", "amf.conf has no service that can be rehearsed"),
     ],

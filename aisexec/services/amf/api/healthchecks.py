@@ -48,7 +48,7 @@ class Healthcheck:
         if error == CsError.OK:
             self.start()
         else:
-            self.on_failed(f"says that healthcheck {self.check.key} has failed", self.recovery)
+            self.on_failed(f"reports that healthcheck {self.check.key} has failed", self.recovery)
 
     def stop(self) -> None:
         """Cancel the healthcheck's timer and any outstanding invocation."""
@@ -59,7 +59,10 @@ class Healthcheck:
         """Handle the end of a period, a timeout or the component's answer."""
         error = getattr(event, "error", None)
         if self.invoked is Invoked.BY_COMPONENT:
-            self.on_failed(f"was silent for {self.check.period:g} s ({self.check.key})", self.recovery)
+            self.on_failed(
+                f"sent no healthcheck confirmation for {self.check.period:g} s ({self.check.key})",
+                self.recovery,
+            )
         elif not self.is_due():
             self.stop()
             self.invocation = 0

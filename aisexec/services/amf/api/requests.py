@@ -93,7 +93,7 @@ class Requests:
     def on_disconnected(self, client: Client) -> None:
         """Unregister a disconnected client's components, and drop its callbacks and tracking."""
         for name in self._registry.registered_by(client.id):
-            self._drop_registration(name, "has ended without a word")
+            self._drop_registration(name, "disconnected without unregistering")
         pending = [number for number, owner in self._registry.invocations.items() if owner == client.id]
         for number in pending:
             del self._registry.invocations[number]

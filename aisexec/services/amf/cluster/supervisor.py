@@ -22,7 +22,7 @@ from aisexec.services.programs import Clean, Resumed
 from aisexec.services.timers import Alarm
 from aisexec.totem.types import LOG_NOTICE, LOG_WARNING
 
-RESTARTED: Final = "its node was started anew"
+RESTARTED: Final = "node restarted"
 """The default reason why nothing runs on a node."""
 
 
@@ -101,7 +101,7 @@ class Supervisor:
         self._must_report_idle, self._idle_reason = True, reason
 
     def _on_lease_expired(self) -> None:
-        self.void_assignments("its node had no quorum")
+        self.void_assignments("lease expired without quorum")
         now = self._context.now
         if now < self._lease_expired_at + RENEWAL:
             # A ring of one node delivers without the token, which alone renews the lease. Without this delay
@@ -209,7 +209,7 @@ class Supervisor:
         is_first = not self._status.is_guard_ready
         if not is_first:
             self._context.log(LOG_WARNING, f"The guard has stopped all services on this node: {event.reason}")
-        self.void_assignments(self._idle_reason if is_first else f"its programs were ended: {event.reason}")
+        self.void_assignments(self._idle_reason if is_first else f"stopped by the guard: {event.reason}")
         self.update_mode()  # first, or the units would start again under their void assignments
         self._local.on_guard_stopped_all()
         if is_first:

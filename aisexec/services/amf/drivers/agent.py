@@ -52,7 +52,7 @@ class AgentDriver(ProcessDriver):
         if probe.status not in (*may_stay, ocf.NOT_RUNNING):
             stopped = yield from self._act(component, Action("stop", times.terminate), keeps=True)
             if stopped.status:
-                return f"it is there and cannot be stopped: {ocf.describe_result(stopped)}"
+                return f"a previous instance cannot be stopped: {ocf.describe_result(stopped)}"
         if problem := (yield from self._prepare(component)):
             return problem
         yield from self._notify_before(component, "start")
@@ -103,7 +103,7 @@ class AgentDriver(ProcessDriver):
 
     def check_problem(self, component: Component, result: Ran) -> str:
         expected = ocf.PROMOTED if component.name == self.promoted else ocf.RUNNING
-        return "" if result.status in expected else f"is not well: {ocf.describe_result(result)}"
+        return "" if result.status in expected else f"failed: {ocf.describe_result(result)}"
 
     def check_now(self, component: Component) -> Steps:
         check = self._monitor(component)

@@ -11,11 +11,11 @@ def describe_exit(event: Ended | Ran) -> str:
     status = event.status
     if status == UNKNOWN_STATUS:
         return event.output
-    what = f"was killed by signal {-status}" if status < 0 else f"ended with status {status}"
+    what = f"was killed by signal {-status}" if status < 0 else f"exited with status {status}"
     last = event.output.strip().rpartition("\n")[2]
     return f"{what}: {last}" if last else what
 
 
 def describe_failure(event: Ran) -> str:
     """Return how a command failed: by timeout, signal or exit status."""
-    return "took too long" if event.timed_out else describe_exit(event)
+    return "timed out" if event.timed_out else describe_exit(event)

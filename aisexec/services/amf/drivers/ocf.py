@@ -24,8 +24,8 @@ HARD_ERRORS: Final = (2, 3, 4, 5, 6, 126, 127)
 """The exit statuses which mean that the resource does not run and cannot be started on this node."""
 
 MEANINGS: Final[Mapping[int, str]] = {
-    0: "it runs", 1: "failed", 2: "a parameter is wrong", 3: "it cannot do that", 4: "it lacks a permission",
-    5: "something is not installed", 6: "it is not configured rightly", 7: "it does not run",
+    0: "it runs", 1: "failed", 2: "invalid parameter", 3: "unimplemented action", 4: "insufficient permissions",
+    5: "not installed", 6: "not configured", 7: "it does not run",
     8: "it runs as promoted", 9: "it failed as promoted", 190: "it runs", 191: "it runs as promoted",
 }  # fmt: skip
 EXIT_REASON: Final = "ocf-exit-reason:"
@@ -150,10 +150,10 @@ def _action_variables(action: Action) -> dict[str, str]:
 def describe_result(event: Ran) -> str:
     """Return the meaning of an action's exit status, with the reason that the agent printed."""
     if event.timed_out:
-        return "took too long"
+        return "timed out"
     lines = event.output.strip().splitlines()
     reasons = [line.removeprefix(EXIT_REASON) for line in lines if line.startswith(EXIT_REASON)]
     last = (reasons or lines or [""])[-1].strip()
     killed = f"was killed by signal {-event.status}"
-    what = killed if event.status < 0 else MEANINGS.get(event.status, f"ended with status {event.status}")
+    what = killed if event.status < 0 else MEANINGS.get(event.status, f"exited with status {event.status}")
     return f"{what}: {last}" if last else what

@@ -62,7 +62,7 @@ class ProcessDriver:
             return ""
         if component.check is not None and is_inconclusive(component.check.argv, result):
             return ""
-        return f"is not well: its check {describe_failure(result)}"
+        return f"failed: its check {describe_failure(result)}"
 
     def check_now(self, component: Component) -> Steps:
         """Run a component's check at once. A component without a check counts as failed."""

@@ -84,7 +84,7 @@ class UnitSteps:
                 if not unit.should_run(component):
                     return
             unit.enter(Activity.IDLE)
-            yield from self._fail(f"{short_name(component.name)} does not start: {problem}")
+            yield from self._fail(f"{short_name(component.name)} failed to start: {problem}")
         except StartCancelled:
             pass
         finally:
@@ -110,7 +110,7 @@ class UnitSteps:
         unit = self._unit
         unit.checks.pause(component)
         if problem := (yield from unit.agent.change_role(component, "promote")):
-            unit.add_fault(component, f"was to be promoted: {problem}")
+            unit.add_fault(component, f"failed to be promoted: {problem}")
         else:
             self._keep_across_restart(component)
             unit.checks.schedule(component)
@@ -137,7 +137,7 @@ class UnitSteps:
 
     def restart(self) -> Steps:
         """Stop all components for an operator's restart command. Later steps start them again."""
-        self._reporter.send_presence(Presence.RESTARTING, "started again by an operator")
+        self._reporter.send_presence(Presence.RESTARTING, "restarting at an operator's request")
         yield from self.stop_all()
 
     def recover(self, fault: Fault) -> Steps:
@@ -159,10 +159,10 @@ class UnitSteps:
             return
         unit.start_delay = unit.escalation.next_start_delay(self._now)
         if recovery is Recovery.COMPONENT_RESTART:
-            self._reporter.send_presence(Presence.RESTARTING, f"{reason}; it is started again")
+            self._reporter.send_presence(Presence.RESTARTING, f"{reason}; restarting it")
             yield from self.stop_from(component)
         else:
-            self._reporter.send_presence(Presence.RESTARTING, f"{reason}; all is started again")
+            self._reporter.send_presence(Presence.RESTARTING, f"{reason}; restarting the whole service")
             yield from self.stop_all()
 
     def drop_external(self, component: Component) -> None:
@@ -179,7 +179,7 @@ class UnitSteps:
         unit.auto_repair = unit.escalation.allows_auto_repair(self._now)
         if not unit.auto_repair:
             unit.retry_delay = unit.escalation.next_retry_delay(self._now)
-            reason = f"{reason}; tried again after {unit.retry_delay:g} s"
+            reason = f"{reason}; retrying after {unit.retry_delay:g} s"
         if not unit.assignments:
             self._reporter.send_presence(Presence.INSTANTIATION_FAILED, reason)
         unit.failure = reason
@@ -216,7 +216,7 @@ class UnitSteps:
         reported = False
         while problem := (yield from stop(component)):
             if not reported:
-                text = f"{short_name(component.name)} cannot be ended: {problem}"
+                text = f"{short_name(component.name)} cannot be stopped: {problem}"
                 self._reporter.send_presence(Presence.TERMINATION_FAILED, text)
                 reported = True
             yield from env.waiter.sleep(STOP_RETRY_INTERVAL)

@@ -141,13 +141,13 @@ class Table:
         if not unit.nodeid:
             pass
         elif unit.nodeid in self.mismatched:
-            yield f"node {unit.node} has another amf.conf"
+            yield f"node {unit.node} has a different amf.conf"
         elif unit.nodeid not in self.present:
-            yield f"node {unit.node} is not there"
+            yield f"node {unit.node} is not a member"
         elif node is None or not node.ready:
-            yield f"node {unit.node} has not said yet that it is ready"
+            yield f"node {unit.node} has not reported its state yet"
         elif node.fault:
-            yield f"node {unit.node} gets no work: {node.fault}"
+            yield f"node {unit.node} has failed: {node.fault}"
         if self.admin:
             names = "the cluster", f"node {unit.node}", "its group", "it"
             for name, key in zip(names, scopes(unit), strict=True):
@@ -159,7 +159,7 @@ class Table:
             yield f"it is {in_words(state.presence)}"
         group = self.cluster.groups[unit.group]
         for other in missing_colocations(self.cluster, group, unit.nodeid, plan or self.plan):
-            yield f"{other} is not there"
+            yield f"{other} does not run on that node"
 
     def is_in_service(self, unit: Unit, plan: Plan | None = None) -> bool:
         """Return True if the unit can be assigned work."""

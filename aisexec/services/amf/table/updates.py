@@ -79,7 +79,7 @@ def adopt_running(table: Table, nodeid: int, units: Iterable[RunningUnit], time:
     """Record that exactly these units run on a node. Those that conflict with an active unit must stop."""
     at_startup = table.phase is not Phase.WORKING
     was_unleased = nodeid in table.unleased
-    set_node_idle(table, nodeid, time, "its executive was started anew")
+    set_node_idle(table, nodeid, time, "daemon restarted")
     if was_unleased:
         table.nodes[nodeid].unleased = True
     for running in units:
