@@ -48,7 +48,7 @@ class Pair:
         )
 
     def _reply(self, nodeid: int, datagram: bytes) -> None:
-        self.nodes[nodeid].batches.open([(datagram, "")])
+        self.nodes[nodeid].batches.open(datagram, len(datagram), "")
 
     def measure(self, size: int, count: int, seconds: float) -> tuple[float, float]:
         """Return the CPU microseconds to encrypt and to decrypt one frame. CPU time is least affected by
@@ -62,9 +62,9 @@ class Pair:
             start = time.process_time()
             sealed = [seal(batch, TO_ALL) for _ in range(ROUND)]
             sealing += time.process_time() - start
-            received = [[(datagram, "") for datagram in datagrams] for datagrams in sealed]
+            received = [(b"".join(datagrams), len(datagrams[0])) for datagrams in sealed]
             start = time.process_time()
-            opened = [open_(datagrams) for datagrams in received]
+            opened = [open_(datagrams, each, "") for datagrams, each in received]
             opening += time.process_time() - start
             assert {len(frames) for frames in opened} == {count}
             rounds += 1

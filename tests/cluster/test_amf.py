@@ -266,7 +266,7 @@ def test_admin_commands_move_restart_and_lock_a_service(env: WebCluster) -> None
     assert env.wait_for().pid != first.pid
     assert amf("maintenance", "on") == (0, "")
     os.kill(env.wait_for().pid, signal.SIGKILL)
-    assert "Maintenance is on" in amf("why", "web")[1]
+    assert "The cluster is in maintenance" in amf("why", "web")[1]
     assert amf("maintenance", "off") == (0, "")
     assert env.wait_for().node == "node3"
     assert amf("lock", "web") == (0, "")

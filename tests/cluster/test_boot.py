@@ -47,7 +47,7 @@ def test_daemon_waits_for_its_address_after_boot(
     if hostname:
         cluster.wait_formed([1])
     else:  # Without a matching host name, the daemon does not know yet which node it is.
-        wait_until(lambda: "waiting for the network" in late.output(), TIMEOUT, late.output)
+        wait_until(lambda: "s for the network" in late.output(), TIMEOUT, late.output)
     late.host.ip(*address)
     cluster.wait_formed()
 

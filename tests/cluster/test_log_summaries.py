@@ -40,7 +40,7 @@ def test_every_membership_change_is_explained_in_one_line(new_cluster: NewCluste
     mark = one.log.mark()
     three.kill()
     line = wait_summary(one, "left: 3", mark)
-    assert re.search(r"ring \S+ of nodes 1 2; left: 3 \((no answer to our JOINs|given up by node 2)", line)
+    assert re.search(r"ring \S+ of nodes 1 2; left: 3 \(no response", line)
     # The outage is the token timeout plus consensus, with an allowance for a loaded machine.
     assert 0.8 < seconds(line) < 5
     cluster.wait_formed([1, 2])
@@ -54,7 +54,7 @@ def test_every_membership_change_is_explained_in_one_line(new_cluster: NewCluste
     two.stop()
     line = wait_summary(one, "left: 2", mark)
     assert "left: 2 (left cleanly); " in line
-    assert "without service since node 2 said that it leaves" in line
+    assert "without service since node 2 announced that it is leaving" in line
     assert seconds(line) < 0.8
     cluster.wait_formed([1, 3])
     restart(two, one)
@@ -73,7 +73,7 @@ def test_every_membership_change_is_explained_in_one_line(new_cluster: NewCluste
     cluster.faults[1].blocked_sources = {2, 3}
     cluster.faults[1].apply()
     line = wait_summary(one, "left: 2 3", mark)
-    assert "all at once: perhaps it is this node that is cut off" in line
+    assert "all at once: this node may be isolated" in line
 
 
 def test_a_storm_of_retransmits_is_one_line(new_cluster: NewCluster, tmp_path: Path) -> None:
@@ -88,6 +88,6 @@ def test_a_storm_of_retransmits_is_one_line(new_cluster: NewCluster, tmp_path: P
     program.send(1_000_000, 64, 1000, seed=1)
     line = one.log.wait_for(r"Retransmits for .*", 40, mark)[0]
     program.stop_sending()
-    assert re.search(r"node(s [\d ]*)? 3 asks? for \d+\+? messages \([0-9a-f]", line)
-    assert re.search(r"It (matters|does not matter|costs throughput)[:.]", line)
+    assert re.search(r"node(s [\d ]*)? 3 requested \d+\+? messages \([0-9a-f]", line)
+    assert re.search(r"(Delivery (is stalled|was delayed)|Throughput is reduced|No action is needed):", line)
     assert one.log.text(mark).count("Retransmits for") == 1

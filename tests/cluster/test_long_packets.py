@@ -57,7 +57,7 @@ def test_mtu_advised_in_the_log_restores_delivery(
     cluster = with_a_hole(new_cluster, mix, Settings(transport, {"token": 1000, key: 1500}))
     node = cluster[1]
     node.popen([sys.executable, "-c", SEND])
-    advice = rf"Packets of more than (\d+) bytes get lost .* node 2 .* write '{key}: (\d+)'"
+    advice = rf"Packets of more than (\d+) bytes are lost .* node 2 .* set '{key}: (\d+)'"
     wait_until(lambda: re.search(advice, node.log.text()), TIMEOUT, lambda: node.log.text()[-3000:])
     found = re.search(advice, node.log.text())
     assert found is not None

@@ -23,12 +23,12 @@ def test_one_way_link_is_logged_and_the_ring_stays_stable(new_cluster: NewCluste
     cluster.faults[1].blocked_sources = {3}
     cluster.faults[1].apply()
     for nodeid in (1, 2):
-        cluster[nodeid].log.wait_for("node 1 does not hear node 3", LOG_TIMEOUT)
+        cluster[nodeid].log.wait_for("node 3 cannot reach node 1", LOG_TIMEOUT)
     assert cluster.wait_formed([1, 2]).members == (1, 2)
     assert cluster.wait_formed([3]).members == (3,)
     cluster.heal()
     cluster.wait_formed(timeout=MERGE_TIMEOUT)
-    cluster[2].log.wait_for("All nodes hear each other again: 1 2 3", LOG_TIMEOUT)
+    cluster[2].log.wait_for("All nodes can reach each other again: 1 2 3", LOG_TIMEOUT)
 
 
 @pytest.mark.more

@@ -149,7 +149,7 @@ def test_reload(site: Site) -> None:
     on(site, "beta gamma", "scp -p alpha:/etc/corosync/authkey.new /etc/corosync/")
     page.type("mv /etc/corosync/authkey.new", SERVERS)
     page.type("corosync-cfgtool -R", "alpha")
-    Page("logs", site).type("journalctl", SERVERS, see="packets are sealed with another key now")
+    Page("logs", site).type("journalctl", SERVERS, see="switched to the new key")
     Page("quorum", site).type("corosync-quorumtool", SERVERS, see=THREE)
     page.end()
 

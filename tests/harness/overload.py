@@ -123,5 +123,5 @@ def counters(node: Node) -> dict[str, int]:
     """Return the counters that the daemon logs on SIGUSR2."""
     mark = node.log.mark()
     node.signal(signal.SIGUSR2)
-    node.log.wait_for("all counters that are not 0", TIMEOUT, mark)
+    node.log.wait_for("End of counters", TIMEOUT, mark)
     return {key: int(number) for key, number in re.findall(r"\] (\S+) = (\d+)$", node.log.text(mark), re.M)}

@@ -60,7 +60,7 @@ def test_restarted_daemon_saves_the_flight_data_of_a_dead_one(new_cluster: NewCl
     assert any("A new membership" in text for text in texts(node))
     killed = node.pid
     node.start()
-    node.log.wait_for(rf"The executive before this one \(process {killed}\) ended without leaving\.", 20)
+    node.log.wait_for(rf"The previous daemon \(process {killed}\) did not shut down cleanly\.", 20)
     cluster.wait_formed()
     assert len(list(node.state_dir.glob(f"fdata-*-{killed}"))) >= 1
     # File names have a resolution of one second.
@@ -78,4 +78,4 @@ def test_restarted_daemon_saves_the_flight_data_of_a_dead_one(new_cluster: NewCl
     node.stop()
     node.start()
     cluster.wait_formed()
-    assert "ended without leaving" not in node.log.text(mark)
+    assert "did not shut down cleanly" not in node.log.text(mark)

@@ -280,7 +280,7 @@ def check_change(cluster: Cluster, group: Group, nodeid: int, cipher: str) -> No
     """Reload from this node and assert that the new key or cipher causes no gap in traffic."""
     began, mark = time.monotonic(), cluster[3].log.mark()
     reload(cluster, nodeid)
-    cluster[3].log.wait_for(f"sealed with another key now: nss/{cipher}/sha256", TIMEOUT, mark)
+    cluster[3].log.wait_for(f"switched to the new key: nss/{cipher}/sha256", TIMEOUT, mark)
     wait_traffic(group.programs.values(), 300)
     times = [event.time for event in group[3].history().events if event.kind == "D" and event.time > began]
     assert max(later - earlier for earlier, later in itertools.pairwise(times)) < SILENCE
@@ -327,7 +327,7 @@ def test_encryption_is_switched_on_and_off(new_cluster: NewCluster, tmp_path: Pa
         for node, text in open_files.items():
             node.configuration.write_text(text.replace("totem {\n", "totem {\n" + added))
         reload(cluster, 1)
-        cluster[3].log.wait_for(f"sealed with another key now: {how}", TIMEOUT)
+        cluster[3].log.wait_for(f"switched to the new key: {how}", TIMEOUT)
         wait_traffic(group.programs.values(), 300)
     group.stop_sending()
     group.finish()
@@ -435,16 +435,16 @@ def test_algorithm_refused_by_libcrypto_is_a_configuration_error(
         node.configuration.write_text(node.configuration.read_text().replace("totem {\n", "totem {\n" + keys))
     status, output = reload_by_our_tool(cluster, 1)
     assert status == CsError.INVALID_PARAM
-    assert re.search("packets cannot be sealed: OpenSSL .* refuses sha256", output)
+    assert re.search("packets cannot be encrypted or authenticated: OpenSSL .* refuses sha256", output)
     key = ("corosync-cmapctl", "-g", "config.reload_error_message")
-    assert "packets cannot be sealed" in cluster[1].run(key)
+    assert "packets cannot be encrypted" in cluster[1].run(key)
     assert cluster.wait_formed() == ring
     test = [sys.executable, "-m", "aisexec.main", "-t", "-c", cluster[1].configuration]
     program = cluster[1].popen(test, stderr=subprocess.STDOUT)
-    assert "packets cannot be sealed: OpenSSL" in program.communicate(timeout=TIMEOUT)[0]
+    assert "packets cannot be encrypted or authenticated: OpenSSL" in program.communicate(timeout=TIMEOUT)[0]
     assert program.returncode
     cluster[1].stop()
     cluster[1].launch()
     assert cluster[1].wait() > 0
-    assert "packets cannot be sealed" in cluster[1].output()
+    assert "packets cannot be encrypted" in cluster[1].output()
     assert "Traceback" not in cluster[1].output()

@@ -65,7 +65,7 @@ def test_file_without_crypto_settings_needs_secauth_on(new_cluster: NewCluster, 
     totem = {"token": 1000, "keyfile": encryption(tmp_path)["keyfile"]}
     cluster = new_cluster("na", Settings(transport="knet", totem=totem))
     ours = cluster[2].configuration
-    assert "the next corosync takes this file for that of an encrypted cluster" in check(cluster[2].run, ours)
+    assert "the next corosync release turns encryption on by default" in check(cluster[2].run, ours)
     for node in cluster.nodes.values():
         node.start()
     cluster[2].log.wait_for("A new membership", 20.0)

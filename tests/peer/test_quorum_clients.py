@@ -110,7 +110,7 @@ def test_tools_fail_without_a_daemon(pair: Pair) -> None:
             switch.enter([*PYTHON, module, *arguments]), cwd=ROOT, capture_output=True, text=True, timeout=60
         )
         assert (done.returncode, done.stdout) == (1, "")
-        assert "Cannot initialize CMAP service\n" in done.stderr or "no executive offers" in done.stderr
+        assert "Cannot initialize CMAP service\n" in done.stderr or "no daemon offers" in done.stderr
 
 
 def test_json_and_what_if(pair: Pair) -> None:
@@ -128,7 +128,7 @@ def test_json_and_what_if(pair: Pair) -> None:
         assert (status, report["remaining"]["quorate"], report["cut_off"]["quorate"]) == (2, False, False)
         status, report = document(cluster[1], "--what-if", "node2,nobody")
         assert status == 1
-        assert "known are: node1 (1), node2 (2)" in report["error"]["text"]
+        assert "known nodes: node1 (1), node2 (2)" in report["error"]["text"]
         status, report = document(cluster[1], "-e", "99")
         assert (status, report["error"]["name"]) == (1, "CS_ERR_INVALID_PARAM")
 
@@ -194,11 +194,11 @@ def test_top_and_monitor_follow_a_ring(mix: str, new_cluster: NewCluster, tmp_pa
     assert back["nodes"][1]["joins"] == 2
     cluster[2].stop()
     cluster.wait_formed([1])
-    top.wait("node2 left: in order")
+    top.wait("node2 left: clean shutdown")
     for path in texts:
         wait_until(partial(displays, path, 4), TIMEOUT, path.read_text)
     cluster[1].stop()
-    top.wait("the executive is gone")
+    top.wait("the daemon is not running")
     assert [monitor.wait(TIMEOUT) for monitor in monitors] == [1, 1]
     shown = [re.sub(r"^(Date: +).*", r"\1*", path.read_text(), flags=re.M) for path in texts]
     assert shown[1] == shown[0]

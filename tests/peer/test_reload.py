@@ -15,7 +15,7 @@ from tests.harness.node import TIMEOUT, Node
 from tests.harness.wait import wait_until
 
 INVALID_PARAM = 7
-RESTART = "takes effect when the executive is restarted"
+RESTART = "takes effect when the daemon is restarted"
 
 
 def reload(node: Node) -> tuple[int, str]:

@@ -149,7 +149,7 @@ def test_allow_downscale_prediction_node_by_node(tmp_path: Path) -> None:
             step.expected_votes,
         )
     assert [step.side.quorate for step in verdict.one_by_one] == [True, True, False, False]
-    assert "allow_downscale, if they are shut down in order" in text(verdict)
+    assert "allow_downscale, if they are shut down cleanly" in text(verdict)
 
 
 THREE = Situation(
@@ -183,15 +183,15 @@ def text(verdict: Verdict) -> str:
 
 def test_explanation_texts() -> None:
     one = text(consider(THREE, ["n3"]))
-    assert "n3 goes, the rest (n1 and n2) is quorate" in one
-    assert "no further node may go" in one
+    assert "n3 leaves, the rest (n1 and n2) is quorate" in one
+    assert "cannot lose another node" in one
     two = text(consider(THREE, ["n3", "2"]))
     assert "the rest (n1) is NOT quorate" in two
     assert "Quorum comes back with 1 vote more" in two
     assert "quorate there, instead of the rest" in two
     pair = text(consider(TWO, ["n2"]))
-    assert "two_node: each of the two nodes goes on" in pair
-    assert "BOTH sides go on, so fencing" in pair
+    assert "two_node: each of the two nodes stays quorate" in pair
+    assert "BOTH sides keep running, so fencing" in pair
     half = text(consider(FOUR, ["n1", "n2"]))
     assert "auto_tie_breaker: this half has n3, which decides" in half
     assert "n3, which decides, is not in this half" in text(consider(FOUR, ["n3", "n4"]))

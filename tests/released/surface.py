@@ -44,8 +44,9 @@ def _commands() -> Iterator[str]:
 
 def _keys() -> Iterator[str]:
     yield from (f"corosync.conf {info.section}.{info.key}" for info in keys())
-    yield from (f"amf.conf service.{word}" for word in (*services.SERVICE_KEYS, *steps.STEP_KEYS))
-    for block, words in attributes.OF.items():
+    service_keys = (*services.SERVICE_KEYS, *steps.STEP_OPTIONS, *steps.OPTION_KEYS)
+    yield from (f"amf.conf service.{word}" for word in service_keys)
+    for block, words in attributes.CLASS_ATTRIBUTES.items():
         yield from (f"amf.conf {block}.{word}" for word in words)
 
 
