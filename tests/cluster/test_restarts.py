@@ -10,14 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from aisexec.services.lease_length import STOPPING, lease_length
 from tests.cluster.test_amf import TIMEOUT, WebCluster
 from tests.conftest import need, variant
-from tests.harness.node import Node
+from tests.harness.node import RESTART_TOKEN, Node
 from tests.harness.wait import wait_until
 
-TOKEN = 3000
-"""The token timeout, in milliseconds. A busy machine takes seconds to start the daemon."""
-PAST_THE_LEASE = 10
+PAST_THE_LEASE = lease_length(RESTART_TOKEN / 1000, 1.2 * RESTART_TOKEN / 1000) + STOPPING + 1
 """After this many seconds, an expired lease would have stopped the service."""
 
 
@@ -25,7 +24,7 @@ PAST_THE_LEASE = 10
 def env(tmp_path: Path) -> Iterator[WebCluster]:
     """Provide a cluster whose service runs on node 1."""
     need("aaa")
-    env = WebCluster(tmp_path, token=TOKEN)
+    env = WebCluster(tmp_path, token=RESTART_TOKEN)
     try:
         env.cluster.start()
         assert env.wait_for().node == "node1"

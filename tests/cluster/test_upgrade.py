@@ -21,7 +21,7 @@ from tests.conftest import NewCluster, variant
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 from tests.harness.inside import inside
-from tests.harness.node import TIMEOUT, AisexecNode, Node, python_of
+from tests.harness.node import RESTART_TOKEN, TIMEOUT, AisexecNode, Node, python_of
 from tests.harness.released import BUILD_TIMEOUT, FIRST, released
 from tests.harness.wait import wait_until
 
@@ -182,7 +182,7 @@ def test_rolling_upgrade_keeps_services_locks_and_durable_state(
 ) -> None:
     """With `restart`, each daemon is restarted as the package does it, and the service never stops."""
     old = released()
-    totem = {"token": 1000, "token_coefficient": 0}
+    totem = {"token": RESTART_TOKEN, "token_coefficient": 0}
     settings = Settings(transport, totem, quorum={"provider": "corosync_votequorum"}, checkout=old)
     cluster = new_cluster("aaa", settings)
     notes = tmp_path / "notes"

@@ -26,6 +26,9 @@ from tools.lab import Host
 ROOT = Path(__file__).parents[2]
 TIMEOUT = 20.0
 """The timeout for a process to start or exit, in seconds."""
+RESTART_TOKEN = 5000
+"""The token timeout in milliseconds for tests in which a daemon must restart within its lease. The lease is
+then 12 s, which is enough on a busy machine."""
 
 
 def python_of(checkout: Path) -> Path:

@@ -44,9 +44,9 @@ def _build(commit: str, checkout: Path) -> None:
     checkout.mkdir(exist_ok=True)
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=checkout, check=True)
     _make_environment(checkout)
-    # These builds only have to work, so they are not optimised.
+    # These builds only have to work, so they are not optimised. They yield to the other workers' nodes.
     subprocess.run(
-        [sys.executable, "setup.py", "-q", "build_ext", "--inplace", "-j", "2"],
+        ["nice", sys.executable, "setup.py", "-q", "build_ext", "--inplace", "-j", "2"],
         cwd=checkout,
         env={**os.environ, "CFLAGS": "-O0 -g0"},
         timeout=BUILD_TIMEOUT,

@@ -175,7 +175,7 @@ def test_top_and_monitor_follow_a_ring(mix: str, new_cluster: NewCluster, tmp_pa
     cluster = new_cluster(mix)
     cluster.start()
     top = Top(cluster[1], tmp_path / "top")
-    top.wait("in the ring: node1, node2")
+    top.wait("members: node1, node2")
     monitors = []
     ours = [*PYTHON, "tools.corosync.quorumtool"]
     for name, command in (("stock", ["stdbuf", "-oL", TOOL]), ("ours", ours)):
@@ -186,7 +186,7 @@ def test_top_and_monitor_follow_a_ring(mix: str, new_cluster: NewCluster, tmp_pa
         wait_until(partial(displays, path, 1), TIMEOUT, path.read_text)
     cluster[2].kill()
     lost = top.wait("quorum LOST")
-    assert re.search("did not answer|no answer", lost["nodes"][1]["left"]["why"])
+    assert "no response" in lost["nodes"][1]["left"]["why"]
     assert (lost["nodes"][1]["status"], lost["quorate"]) == ("left", False)
     cluster[2].start()
     cluster.wait_formed()
