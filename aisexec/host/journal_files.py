@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
@@ -13,12 +14,19 @@ from aisexec.journal.records import FormatError, segment_header
 from aisexec.journal.steps import DropSegments, NewSegment, Stored
 
 SPARE: Final = "spare"
-"""File name of an obsolete segment kept for reuse: overwriting it is faster than zero-filling a new file."""
+"""File name of an obsolete segment kept for reuse: overwriting it is faster than allocating a new file."""
 
 NEW: Final = "new"
 """File name of a segment while it is being created."""
 
-ZEROS: Final = bytes(1024 * 1024)
+CHUNK_BYTES: Final = 1024 * 1024
+"""Size of one read or write of a whole segment."""
+
+BLOCK_BYTES: Final = 4096
+"""Size of the reads that locate an I/O error."""
+
+DAMAGE_ERRORS: Final = frozenset({errno.EIO, errno.EBADMSG, errno.EUCLEAN, errno.ENODATA, errno.EILSEQ})
+"""The errors with which disks and file systems report lost data. Others, such as EACCES, lose nothing."""
 
 _FLAGS: Final = os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
 _FILE_MODE: Final = 0o600
@@ -33,8 +41,12 @@ class JournalFiles:
         self._open: tuple[int, int] | None = None
 
     def read(self) -> Stored:
-        """Return all segments, or none if the folder does not exist. Raises StateError."""
+        """Return all segments, or none if the folder does not exist.
+
+        Raises StateError, except for the DAMAGE_ERRORS of a segment, which are left to recovery.
+        """
         segments: dict[int, bytes] = {}
+        errors: dict[int, str] = {}
         salt = int.from_bytes(os.urandom(8), "little")
         path = self.path
         try:
@@ -43,7 +55,9 @@ class JournalFiles:
             for name in os.listdir(path):
                 if name.isdecimal():
                     path = os.path.join(self.path, name)
-                    segments[int(name)] = _read_synced(path)
+                    segments[int(name)], problem = _read_until_error(path)
+                    if problem:
+                        errors[int(name)] = problem
                     segment_header(segments[int(name)])
         except OSError as error:
             raise StateError(
@@ -57,7 +71,7 @@ class JournalFiles:
                 f" {self.path} aside so that this node fetches the durable state from the other nodes.",
                 ExitCode.DIR_NOT_PRESENT,
             ) from None
-        return Stored(segments, salt)
+        return Stored(segments, salt, errors)
 
     def new_segment(self, step: NewSegment) -> None:
         """Create a segment atomically: write it in full, sync it, and only then give it its name."""
@@ -70,8 +84,8 @@ class JournalFiles:
             _remove(new)
         file = os.open(new, os.O_RDWR | os.O_CREAT | _FLAGS, _FILE_MODE)
         try:
-            _fill(file, step.size)
             _write(file, step.header, 0)
+            _fill(file, step)
             os.fsync(file)
             os.rename(new, self._name(step.number))
             _sync_folder(self.path)
@@ -113,36 +127,48 @@ class JournalFiles:
             _sync_folder(os.path.dirname(self.path))
 
 
-def _read_synced(path: str) -> bytes:
+def _read_until_error(path: str) -> tuple[bytes, str]:
+    """Return the content of a file up to the first of the DAMAGE_ERRORS, and that error's text or ""."""
+    parts: list[bytes] = []
+    try:
+        for part in _read_synced(path):
+            parts.append(part)
+    except OSError as error:
+        if error.errno not in DAMAGE_ERRORS:
+            raise
+        return b"".join(parts), f"{error.strerror} ({error.errno})"
+    return b"".join(parts), ""
+
+
+def _read_synced(path: str) -> Iterator[bytes]:
     """Sync a file, then read it. Data that a crashed process left in the page cache could be lost otherwise.
     """
     file = os.open(path, os.O_RDONLY | _FLAGS)
     try:
         os.fsync(file)
-        parts = []
-        while part := os.read(file, len(ZEROS)):
-            parts.append(part)
-        return b"".join(parts)
+        with suppress(OSError):  # the small reads below get as far as possible, and then raise it again
+            while part := os.read(file, CHUNK_BYTES):
+                yield part
+        while part := os.read(file, BLOCK_BYTES):
+            yield part
     finally:
         os.close(file)
 
 
-def _fill(file: int, size: int) -> None:
-    """Extend a file to `size` with zeros. Blocks that are merely reserved would each cost a metadata write.
-    """
-    end = os.fstat(file).st_size
-    while end < size:
-        end += _write(file, ZEROS[: size - end], end)
+def _fill(file: int, step: NewSegment) -> None:
+    """Write the blank sectors of a new segment, also over the old content of a reused file."""
+    chunk = step.blank * (CHUNK_BYTES // len(step.blank))
+    for offset in range(len(step.header), step.size, len(chunk)):
+        _write(file, chunk[: step.size - offset], offset)
 
 
-def _write(file: int, data: bytes, offset: int) -> int:
+def _write(file: int, data: bytes, offset: int) -> None:
     rest = memoryview(data)
     while rest:
         written = os.pwrite(file, rest, offset)
         if not written:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         rest, offset = rest[written:], offset + written
-    return len(data)
 
 
 def _size(path: str) -> int:

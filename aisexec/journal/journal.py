@@ -42,6 +42,7 @@ from aisexec.journal.records import (
     Kind,
     Record,
     SegmentHeader,
+    blank_sector,
     pack_commit,
     pack_segment_header,
     padded,
@@ -227,6 +228,7 @@ class Journal:
         size = self._backlog.next_bytes
         copy_bytes = _copy_bytes(size)
         room = padded(COMMIT_OVERHEAD + size + copy_bytes + RECORD_OVERHEAD + KEY_BYTES_MAX)
+        room += SECTOR  # for the confirmation: without it, a full segment would look like a truncated one
         if self._end + room > self._size:
             return self._new_segment(room)
         return self._commit(copy_bytes if copies else 0)
@@ -252,7 +254,7 @@ class Journal:
         places = number, previous, self._valid_chain[1]
         header = SegmentHeader(MAGIC, *versions, salt, *places, self._serial, lsn, oldest)
         size = max(SEGMENT_BYTES_MIN, SEGMENT_ROOM * self._index.bytes, SECTOR + 2 * room)
-        return NewSegment(number, pack_segment_header(header), padded(size))
+        return NewSegment(number, pack_segment_header(header), padded(size), blank_sector(salt))
 
     def _commit(self, copy_bytes: int) -> Commit:
         backlog, current, salt = self._backlog, self._current, self._segment_salt
@@ -268,9 +270,7 @@ class Journal:
         lsn, oldest = self.lsn - backlog.count, self._index.oldest(current)
         self._pending_result = current, lsn, oldest
         data = pack_commit(salt, False, self._serial, lsn, oldest, records)
-        confirmation = b""
-        if self._end + len(data) + SECTOR <= self._size:
-            confirmation = pack_commit(salt, True, self._serial + 1, lsn, oldest, ())
+        confirmation = pack_commit(salt, True, self._serial + 1, lsn, oldest, ())
         return _new(Commit, (current, self._end, data, confirmation))
 
     def _copies(self, room: int) -> Iterator[Record]:

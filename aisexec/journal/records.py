@@ -9,7 +9,12 @@ from struct import Struct
 from typing import Final, NamedTuple
 
 FORMAT: Final = 1
-"""Version of the on-disk format."""
+"""Version of the on-disk format. A release refuses a segment of a higher version."""
+
+REVISION: Final = 1
+"""Version of the additions that older releases can ignore. From revision 1 on, unused sectors are blank (see
+`blank_sector`), and each commit has a checksum of its size.
+"""
 
 SECTOR: Final = 512
 """Commits start at sector boundaries, so that a torn write cannot corrupt an earlier commit."""
@@ -39,6 +44,8 @@ class SegmentHeader(NamedTuple):
     """LSN of the last change before this segment."""
     oldest: int
     """The segment at which recovery must start, as in CommitHeader."""
+    revision: int = REVISION
+    """Stored after the header's checksum, where revision 0 has zeros."""
 
 
 class CommitHeader(NamedTuple):
@@ -83,9 +90,11 @@ class Record(NamedTuple):
 _SEGMENT = Struct("<8sHHIQQQQQQ")
 _CHECKED = Struct("<II")  # salt, CRC-32 of what follows
 _COMMIT = Struct("<I?3xQQQ")
+_SIZED_COMMIT = Struct("<I?xHQQQ")  # as _COMMIT, with a checksum of the size in the padding
 _RECORD = Struct("<BxHIQ")  # kind, key size, data size, offset
-_CRC = Struct("<I")
+_TRAILER = Struct("<II")  # CRC-32 of the segment header, revision
 _SALT = Struct("<QQ")
+_BLANK = Struct("<4sI")  # "FREE", salt
 
 COMMIT_OVERHEAD: Final = _CHECKED.size + _COMMIT.size
 RECORD_OVERHEAD: Final = _RECORD.size
@@ -102,8 +111,8 @@ def padded(size: int) -> int:
 
 def pack_segment_header(header: SegmentHeader) -> bytes:
     """Return the header with its checksum, padded to one sector."""
-    packed = _SEGMENT.pack(*header)
-    return (packed + _CRC.pack(zlib.crc32(packed))).ljust(SECTOR, b"\0")
+    packed = _SEGMENT.pack(*header[:-1])
+    return (packed + _TRAILER.pack(zlib.crc32(packed), header.revision)).ljust(SECTOR, b"\0")
 
 
 def segment_header(content: bytes) -> SegmentHeader | None:
@@ -111,16 +120,25 @@ def segment_header(content: bytes) -> SegmentHeader | None:
     if len(content) < SECTOR:
         return None
     packed = content[: _SEGMENT.size]
-    header = SegmentHeader(*_SEGMENT.unpack(packed))
+    checksum, revision = _TRAILER.unpack_from(content, _SEGMENT.size)
+    header = SegmentHeader._make((*_SEGMENT.unpack(packed), revision))
     if header.magic == MAGIC and header.version ^ header.inverted == VERSION_BITS and header.version > FORMAT:
         raise FormatError(f"it has format {header.version}; this version reads formats up to {FORMAT}")
-    (checksum,) = _CRC.unpack_from(content, _SEGMENT.size)
     return header if header.magic == MAGIC and checksum == zlib.crc32(packed) else None
 
 
 def segment_salt(seed: int, number: int) -> int:
     """Return the marker that starts each commit of a segment. It is never 0, unlike an empty sector."""
     return zlib.crc32(_SALT.pack(seed, number)) or 1
+
+
+def blank_sector(salt: int) -> bytes:
+    """Return the content of an unused sector. A failing disk does not produce it, as it may produce zeros."""
+    return _BLANK.pack(b"FREE", salt) * (SECTOR // _BLANK.size)
+
+
+def _size_checksum(size: int) -> int:
+    return zlib.crc32(size.to_bytes(4, "little")) & 0xFFFF
 
 
 def pack_commit(
@@ -131,9 +149,12 @@ def pack_commit(
     for kind, key, offset, data in records:
         parts += _RECORD.pack(kind, len(key), len(data), offset), key, data
     body = b"".join(parts)
-    head = _COMMIT.pack(len(body), confirms, serial, lsn, oldest)
+    head = _SIZED_COMMIT.pack(len(body), confirms, _size_checksum(len(body)), serial, lsn, oldest)
     checked = _CHECKED.pack(salt, zlib.crc32(body, zlib.crc32(head)))
-    return b"".join((checked, head, body, bytes(-(COMMIT_OVERHEAD + len(body)) % SECTOR)))
+    # A confirmation leaves its sector blank at the end, because the next commit is still to be written there.
+    size = COMMIT_OVERHEAD + len(body)
+    padding = blank_sector(salt)[size:] if confirms else bytes(-size % SECTOR)
+    return b"".join((checked, head, body, padding))
 
 
 def commit_header(content: bytes, offset: int, salt: int) -> CommitHeader | None:
@@ -148,6 +169,21 @@ def commit_header(content: bytes, offset: int, salt: int) -> CommitHeader | None
     if end > len(content) or zlib.crc32(memoryview(content)[offset + _CHECKED.size : end]) != checksum:
         return None
     return header
+
+
+def is_unfinished(content: bytes, offset: int, salt: int) -> bool:
+    """Return True if there is proof that no commit was ever written in full at `offset`.
+
+    A complete commit overwrites the end of each of its sectors, so one that still ends blank is proof.
+    """
+    mark = _BLANK.pack(b"FREE", salt)
+    end = offset + SECTOR
+    if end <= len(content) and _CHECKED.unpack_from(content, offset)[0] == salt:
+        size, _, checksum, *_ = _SIZED_COMMIT.unpack_from(content, offset + _CHECKED.size)
+        if checksum == _size_checksum(size):
+            end = offset + padded(COMMIT_OVERHEAD + size)
+    sector_ends = range(offset + SECTOR, min(end, len(content)) + 1, SECTOR)
+    return any(content[at - len(mark) : at] == mark for at in sector_ends)
 
 
 def records(content: bytes, offset: int, header: CommitHeader) -> Iterator[Record]:

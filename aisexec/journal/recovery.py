@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import NamedTuple
 
 from aisexec.journal.journal import Start
@@ -15,6 +14,7 @@ from aisexec.journal.records import (
     Kind,
     Record,
     commit_header,
+    is_unfinished,
     later_commit,
     padded,
     records,
@@ -46,10 +46,12 @@ class DamageError(Exception):
 class Segment:
     """The intact commits of one segment file."""
 
-    def __init__(self, number: int, content: bytes) -> None:
+    def __init__(self, number: int, content: bytes, read_error: str = "") -> None:
+        """`read_error` is the I/O error at which `content` ends, if there was one."""
+        self._unreadable = read_error and f"cannot read segment {number} at byte {len(content)}: {read_error}"
         header = segment_header(content)
         if header is None or header.number != number:
-            raise DamageError(f"the header of segment {number} is damaged")
+            raise DamageError(self._unreadable or f"the header of segment {number} is damaged")
         self.header = header
         self.content = content
         self.commits: list[tuple[int, CommitHeader]] = []
@@ -70,30 +72,39 @@ class Segment:
             _, _, self.serial, self.lsn, self.oldest = found
 
     def check_end(self, serial: int | None) -> None:
-        """Raise DamageError if a synced commit is missing at the end of this segment.
+        """Raise DamageError if a synced commit may be missing at the end of this segment.
 
         `serial` is the last commit according to the next segment's header, or None if there is no next
         segment.
         """
-        if serial is None:
-            later = later_commit(self.content, self.end, self.header.salt)
-            serial = later.serial - 1 if later is not None else self.serial
-        if self.serial < serial:
-            raise DamageError(f"segment {self.header.number} is damaged at byte {self.end}")
+        if not (self._ends_cleanly() if serial is None else self.serial >= serial):
+            number = self.header.number
+            raise DamageError(self._unreadable or f"segment {number} is damaged at byte {self.end}")
+
+    def _ends_cleanly(self) -> bool:
+        """Return True if the intact commits are followed by nothing, or by a torn write."""
+        content, salt = self.content, self.header.salt
+        later = later_commit(content, self.end, salt)
+        if later is not None and later.serial > self.serial + 1:
+            return False
+        if commit_header(content, self.end, salt) is not None or is_unfinished(content, self.end, salt):
+            return True
+        # The unused sectors of revision 0 have arbitrary content, which looks the same as a lost commit.
+        return self.header.revision == 0 and not self._unreadable
 
 
 class Segments:
     """All segments by number. Each is parsed once, on first use."""
 
-    def __init__(self, contents: Mapping[int, bytes]) -> None:
-        self._contents = contents
+    def __init__(self, stored: Stored) -> None:
+        self._contents, self._errors = stored.segments, stored.read_errors
         self._read: dict[int, Segment] = {}
 
     def __getitem__(self, number: int) -> Segment:
         if number not in self._read:
             if number not in self._contents:
                 raise DamageError(f"segment {number} is missing")
-            self._read[number] = Segment(number, self._contents[number])
+            self._read[number] = Segment(number, self._contents[number], self._errors.get(number, ""))
         return self._read[number]
 
     def newest_chain(self) -> list[int]:
@@ -107,6 +118,7 @@ class Segments:
                 return chain
             if oldest != NO_SEGMENT:
                 raise DamageError(f"segment {oldest} is missing")
+            self[last].check_end(None)  # the commit that completed this chain may have been lost
             last = self[chain[0]].header.fallback
         return []
 
@@ -148,7 +160,7 @@ def recover(stored: Stored) -> Recovered:
     numbers = tuple(sorted(stored.segments))
     if not numbers:
         return Recovered({}, "", Start(stored.salt))
-    segments = Segments(stored.segments)
+    segments = Segments(stored)
     try:
         chain = segments.newest_chain()
         for place, number in enumerate(chain, 1):

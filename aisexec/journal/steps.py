@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from types import MappingProxyType
 from typing import NamedTuple
+
+from aisexec.journal.records import SECTOR
 
 
 class NewSegment(NamedTuple):
@@ -11,9 +14,11 @@ class NewSegment(NamedTuple):
 
     number: int
     header: bytes
-    """The first bytes of the file. The rest is zeros, or leftover data of an older segment."""
+    """The first bytes of the file, in whole sectors."""
     size: int
     """Size of the file. All of it must be written now, so that later commits change no metadata."""
+    blank: bytes = bytes(SECTOR)
+    """The content of every sector after the header."""
 
 
 class Commit(NamedTuple):
@@ -44,6 +49,8 @@ class Stored(NamedTuple):
     """The contents of each segment, by number."""
     salt: int = 0
     """A random seed for the salts of new segments, so that user data cannot be mistaken for a commit."""
+    read_errors: Mapping[int, str] = MappingProxyType({})
+    """The I/O error of each segment that could not be read to its end. `segments` has the part before it."""
 
 
 EMPTY = Stored({})

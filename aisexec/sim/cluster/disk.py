@@ -15,7 +15,14 @@ SYNC_TIME = 0.002
 ROT_BYTES = 64
 """Number of consecutive bytes that `rot` corrupts."""
 
+BLOCK = 4096
+"""Number of bytes that `lose_block` destroys."""
+
+BLOCK_FAULTS = ("zeros", "garbage", "error")
+"""The ways in which a lost block can read."""
+
 FULL = "No space left on device (28)"
+UNREADABLE = "Input/output error (5)"
 
 
 class Clock(Protocol):
@@ -34,7 +41,13 @@ class Disk:
         self._clock = clock
         self._random = random.Random(seed)
         self._synced: dict[int, bytearray] = {}
-        """The synced content of each segment, without trailing zeros."""
+        """The synced content of each segment, up to the first sector that no commit has been aimed at."""
+        self._blank: dict[int, bytes] = {}
+        """The content of each segment's unused sectors."""
+        self._used: dict[int, int] = {}
+        """The end of the last synced commit of each segment, or of its header."""
+        self._unreadable: dict[int, int] = {}
+        """The offset at which reading a segment fails."""
         self._cached: dict[int, list[tuple[int, bytes]]] = {}
         """The unsynced writes to each segment, as offset and data."""
         self._slow_until = self._full_until = float("-inf")
@@ -61,6 +74,24 @@ class Disk:
             data = self._synced[self._random.choice(sorted(self._synced))]
             at = self._random.randrange(len(data))
             data[at : at + ROT_BYTES] = bytes(byte ^ 0xFF for byte in data[at : at + ROT_BYTES])
+
+    def lose_block(self, reads_as: str = "zeros", from_end: int = 0) -> None:
+        """Destroy the block of the newest segment in which its synced commits end, or an earlier one.
+
+        `reads_as` is one of BLOCK_FAULTS, and `from_end` is the number of blocks to go back.
+        """
+        if reads_as not in BLOCK_FAULTS:
+            raise ValueError(f"a lost block reads as one of {', '.join(BLOCK_FAULTS)}")
+        if not self._synced:
+            return
+        number = max(self._synced)
+        at = max(0, (self._used[number] - 1) // BLOCK - from_end) * BLOCK
+        if reads_as == "error":
+            self._unreadable[number] = min(at, self._unreadable.get(number, at))
+        else:
+            self._sync(number)  # a cached confirmation must not repair a part of the block
+            self._extend(number, at + BLOCK)
+            self._write(number, at, bytes(BLOCK) if reads_as == "zeros" else self._random.randbytes(BLOCK))
 
     def heal(self) -> None:
         """End a stall and free the disk's space. Corrupted data stays corrupted."""
@@ -99,14 +130,15 @@ class Disk:
         self._starts += 1
         for number in list(self._cached):
             self._sync(number)
-        segments = {number: bytes(data) for number, data in self._synced.items()}
-        return Stored(segments, self._random.getrandbits(64))
+        segments = {n: bytes(data[: self._unreadable.get(n)]) for n, data in self._synced.items()}
+        return Stored(segments, self._random.getrandbits(64), dict.fromkeys(self._unreadable, UNREADABLE))
 
     def perform(self, step: Step, done: Callable[[str | None], None]) -> None:
         """Perform a journal step and then call `done`, unless a power cut or a restart comes first."""
         delay = max(0.0, self._slow_until - self._clock.now) + self._random.uniform(0.0, SYNC_TIME)
         starts, power_cuts = self._starts, self._power_cuts
         if isinstance(step, Commit):
+            self._extend(step.segment, step.offset + len(step.data) + SECTOR)
             self._cached.setdefault(step.segment, []).append((step.offset, step.data))
 
         def finish() -> None:
@@ -117,18 +149,19 @@ class Disk:
 
     def _finish(self, step: Step) -> str | None:
         match step:
-            case NewSegment(number, header):
+            case NewSegment(number, header, _, blank):
                 if self._clock.now < self._full_until:
                     return FULL
-                self._synced[number] = bytearray(header)
+                self._synced[number] = bytearray(header + blank)
+                self._blank[number], self._used[number] = blank, len(header)
             case Commit(segment, offset, data, confirmation):
                 self._sync(segment)
-                if confirmation:
-                    self._cached.setdefault(segment, []).append((offset + len(data), confirmation))
+                self._used[segment] = offset + len(data)
+                self._cached.setdefault(segment, []).append((offset + len(data), confirmation))
             case DropSegments(numbers):
                 for number in numbers:
-                    self._synced.pop(number, None)
-                    self._cached.pop(number, None)
+                    for table in self._synced, self._cached, self._blank, self._used, self._unreadable:
+                        table.pop(number, None)
         return None
 
     def _sync(self, number: int) -> None:
@@ -136,6 +169,8 @@ class Disk:
             self._write(number, offset, data)
 
     def _write(self, number: int, offset: int, data: bytes) -> None:
+        self._synced[number][offset : offset + len(data)] = data
+
+    def _extend(self, number: int, size: int) -> None:
         segment = self._synced[number]
-        segment.extend(bytes(max(0, offset - len(segment))))
-        segment[offset : offset + len(data)] = data
+        segment += self._blank[number] * ((size - len(segment)) // SECTOR)

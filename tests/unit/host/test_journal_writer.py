@@ -1,16 +1,19 @@
 """The journal writer on a real disk and a real gevent loop."""
 
+import errno
 import os
 import stat
 
 import gevent
 import pytest
 
+from aisexec.host.journal_files import SPARE, JournalFiles
 from aisexec.host.journal_writer import JournalWriter
 from aisexec.host.state import JOURNAL_FOLDER, StateError
 from aisexec.journal.journal import Journal
 from aisexec.journal.records import FORMAT, MAGIC, SegmentHeader, pack_segment_header
 from aisexec.journal.recovery import recover
+from aisexec.journal.steps import NewSegment
 from aisexec.turn._environment import Environment
 from tests.harness.wait import wait_until
 
@@ -154,3 +157,46 @@ def test_finished_commit_interrupts_the_wait_for_the_token(start):
     assert node.journal.synced < node.journal.lsn
     node.wait_for_disk()
     assert not node.environment.journal_done
+
+
+def fail_reads(monkeypatch, offset):
+    """Make every read fail that includes the byte at `offset`."""
+    read = os.read
+
+    def failing(file, size):
+        if stat.S_ISREG(os.fstat(file).st_mode) and 0 <= offset - os.lseek(file, 0, os.SEEK_CUR) < size:
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+        return read(file, size)
+
+    monkeypatch.setattr(os, "read", failing)
+
+
+@pytest.mark.parametrize("offset", [0, 8192])
+def test_io_error_in_a_segment_is_damage_that_new_writes_repair(start, monkeypatch, offset):
+    node = start()
+    node.put(b"a", b"x" * 10_000)
+    node.wait_for_disk()
+    with monkeypatch.context() as patch:
+        fail_reads(patch, offset)
+        again = start()
+    assert again.damage == f"cannot read segment 1 at byte {offset}: Input/output error (5)"
+    again.put(b"a", b"fetched")
+    again.wait_for_disk()
+    repaired = start()
+    assert (repaired.damage, repaired.values) == ("", {b"a": b"fetched"})
+
+
+def test_io_error_in_the_unused_part_of_a_segment_loses_nothing(start, monkeypatch):
+    node = start()
+    node.put(b"a", b"one")
+    node.wait_for_disk()
+    fail_reads(monkeypatch, 8192)
+    again = start()
+    assert (again.damage, again.values) == ("", node.values)
+
+
+def test_reused_file_is_blank_after_its_header(tmp_path):
+    (tmp_path / JOURNAL_FOLDER).mkdir()
+    (tmp_path / JOURNAL_FOLDER / SPARE).write_bytes(b"old!" * 1024)
+    JournalFiles(str(tmp_path)).new_segment(NewSegment(1, b"h" * 512, 4096, b"b" * 512))
+    assert (tmp_path / JOURNAL_FOLDER / "1").read_bytes() == b"h" * 512 + b"b" * 3584

@@ -12,9 +12,9 @@ class Disk:
 
     def carry_out(self, step):
         match step:
-            case NewSegment(number, header, size):
+            case NewSegment(number, header, size, blank):
                 assert number not in self.files
-                self.files[number] = bytearray(header.ljust(size, b"\0"))
+                self.files[number] = bytearray(header + blank * (size // len(blank)))[:size]
             case Commit(segment, offset, data, confirmation):
                 self.commits += 1
                 assert offset + len(data) + len(confirmation) <= len(self.files[segment])

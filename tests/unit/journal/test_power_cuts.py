@@ -50,7 +50,7 @@ def test_corruption_of_any_synced_byte_is_detected():
         owner.sync()
     (number,) = owner.disk.files
     content = bytes(owner.disk.files[number])
-    used = len(content.rstrip(b"\0"))
+    used = content.index(b"FREE")
     harmless = 0
     for at in range(used):
         rotten = owner.disk.copy()
@@ -176,6 +176,6 @@ def test_synced_changes_survive_any_sequence_of_faults(actions):
 
 def test_in_memory_disk_performs_steps():
     disk = Disk()
-    disk.carry_out(NewSegment(1, b"head", 10))
+    disk.carry_out(NewSegment(1, b"head", 10, b"\0"))
     disk.carry_out(Commit(1, 4, b"ab", b"c"))
     assert disk.files == {1: b"headabc\0\0\0"}
