@@ -106,6 +106,7 @@ def test_content(package: Path) -> None:
         assert f"../lib/aisexec/bin/{command}" in files[f"{place}/{command}"]
         assert f"/usr/share/man/man8/{command}.8.gz" in files
     wanted = {
+        "/etc/corosync/amf.conf.example",
         "/etc/corosync/corosync.conf.example",
         "/etc/corosync/uidgid.d/README",
         "/etc/default/aisexec",

@@ -114,7 +114,7 @@ def test_status_commands(site: Site) -> None:
 def test_monitoring(site: Site) -> None:
     page = Page("monitoring", site)
     page.type("systemctl enable --now aisexec-exporter", SERVERS)
-    page.type("aisexec-exporter report", "alpha", see="in the ring")
+    page.type("aisexec-exporter report", "alpha", see="monitoring started")
     page.skip("ssh -L", "needs a browser: tests/cluster/test_page.py")
     page.end()
 

@@ -69,7 +69,7 @@ def test_timeouts_change_on_all_nodes(mix: str, asked: int, new_cluster: NewClus
         wait_value(node, TOKEN, "700")
     wait_log(cluster[1], "changes: 1 in force now, 1 after a restart, 0 without effect; 0 errors")
     wait_log(cluster[1], f"{cluster[1].configuration}:5: totem.token: 1000 -> 700: in force now")
-    wait_log(cluster[1], f"totem.netmtu: not written -> 1400: {RESTART}")
+    wait_log(cluster[1], f"totem.netmtu: not set -> 1400: {RESTART}")
     assert cluster[1].membership() == ring
     cluster[2].kill()
     cluster.wait_formed([1])
