@@ -158,8 +158,8 @@ def test_unit_failure_is_detected_through_systemd_signals(machine: DebianMachine
     restarted = process("many@6")
     kill("many@7")
     assert process("many@6") == restarted
-    assert "signal" not in machine.run("aisexec-amf history many6"), "an operator's restart is no failure"
-    assert "killed by signal" in machine.run("aisexec-amf history many7")
+    assert "ended" not in machine.run("aisexec-amf history many6"), "an operator's restart is no failure"
+    assert "ended: signal" in machine.run("aisexec-amf history many7")
 
 
 def test_services_stop_when_the_daemon_is_stopped_or_killed(machine: DebianMachine) -> None:
