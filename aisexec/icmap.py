@@ -146,8 +146,7 @@ class Icmap:
 
     def __init__(self) -> None:
         self._values: dict[str, bytes | Callable[[], Value]] = {}
-        """Each value's type and data as one bytes object, which unlike a tuple costs the collector nothing.
-        """
+        """Each value's type and data as one bytes object, which unlike a tuple costs the GC nothing."""
         self._keys = SortedKeys()
         self._size = 0
         self._read_only: set[str] = set()

@@ -9,8 +9,7 @@ SYNC_SERVICES_MAX: Final = 128
 """The maximum number of entries in a service list on the wire."""
 
 CLIENT_EVENT_LIST_MAX: Final = 128
-"""The maximum number of list entries in a cpg event; the C library copies them to stack arrays of this size.
-"""
+"""Maximum number of list entries in a cpg event; the C library copies them to stack arrays of this size."""
 
 PROCESSES_MAX: Final = 65536
 """The maximum number of processes that a node tracks in all cpg groups of the cluster."""
@@ -27,8 +26,7 @@ ITERATIONS_PER_CLIENT_MAX: Final = 64
 """The maximum number of iterations that one cpg client may have open."""
 
 ITERATION_ENTRIES_MAX: Final = 8 * PROCESSES_MAX
-"""The maximum number of entries in all open cpg iterations. Beyond it, the client with the most loses them.
-"""
+"""Maximum number of entries in all open cpg iterations. Beyond it, the client with the most loses them."""
 
 PENDING_LEAVES_MAX: Final = 65536
 """The maximum number of procleave messages for dead clients that may wait for space in the send queue."""
@@ -60,8 +58,7 @@ MAP_BYTES_MAX: Final = 256 * 1024 * 1024
 """The size in bytes of the configuration map beyond which clients may not add to it."""
 
 MAP_CLIENT_CONFIGURED_MAX: Final = 256
-"""The maximum number of client-created keys that a reload would remove; it notifies all their tracks at once.
-"""
+"""Maximum number of client-created keys that a reload would remove; it notifies all their tracks at once."""
 
 CMAP_ITERATIONS_PER_CLIENT_MAX: Final = 256
 """The maximum number of iterations that one cmap client may have open."""
@@ -73,8 +70,7 @@ CMAP_TRACKS_MAX: Final = 1024
 """The maximum number of cmap tracks of all clients together, since one change may notify all of them."""
 
 STATS_TRACKS_MAX: Final = 128
-"""The maximum number of tracks on the statistics map; each gets 13 events when a client connects or leaves.
-"""
+"""Maximum number of tracks on the statistics map; each gets 13 events when a client connects or leaves."""
 
 STATS_INTERVAL: Final = 1.5
 """The seconds between checks of the statistics that a client tracks."""

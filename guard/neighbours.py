@@ -179,7 +179,6 @@ class Neighbours:
 
 
 def _solicited_node(address: bytes) -> bytes:
-    """Return the solicited-node multicast address of an IPv6 address."""
     return SOLICITED_NODE[:13] + address[13:]
 
 

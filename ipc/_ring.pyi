@@ -58,8 +58,7 @@ class Ring:
         """
 
     def read_many(self, limit: int, size_limit: int = -1) -> list[bytes]:
-        """Remove and return up to `limit` available chunks, totalling at most `size_limit` bytes (-1: any).
-        """
+        """Take up to `limit` available chunks, totalling at most `size_limit` bytes (-1: any)."""
 
     def pending(self) -> int:
         """Return the number of unread chunks."""

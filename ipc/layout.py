@@ -188,7 +188,6 @@ class Layout(Generic[T]):
         return _compile("value", f"({_flattener(self, 'value')})", {"fill": _fill})
 
     def offset_of(self, name: str) -> int:
-        """Return the byte offset of the field `name`."""
         return next(f.offset for f in self.fields if f.name == name)
 
     def unpack(self, buffer: Buffer, offset: int = 0) -> T:

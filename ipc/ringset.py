@@ -90,8 +90,7 @@ class RingSet:
         flow_level: int = 0,
         sysv: bool = False,
     ) -> RingSet:
-        """Create the directory and the rings, owned by the client.  Raises OSError and leaves nothing behind.
-        """
+        """Create the directory and rings, owned by the client. Raises OSError and leaves nothing behind."""
         directory = make_directory(f"{run_dir}/qb-{os.getpid()}-{creds.pid}-{fd}-")
         rings = RingSet(directory, service)
         made: list[Ring] = []

@@ -1,5 +1,4 @@
-"""Runs blocking calls in a thread for asyncio, because responses have no descriptor that a loop could watch.
-"""
+"""Runs blocking calls in a thread for asyncio, because responses have no descriptor for a loop to watch."""
 
 from __future__ import annotations
 

@@ -121,8 +121,7 @@ class Checkpoint:
         self._ask("saCkptCheckpointSynchronize", CkptRequest.SYNCHRONIZE)
 
     def synchronize_async(self, invocation: int = 0) -> None:
-        """Start `synchronize` without waiting.  A `Synchronized` event with `invocation` reports the result.
-        """
+        """Start `synchronize` without waiting. A `Synchronized` event with `invocation` has the result."""
         request = CkptSynchronizeRequest(
             CkptRequest.SYNCHRONIZE_ASYNC, CKPT_SYNCHRONIZE_REQUEST.size, invocation, self._number
         )

@@ -106,8 +106,7 @@ class ZeroCopyBuffer:
         ZC_HEADER.pack_into(self._view, 0, ZcHeader(self.map_size, self.server_address))
 
     def release(self) -> None:
-        """Unmap the buffer.  If the program still holds views of it, the memory is freed with the last view.
-        """
+        """Unmap the buffer. If the program still has views of it, the memory is freed with the last view."""
         self.freed = True
         with contextlib.suppress(BufferError):
             self.data.release()

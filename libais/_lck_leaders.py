@@ -28,8 +28,7 @@ _ATTRIBUTES: Final = ckpt.Attributes(
     max_section_id_size=256,
     retention_duration=600.0,
 )
-"""These must not change between releases, or nodes with different attributes could not open the checkpoint.
-"""
+"""These must never change, or nodes with different attributes could not open the checkpoint."""
 
 
 class Leader(NamedTuple):
@@ -64,8 +63,7 @@ class LeaderValues:
             return self._checkpoint
 
     def store(self, name: bytes, number: int, value: bytes) -> None:
-        """Store the value of the leader whose fencing token is `number`.  Raises the errors of `Checkpoint`.
-        """
+        """Store the value of the leader with fencing token `number`. Raises the errors of `Checkpoint`."""
         if len(value) > VALUE_MAX:
             raise InvalidParamError(f"leader {name!r}: value of {len(value)} bytes, limit {VALUE_MAX}")
         checkpoint = self._open()

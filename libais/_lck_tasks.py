@@ -24,8 +24,7 @@ T = TypeVar("T")
 
 
 def _in_thread(call: Callable[[], T]) -> Future[T]:
-    """Run `call` in a new thread, so that a waiting acquisition cannot block the release that it waits for.
-    """
+    """Run `call` in a new thread, so a waiting acquisition cannot block the release that it waits for."""
     future: Future[T] = Future()
 
     def run() -> None:

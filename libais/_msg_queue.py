@@ -188,8 +188,7 @@ class Queue:
             yield message
 
     def cancel(self) -> None:
-        """Wake the calls that wait for a message (saMsgMessageCancel).  Raises NotExistError if none waits.
-        """
+        """Wake calls that wait for a message (saMsgMessageCancel). Raises NotExistError if none waits."""
         self._ask("saMsgMessageCancel", MsgRequest.CANCEL)
 
     def retention_time_set(self, seconds: float) -> None:

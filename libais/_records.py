@@ -8,8 +8,7 @@ T = TypeVar("T")
 
 
 class _Fields:
-    """Computes `__dataclass_fields__` on demand, because importing `dataclasses` slows down short commands.
-    """
+    """Computes `__dataclass_fields__` on demand, because importing `dataclasses` slows short commands."""
 
     def __get__(self, instance: object, owner: Any) -> dict[str, Any]:
         import dataclasses

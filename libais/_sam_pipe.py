@@ -70,8 +70,7 @@ class Pipes:
         return data if len(data) == size else None
 
     def ask(self, what: str, command: Command, data: bytes = b"") -> None:
-        """Send a command and wait for its reply.  Raises the reply's error, or LibraryError without a reply.
-        """
+        """Send a command and await its reply. Raises the reply's error, or LibraryError without a reply."""
         try:
             self.send(bytes([command]) + data)
             answer = self.receive_number()

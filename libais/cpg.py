@@ -253,8 +253,7 @@ class Handle(MulticastHandle[Event]):
         await self._amulticast("cpg_mcast_joined", (_mcast_head(size, guarantee), *parts))
 
     def max_atomic_msgsize_get(self) -> int:
-        """Return the size of the largest message that is sent unfragmented (cpg_max_atomic_msgsize_get(3)).
-        """
+        """Return the size of the largest message sent unfragmented (cpg_max_atomic_msgsize_get(3))."""
         self._check_open("cpg_max_atomic_msgsize_get")
         return ATOMIC_MESSAGE_MAX
 

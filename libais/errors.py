@@ -10,8 +10,7 @@ __all__ = ["CsError", "CsException", "error_class", "from_os_error", "strerror"]
 
 
 class CsException(Exception):
-    """The base class of libais errors.  `code` is the cs_error_t; the message gives call, cause and remedy.
-    """
+    """The base of all libais errors. `code` is the cs_error_t; the message gives call, cause and remedy."""
 
     code: int = CsError.LIBRARY
     advice: str = ""

@@ -187,8 +187,7 @@ class Lock:
             )
 
     def fileno(self) -> int:
-        """Return a descriptor for select or poll that is readable if the lock may be lost.  Do not read it.
-        """
+        """Return a select or poll descriptor that is readable if the lock may be lost. Do not read it."""
         return self._handle.fileno()
 
     def release(self) -> None:
@@ -478,8 +477,7 @@ class Handle(WaitingHandle[Lost]):
         self._request(what, LCK_FREE_REQUEST.pack(request))
 
     def purge(self, name: Name) -> None:
-        """Release the orphan locks on `name` that C programs took with SA_LCK_LOCK_ORPHAN (saLckLockPurge).
-        """
+        """Release orphan locks on `name` that C programs took with SA_LCK_LOCK_ORPHAN (saLckLockPurge)."""
         key = encode(name)
         number = self._open(key)
         request = LckResourceRequest(LckRequest.PURGE, LCK_RESOURCE_REQUEST.size, number)

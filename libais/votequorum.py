@@ -248,8 +248,7 @@ class Handle(ContextHandle[Event]):
         self._request("votequorum_trackstart", TRACKSTART_REQUEST.pack(request))
 
     def trackstop(self) -> None:
-        """Stop receiving events (votequorum_trackstop(3)).  Raises NotExistError if nothing is being tracked.
-        """
+        """Stop receiving events (votequorum_trackstop(3)). Raises NotExistError if nothing is tracked."""
         request = RequestHeader(VotequorumRequest.TRACKSTOP, REQUEST_HEADER.size)
         self._request("votequorum_trackstop", REQUEST_HEADER.pack(request))
 

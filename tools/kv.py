@@ -135,7 +135,6 @@ class Replica:
         return self._agreed
 
     def handle(self, event: cpg.Event) -> None:
-        """Handle a CPG event."""
         match event:
             case cpg.TotemChange(ring_id=ring_id):
                 self._ring = f"{ring_id.nodeid}.{ring_id.seq:x}"

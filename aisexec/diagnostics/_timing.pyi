@@ -14,8 +14,7 @@ class Timing:
         clock: Callable[[], float] = ...,
         cpu: Callable[[], float] = ...,
     ) -> None:
-        """`collecting` returns the total seconds spent in garbage collection, and `cpu` the total CPU time.
-        """
+        """`collecting` returns the total seconds of garbage collection, and `cpu` the total CPU time."""
     def wakes(self) -> None:
         """Record that the loop has polled its sockets and starts to work."""
     def sleeps(self) -> None:

@@ -34,8 +34,7 @@ REQUEST_BURST: Final = 5
 """The number of requested dumps that may come in a burst. Further requests are coalesced."""
 
 WRITING_WAIT: Final = 0.01
-"""The seconds to wait for a requested dump; corosync's corosync-blackbox(8) reads it right after the request.
-"""
+"""Seconds to wait for a requested dump; corosync's corosync-blackbox(8) reads it right after the request."""
 
 TRACEBACK_LINES_MAX: Final = 60
 """The maximum number of traceback lines that are logged. The innermost are kept."""

@@ -46,8 +46,7 @@ class Recorder(Protocol):
     """Receives every log line, regardless of the outputs' priorities."""
 
     def record(self, subsystem: str, priority: int, text: str, when: int | None = None) -> None:
-        """Record a line without raising or blocking. `when` is in nanoseconds since the epoch; default now.
-        """
+        """Record a line without raising or blocking. `when` is in nanoseconds since 1970; default now."""
 
 
 class LogError(Exception):
@@ -160,8 +159,7 @@ class Logger:
             route.syslog.write(_encode(f"{'  ' if stamp else ' '}{message}"), priority)
 
     def enabled(self, subsystem: str, priority: int) -> bool:
-        """Return whether such a line would be written anywhere, so that callers can skip costly formatting.
-        """
+        """Return whether such a line would be written anywhere, so callers can skip costly formatting."""
         return priority <= (self._routes.get(subsystem) or self._route(subsystem)).threshold
 
     def record_with(self, recorder: Recorder | None) -> None:

@@ -92,8 +92,7 @@ class FileOutput:
         self._retired = False
 
     def start_thread(self) -> None:
-        """Write from a thread from now on. Call this only after the process has forked into the background.
-        """
+        """Write from a thread from now on. Call this only once the process has forked into the background."""
         if self._thread is None:
             self._thread = threading.Thread(target=self._run, name=f"log {self.path}", daemon=True)
             self._thread.start()

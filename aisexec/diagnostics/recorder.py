@@ -137,8 +137,7 @@ def rescue(state_dir: str, run_dir: str = "/dev/shm") -> str | None:
 
 
 def _keep(data: bytes, state_dir: str, pid: int, seconds: int) -> str:
-    """Write a dump atomically under corosync's file name, point the `fdata` link to it, and return its path.
-    """
+    """Write a dump atomically under corosync's file name, link `fdata` to it, and return its path."""
     stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.localtime(seconds))
     path = os.path.join(state_dir, f"{DUMP_PREFIX}{stamp}-{pid}")
     partial = f"{path}.partial"

@@ -55,7 +55,6 @@ class Sampler:
             self.start()
 
     def start(self) -> None:
-        """Start sampling."""
         self.running = True
         self._stacks.clear()
         self._ends_at = time.monotonic() + TIME_MAX

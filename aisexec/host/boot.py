@@ -33,8 +33,7 @@ class Boot:
         self._reported = False
 
     def wait(self, reasons: Iterable[str]) -> bool:
-        """Sleep briefly, in case the network resolves `reasons`. Return False at once if boot time is over.
-        """
+        """Sleep briefly in case the network resolves `reasons`. Return False at once if boot time is over."""
         left = BOOT_TIME - self._uptime()
         if left <= 0:
             return False

@@ -178,8 +178,7 @@ class GuardedPrograms:
         self._later(STARTUP_TIMEOUT, look)
 
     def close(self) -> None:
-        """Disconnect from the guard, which stops all processes and exits unless leave_running() was called.
-        """
+        """Disconnect from the guard, which stops all processes and exits, except after leave_running()."""
         self._closing = True
         if not self._leaves_running:
             self._send(protocol.Lease(self._lease))

@@ -67,7 +67,6 @@ class HostEffects:
         self._host = host
 
     def carry_out(self, effect: ExecutiveEffect) -> None:
-        """Carry out one effect."""
         around = self._host
         match effect:
             case WriteJournal():  # first, because it is the only frequent one

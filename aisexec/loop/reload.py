@@ -135,8 +135,7 @@ class Reloader:
         self._logger.log("CFG", priority, text)
 
     def totem_keys_changed(self, map: Icmap) -> Settings | None:
-        """Return Totem's settings after a client changed totem.* keys in cmap, or None if they are invalid.
-        """
+        """Return Totem's settings after a client changed totem.* keys in cmap, or None if invalid."""
         config = self._active.config
         found = live_totem(written_keys(map), len(config.nodes))
         for problem in found.problems:

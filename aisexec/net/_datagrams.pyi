@@ -36,8 +36,7 @@ def receive(
     """
 
 def runs(frames: list[bytes]) -> list[int]:
-    """Return how many frames `send` passes in each system call: equal sizes, then at most one shorter frame.
-    """
+    """Return how many frames `send` passes per system call: equal sizes, then at most one shorter frame."""
 
 def send(
     fd: int, frames: list[bytes], start: int, address: bytes, in_runs: bool
@@ -98,8 +97,7 @@ class Datagrams(FrameTransport):
     def unicast_elsewhere(self, nodeid: int, frames: list[bytes]) -> None:
         """Handle frames addressed to this node itself or to a node without an address."""
     def send_slow_path(self, datagrams: list[bytes], address: bytes) -> None:
-        """Send datagrams with error handling and GSO fallback, when the fast path failed or cannot be used.
-        """
+        """Send datagrams with error handling and GSO fallback, if the fast path failed or cannot be used."""
 
 def in_order(messages: list[Received], tokens: list[Received]) -> list[Received]:
     """Return the received frames in processing order: messages, then tokens, then JOINs.

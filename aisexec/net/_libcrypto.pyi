@@ -25,8 +25,7 @@ def library() -> str:
     """
 
 class Aead:
-    """Authenticated encryption with one key: "aes-128-gcm", "aes-192-gcm", "aes-256-gcm" or
-    "chacha20-poly1305"."""
+    """An AEAD cipher with one key: "aes-128-gcm", "aes-192-gcm", "aes-256-gcm" or "chacha20-poly1305"."""
 
     def __init__(self, algorithm: str, key: bytes) -> None: ...
     def seal(self, nonce: bytes, data: bytes, header: bytes) -> bytes:

@@ -26,5 +26,4 @@ _NAMES: Final = {
 
 
 def make(algorithm: Algorithm, key: bytes) -> FrameCipher:
-    """Return a cipher for the algorithm and key."""
     return FrameCipher(_NAMES[algorithm], key)

@@ -12,8 +12,7 @@ QUEUE_FULL_ERRORS: Final = frozenset({errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM}
 """The errnos which mean only that a frame was lost because a queue was full."""
 
 RETRYABLE_BIND_ERRORS: Final = frozenset({errno.EADDRINUSE, errno.EADDRNOTAVAIL})
-"""The errnos after which a bind is retried: the old daemon may be exiting, or the address being configured.
-"""
+"""The errnos on which a bind is retried: the old daemon may be exiting, or the address being configured."""
 
 _LOCAL_ADDRESS_ERRORS: Final = frozenset(
     {errno.EINVAL, errno.EADDRNOTAVAIL, errno.ENETDOWN, errno.ENODEV, errno.ENXIO}

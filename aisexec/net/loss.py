@@ -25,8 +25,7 @@ class TestLoss:
 
     @classmethod
     def from_environment(cls, environment: Mapping[str, str]) -> TestLoss | None:
-        """Parse AISEXEC_TEST_DROP_RX="percent,seed". Return None if it is unset; raise NetError if invalid.
-        """
+        """Parse AISEXEC_TEST_DROP_RX="percent,seed". Return None if unset; raise NetError if invalid."""
         value = environment.get(VARIABLE)
         if not value:
             return None

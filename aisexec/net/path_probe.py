@@ -19,8 +19,7 @@ from aisexec.net.sockets import forbid_fragments
 from aisexec.totem.types import LOG_WARNING
 
 _ECHO: Final = struct.Struct("!BBHHH")
-"""The ICMP echo header: type, code, checksum, identifier and sequence number, which holds the packet's size.
-"""
+"""The ICMP echo header: type, code, checksum, id and sequence number, which holds the packet's size."""
 _READABLE: Final = 1  # libev's EV_READ
 _LATENCY: Final = 0.02
 """A generous estimate, in seconds, of the round-trip time in a cluster's network."""
@@ -135,8 +134,7 @@ class Path(NamedTuple):
 
 
 class PathProbes:
-    """Runs rate-limited path MTU searches for nodes that keep requesting long frames, and logs the results.
-    """
+    """Runs rate-limited path MTU searches for nodes that keep requesting long frames, and logs results."""
 
     def __init__(self, key: str, log: Log, clock: Callable[[], float]) -> None:
         """`key` is the option in the totem section that the log advises setting to the MTU."""

@@ -20,8 +20,7 @@ TAG_SIZE: Final = 16
 SESSION_SIZE: Final = 16
 CHALLENGE_SIZE: Final = 16
 NONCE_SIZE: Final = 12
-"""The nonce is this many bytes at the end of the header: the end of the session id, and the unique counter.
-"""
+"""The nonce is this many final bytes of the header: the end of the session id, and the unique counter."""
 
 TO_ALL: Final = 0
 """The target of a frame that is addressed to all nodes."""
@@ -35,8 +34,7 @@ class Purpose(IntEnum):
 
 
 class Algorithm(IntEnum):
-    """The algorithm that seals a frame: an AEAD cipher, or from 16 on an HMAC without encryption (RFC 2104).
-    """
+    """A frame's sealing algorithm: an AEAD cipher, or from 16 on an HMAC without encryption (RFC 2104)."""
 
     AES128_GCM = 1
     AES192_GCM = 2

@@ -17,8 +17,7 @@ from aisexec.totem.types import LOG_INFO, LOG_NOTICE, LOG_WARNING
 
 
 class Sealing:
-    """Seals and opens one transport's frames. The constructor raises NetError if no crypto library is found.
-    """
+    """Seals and opens one transport's frames. The constructor raises NetError without a crypto library."""
 
     def __init__(
         self,

@@ -37,7 +37,6 @@ class Deadlines(Generic[T]):
         self._arm()
 
     def cancel(self, what: T) -> None:
-        """Cancel the item's deadline, if it has one."""
         self._current.pop(what, None)
 
     def _arm(self) -> None:

@@ -101,8 +101,7 @@ class Exchange(Generic[E]):
         entries: Callable[[], Iterable[bytes]],
         unpack: Callable[[bytes], Iterable[E]],
     ) -> None:
-        """`ident` is the message id. `entries` yields our packed entries; `unpack` decodes a chunk of them.
-        """
+        """`ident` is the message id. `entries` yields our packed entries; `unpack` decodes a chunk."""
         self._nodeid = nodeid
         self._ident = ident
         self._own = own

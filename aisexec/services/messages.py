@@ -244,8 +244,7 @@ CPG_PARTIAL_MCAST = Layout(CpgPartialMcast, align=8)
 
 
 class PloadStart(NamedTuple):
-    """Tells every node to send `msg_count` messages of `msg_size` bytes. corosync leaves header.size unset.
-    """
+    """Tells all nodes to send `msg_count` messages of `msg_size` bytes. corosync leaves header.size unset."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     msg_count: U32

@@ -48,8 +48,7 @@ class Outbox:
         self._serial = max(self._serial, upto)
 
     def submit(self, parts: Sequence[bytes], *, safe: bool = False) -> None:
-        """Multicast a message now, or queue it. With `safe`, it is delivered only once all members have it.
-        """
+        """Multicast or queue a message. With `safe`, it is delivered only once all members have it."""
         if self.closed or self._unsent or not self._context.multicast(parts, safe=safe):
             self._unsent.append((parts, safe))
             self._bytes += sum(map(len, parts))

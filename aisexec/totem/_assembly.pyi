@@ -27,8 +27,7 @@ class Assembly:
         on_malformed: Callable[[int, str], object] | None = None,
         sink: Sink | None = None,
     ) -> None:
-        """`deliver` gets the messages that `sink` declines; frames() reports bad packets to `on_malformed`.
-        """
+        """`deliver` gets messages that `sink` declines; frames() reports bad packets to `on_malformed`."""
 
     @property
     def open_sizes(self) -> dict[int, int]:

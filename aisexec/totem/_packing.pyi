@@ -12,8 +12,7 @@ class Packer:
 
     def __init__(self, net_mtu: int, enqueue: Callable[[bytes, int], object] | CoreState) -> None: ...
     tentative: bool
-    """True if the last staged message may still be cancelled, so that it does not request a held token yet.
-    """
+    """True if the last staged message may still be cancelled, so it does not request a held token yet."""
 
     @property
     def staged(self) -> bool:
@@ -24,8 +23,7 @@ class Packer:
         """True if the buffer holds data and the last message is not tentative."""
 
     def may_cancel(self) -> bool:
-        """Return whether the last message is tentative, or a message was cancelled since the previous call.
-        """
+        """Return whether the last message is tentative, or a message was cancelled since the last call."""
 
     def add(self, parts: Sequence[bytes], guarantee: int) -> None:
         """Stage one message. Part boundaries affect packing, because corosync never splits a part that fits.

@@ -167,8 +167,7 @@ class CoreState:
     def slots_free(self) -> int:
         """Return the number of free slots in the send queue."""
     def wants_staged(self) -> bool:
-        """Return whether staged data could be sent at this visit. If not, it stays staged to fill its packet.
-        """
+        """Return whether staged data could be sent at this visit. If not, it waits to fill its packet."""
     def has_room(self, size: int) -> bool:
         """Return whether the send queue has space for a message of `size` bytes."""
     def deliver(self, to: int, safe_only: bool) -> None:

@@ -11,8 +11,7 @@ __all__ = ["Assembly", "PacketError", "Sink", "split"]
 
 
 def split(payload: memoryview) -> tuple[int, int, list[memoryview]]:
-    """Return a packet's (fragmented, continuation, pieces). Raise PacketError if its lengths do not add up.
-    """
+    """Return a packet's (fragmented, continuation, pieces). Raise PacketError if lengths do not add up."""
     if len(payload) < PACKET_HEAD.size:
         raise PacketError(f"packet of {len(payload)} bytes")
     _, _, fragmented, continuation, count = PACKET_HEAD.struct.unpack_from(payload)

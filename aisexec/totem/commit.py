@@ -24,8 +24,7 @@ def create_commit_token(core: Core) -> wire.CommitToken:
 
 
 def _next_number(core: Core) -> int:
-    """Return a ring sequence number above all seen, skipping any this node may have used before a state loss.
-    """
+    """Return a ring sequence number above all seen, and any this node may have used before a state loss."""
     highest, ours = core.token_ring_seq, core.numbered
     if highest - ours > RING_SEQ_GAP:
         highest += RING_SEQ_SKIP + ours % (8 * RING_SEQ_SKIP)
@@ -88,8 +87,7 @@ def _fill_entry(core: Core, token: wire.CommitToken) -> tuple[wire.CommitEntry, 
 
 
 def complete(core: Core, token: wire.CommitToken) -> bool:
-    """Return whether the commit token has visited all members and still carries this node's entry unchanged.
-    """
+    """Return whether the commit token has visited all members and has this node's entry unchanged."""
     if (token.ring_id, token.addr) != (core.ring_id, core.new_memb) or token.memb_index != len(token.addr):
         return False
     ours = token.memb[token.addr.index(core.me)]

@@ -43,8 +43,7 @@ EARLY_SHARE = 8
 """A back-off is divided by this number when a broken direction is found to work again."""
 
 FAILED_LIST_JOINS = 3
-"""For this many JOIN intervals after a JOIN with a failed list, its sender is assumed to be forming a ring.
-"""
+"""For this many JOIN intervals after a JOIN with a failed list, its sender counts as forming a ring."""
 
 LISTEN_JOINS = 10
 """This many consecutive JOINs from one sender may be lost before the sender counts as unreachable."""

@@ -73,7 +73,6 @@ def add_proc(core: Core, nodeid: int) -> None:
 
 
 def add_failed(core: Core, nodeid: int) -> None:
-    """Add a node to the failed list."""
     if nodeid not in core.failed:
         core.failed.append(nodeid)
 

@@ -123,12 +123,10 @@ and list each other as failed.
 """
 
 LOST_ATTEMPTS_MAX: Final = 4
-"""Broken links are suspected after this many lost commit or recovery tokens without a lasting ring between.
-"""
+"""Broken links are suspected after this many lost commit or recovery tokens with no lasting ring between."""
 
 UNHEARD_MAX: Final = 3
-"""Broken links are suspected after this many rings without a node that others name but that sends us nothing.
-"""
+"""Broken links are suspected after this many rings without a node that others name but we never hear."""
 
 SHORT_RINGS_MAX: Final = 4
 """Broken links are suspected after this many short-lived rings ended by the same reachable non-member."""

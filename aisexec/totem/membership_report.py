@@ -187,8 +187,7 @@ class MembershipReport:
         return self._departures.get(nodeid, Departure(Reason.UNKNOWN, Reason.UNKNOWN.value))
 
     def _partition_hint(self, left: list[int]) -> str:
-        """Return a hint about a network fault if several nodes were lost, since nodes seldom crash together.
-        """
+        """Return a hint about a network fault if several nodes were lost, as nodes seldom crash together."""
         lost = [n for n in left if self._departure(n).reason not in (Reason.LEFT, Reason.KILLED)]
         if len(lost) < 2:
             return ""

@@ -84,8 +84,7 @@ def take_recovered_messages(core: Core) -> None:
 
 
 def _deliver_after_gaps(core: Core) -> None:
-    """Deliver the messages after a gap, but only from transitional members: others may depend on lost ones.
-    """
+    """Deliver messages after a gap, but only from transitional members: others may depend on lost ones."""
     seq = core.my_high_delivered
     while seq != core.old_high and lt(seq, core.old_high):
         seq = following(seq)

@@ -37,8 +37,7 @@ class RetransmitReport:
         self._ring_id = RingId(0, 0)
         self._last = 0.0
         self._missing: dict[int, float] = {}
-        """The sequence numbers requested at the last visit with requests, and when each was first requested.
-        """
+        """Sequence numbers requested at the last visit with requests, and when each was first requested."""
         self.unserved: tuple[int, list[int]] = (0, [])
         """The node and the messages that it still requested at the last report, despite retransmissions."""
         self._begin(0.0, 0)

@@ -30,12 +30,10 @@ def lte(a: int, b: int) -> bool:
 
 
 def earlier(a: int, b: int) -> int:
-    """Return the earlier of two sequence numbers."""
     return a if lte(a, b) else b
 
 
 def later(a: int, b: int) -> int:
-    """Return the later of two sequence numbers."""
     return b if lte(a, b) else a
 
 

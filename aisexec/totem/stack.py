@@ -99,7 +99,6 @@ class Totem:
 
     @property
     def ring_id(self) -> RingId:
-        """The id of the current ring."""
         return self.core.ring_id
 
     def expect_exit(self, nodeid: int, by: str) -> None:
@@ -136,8 +135,7 @@ class Totem:
 
     @property
     def is_up_to_date(self) -> bool:
-        """True if this node has delivered every message that all members received and another one delivered.
-        """
+        """True if this node delivered every message that all members received and another one delivered."""
         core = self.core
         # No ring can form without this node before one of these timeouts expires, even if it was paused.
         wait_limit = min(core.settings.token, core.settings.consensus)

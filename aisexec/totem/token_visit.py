@@ -28,8 +28,7 @@ def log_retransmit_list(core: Core, requested: list[int]) -> None:
 
 
 def note_retransmits(core: Core, frame: bytes, requested: list[int], resent: int) -> None:
-    """Record a visit for the retransmission report: `frame` is the incoming token, `requested` the new list.
-    """
+    """Record a visit for the retransmit report: `frame` is the incoming token, `requested` the new list."""
     new = core.retransmits.note(wire.read_orf_token(frame), requested, resent, core.now)
     if new and not core.timers.running(Timer.RETRANSMITS):
         core.arm(Timer.RETRANSMITS, RETRANSMIT_LOG_INTERVAL)

@@ -74,8 +74,7 @@ class PathCheck(NamedTuple):
 
     nodeid: int
     suspected: bool = False
-    """True if the lost frames are not known to be long. The result is then logged only if a limit is found.
-    """
+    """True if lost frames are not known to be long. The result is then logged only if a limit is found."""
 
 
 Effect = Unicast | Broadcast | Broadcasts | StoreRingId | Log | InterfaceCheck | PathCheck

@@ -206,7 +206,6 @@ class OrfToken(NamedTuple):
     rtr_list: tuple[RtrItem, ...]
 
     def pack(self) -> bytes:
-        """Return the token as a frame."""
         fixed = OrfTokenFixed(*self[:-1], len(self.rtr_list))
         return ORF_TOKEN.pack(fixed) + b"".join(map(RTR_ITEM.pack, self.rtr_list))
 
@@ -226,7 +225,6 @@ class Join(NamedTuple):
         return self.nodeid == 0
 
     def pack(self) -> bytes:
-        """Return the JOIN as a frame."""
         fixed = JoinFixed(
             header(FrameType.JOIN, self.nodeid),
             self.system_from,
@@ -250,7 +248,6 @@ class CommitToken(NamedTuple):
     memb: tuple[CommitEntry, ...]
 
     def pack(self) -> bytes:
-        """Return the commit token as a frame."""
         fixed = CommitTokenFixed(
             header(FrameType.COMMIT_TOKEN, self.nodeid),
             self.token_seq,
@@ -301,7 +298,6 @@ def mcast_nodeid(frame: bytes) -> int:
 
 
 def read_orf_token(frame: bytes) -> OrfToken:
-    """Parse a token."""
     _need(frame, ORF_TOKEN.size, "token")
     fixed = ORF_TOKEN.unpack(frame)
     count = fixed.rtr_list_entries
@@ -330,13 +326,11 @@ def read_join(frame: bytes) -> Join:
 
 
 def read_merge_detect(frame: bytes) -> MergeDetectFrame:
-    """Parse a MERGE DETECT."""
     _need(frame, MERGE_DETECT.size, "merge detect")
     return MERGE_DETECT.unpack(frame)
 
 
 def read_hold_cancel(frame: bytes) -> HoldCancelFrame:
-    """Parse a HOLD CANCEL."""
     _need(frame, HOLD_CANCEL.size, "hold cancel")
     return HOLD_CANCEL.unpack(frame)
 

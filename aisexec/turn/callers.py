@@ -47,8 +47,7 @@ class Callers:
         self._watched = 0
 
     def look(self, answered: Mapping[int, Caller], now: float) -> bool:
-        """Return whether several busy clients are starved of CPU. `answered` are those since the last call.
-        """
+        """Return whether several busy clients lack CPU time. `answered` are those since the last call."""
         self._busy = [caller for number, caller in answered.items() if number in self._before]
         self._before = answered
         if len(self._busy) < AWAY_MIN:

@@ -61,8 +61,7 @@ HOLD_SHARE: Final = 2.0
 
 HOLD_MIN: Final = 0.001
 HOLD_MAX: Final = 0.002
-"""The lower and upper limit in seconds of the time for which the token may be held for request-reply clients.
-"""
+"""The lower and upper limit, in seconds, on how long the token may be held for request-reply clients."""
 
 TENTATIVE_MAX: Final = 0.001
 """The seconds for which clients may keep cancelling tentative messages, as in a loop of unlock and relock,

@@ -29,8 +29,7 @@ from aisexec_ipc.server.connection import Connection
 from aisexec_ipc.server.server import Handler, Server
 
 TOKEN_WAIT_TIMEOUT: Final = 0.005
-"""After this many seconds without a token, clients are served by the event loop again instead of at visits.
-"""
+"""After this many seconds without a token, clients are served by the event loop again, not at visits."""
 
 
 class Timer(Protocol):
@@ -291,8 +290,7 @@ class Runner:
     # Effects.
 
     def carry_out(self) -> None:
-        """Carry out all pending effects in order. Effects that result from them run afterwards, not nested.
-        """
+        """Carry out all pending effects in order. Effects that they cause run afterwards, not nested."""
         if self._carrying:
             return
         self._carrying = self.server.flush_follows = True

@@ -55,8 +55,7 @@ class Reader:
         self._read_at = float("-inf")
 
     def reads(self, client: int, read: int, now: float) -> bool:
-        """Return whether connection `client`, which has read `read` events in total, has read any recently.
-        """
+        """Return whether connection `client`, which has read `read` events so far, has read any recently."""
         if client != self._client:
             self._client, self._read = client, read
             self._read_at = float("-inf")

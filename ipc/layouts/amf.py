@@ -489,8 +489,7 @@ class AmfEntityRequest(NamedTuple):
 
 
 class AmfWhatIfRequest(NamedTuple):
-    """The WHAT_IF request, followed by the 32-bit ids of the `nodes` nodes that are assumed to fail together.
-    """
+    """The WHAT_IF request, followed by the 32-bit ids of the `nodes` nodes assumed to fail together."""
 
     id: WideI32
     size: WideI32
@@ -628,7 +627,6 @@ def unpack_rows(message: Buffer) -> Iterator[Row]:
 
 
 def pack_text(request: int, error: int, lines: Iterable[str] = ()) -> bytes:
-    """Encode an AmfTextResponse."""
     text = "\n".join(lines).encode("utf-8", "backslashreplace")[:LISTED_BYTES]
     return AMF_TEXT_RESPONSE.pack(AmfTextResponse(request, AMF_TEXT_RESPONSE.size + len(text), error)) + text
 

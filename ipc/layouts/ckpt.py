@@ -164,8 +164,7 @@ class CkptRetentionRequest(NamedTuple):
 
 
 class CkptSynchronizeRequest(NamedTuple):
-    """The SYNCHRONIZE_ASYNC request.  It is answered at once; after OK, an event with `invocation` follows.
-    """
+    """The SYNCHRONIZE_ASYNC request. It is answered at once; after OK, an `invocation` event follows."""
 
     id: WideI32
     size: WideI32
@@ -293,8 +292,7 @@ class CkptVector(NamedTuple):
 
 
 class CkptVectorsRequest(NamedTuple):
-    """The WRITE and READ requests, followed by the CkptVectors, then all section ids, then all written data.
-    """
+    """The WRITE and READ requests, followed by the CkptVectors, all section ids and all written data."""
 
     id: WideI32
     size: WideI32
@@ -337,8 +335,7 @@ class CkptReadResult(NamedTuple):
 
 
 class CkptOverwriteRequest(NamedTuple):
-    """The OVERWRITE request, followed by section id and data.  For `total_size` see CkptSectionCreateRequest.
-    """
+    """The OVERWRITE request, followed by section id and data. `total_size`: see CkptSectionCreateRequest."""
 
     id: WideI32
     size: WideI32

@@ -184,7 +184,6 @@ NO_NODE = ClmNode(0, 0, 0, 0, 0, 0, b"", SaName(0, b""))
 def pack_track_response(
     error: CsError, view_number: int, member_count: int, notifications: Sequence[ClmNotification] = ()
 ) -> bytes:
-    """Encode the response to TRACK."""
     items = _pack(notifications)
     size = CLM_TRACK_RESPONSE.size + len(items)
     head = ClmTrackResponse(
@@ -196,7 +195,6 @@ def pack_track_response(
 def pack_track_event(
     number: int, view_number: int, member_count: int, notifications: Sequence[ClmNotification]
 ) -> bytes:
-    """Encode the TRACK event."""
     items = _pack(notifications)
     head = ClmTrackEvent(
         id=ClmEvent.TRACK,

@@ -203,8 +203,7 @@ class GetResponse(NamedTuple):
 
 
 class HandleResponse(NamedTuple):
-    """The response with a handle: the daemon's for ITER_INIT and TRACK_ADD, the library's for TRACK_DELETE.
-    """
+    """A response with a handle: the daemon's for ITER_INIT and TRACK_ADD, the library's for TRACK_DELETE."""
 
     id: I32
     size: I32
@@ -223,8 +222,7 @@ class IterNextResponse(NamedTuple):
 
 
 class NotifyEvent(NamedTuple):
-    """The NOTIFY event, followed by the new and then the old value.  A missing value has type and length 0.
-    """
+    """The NOTIFY event, followed by the new and the old value. A missing value has type and length 0."""
 
     id: I32
     size: I32

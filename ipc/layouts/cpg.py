@@ -272,8 +272,7 @@ ITERATION_NEXT_RESPONSE = Layout(IterationNextResponse, align=0)
 
 
 class ConfchgEvent(NamedTuple):
-    """The CONFCHG event, followed by the member, left and joined lists.  The counts have a different order.
-    """
+    """The CONFCHG event, followed by the member, left and joined lists. The counts' order differs."""
 
     id: I32
     size: I32
@@ -518,8 +517,7 @@ def pack_deliver(group: bytes, nodeid: int, pid: int, msglen: int) -> bytes:
 def pack_partial_deliver(
     group: bytes, nodeid: int, pid: int, msglen: int, fraglen: int, place: PartialType | int
 ) -> bytes:
-    """Encode the header of a PARTIAL_DELIVER event.  The caller appends the `fraglen` bytes of the fragment.
-    """
+    """Encode the header of a PARTIAL_DELIVER event. The caller appends the fragment's `fraglen` bytes."""
     head = PartialDeliverEvent(
         id=CpgEvent.PARTIAL_DELIVER,
         size=PARTIAL_DELIVER_EVENT.size + fraglen,

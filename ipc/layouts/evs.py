@@ -81,8 +81,7 @@ class EvsGroupsResponse(NamedTuple):
 
 
 class EvsMcastJoinedRequest(NamedTuple):
-    """The MCAST_JOINED request, followed by the message.  It has CPG's layout, so both share one code path.
-    """
+    """The MCAST_JOINED request, followed by the message. It has CPG's layout, so both share their code."""
 
     id: WideI32
     size: WideI32

@@ -149,8 +149,7 @@ class MsgLimit(IntEnum):
 
 
 class MsgAttributes(NamedTuple):
-    """A queue's creation attributes (SaMsgQueueCreationAttributesT), in bytes per priority and nanoseconds.
-    """
+    """Queue creation attributes (SaMsgQueueCreationAttributesT), in bytes per priority and nanoseconds."""
 
     area_sizes: Annotated[tuple[int, ...], Array("Q", PRIORITIES)]
     retention_time: I64
@@ -233,8 +232,7 @@ class MsgNameRequest(NamedTuple):
 
 
 class MsgStatusResponse(NamedTuple):
-    """The response to STATUS_GET.  `close_time` is nanoseconds since the epoch, or 0 if open or never opened.
-    """
+    """The response to STATUS_GET. `close_time` is nanoseconds since 1970, or 0 if open or never opened."""
 
     id: WideI32
     size: WideI32
@@ -404,8 +402,7 @@ class MsgThresholdsRequest(NamedTuple):
 
 
 class MsgThresholdsResponse(NamedTuple):
-    """The response to THRESHOLDS_GET.  The defaults are the area sizes for `reached` and 0 for `available`.
-    """
+    """The response to THRESHOLDS_GET. Defaults are the area sizes for `reached` and 0 for `available`."""
 
     id: WideI32
     size: WideI32
@@ -470,8 +467,7 @@ class MsgListed(NamedTuple):
 
 
 class MsgMember(NamedTuple):
-    """A group and one of its queues in the response to LIST_GROUPS.  An empty group has an empty queue name.
-    """
+    """A group and one of its queues in a LIST_GROUPS response. An empty group has an empty queue name."""
 
     policy: U32
     group: Annotated[SaName, Nested(SA_NAME)]
@@ -512,8 +508,7 @@ class MsgOpenedNotice(NamedTuple):
 
 
 class MsgGroupChangedNotice(NamedTuple):
-    """The GROUP_CHANGED notice, followed by MsgNotification structures.  `number` counts from 1 per client.
-    """
+    """The GROUP_CHANGED notice, followed by MsgNotification entries. `number` counts from 1 per client."""
 
     id: WideI32
     size: WideI32

@@ -194,8 +194,7 @@ def pack_v1_quorum(quorate: bool, ring_nodeid: int, ring_seq: int, members: Sequ
 
 
 def unpack_v1_quorum(message: Buffer) -> tuple[V1QuorumEvent, tuple[int, ...]]:
-    """Decode the V1_QUORUM_NOTIFICATION event and its members.  Raises ShortBufferError if it is truncated.
-    """
+    """Decode the V1_QUORUM_NOTIFICATION event and its members. Raises ShortBufferError if truncated."""
     head = V1_QUORUM_EVENT.unpack(message)
     return head, _nodes(message, V1_QUORUM_EVENT, head.view_list_entries)
 

@@ -325,8 +325,7 @@ def pack_nodelist(context: int, ring_nodeid: int, ring_seq: int, nodes: Sequence
 
 
 def unpack_nodelist(message: Buffer) -> tuple[NodelistEvent, tuple[int, ...]]:
-    """Decode the NODELIST_NOTIFICATION event and its node ids.  Raises ShortBufferError if it is truncated.
-    """
+    """Decode the NODELIST_NOTIFICATION event and its node ids. Raises ShortBufferError if truncated."""
     head = NODELIST_EVENT.unpack(message)
     _check_end(message, NODELIST_EVENT, head.node_list_entries, 4)
     return head, struct.unpack_from(f"<{head.node_list_entries}I", message, NODELIST_EVENT.size)
@@ -359,7 +358,6 @@ def unpack_extra_info(message: Buffer) -> bytes:
 
 
 def pack_extra_info_event(context: int, nodeid: int, info: bytes) -> bytes:
-    """Encode the EXTRA_INFO_NOTIFICATION event."""
     size = EXTRA_INFO_EVENT.size + len(info)
     kind = VotequorumEvent.EXTRA_INFO_NOTIFICATION
     return EXTRA_INFO_EVENT.pack(ExtraInfoEvent(kind, size, CsError.OK, context, nodeid, len(info))) + info

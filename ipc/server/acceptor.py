@@ -205,8 +205,7 @@ class Acceptor:
             self._advance(handshake)
 
     def _pause_listener(self, service: str, listener: socket.socket, error: OSError) -> None:
-        """Pause a listener after accept() has failed, because it stays readable and would cause a busy loop.
-        """
+        """Pause a listener after accept() failed, because it stays readable and would cause a busy loop."""
         self._log.limited("accept", ERROR, f"Cannot accept {service} clients: {error.strerror}")
         self._epoll.modify(listener.fileno(), 0)
         self._host.after("accept", ACCEPT_PAUSE, self._wake)

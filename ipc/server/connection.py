@@ -101,8 +101,7 @@ class Connection(ConnectionState):
         self.unnotified = 0
         self.queue_bytes = 0
         self.credit = CREDIT_MAX
-        """How many more request reads a lagging client gets before it must read events.  At -1 it is blocked.
-        """
+        """The request reads left to a lagging client before it must read events. At -1 it is blocked."""
         self.lent = 0
         """The credits granted without the client having read.  Its later reads repay them."""
         self.flow_level = 0
@@ -290,8 +289,7 @@ class Connection(ConnectionState):
                 self._publish_flow_level()
 
     def lend(self) -> None:
-        """Grant a blocked client with a full ring one credit, because it may read only after its next send.
-        """
+        """Grant a blocked client with a full ring one credit, as it may read only after its next send."""
         if self.credit < 0 and self._grant_credit():
             self.lent += 1
 
@@ -359,8 +357,7 @@ class Connection(ConnectionState):
             self.owner.has_queue(self, size)
 
     def _reserve_queue(self, events: int, size: int) -> bool:
-        """Account for events to be queued, or disconnect the client and return False if it is over the limit.
-        """
+        """Account for events to be queued, or disconnect the client and return False if over the limit."""
         if self.queue_bytes + size > EVENT_QUEUE_BYTES_MAX:
             waiting = f"{len(self.event_queue)} events, {self.queue_bytes} bytes queued"
             self.close(f"does not read events: {waiting}", CutOff.EVENTS)

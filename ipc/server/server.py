@@ -476,8 +476,7 @@ class Server(ServerState):
         return progress
 
     def _watch_room(self, conn: Connection, *, reads: bool) -> None:
-        """Choose how to refill a client's ring: by timer if it reads and has a backlog, else when it reads.
-        """
+        """Choose when to refill a client's ring: by timer if it reads and has a backlog, else on a read."""
         conn.filled = conn.events_ahead()
         eager = not conn.has_backlog()
         self._set_watched(conn, watched=eager or not reads, eager=eager)
@@ -562,8 +561,7 @@ class Server(ServerState):
         return conn
 
     def _on_deferral_changed(self, conn: Connection) -> None:
-        """Update the epoll mask of a connection that was deferred or resumed.  In polled mode this can wait.
-        """
+        """Update the epoll mask of a deferred or resumed connection. In polled mode this can wait."""
         # A resumed connection whose mask lacks EPOLLIN needs the update at once, or it would never be read.
         if self.waits_for_poll and (conn.stopped or conn.interest & select.EPOLLIN):
             self._stale_masks[conn.id] = conn

@@ -1,5 +1,4 @@
-"""Compile the C benchmark clients on first use. They need a C compiler, and the CPG client needs libcpg-dev.
-"""
+"""Build the C benchmark clients on first use. They need a C compiler; the CPG client needs libcpg-dev."""
 
 from __future__ import annotations
 

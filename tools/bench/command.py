@@ -46,7 +46,6 @@ def process(text: str) -> str:
 
 
 def build_parser() -> argparse.ArgumentParser:
-    """Return the parser for the command line."""
     parser = argparse.ArgumentParser("aisexec-bench", description=DESCRIPTION, epilog=EPILOG)
     add = parser.add_argument
     add(

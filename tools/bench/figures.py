@@ -119,7 +119,6 @@ class Spread:
 
     @property
     def median(self) -> float:
-        """The median of all rounds."""
         return median(self.values)
 
     @property

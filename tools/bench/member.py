@@ -52,8 +52,7 @@ class Member:
     def wait(
         self, wanted: Callable[[dict[str, Any]], bool], what: str, timeout: float, since: int = 0
     ) -> dict[str, Any]:
-        """Return the first wanted event from index `since` on. Raise BenchError on an error, exit or timeout.
-        """
+        """Return the first wanted event from index `since` on. Raise BenchError on error, exit or timeout."""
         deadline = time.monotonic() + timeout
         position = since
         with self._changed:

@@ -156,7 +156,6 @@ def last_recording(state_dir: str, run_dir: str = "/dev/shm") -> str | None:
 
 
 def priority_name(priority: int) -> str:
-    """Return the name that the log uses for a priority."""
     return PRIORITIES[min(priority, len(PRIORITIES) - 1)]
 
 

@@ -175,7 +175,6 @@ def string(keys: cmap.Handle, key: str) -> str | None:
 
 
 def node_ids(keys: cmap.Handle) -> list[int]:
-    """Return the node ids in the nodelist."""
     found = []
     prefix = "nodelist.node."
     with keys.iteration(prefix) as entries:

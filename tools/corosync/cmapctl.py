@@ -278,7 +278,6 @@ def delete_prefixes(handle: cmap.Handle, line: CommandLine) -> int:
 
 
 def delete_prefix(handle: cmap.Handle, prefix: str) -> None:
-    """Delete all keys with one prefix."""
     for entry in entries(handle, prefix):
         delete_reporting(handle, entry.key)
 
@@ -328,7 +327,6 @@ def parsed(type_name: str, text: str) -> cmap.Plain:
 
 
 def fits(number: int, type_name: str) -> bool:
-    """Return True if the number is in the range of the integer type."""
     bits = int(type_name[1:])
     return -(1 << bits - 1) <= number < 1 << bits - 1 if type_name[0] == "i" else 0 <= number < 1 << bits
 
@@ -347,8 +345,7 @@ def file_contents(name: str) -> bytes:
 
 
 def load(handle: cmap.Handle, line: CommandLine) -> int:
-    """Run the commands in a file (-p). As in corosync, an unreadable file prints an error but is no failure.
-    """
+    """Run the commands in a file (-p). As in corosync, an unreadable file is reported but is no failure."""
     try:
         with open(line.file, "rb") as file:
             while part := file.readline(LINE_SIZE):

@@ -21,5 +21,4 @@ class Connections:
         self.close()
 
     def close(self) -> None:
-        """Close all handles."""
         self._stack.close()

@@ -46,7 +46,6 @@ def run(command: Callable[[list[str]], int], arguments: list[str] | None = None)
 
 
 def print_error(text: str) -> None:
-    """Print a line to standard error."""
     # Keep the order of the output when both streams go to the same place.
     sys.stdout.flush()
     print(text, file=sys.stderr)

@@ -115,7 +115,6 @@ class Session(Connections):
 
     @property
     def uses_votequorum(self) -> bool:
-        """True if the quorum provider is votequorum."""
         return self.provider == PROVIDER
 
     def _read_provider(self) -> str | None:

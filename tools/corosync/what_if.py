@@ -51,7 +51,6 @@ class Voter:
         return self.name or f"node {self.nodeid}"
 
     def as_json(self) -> dict[str, object]:
-        """Return the node as a JSON object."""
         return {"nodeid": self.nodeid, "name": self.name, "votes": self.votes}
 
 
@@ -106,7 +105,6 @@ class Side:
     without_device: bool | None = None
 
     def as_json(self) -> dict[str, object]:
-        """Return the partition as a JSON object."""
         return {
             "nodes": [node.as_json() for node in self.nodes],
             "votes": self.votes,
@@ -129,7 +127,6 @@ class Step:
     """The votes needed for quorum once the cluster has settled after this loss."""
 
     def as_json(self) -> dict[str, object]:
-        """Return the step as a JSON object."""
         return {
             "gone": self.gone.as_json(),
             "remaining": self.side.as_json(),
@@ -244,8 +241,7 @@ def deciding_node(situation: Situation) -> int | None:
 
 
 def settle(situation: Situation, side: Side, *, cleanly: bool = False) -> Situation:
-    """Return a partition's situation once it has settled. `cleanly` means that the others shut down cleanly.
-    """
+    """Return a partition's situation once settled. `cleanly` means that the others shut down cleanly."""
     nodes = side.nodes
     highest = max((node.expected for node in nodes), default=0)
     after = replace(

@@ -56,7 +56,6 @@ class History:
         self.records.append(ViewRecord(view))
 
     def delivered(self, message: Message) -> None:
-        """Record a delivered message."""
         if not self.closed:
             self.records[-1].messages.append(message)
 
@@ -105,7 +104,6 @@ def first_difference(shared: Sequence[tuple[History, History, ViewRecord, ViewRe
 
 
 def common_length(one: Sequence[object], other: Sequence[object]) -> int:
-    """Return the length of the common prefix of two sequences."""
     pairs = zip(one, other, strict=False)
     return sum(1 for _ in itertools.takewhile(lambda pair: pair[0] == pair[1], pairs))
 

@@ -209,7 +209,6 @@ class DemoNode:
         self._reader.start()
 
     def send_command(self, line: str) -> None:
-        """Send a command line to the client."""
         assert self._program is not None
         assert self._program.stdin is not None
         self._program.stdin.write(f"{line}\n")

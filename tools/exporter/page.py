@@ -35,8 +35,7 @@ class Page:
         return Answer(self._html, "text/html; charset=utf-8", headers=self._headers)
 
     def live(self, request: Request) -> Answer:
-        """Answer /live with a stream of the server-sent events `picture` and `events`, sent when they change.
-        """
+        """Answer /live with the server-sent events `picture` and `events`, sent when they change."""
         return Answer(self._events(), "text/event-stream")
 
     def _events(self) -> Iterator[bytes]:

@@ -78,8 +78,7 @@ class Watcher:
         return pending
 
     def changes(self, timeout: float) -> Iterator[dict[str, str]]:
-        """Yield all page data first and then each change. Yield {} after `timeout` seconds without a change.
-        """
+        """Yield all page data first, then each change. Yield {} after `timeout` seconds without a change."""
         seen: dict[str, str] = {}
         while True:
             with self._changed:

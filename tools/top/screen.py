@@ -39,7 +39,6 @@ class Screen:
         self._live.stop()
 
     def show(self, timeline: Timeline) -> None:
-        """Redraw the screen."""
         self._live.update(picture(timeline, self._console.height), refresh=True)
 
 

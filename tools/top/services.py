@@ -19,8 +19,7 @@ H = TypeVar("H", lck.Handle, msg.Handle, amf_admin.Handle)
 
 
 class ServiceSnapshot(NamedTuple):
-    """A snapshot of locks, queues and AMF. A field is empty if its service is absent or has nothing to show.
-    """
+    """A snapshot of locks, queues and AMF. A field is empty if its service is absent or has no data."""
 
     locks: tuple[lck.Taken, ...] = ()
     """Holders and waiters of every lock name that has a waiter."""

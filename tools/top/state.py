@@ -23,8 +23,7 @@ CLIENTS_MAX: Final = 1000
 LINKS_MAX: Final = 8
 """Maximum number of links between two nodes."""
 READING_SHARE: Final = 0.1
-"""Largest share of time spent on one kind of read. Slow reads are repeated less often to keep the load low.
-"""
+"""Largest share of time spent on one kind of read. Slow reads are repeated less often to limit the load."""
 NODES_PERIOD: Final = 5.0
 """Seconds between reads of the node list while the membership is unchanged."""
 STEP: Final = 0.1
@@ -253,7 +252,6 @@ class Reader(Connections):
             yield event
 
     def read(self) -> Reading:
-        """Take a reading."""
         for _ in self.changes(0):
             pass
         nodes = self._nodes.get(changed=self._changed)

@@ -292,8 +292,7 @@ def _table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
 
 
 def as_json(timeline: Timeline) -> dict[str, object]:
-    """Return the status as a JSON object. Times are Unix times, and rates are null until the second reading.
-    """
+    """Return the status for JSON. Times are Unix times, and rates are null until the second reading."""
     reading = timeline.now
     if reading is None:
         return {"executive": False, "events": _json_events(timeline)}

@@ -72,8 +72,7 @@ def collapse_repeats(events: Iterable[Event], now: float) -> list[Event]:
 
 @dataclass(frozen=True)
 class Rates:
-    """Rates between two readings. `rotation` is the token rotation time in ms, or None if no token arrived.
-    """
+    """Rates between two readings. `rotation` is the token rotation time in ms, or None without a token."""
 
     seconds: float
     rotation: float | None

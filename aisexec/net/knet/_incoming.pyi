@@ -18,8 +18,7 @@ class Incoming:
 
     def __init__(self, nodeid: int) -> None: ...
     def listen(self, link: int, address: str | None) -> None:
-        """Accept frames on a link from `address`, from any address if it is "", or from none if it is None.
-        """
+        """Accept frames on a link from `address`, from all if that is "", or from none if it is None."""
     def counted(self, link: int) -> tuple[int, int]:
         """Return the number of data packets received on a link, and their total size."""
     def reset(self) -> None:
@@ -88,5 +87,4 @@ class Receiver:
         seals: tuple[Seal, ...],
         others: list[Other],
     ) -> list[Received]:
-        """Like receive(), but for `total` bytes of datagrams of `size` bytes each (the last may be shorter).
-        """
+        """Like receive(), but for `total` bytes of datagrams of `size` bytes (the last may be shorter)."""

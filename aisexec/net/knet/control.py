@@ -120,8 +120,7 @@ class Control:
     # Timers.
 
     def handle_timer(self, now: float) -> None:
-        """Send due pings and probes, and take silent links down. Receive pending packets before calling this.
-        """
+        """Send due pings and probes, and take silent links down. Receive pending packets first."""
         late = now - self.next_timer
         links = list(self._topology.links)
         pings = any(now >= link.heartbeat.next_ping for link in links)

@@ -104,7 +104,6 @@ class Core:
 
     @property
     def settings(self) -> KnetSettings:
-        """The settings in effect."""
         return self.topology.settings
 
     def reconfigure(
@@ -249,8 +248,7 @@ class Core:
         return frames + self.received(number, others, now)
 
     def received(self, number: int, others: list[Other], now: float) -> list[Received]:
-        """Handle the packets that `receiver` left over from link `number`. Return any frames they complete.
-        """
+        """Handle the packets that `receiver` left over from link `number`. Return the completed frames."""
         count, elapsed = self.receiver.count, self.receiver.elapsed
         if self.keys.crypto is not None and count > self._opened[0]:
             self.stats.rx_crypt.add(elapsed - self._opened[1], count - self._opened[0])

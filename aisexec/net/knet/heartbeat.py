@@ -113,8 +113,7 @@ class Heartbeat:
         return True
 
     def force_up(self, now: float) -> None:
-        """Mark the link up because the other node sends frames over it, which shows that it gets our pongs.
-        """
+        """Mark the link up because the peer sends frames over it, which shows that it gets our pongs."""
         self.up = self.was_up = True
         self.heard_at = now
 

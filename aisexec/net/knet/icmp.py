@@ -72,8 +72,7 @@ def read(errors: socket.socket) -> Iterator[Undelivered]:
 
 
 def parse_v4(packet: bytes) -> Undelivered | None:
-    """Parse an ICMPv4 error, which raw sockets deliver with its IP header. Return None if it is irrelevant.
-    """
+    """Parse an ICMPv4 error, which raw sockets deliver with its IP header. Return None if irrelevant."""
     if not packet:
         return None
     message = packet[(packet[0] & 15) * 4 :]
@@ -87,8 +86,7 @@ def parse_v4(packet: bytes) -> Undelivered | None:
 
 
 def parse_v6(message: bytes) -> Undelivered | None:
-    """Parse an ICMPv6 error, which raw sockets deliver without an IP header. Return None if it is irrelevant.
-    """
+    """Parse an ICMPv6 error, which raw sockets deliver without an IP header. Return None if irrelevant."""
     lost = message[_ICMP_HEAD:]
     if len(lost) < _IPV6_HEAD + _PORTS.size or message[0] != UNREACHABLE_V6 or lost[6] != socket.IPPROTO_UDP:
         return None

@@ -47,7 +47,6 @@ class Host:
 
     @property
     def up(self) -> list[Link]:
-        """The links that are up."""
         return [link for link in self.links.values() if link.heartbeat.up]
 
     def choose(self, mode: LinkMode) -> bool:

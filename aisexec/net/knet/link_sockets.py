@@ -51,8 +51,7 @@ class LinkSockets:
         self._accepts = accepts
 
     def open(self, settings: KnetSettings, link: LinkSettings, *, retry: bool) -> LinkSocket:
-        """Open a link's socket, or raise NetError. With `retry`, first retry a failed bind for some seconds.
-        """
+        """Open a link's socket, or raise NetError. With `retry`, first retry a failed bind for a while."""
         address = link.addresses[settings.nodeid]
         self._log(LOG_INFO, f"Configuring link {link.number}")
         try:
@@ -111,5 +110,4 @@ class LinkSockets:
             each.source.names.clear()
 
     def close(self, number: int) -> None:
-        """Close the socket of link `number`."""
         self.by_link.pop(number).socket.close()

@@ -39,7 +39,6 @@ class Topology:
 
     @property
     def links(self) -> Iterator[Link]:
-        """All links to all nodes."""
         for host in self.hosts.values():
             yield from host.links.values()
 
@@ -117,7 +116,6 @@ class Topology:
         return [] if host is None else host.active
 
     def links_up(self, nodeid: int) -> list[Link]:
-        """Return the links to a node that are up."""
         host = self.hosts.get(nodeid)
         return [] if host is None else host.up
 

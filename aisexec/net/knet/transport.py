@@ -313,8 +313,7 @@ class KnetTransport(Transport):
                 return
 
     def _send_failed(self, link: Link, number: int, datagrams: list[bytes]) -> None:
-        """Handle a send error on a link. If the link has no route, resend at once on the other active links.
-        """
+        """Handle a send error on a link. If it has no route, resend at once on the other active links."""
         now, control = self._clock(), self._core.control
         if number == errno.EMSGSIZE:
             control.refused(link, len(datagrams[0]), now)
@@ -347,8 +346,7 @@ class KnetTransport(Transport):
         self._timer.start(self._tick, update=True)
 
     def _tick(self) -> None:
-        """Run the core's timers. Read pending pongs first, so that our own delay does not take a link down.
-        """
+        """Run the core's timers. Read pending pongs first, so our own delay does not take a link down."""
         if self._ready.poll(0):
             self._socket_ready()
         if self._on_ready is not None:

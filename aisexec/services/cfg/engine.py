@@ -218,8 +218,7 @@ class Cfg(Service):
         self._reload.ordered(nodeid, CFG_RELOAD_CONFIG.unpack(message).source.conn)
 
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
-        """Start a key change if the encryption settings differ. The new key is used once that is delivered.
-        """
+        """Start a key change if encryption settings differ. The new key is used once that is delivered."""
         if self.context.links is not None and new.crypto != old.crypto:
             self._send_phase(USE_KEY)
 

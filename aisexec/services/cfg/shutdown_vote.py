@@ -72,7 +72,6 @@ class ShutdownVote:
                 self._decide(self._vote)
 
     def forget(self, client: int) -> None:
-        """Forget a disconnected client."""
         self.gone(client)
         self._requesters.discard(client)
 

@@ -44,8 +44,7 @@ class CheckpointState:
     incoming: Incoming | None
     """The progress of the transfer to this node, or None if the local copy is complete."""
     snapshots: int
-    """Number of section indexes being sent to other nodes. While it is not 0, sections are copied on write.
-    """
+    """Number of section indexes being sent to other nodes. While not 0, sections are copied on write."""
 
 class OutboxState:
     """The fields of `outbox.Outbox` that the compiled fast paths use."""

@@ -131,7 +131,6 @@ def pack_operation(
 
 
 def unpack_operation(message: bytes) -> OperationHeader:
-    """Decode the header of an operation."""
     _, creator, epoch, created, serial, time = CKPT_OP.unpack(message)
     return OperationHeader(CheckpointId(creator, created), epoch, serial, time)
 
@@ -167,7 +166,6 @@ def pack_quorum(report: QuorumReport) -> bytes:
 
 
 def unpack_quorum(message: bytes) -> QuorumReport:
-    """Decode a QUORUM message."""
     _, epoch, quorate = CKPT_QUORUM.unpack(message)
     return QuorumReport(epoch, bool(quorate))
 
@@ -182,7 +180,6 @@ def pack_sync_part(part: SyncPart) -> bytes:
 
 
 def unpack_sync_part(message: bytes) -> SyncPart:
-    """Decode a SYNC message."""
     _, ring_id, kind, last = CKPT_SYNC_PART.unpack(message)
     if kind not in tuple(SyncKind):
         raise BadMessageError(f"sync message of unknown kind {kind}")
@@ -305,13 +302,11 @@ def pack_fetch(request: FetchIndex | FetchData | Complete) -> bytes:
 
 
 def unpack_fetch_index(message: bytes) -> FetchIndex:
-    """Decode a FETCH_INDEX message."""
     _, creator, epoch, created, serial = CKPT_FETCH.unpack(message)
     return FetchIndex(CheckpointId(creator, created), epoch, serial)
 
 
 def unpack_fetch_data(message: bytes) -> FetchData:
-    """Decode a FETCH message."""
     (count,) = struct.unpack("<I", payload(message, CKPT_FETCH.size, 4))
     sizes = payload(message, CKPT_FETCH.size + 4, 2 * count)
     at = CKPT_FETCH.size + 4 + len(sizes)
@@ -323,7 +318,6 @@ def unpack_fetch_data(message: bytes) -> FetchData:
 
 
 def unpack_complete(message: bytes) -> Complete:
-    """Decode a COMPLETE message."""
     checkpoint, epoch, _ = unpack_fetch_index(message)
     return Complete(checkpoint, epoch)
 
@@ -351,7 +345,6 @@ def pack_piece(piece: Piece) -> tuple[bytes, Buffer]:
 
 
 def unpack_index(message: bytes) -> IndexPart | IndexEnd:
-    """Decode an INDEX message."""
     ident, tag, last, body = _unpack_answer(message)
     if not last:
         return IndexPart(ident, tag, _entries(body))
@@ -361,7 +354,6 @@ def unpack_index(message: bytes) -> IndexPart | IndexEnd:
 
 
 def unpack_data(message: bytes) -> DataPart:
-    """Decode a DATA message."""
     ident, tag, last, body = _unpack_answer(message)
     return DataPart(ident, tag, last, _pieces(body))
 

@@ -260,8 +260,7 @@ class Ckpt(Service):
             self._requests.on_applied(pending, CsError.NOT_EXIST)
 
     def _target(self, nodeid: int, message: bytes) -> tuple[Checkpoint | None, OperationHeader]:
-        """Return an operation's checkpoint and header. The checkpoint is None if the operation was discarded.
-        """
+        """Return an operation's checkpoint (None if the operation was discarded) and its header."""
         operation = unpack_operation(message)
         checkpoint = self.registry.table.get(operation.checkpoint)
         if operation.epoch != self._outbox.epoch or checkpoint is None:
@@ -406,8 +405,7 @@ class Ckpt(Service):
     # ------------------------------------------------------------- synchronisation
 
     def on_configuration(self, change: Configuration) -> None:
-        """Note a ring change: from the transitional configuration on, members may deliver different messages.
-        """
+        """Note a ring change. From the transitional configuration on, members' deliveries may differ."""
         self._quorum.end()
         self._outbox.transitional = True
         if self._persistence is not None:
@@ -449,8 +447,7 @@ class Ckpt(Service):
         self._exchange.on_message(nodeid, message)
 
     def _merge_steps(self) -> Iterator[bool]:
-        """Merge in steps that are short enough not to delay the token. Yields False after each but the last.
-        """
+        """Merge in steps short enough not to delay the token. Yields False after each but the last."""
         for warning in self._exchange.read_heads():
             if warning is not None:
                 self.context.log(LOG_WARNING, warning)

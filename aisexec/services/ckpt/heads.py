@@ -21,7 +21,6 @@ from aisexec_ipc.layouts.ckpt import CkptAttributes
 
 
 def flags_of(checkpoint: Checkpoint) -> int:
-    """Return the flags for a checkpoint's head."""
     incoming = checkpoint.incoming
     flags = UNLINKED if checkpoint.unlinked else 0
     if incoming is None or incoming.is_done:

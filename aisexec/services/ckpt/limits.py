@@ -67,7 +67,6 @@ class Limits(NamedTuple):
 
 
 def read_limits(map: Icmap) -> Limits:
-    """Return the limits set by the ckpt.* keys of the map."""
     return Limits(*(map.number(f"ckpt.{name}", value) for name, value in Limits()._asdict().items()))
 
 

@@ -163,8 +163,7 @@ def _choose_versions(
 
 
 def _durable_first(candidates: list[_Candidate]) -> list[_Candidate]:
-    """Prefer durable candidates. They were changed under quorum, even if a power cut lost the record of it.
-    """
+    """Prefer durable candidates. They changed under quorum, even if a power cut lost the record of it."""
     durable = [one for one in candidates if one.head.flags & DURABLE]
     return durable or candidates
 

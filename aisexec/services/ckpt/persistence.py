@@ -131,8 +131,7 @@ class Persistence(BasePersistence):
     def on_applied(
         self, checkpoint: Checkpoint, function: int, message: bytes, error: CsError, detail: int | bytes
     ) -> None:
-        """Journal an operation on sections. A failed one also takes a position: not all nodes know it failed.
-        """
+        """Journal a section operation. A failed one takes a position too: not all nodes know it failed."""
         if self._outbox.transitional:
             checkpoint.changed_at = UNDECIDED
             return

@@ -53,7 +53,6 @@ class Quorum:
             self._context.want_token()
 
     def on_message(self, nodeid: int, message: bytes) -> None:
-        """Apply a QUORUM message."""
         report = unpack_quorum(message)
         if self._announced is None or report.epoch != epoch_of(self._ring_seq):
             return

@@ -160,8 +160,7 @@ class Incoming:
                 self._asked.append((key, section))
 
     def note(self, size: int) -> None:
-        """Count an operation of `size` bytes that may have been logged. Abandon the fetch beyond the limit.
-        """
+        """Count an operation of `size` bytes that may have been logged. Stop the fetch past the limit."""
         if self._tag is not None:
             self._held_bytes += size
             if self._held_bytes > CKPT_HELD_BYTES_MAX:
@@ -239,8 +238,7 @@ class Receiver:
             self.advance()
 
     def advance(self) -> None:
-        """Send the next request or COMPLETE. Checkpoints that clients wait for go first, then the smallest.
-        """
+        """Send the next request or COMPLETE. Checkpoints with waiting clients go first, then small ones."""
         self.waits_for_room = False
         self.incomplete = [one for one in self.incomplete if self._table.get(one.id) is one]
         for checkpoint in sorted(self.incomplete, key=lambda one: (not one.waiting, one.used, one.id)):

@@ -37,12 +37,10 @@ _KEY_AT: Final = len(PREFIX) + _ID.size
 
 
 def head_key(ident: CheckpointId) -> bytes:
-    """Return the journal key of a checkpoint's head."""
     return PREFIX + _ID.pack(*ident) + _HEAD
 
 
 def section_key(ident: CheckpointId, section: bytes) -> bytes:
-    """Return the journal key of a section."""
     return b"%ss%s" % (PREFIX + _ID.pack(*ident), section)
 
 
@@ -53,8 +51,7 @@ def parse_key(key: bytes) -> tuple[CheckpointId, bytes | None]:
 
 
 def pack_stored_head(checkpoint: Checkpoint) -> bytes:
-    """Return the journal value of a head. It omits the idle time and active replica, which a restart resets.
-    """
+    """Return a head's journal value. It omits the idle time and active replica, which a restart resets."""
     head = pack_fields(
         checkpoint.id, flags_of(checkpoint), NO_CHECKPOINT, checkpoint.last_update, checkpoint.used,
         0.0, 0, 0, checkpoint.attributes, checkpoint.name, checkpoint.version,
@@ -69,8 +66,7 @@ def pack_section(section: SectionState) -> bytes:
 
 
 def load_checkpoints(entries: Mapping[bytes, Buffer], now: float) -> Iterator[Checkpoint]:
-    """Yield the checkpoints in a journal, each idle since `now`. Raises BadMessageError or IncompleteError.
-    """
+    """Yield a journal's checkpoints, each idle since `now`. Raises BadMessageError or IncompleteError."""
     found: dict[CheckpointId, Checkpoint] = {}
     for key, value in entries.items():
         ident, section = parse_key(key)

@@ -256,8 +256,7 @@ class Clm(Service):
         self._unsent = None
 
     def sync_process(self) -> bool:
-        """Send our description. The lowest aisexec node also describes the corosync nodes from its old ring.
-        """
+        """Send our description. The lowest aisexec node also describes the corosync nodes of its old ring."""
         if self._unsent is None:
             here, partners = self.context.nodeid, self.context.members_with(self.id)
             self._origin = min(self._stayed & partners | {here})

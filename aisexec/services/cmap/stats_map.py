@@ -308,7 +308,6 @@ class StatsMap:
         return track
 
     def untrack(self, track: StatsTrack) -> None:
-        """Remove a track."""
         self._tracks.remove(track)
 
     def _arm(self) -> None:

@@ -400,8 +400,7 @@ class Cpg(Service):
             self.context.event_to_all(receivers, head, body)
 
     def _receivers(self, nodeid: int, group: bytes) -> Sequence[int]:
-        """Return the local receivers in a group. Raise AnomalyError if the sending node has no member in it.
-        """
+        """Return a group's local receivers. Raise AnomalyError if the sender's node has no member in it."""
         listed = self._groups.get(group)
         if not listed:
             return ()

@@ -47,8 +47,7 @@ class OwnProcesses:
         self._unsent = None
 
     def send(self, processes: Callable[[], list[Process]], multicast: Callable[[list[bytes]], bool]) -> bool:
-        """Send the next part; return True when all are sent. Receivers, corosync too, accumulate the parts.
-        """
+        """Send the next part; return True after the last. Receivers, corosync too, accumulate the parts."""
         if self._unsent is None:
             self._unsent = processes()
         if self._unsent and multicast([pack_joinlist(self._unsent[:JOINLIST_ENTRIES_MAX])]):

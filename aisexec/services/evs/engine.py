@@ -156,8 +156,7 @@ class Evs(Service):
         return EVS_MCAST.pack(EvsMcast(self.header(MCAST, size), len(groups))) + b"".join(groups)
 
     def _mcast_joined(self, evs: EvsClient, message: bytes) -> None:
-        """Multicast to all of the client's groups. The message is dropped if it is in none, or in too many.
-        """
+        """Multicast to all the client's groups. The message is dropped if it is in none, or in too many."""
         request = EVS_MCAST_JOINED_REQUEST.unpack(message)
         body = payload(message, EVS_MCAST_JOINED_REQUEST.size, request.message_size)
         if evs.may_send():

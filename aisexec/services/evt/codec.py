@@ -169,30 +169,25 @@ def _unpack_named(message: bytes) -> tuple[EvtNamed, ChannelKey]:
 
 
 def unpack_open(message: bytes) -> Open:
-    """Decode an Open."""
     named, key = _unpack_named(message)
     return Open(named.token, key.name, bool(named.create))
 
 
 def unpack_release(message: bytes) -> Release:
-    """Decode a Release."""
     return Release(_unpack_named(message)[1])
 
 
 def unpack_unlink(message: bytes) -> Unlink:
-    """Decode an Unlink."""
     named, key = _unpack_named(message)
     return Unlink(named.token, key)
 
 
 def unpack_clear(message: bytes) -> Clear:
-    """Decode a Clear."""
     named, key = _unpack_named(message)
     return Clear(named.token, key, named.event_id)
 
 
 def pack_ids(message: Expire | Forget) -> bytes:
-    """Encode an Expire or Forget."""
     function, ids = Function.EXPIRE if isinstance(message, Expire) else Function.FORGET, message.event_ids
     head = EvtIds(_header(function, EVT_IDS.size + 8 * len(ids)), len(ids))
     return EVT_IDS.pack(head) + struct.pack(f"<{len(ids)}Q", *ids)
@@ -207,7 +202,6 @@ def unpack_ids(message: bytes) -> tuple[int, ...]:
 
 
 def pack_state(state: State) -> bytes:
-    """Encode a State."""
     there = [known for known in state.channels if not known.ended]
     entries = _pack_channels(there)
     ended = [known for known in state.channels if known.ended]

@@ -43,8 +43,7 @@ class OpenChannel:
         return None
 
     def may_reassign(self, event: Event) -> bool:
-        """Return whether another subscription, present or future, could get the event after an unsubscribe.
-        """
+        """Return whether another subscription, present or future, could get the event on unsubscribe."""
         return len(self.subscriptions) > 1 or event.id in self.seen
 
 

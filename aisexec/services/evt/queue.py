@@ -31,7 +31,6 @@ class Budget:
         return True
 
     def release(self, size: int) -> None:
-        """Release `size` bytes."""
         self.used -= size
 
 

@@ -94,7 +94,6 @@ class EvtRequests:
         self._warnings = RateLimit(LOG_INTERVAL)
 
     def handlers(self) -> Mapping[int, Request]:
-        """Return the request handlers by request id."""
         handlers: dict[EvtRequest, Handler] = {
             EvtRequest.CHANNEL_OPEN: self._on_open,
             EvtRequest.CHANNEL_OPEN_ASYNC: self._on_open_async,
@@ -213,8 +212,7 @@ class EvtRequests:
         self.release_unused()
 
     def resume(self) -> None:
-        """Resume after synchronisation, and release channels that this node is listed for but does not use.
-        """
+        """Resume after synchronisation; release channels that this node is listed for but does not use."""
         self.paused = False
         self._unused = {key: None for key in self.channels if self._is_stale_user(key)}
         self.release_unused()

@@ -76,7 +76,6 @@ class RetainedEvents:
         return len(self._events)
 
     def get(self, event_id: int) -> Retained | None:
-        """Return the retained event with this id, or None."""
         return self._events.get(event_id)
 
     def of(self, channel: ChannelKey) -> list[Retained]:
@@ -102,7 +101,6 @@ class RetainedEvents:
         return event_id in self._ended
 
     def add(self, kept: Retained) -> None:
-        """Add an event to the store."""
         event = kept.event
         self._events[event.id] = self._by_channel[kept.channel][event.id] = kept
         self._digest ^= _mixed(event.id)

@@ -58,8 +58,7 @@ class StateExchange:
             self.merged.add(nodeid, known, state.quorate_ring)
 
     def donors(self) -> list[int]:
-        """Return the nodes that must send their retained events: the lowest for each digest, if they differ.
-        """
+        """Return the nodes that must send retained events: the lowest for each digest, if they differ."""
         lowest = {digest: nodeid for nodeid, digest in sorted(self.digests.items(), reverse=True)}
         return sorted(lowest.values()) if len(lowest) > 1 else []
 

@@ -212,7 +212,6 @@ def unpack_send(nodeid: int, message: bytes) -> m.Send:
 
 
 def unpack_reply(message: bytes) -> m.Reply:
-    """Decode a Reply."""
     return m.Reply(MSG_STORED.unpack(message, _STORED_AT), message[_STORED_AT + MSG_STORED.size :])
 
 
@@ -260,7 +259,6 @@ MSG_CONTENT = Layout(MsgContent, align=0)
 
 
 def pack_taken(taken: m.Taken) -> bytes:
-    """Encode a Taken."""
     body = b"".join(
         MSG_TAKEN_FROM.pack(MsgTakenFrom(queue.serial, upto, queue.nodeid)) for queue, upto in taken.removals
     )
@@ -283,7 +281,6 @@ def _removals(message: bytes) -> Iterator[m.Removal]:
 
 
 def pack_contents(contents: m.Contents) -> bytes:
-    """Encode a Contents."""
     body = b"".join(
         MSG_CONTENT.pack(MsgContent(queue.serial, place, queue.nodeid, priority, len(stored))) + stored
         for queue, priority, place, stored in contents.contents
@@ -413,7 +410,6 @@ def pack_queue(entry: m.QueueEntry) -> bytes:
 
 
 def unpack_queue(key: Key, packed: bytes) -> m.QueueEntry:
-    """Decode the queue with this key."""
     body = QUEUE_BODY.unpack(packed)
     opener = Opener(Key(body.opener_nodeid, body.open_serial), body.pid, body.open_time)
     return m.QueueEntry(

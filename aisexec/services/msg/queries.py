@@ -38,7 +38,6 @@ class Queries:
         self._waiting = waiting
 
     def status(self, client: int, queue: Queue) -> None:
-        """Send a client the status of a queue."""
         answer = MsgStatusResponse(
             id=MsgRequest.STATUS_GET,
             size=MSG_STATUS_RESPONSE.size,

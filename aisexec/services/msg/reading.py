@@ -36,8 +36,7 @@ from aisexec_ipc.layouts.msg import (
 )
 
 REMOVAL_DELAY: Final = 0.005
-"""Seconds for which removals are batched. If this node fails within them, the messages are delivered again.
-"""
+"""Seconds for which removals are batched. If this node fails meanwhile, the messages are delivered again."""
 
 SECOND = 10**9
 
@@ -150,7 +149,6 @@ class Reading:
         return bool(waiting)
 
     def end_wait(self, ticket: int, call: Get, error: CsError) -> None:
-        """End a waiting call with an error."""
         self._stop_waiting(call.reader, ticket)
         self._tickets.complete(ticket, received(MsgRequest.WAIT, error))
 

@@ -29,12 +29,10 @@ class MessageKey(NamedTuple):
 
 
 def head_key(queue: Key) -> bytes:
-    """Return the journal key of a queue's attributes."""
     return PREFIX + _HEAD.pack(queue.serial, queue.nodeid)
 
 
 def message_key(queue: Key, priority: int, number: int) -> bytes:
-    """Return the journal key of a message."""
     return PREFIX + _MESSAGE.pack(queue.serial, queue.nodeid, priority, number)
 
 

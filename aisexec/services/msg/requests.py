@@ -138,7 +138,6 @@ class Requests:
         """Counts the replies that arrived after their caller had stopped waiting."""
 
     def handlers(self) -> Mapping[int, Request]:
-        """Return the request handlers by request id."""
         immediate: dict[MsgRequest, Handler] = {
             MsgRequest.QUEUE_OPEN: self._on_open,
             MsgRequest.QUEUE_OPEN_ASYNC: self._on_open,

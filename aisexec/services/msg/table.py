@@ -289,7 +289,6 @@ class Table:
     # Groups.
 
     def create_group(self, name: bytes, key: Key, policy: int) -> CsError:
-        """Create an empty group."""
         if name in self.groups:
             return CsError.EXIST
         if len(self.groups) >= MSG_GROUPS_MAX:
@@ -313,7 +312,6 @@ class Table:
         return CsError.OK
 
     def remove(self, group: Group, queue: Queue) -> None:
-        """Remove a queue from a group."""
         group.remove(queue)
         self._changed(group, queue, MsgChange.REMOVED)
 

@@ -1,5 +1,4 @@
-"""Convert Pacemaker resources to amf.conf steps, using a built-in step instead of the agent where one exists.
-"""
+"""Convert Pacemaker resources to amf.conf steps, preferring a built-in step to the agent."""
 
 from __future__ import annotations
 
@@ -70,8 +69,7 @@ def _unit(kind: str, name: str) -> Step:
 
 
 def _address(resource: Resource) -> Step | None:
-    """Convert an IP address resource. A missing prefix is guessed, since the agent took it from the device.
-    """
+    """Convert an IP address resource. A missing prefix is guessed, as the agent took it from the device."""
     params = resource.params
     ip, mask = params.get("ip", params.get("ipv6addr", "")), params.get("cidr_netmask", "")
     if not ip or params.get("clusterip_hash") or params.get("network_namespace"):

@@ -65,8 +65,7 @@ def read_crm(text: str) -> Configuration:
 
 
 def sections(words: Sequence[str]) -> Iterator[tuple[str, list[str]]]:
-    """Split a statement into (section keyword, words). Words before the first keyword get an empty keyword.
-    """
+    """Split a statement into (section keyword, words). Words before the first keyword get an empty one."""
     name, found = "", list[str]()
     for word in words:
         if word in _SECTIONS:

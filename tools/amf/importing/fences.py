@@ -18,8 +18,7 @@ NEEDLESS: Final = ("action", "method", "nodename", "delay")
 
 
 def corosync_lines(devices: Sequence[Resource], nodes: Sequence[str]) -> Iterator[str]:
-    """Yield corosync.conf lines: options that all devices share go in section amf, and the rest on each node.
-    """
+    """Yield corosync.conf lines: options shared by all devices go in section amf, the rest on each node."""
     agents = list(dict.fromkeys(one.agent for one in devices if one.agent.startswith("stonith:fence_")))
     for one in devices:
         if one.agent not in agents[:1]:

@@ -115,8 +115,7 @@ def _resources(line: Line) -> Iterator[Line]:
 
 
 def pairs(line: Line) -> dict[str, str]:
-    """Return the name=value pairs in and below a line. Before pcs 0.10, values with spaces were not quoted.
-    """
+    """Return the name=value pairs in and below a line. Before pcs 0.10, values with spaces were unquoted."""
     words = line.words
     try:
         found = shlex.split(words)

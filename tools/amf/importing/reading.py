@@ -27,13 +27,11 @@ class UnreadableError(Exception):
         self.write = write
 
     def problem(self, file: str) -> Problem:
-        """Return the error as a Problem in the given file."""
         return Problem(Where(file, self.line), self.what, self.write)
 
 
 def read(path: str) -> str:
-    """Return the text of a file, or of standard input for `-`. Raise OSError or UnreadableError on failure.
-    """
+    """Return the text of a file, or standard input for `-`. Raise OSError or UnreadableError on failure."""
     if path == "-":
         data = sys.stdin.buffer.read(SIZE_MAX + 1)
     else:

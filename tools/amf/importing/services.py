@@ -120,8 +120,7 @@ def _whole(step: Step) -> Step:
 
 
 def _repair(service: Service, key: str, problem: Problem) -> None:
-    """Fix a validation error by dropping the offending option or, failing that, commenting out the service.
-    """
+    """Fix a validation error by dropping the offending option or else commenting out the service."""
     text = f"{problem.what}; {problem.write}" if problem.write else problem.what
     text = _PLACE.sub("", text)
     name, _, value = key.partition(" = ")
