@@ -18,9 +18,7 @@ JOINLIST_ENTRIES_MAX: Final = 1000
 """The maximum number of processes in one cpg join list, so that a long list does not delay the token."""
 
 JOIN_EVENTS_MAX: Final = 16384
-"""The maximum number of events that a group's pending joins may cause on this node (joins times local
-members).
-"""
+"""Maximum number of events a group's pending joins may cause on this node (joins times local members)."""
 
 ITERATIONS_PER_CLIENT_MAX: Final = 64
 """The maximum number of iterations that one cpg client may have open."""
@@ -47,9 +45,7 @@ SERVICE_TIMERS_MAX: Final = 1024
 """The maximum number of timers of all services together, including cancelled ones that are still queued."""
 
 VOTES_UNSENT_MAX: Final = 64
-"""The maximum number of votequorum messages that wait for space in the send queue. More are refused or
-dropped.
-"""
+"""Maximum number of votequorum messages waiting for space in the send queue. More are refused or dropped."""
 
 LOG_INTERVAL: Final = 10.0
 """The minimum seconds between log lines about the same fault of the same node or client."""

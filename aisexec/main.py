@@ -16,9 +16,7 @@ from aisexec.version import STOCK_VERSION, VERSION
 
 
 def version_text(command: str) -> str:
-    """Return the output of -v. If the command is named `corosync`, tools parse the first line for its
-    version.
-    """
+    """Return the -v text. If the command is named `corosync`, tools parse the first line for its version."""
     own = f"aisexec, version '{VERSION}'. Speaks the protocols of corosync 3.1."
     if os.path.basename(command) != "corosync":
         return own

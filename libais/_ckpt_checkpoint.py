@@ -219,9 +219,7 @@ class Checkpoint:
         self.write_parts([(section, offset, data)])
 
     def write_parts(self, parts: WriteParts) -> None:
-        """Perform several writes, each (section, offset, data).  They are atomic up to 1,000,000 bytes in
-        total.
-        """
+        """Do several writes, each (section, offset, data). They are atomic up to 1,000,000 bytes in total."""
         what = "saCkptCheckpointWrite"
         for batch in write_batches(parts, what):
             self._request(what, pack_vectors(CkptRequest.WRITE, self._number, batch.vectors))

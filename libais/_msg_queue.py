@@ -153,9 +153,7 @@ class Queue:
             raise CancelledError(f"{what}: {self.name!r}") from None
 
     def _take_buffered(self) -> bytes | None:
-        """Return the first buffered response that holds a message, cancelling any interrupted waits before
-        it.
-        """
+        """Return the first buffered response with a message, cancelling any interrupted waits before it."""
         while self._late:
             answer = self._late.popleft()
             head = MSG_RECEIVED_RESPONSE.unpack(answer)

@@ -115,9 +115,7 @@ class WaitingHandle(ServiceHandle[E]):
         self._waiting = WaitingCalls(lambda: connect(service, waiter=self._waiter), self._waiter)
 
     def close(self) -> None:
-        """Disconnect and release everything.  Blocked calls raise BadHandleError.  A second call has no
-        effect.
-        """
+        """Disconnect and release everything. Blocked calls raise BadHandleError. It is safe to repeat."""
         super().close()
         if hasattr(self, "_waiting"):
             self._waiting.close()

@@ -413,9 +413,7 @@ class Handle(WaitingHandle[Lost]):
         return lock
 
     def who_leads(self, name: Name) -> Leader | None:
-        """Return the holder of the exclusive lock on `name` with its published value, or None if there is
-        none.
-        """
+        """Return the holder of the exclusive lock on `name` with its published value, or None."""
         from libais._lck_leaders import Leader
 
         key = encode(name)
@@ -434,9 +432,7 @@ class Handle(WaitingHandle[Lost]):
         return self._values
 
     def close(self) -> None:
-        """Disconnect and release all locks.  Blocked calls raise BadHandleError.  A second call has no
-        effect.
-        """
+        """Disconnect and release all locks. Blocked calls raise BadHandleError. It is safe to repeat."""
         super().close()
         if getattr(self, "_values", None) is not None:
             self._leaders().close()

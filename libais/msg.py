@@ -169,9 +169,7 @@ class Handle(WaitingHandle[Event]):
         self._queues: dict[int, Queue] = {}
         self._abandoned: list[int] = []
         self._stopped_at: dict[bytes, int] = {}
-        """For each group, the number of the last change before tracking stopped.  Events up to it are
-        dropped.
-        """
+        """For each group, the last change number before tracking stopped. Events up to it are dropped."""
         super().__init__(SERVICE_NAME, retry_for=retry_for, connect_timeout=connect_timeout, waiter=waiter)
 
     # --- messages ------------------------------------------------------------------------------

@@ -131,9 +131,7 @@ class Logger:
         self._routes: dict[str, _Route] = {}
 
     def log(self, subsystem: str, priority: int, text: str, site: CallSite | None = None) -> None:
-        """Log a line for a subsystem such as TOTEM or CPG. `priority` is 0 (emerg) to 7 (debug), or 8
-        (trace).
-        """
+        """Log a line for a subsystem, such as CPG. `priority` is 0 (emerg) to 7 (debug), or 8 (trace)."""
         if self._recorder is not None:
             self._recorder.record(subsystem, priority, text)
         elif self._early is not None:

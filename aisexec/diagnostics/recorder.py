@@ -44,9 +44,7 @@ _MODE: Final = 0o600
 
 
 class FlightRecorder:
-    """Records log lines in the shared-memory ring. Each costs a few microseconds, so nothing else is
-    recorded.
-    """
+    """Records log lines in the shared-memory ring. Each costs microseconds, so nothing else is recorded."""
 
     def __init__(
         self,

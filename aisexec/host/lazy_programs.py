@@ -1,6 +1,4 @@
-"""Starts the guard only when there is an amf.conf. Most nodes have none and need neither its process nor
-code.
-"""
+"""Starts the guard only if amf.conf exists. Most nodes have none and need neither its process nor code."""
 
 from __future__ import annotations
 
@@ -55,9 +53,7 @@ class LazyPrograms:
             self._guard.close()
 
     def __getattr__(self, name: str) -> Any:
-        """Return a Programs method that looks up the guard on each call, since it may be bound before
-        begin().
-        """
+        """Return a Programs method that finds the guard on each call, as it may be bound before begin()."""
 
         def call(*arguments: Any, **more: Any) -> None:
             programs: Programs = self._guard or NoPrograms()

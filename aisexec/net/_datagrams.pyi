@@ -10,9 +10,7 @@ UDP_SEGMENT: int
 UDP_GRO: int
 
 SEGMENTS_MAX: int
-"""The maximum number of datagrams in one send call. This is the limit before Linux 6.9, which raised it to
-128.
-"""
+"""Maximum number of datagrams per send call. This is the limit before Linux 6.9, which raised it to 128."""
 
 CALL_BYTES_MAX: int
 """The maximum number of bytes in one send call."""

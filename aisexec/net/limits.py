@@ -6,9 +6,7 @@ RECEIVE_SIZE_MAX: Final = 136192
 """The size in bytes of the longest datagram that is accepted (corosync's 384 * (8 * 2 * 22) + 1024)."""
 
 RECEIVE_FRAMES_MAX: Final = 1024
-"""The maximum number of frames read from a socket in one turn, so that a flood cannot starve timers and
-clients.
-"""
+"""Maximum number of frames read from a socket per turn, so that a flood cannot starve timers and clients."""
 
 RECEIVE_BYTES_MAX: Final = 4 * 1048576
 """The maximum number of bytes read from a socket in one turn; about what its kernel buffer holds."""

@@ -19,8 +19,7 @@ def refusal(
     security: Security,
     session: bytes,
 ) -> str | None:
-    """Return the log message, or None for verdicts that a healthy cluster has too. `session` is this node's.
-    """
+    """Return the log message, or None for verdicts seen in healthy clusters too. `session` is this node's."""
     if verdict in (Verdict.HANDSHAKE, Verdict.UNPROVEN):
         return None
     if verdict is Verdict.UNREAD:

@@ -187,9 +187,7 @@ class CpgProc(NamedTuple):
 
 
 class CpgJoinlistHead(NamedTuple):
-    """The header of a CPG join list, followed by entries. `error` is there because corosync uses a response
-    header.
-    """
+    """A CPG join list's header, followed by entries. It has `error`, as corosync uses a response header."""
 
     header: Annotated[ExecHeader, Nested(EXEC_HEADER)]
     error: I32

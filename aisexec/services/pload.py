@@ -53,7 +53,6 @@ class Pload(Service):
         }
 
     def start(self) -> None:
-        """Watch the `pload.*` keys."""
         self.context.map.track(PREFIX, self._changed, prefix=True)
 
     @property
@@ -62,7 +61,6 @@ class Pload(Service):
         return self._sent < self._wanted
 
     def on_token_passed(self) -> None:
-        """Send as many test messages as there is room for."""
         if not self.wants_token:
             return
         message = self.header(MCAST, EXEC_HEADER.size + self._size)

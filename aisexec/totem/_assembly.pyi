@@ -40,6 +40,4 @@ class Assembly:
         """Process the next packet from `nodeid`, in total order. Raise PacketError if it is malformed."""
 
     def frames(self, frames: list[bytes], start: int = 0) -> int:
-        """Process the packets in mcast frames from `start` on. Return the index of the first unprocessed
-        frame.
-        """
+        """Process the packets in mcast frames from `start` on. Return the first unprocessed index."""

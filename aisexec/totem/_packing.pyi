@@ -32,9 +32,7 @@ class Packer:
         """
 
     def cancel(self, message: bytes) -> bool:
-        """Remove `message` from the buffer. Return False unless it is the last one staged and is
-        unfragmented.
-        """
+        """Remove `message` from the buffer. Return False unless it was staged last and is unfragmented."""
 
     def flush(self) -> None:
         """Enqueue the staged data as a packet, so that it is sent with the next token."""

@@ -161,9 +161,7 @@ class CoreState:
     def window(self) -> int:
         """Return how many messages all members together may currently send in one rotation."""
     def resend_delay(self) -> float:
-        """Return the retransmission timeout for a token that was just forwarded; it is longer on an idle
-        ring.
-        """
+        """Return the retransmission timeout for a token just forwarded; it is longer on an idle ring."""
     def slots_free(self) -> int:
         """Return the number of free slots in the send queue."""
     def wants_staged(self) -> bool:

@@ -12,9 +12,7 @@ from aisexec.totem.wire import Join
 
 
 def ignored_in_operational(core: Core, join: Join) -> bool:
-    """Return whether to ignore a JOIN in OPERATIONAL: it lists this node as failed, is stale, or is too
-    early.
-    """
+    """Return whether to ignore a JOIN in OPERATIONAL: it lists us as failed, is stale, or is too early."""
     if core.me in join.failed:
         return True
     if join.system_from in core.memb:
@@ -93,9 +91,7 @@ def _learn(core: Core, join: Join) -> bool:
 
 
 def consensus_timeout(core: Core) -> None:
-    """Declare the nodes that have not agreed failed. If all agreed, wait a token timeout for the commit
-    token.
-    """
+    """Declare nodes failed that have not agreed. If all agreed, wait a token timeout for the commit token."""
     probe = core.connectivity.probe
     if probe is not None:
         on_probe_timeout(core, probe)

@@ -12,9 +12,7 @@ OVERSIZED_FRAMES_MAX: Final = 1024
 """Once a sort queue holds this many frames, frames longer than the local netmtu allows are dropped."""
 
 WIDE_VISITS: Final = 3
-"""The rotation window grows by this many messages for each message that a visit grows
-(Settings.widest_visit).
-"""
+"""The rotation window grows by this many messages per message that a visit grows (Settings.widest_visit)."""
 
 WIDE_ROTATION: Final = 0.002
 """Visits shrink again when a rotation takes more seconds than this per member, because a node with a single
@@ -58,9 +56,7 @@ GROUP_ROOM: Final = 16
 """The bytes reserved for a message's group name when checking for space in the send queue."""
 
 OWN_MESSAGES_MAX: Final = 64
-"""A single-node ring delivers at most this many messages per turn without the token; further ones wait for
-it.
-"""
+"""A single-node ring delivers at most this many messages per turn without the token; the rest wait for it."""
 
 LOOPBACK_ROUNDS_MAX: Final = 64
 """Loopback messages may trigger new ones this many times in a row. After that the new ones wait for the

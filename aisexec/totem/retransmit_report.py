@@ -18,9 +18,7 @@ from aisexec.totem.wire import OrfToken
 
 STORM_VISITS: Final = 5
 STORM_MESSAGES: Final = 20
-"""An interval is reported if it had STORM_VISITS token visits with requests or STORM_MESSAGES requested
-messages.
-"""
+"""An interval is reported at STORM_VISITS token visits with requests or STORM_MESSAGES requested messages."""
 
 SHOWN: Final = 8
 """The maximum number of sequence numbers that a report lists."""

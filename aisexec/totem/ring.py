@@ -138,9 +138,7 @@ class Ring:
     def without_stale(
         self, frames: Sequence[tuple[bytes, str]], now: float
     ) -> list[tuple[bytes, str]]:
-        """Return the frames without those that a process pause has made stale. Call it once for a whole
-        batch.
-        """
+        """Return the frames without those that a process pause has made stale. Call it once per batch."""
         core = self.core
         core.now = now
         paused = now - core.last_pause_check

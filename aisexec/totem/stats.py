@@ -52,8 +52,6 @@ class Stats(VisitCounts):
     broken_pairs_seen: int = 0
     """How often a direction has been newly found broken."""
     dropped: Counter[str] = field(default_factory=Counter)
-    """The number of dropped frames by reason: truncated, magic, version, limit, nodeid, wrong state and so
-    on.
-    """
+    """Counts of dropped frames by reason: truncated, magic, version, limit, nodeid, wrong state etc."""
     pauses: deque[tuple[float, float]] = field(default_factory=lambda: deque(maxlen=PAUSES_KEPT))
     """The time and duration in seconds of recent process pauses, newest first."""

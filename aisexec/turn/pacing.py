@@ -17,15 +17,11 @@ from typing import Final
 
 STREAM_MIN: Final = 8
 STREAM_RATE: Final = 10_000.0
-"""Requests are a stream if a visit takes at least STREAM_MIN, and they arrived at STREAM_RATE per second or
-more.
-"""
+"""Requests are a stream if a visit takes at least STREAM_MIN, arriving at STREAM_RATE a second or more."""
 
 PAUSE_MAX: Final = 0.0003
 PAUSES_MAX: Final = 3
-"""A visit waits at most PAUSE_MAX seconds at a time for a stream, up to PAUSES_MAX times if no other node
-sends.
-"""
+"""A visit waits at most PAUSE_MAX seconds for a stream, up to PAUSES_MAX times if no other node sends."""
 
 PAUSES_OF_A_ROTATION_MAX: Final = 0.0009
 """The maximum seconds that all members together wait in one rotation, so that a large ring stays fast."""

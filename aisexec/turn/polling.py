@@ -46,9 +46,7 @@ class ClientPolling:
             self._environment.pause(wait)
 
     def _longest_wait(self) -> float:
-        """Return the longest wait in seconds for the client that is farthest behind, or 0.0 if it is not
-        reading.
-        """
+        """Return the longest wait in seconds for the client farthest behind, or 0.0 if it is not reading."""
         core = self._executive.core
         last = max(self._server.waiting.values(), key=lambda conn: conn.waiting_bytes, default=None)
         if last is None or not self._reader.reads(last.id, last.stats.dispatched, self._environment.now()):

@@ -284,9 +284,7 @@ class MsgTrackRequest(NamedTuple):
 
 
 class MsgTrackResponse(NamedTuple):
-    """The response to GROUP_TRACK, followed by the notifications.  With NO_SPACE, only the members are
-    counted.
-    """
+    """The GROUP_TRACK response, followed by notifications. With NO_SPACE, only the members are counted."""
 
     id: WideI32
     size: WideI32

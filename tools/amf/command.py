@@ -164,9 +164,7 @@ def with_assignments(rows: Sequence[Row], shown: Sequence[Row]) -> list[Row]:
 
 
 def of_entity(rows: Sequence[Row], entity: str) -> list[Row]:
-    """Return the rows that concern an entity, plus the cluster and node rows. Raise NotExistError if it is
-    unknown.
-    """
+    """Return an entity's rows, plus the cluster and node rows. Raise NotExistError if it is unknown."""
     own = named(rows, entity)
     if not own:
         raise NotExistError(f"{entity!r} does not exist")

@@ -239,9 +239,7 @@ def measure(arguments: argparse.Namespace, screen: Screen) -> bool:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run the benchmark and the profiler as requested, and return the exit status. Raise BenchError on
-    failure.
-    """
+    """Run the benchmark and the profiler as requested, and return the exit status. Raises BenchError."""
     screen = Screen(as_json=arguments.json)
     if not arguments.profile:
         return 0 if measure(arguments, screen) else 1

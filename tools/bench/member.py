@@ -107,9 +107,7 @@ class Member:
         interval: float = 0.0,
         senders: Senders = Senders.ONE,
     ) -> Result:
-        """Start a run on all members and return its result. Times are in seconds. Raise BenchError on
-        failure.
-        """
+        """Start a run on all members and return its result. Times are in seconds. Raises BenchError."""
         since = self.mark()
         self.command(
             f"run {mode.name.lower()} {size} {seconds:.6f} {warmup:.6f} {interval * 1e6:.6f} "

@@ -47,9 +47,7 @@ def package_of(frame: str) -> str:
 
 
 def by_package(stacks: Counter[Stack]) -> Counter[str]:
-    """Count samples by the innermost aisexec package on the stack, which is charged for the libraries it
-    calls.
-    """
+    """Count samples by the innermost aisexec package on the stack, which is charged for its library calls."""
     packages: Counter[str] = Counter()
     for stack, count in stacks.items():
         inner = next((frame for frame in reversed(stack) if frame.startswith(OURS)), stack[-1])

@@ -247,9 +247,7 @@ def show_links(handle: cfg.Handle, line: CommandLine) -> int:
 
 
 def read_links(handle: cfg.Handle, cluster: Cluster) -> list[Link]:
-    """Return the enabled links. They are taken from the highest remote node, as the local node lists only
-    one.
-    """
+    """Return the enabled links. They come from the highest remote node, as the local node lists only one."""
     statuses: list[cfg.NodeStatus | None] = []
     for nodeid in cluster.nodeids:
         try:

@@ -93,9 +93,7 @@ def scan_signed(text: str) -> int | None:
 
 
 def scan_unsigned(text: str) -> int | None:
-    """Parse a leading unsigned 64-bit number with sscanf(3), for which -1 is the maximum. Return None if
-    absent.
-    """
+    """Parse a leading uint64 with sscanf(3), for which -1 is the maximum. Return None if absent."""
     import ctypes
 
     return _scan(text, b"%llu", ctypes.c_ulonglong())

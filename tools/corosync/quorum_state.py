@@ -159,9 +159,7 @@ class Session(Connections):
         self.track_votes(flags)
 
     def track_votes(self, flags: quorum.Track) -> None:
-        """Start tracking votequorum, the only source of the ring's representative. Raise ToolError on
-        failure.
-        """
+        """Start tracking votequorum, the only source of the ring's representative. Raises ToolError."""
         try:
             if self.votequorum is None:
                 # Without a provider, corosync's tool calls votequorum unconnected and fails like this.
@@ -185,9 +183,7 @@ class Session(Connections):
     # Queries.
 
     def status(self, view: quorum.QuorumChange, quorate: bool | None = None) -> Status:
-        """Return the status for the membership `view`, with its nodes in their original order and without
-        names.
-        """
+        """Return the status for the membership `view`, with its nodes unnamed and in their original order."""
         ring_id = quorum.RingId(self._ring_nodeid, view.ring_id.seq)
         status = Status(view.quorate if quorate is None else quorate, ring_id, list(view.members))
         if self.votequorum is not None:

@@ -335,9 +335,7 @@ class Tool:
     # Prediction.
 
     def what_if(self) -> int:
-        """Print the --what-if prediction. Return 0 if the remaining nodes are certain to be quorate,
-        otherwise 2.
-        """
+        """Print the prediction. Return 0 if the remaining nodes are certain to be quorate, otherwise 2."""
         if self.session.votequorum is None:
             raise ToolError("You cannot ask what happens to quorum, corosync is not using votequorum")
         from .what_if import UnknownNodeError, consider

@@ -28,9 +28,7 @@ def reasons(executive: int, reported: list[str]) -> list[str]:
 
 
 def _is_stock(executive: int) -> bool:
-    """Return True if the process is corosync. Check its executable, because aisexec has the same process
-    name.
-    """
+    """Return True if the process is corosync. Check its executable, as aisexec has the same process name."""
     try:
         return (Path("/proc") / str(executive) / "exe").readlink().name.startswith(STOCK)
     except OSError:

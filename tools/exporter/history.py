@@ -24,9 +24,7 @@ DAY: Final = 86400.0
 
 
 def read(path: Path) -> Iterator[Event]:
-    """Yield the events in the file, oldest first, skipping malformed lines. Raise OSError if it is
-    unreadable.
-    """
+    """Yield the file's events, oldest first, skipping malformed lines. Raise OSError if it is unreadable."""
     with path.open(encoding="utf-8", errors="replace") as file:
         for line in file:
             event = _parse(line)

@@ -95,9 +95,7 @@ class Server(ThreadingHTTPServer):
             self.shutdown_request(request)
 
     def process_request_thread(self, request: socket.socket, client_address: object) -> None:  # type: ignore[override]
-        """Do the TLS handshake in the connection's thread, where it blocks no other client, and serve the
-        request.
-        """
+        """Do the TLS handshake in the connection's thread, so it blocks no other client, then serve."""
         try:
             request.settimeout(TIMEOUT)
             if self._context is not None:

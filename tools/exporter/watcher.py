@@ -62,9 +62,7 @@ class Watcher:
             self._changed.notify_all()
 
     def _record(self, timeline: Timeline) -> list[Event]:
-        """Append new events to the history. Hold back and return a final retransmit event, whose count may
-        grow.
-        """
+        """Append the new events. Hold back and return a final retransmit event, whose count may grow."""
         events = list(timeline.events)
         pending = events[-1:] if events and events[-1].kind is Kind.RESENT else []
         complete = events[: len(events) - len(pending)]

@@ -38,9 +38,7 @@ class Services:
     """Reads the lock, queue and AMF services, connecting to each only once its counters are non-zero."""
 
     def __init__(self, stack: ExitStack, count: Callable[[str], int]) -> None:
-        """`stack` closes the handles opened here. `count` returns a statistics key's value, or 0 if it is
-        missing.
-        """
+        """`stack` closes the handles opened here. `count` returns a statistic's value, or 0 if missing."""
         self._stack = stack
         self._count = count
         self._handles: dict[type, lck.Handle | msg.Handle | amf_admin.Handle | None] = {}

@@ -148,9 +148,7 @@ class Reading:
 
 
 class Paced(Generic[T]):
-    """A cached value that is refreshed only as often as READING_SHARE allows, unless it is known to have
-    changed.
-    """
+    """A cached value, refreshed only as often as READING_SHARE allows, unless it is known to have changed."""
 
     def __init__(self, read: Callable[[], T], period: float = 0.0) -> None:
         """`period` is the minimum number of seconds between two reads."""

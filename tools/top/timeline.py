@@ -259,9 +259,7 @@ class Timeline:
             self.events.append(Event(reading.clock, text, kind))
 
     def _reported_reason(self, nodeid: int) -> str:
-        """Return the reason that the daemon's membership report gives for a node's departure, or "" if it
-        gives none.
-        """
+        """Return why a node left, according to the daemon's membership report, or "" if it does not say."""
         assert self.now is not None
         assert self.before is not None
         if self.now.change == self.before.change:

@@ -50,9 +50,7 @@ def watch(
 
 
 def _follow(reader: Reader, timeline: Timeline, until: float) -> None:
-    """Take a reading at time `until`, and one at each earlier membership change so that each gets its own
-    reason.
-    """
+    """Take a reading at time `until`, and at each earlier membership change, so each gets its own reason."""
     while (left := until - time.monotonic()) > 0:
         if any(True for _ in reader.changes(left)) and until > time.monotonic():
             timeline.take(reader.read(), periodic=False)

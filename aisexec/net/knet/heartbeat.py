@@ -10,9 +10,7 @@ FIRST_INTERVAL: Final = 0.2
 """The maximum seconds between pings until a link has come up for the first time."""
 
 REPEATS: Final = 8
-"""Unanswered pings are repeated this many times per interval, so that one lost ping does not take a link
-down.
-"""
+"""Unanswered pings are repeated this many times per interval, so one lost ping does not take a link down."""
 
 EARLY: Final = 1 / 2
 """A ping may be sent this fraction of its interval early, together with a frame or with other pings.

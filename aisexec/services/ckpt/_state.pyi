@@ -55,9 +55,7 @@ class OutboxState:
     closed: bool
     """True while the services synchronise. Nothing is sent then."""
     epoch: int
-    """The epoch that all nodes share, or -1 until they have merged. Operations of another epoch are
-    discarded.
-    """
+    """The epoch of all nodes, or -1 until they have merged. Operations of another epoch are discarded."""
     safe: bool
     """True if every operation uses safe delivery (ckpt.guarantee: safe)."""
     transitional: bool

@@ -169,9 +169,7 @@ class Persistence(BasePersistence):
         self.changed(checkpoint)
 
     def removed(self, checkpoint: Checkpoint) -> None:
-        """Delete a checkpoint from the journal. `on_resumed` can trigger this before a ring change is
-        complete.
-        """
+        """Delete a checkpoint from the journal. `on_resumed` can trigger this during a ring change."""
         if self._service.journal is not None and self._service.is_writable:
             self._forget(checkpoint.id)
         if not self._outbox.transitional and self._service.is_writable:

@@ -126,7 +126,6 @@ class Clm(Service):
         return request_table(handlers, CALLS)
 
     def on_disconnected(self, client: Client) -> None:
-        """Stop the client's tracking."""
         self._tracks.pop(client.id, None)
 
     def _track(self, client: Client, message: bytes) -> None:
@@ -187,8 +186,7 @@ class Clm(Service):
         self.context.event_to_all(clients, event)
 
     def _notify_changes(self, notifications: Sequence[ClmNotification]) -> None:
-        """Notify tracking clients. Changed nodes come first, as old clients read only one entry per member.
-        """
+        """Notify the trackers. Changed nodes come first, as old clients read only one entry per member."""
         changed = [item for item in notifications if item.change != ClmChange.NO_CHANGE]
         if not changed:
             return
@@ -240,14 +238,12 @@ class Clm(Service):
         return self._renamed and not self._synchronising
 
     def on_token_passed(self) -> None:
-        """Send our changed description if there is room."""
         if self.wants_token and self._send(self._ourselves()):
             self._renamed = False
 
     # ------------------------------------------------------------- synchronisation
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """Discard the descriptions collected for an earlier ring."""
         self._synchronising = True
         self._ring_id = ring_id
         self._members = tuple(members)

@@ -130,9 +130,7 @@ class CmapRequests:
         self._context.respond(client.id, pack_response(response, error))
 
     def _get(self, client: Client, state: CmapClient, message: bytes) -> None:
-        """Respond with a value, padded to the caller's buffer size. A buffer size of 0 asks only for the
-        length.
-        """
+        """Respond with a value, padded to the caller's buffer size. A size of 0 asks only for the length."""
         request = GET_REQUEST.unpack(message)
         key, room = name(key_name(request)), request.value_len
         value = None if client.uid and key == SECRET else state.view.get(key)

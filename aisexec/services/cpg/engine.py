@@ -496,7 +496,6 @@ class Cpg(Service):
         self._joinlists = []
 
     def sync_abort(self) -> None:
-        """Discard the join lists collected for the aborted ring."""
         self._joinlists = []
 
     def on_synchronised(self) -> None:

@@ -95,7 +95,6 @@ class Evs(Service):
         self.context.event(client.id, pack_confchg(self._last))
 
     def on_disconnected(self, client: Client) -> None:
-        """Forget a client and remove it from its groups."""
         self.heads.pop(client.id, None)
         evs = self._clients.pop(client.id)
         for group in evs.groups:

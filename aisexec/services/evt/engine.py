@@ -61,7 +61,6 @@ class Evt(Service):
         """False from a transitional configuration until synchronisation ends."""
 
     def counters(self) -> Mapping[str, int]:
-        """Return the service's statistics by name."""
         return {
             "channels": len(self.channels),
             "retained_events": len(self.retained),
@@ -76,7 +75,6 @@ class Evt(Service):
         self._calls.announce(channel, patterns, data)
 
     def start(self) -> None:
-        """Read the limits from cmap."""
         self.connections.set_limits(read_limits(self.context.map))
 
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
@@ -98,17 +96,14 @@ class Evt(Service):
         return table
 
     def on_connected(self, client: Client) -> None:
-        """Create the state of a new connection."""
         self.connections.connect(client)
 
     def on_disconnected(self, client: Client) -> None:
-        """Close a departed client's channels."""
         self._calls.disconnected(client)
 
     # ------------------------------------------------------------- executive messages
 
     def messages(self) -> Mapping[int, Message]:
-        """Return the message handlers by function number."""
         publish = EventMessages(self.context, self.channels, self.connections, self._on_publish)
         return {
             Function.PUBLISH: Message(publish, EVT_PUBLISH.size),
@@ -226,7 +221,6 @@ class Evt(Service):
         self._exchange = StateExchange(trans)
 
     def sync_process(self) -> bool:
-        """Send the next part of this node's state, and return True when all is sent."""
         context = self.context
         return self._exchange.send(
             context.nodeid, context.aisexec_members, self.channels, self.retained.digest, context.multicast
@@ -281,11 +275,9 @@ class Evt(Service):
 
     @property
     def wants_token(self) -> bool:
-        """True while a message waits for room in the send queue."""
         return self._calls.wants_token or self._transfer.waits_for_room or self._expiry.wants_token
 
     def on_token_passed(self) -> None:
-        """Retry the messages that found no room in the send queue."""
         if self.wants_token:
             self._calls.release_unused()
             self._transfer.send_next()

@@ -94,7 +94,6 @@ class Msg(Service):
         return cls(context, cast("Evt", others[Evt.id]), durable)
 
     def counters(self) -> Mapping[str, int]:
-        """Return the service's statistics by name."""
         table, calls = self.table, self.calls
         return {
             "queues": len(table.queues),
@@ -117,7 +116,6 @@ class Msg(Service):
         return max(0, self.context.wall_time - sent) // 10**9 if sent else 0
 
     def start(self) -> None:
-        """Read the settings from cmap."""
         self._read_configuration()
 
     def on_reconfigured(self, old: ExecutiveOptions, new: ExecutiveOptions) -> None:
@@ -134,21 +132,17 @@ class Msg(Service):
     # ------------------------------------------------------------- clients
 
     def requests(self) -> Mapping[int, Request]:
-        """Return the request handlers by request id."""
         return self.calls.handlers()
 
     def on_connected(self, client: Client) -> None:
-        """Create the state of a new connection."""
         self.calls.connected(client)
 
     def on_disconnected(self, client: Client) -> None:
-        """Close a departed client's queues and cancel its calls."""
         self.calls.disconnected(client)
 
     # ------------------------------------------------------------- executive messages
 
     def messages(self) -> Mapping[int, Message]:
-        """Return the message handlers by function number."""
         handlers: dict[int, Message] = {
             function: Message(partial(self._on_operation, function), codec.MSG_OP.size)
             for function in Function
@@ -211,13 +205,11 @@ class Msg(Service):
     # ------------------------------------------------------------- synchronisation
 
     def on_configuration(self, change: Configuration) -> None:
-        """Note that the membership is changing, so that members may now deliver different messages."""
         self.table.synchronised = False
         if self._persistence is not None:
             self._persistence.stop()
 
     def sync_init(self, trans: Sequence[int], members: Sequence[int], ring_id: RingId) -> None:
-        """Stop serving clients and start a synchronisation."""
         self._pause(Mode.SYNCHRONISING)
         self._transfer.stop()
         here, old_ring, lacking = self.context.nodeid, self._synchronised_ring, self._transfer.lacking
@@ -232,7 +224,6 @@ class Msg(Service):
         return Sync(self.context, self.table, self.calls.reading, self._persistence, ring_seq, origin)
 
     def sync_process(self) -> bool:
-        """Advance the synchronisation, and return True when this node has finished."""
         return self._sync.process()
 
     def _on_state(self, nodeid: int, message: bytes) -> None:
@@ -311,11 +302,9 @@ class Msg(Service):
 
     @property
     def wants_token(self) -> bool:
-        """True while a message waits for room in the send queue."""
         return self._outbox.waits_for_room or self._transfer.waits_for_room
 
     def on_token_passed(self) -> None:
-        """Retry the messages that found no room in the send queue."""
         if self._outbox.waits_for_room:
             self._outbox.flush()
         if self._transfer.waits_for_room:

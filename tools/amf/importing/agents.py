@@ -27,9 +27,7 @@ TIMED: Final[Mapping[str, Sequence[str]]] = {
 
 
 def step_of(resource: Resource, *, is_clone: bool, is_promotable: bool = False) -> Step:
-    """Return the step for a resource, with its timeouts and monitor interval. A promotable one keeps its
-    agent.
-    """
+    """Return a resource's step, with its timeouts and monitor interval. A promotable one keeps its agent."""
     kind, _, name = resource.agent.partition(":")
     step = None
     if is_promotable:

@@ -1,6 +1,4 @@
-"""Read a Pacemaker CIB, or a section of one, from `cibadmin -Q`, `pcs cluster cib` or `crm configure show
-xml`.
-"""
+"""Read a Pacemaker CIB or CIB section from `cibadmin -Q`, `pcs cluster cib` or `crm configure show xml`."""
 
 from __future__ import annotations
 

@@ -29,9 +29,7 @@ class Resource:
     operations: list[Operation] = field(default_factory=list)
 
     def time(self, operation: str, option: str) -> float | None:
-        """Return an operation's time option in seconds, or None. Of several values, the smallest non-zero one
-        wins.
-        """
+        """Return an operation's time option in seconds, or None. The smallest non-zero value wins."""
         found = [
             seconds(one.options[option])
             for one in self.operations
@@ -142,9 +140,7 @@ class Configuration:
         self.orders = list(islice(orders, CONSTRAINTS_MAX))
 
     def colocate(self, name: str, sets: Sequence[ResourceSet], score: float) -> None:
-        """Expand a colocation of sets: each member follows the previous one, and each set follows the next
-        set.
-        """
+        """Expand a colocation of sets: each member follows the previous one, and each set the next set."""
         for one in sets:
             for other, resource in pairwise(one.members) if one.in_order else ():
                 self.colocations.append(Colocation(name, resource, other, score, one.role))

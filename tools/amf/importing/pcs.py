@@ -178,9 +178,7 @@ def _resource(line: Line) -> Resource:
 
 
 def _operations(text: str) -> Iterator[Operation]:
-    """Parse operations written as `start interval=0s timeout=20s (ID)` or `start: ID interval=0s
-    timeout=20s`.
-    """
+    """Parse operations like `start interval=0s timeout=20s (ID)` or `start: ID interval=0s timeout=20s`."""
     made = None
     for word in re.findall(r"[\w-]+:\s+\S+|\S+", _NAMELESS.sub("", text)):
         name, equals, value = word.partition("=")
@@ -247,9 +245,7 @@ def _id(text: str) -> str:
 
 
 def _set(heading: str, line: Line, made: Configuration) -> None:
-    """Read a set constraint, written as `Resource Set:` lines or as `set a b set c setoptions
-    score=INFINITY`.
-    """
+    """Read a set constraint, given as `Resource Set:` lines or `set a b set c setoptions score=INFINITY`."""
     sets: list[ResourceSet] = []
     options: dict[str, str] = {}
     for each in [line, *line.below]:

@@ -45,9 +45,7 @@ def read(path: str) -> str:
 
 
 def decode(data: bytes) -> str:
-    """Decode by the byte order mark, or else the XML declaration, or else as UTF-8. Raise UnreadableError on
-    failure.
-    """
+    """Decode by the byte order mark, else the XML declaration, else as UTF-8. Raises UnreadableError."""
     encoding = next((name for mark, name in WIDE.items() if data.startswith(mark)), "")
     if not encoding and data[:2].count(0) == 1:  # UTF-16 without a mark: every other byte is zero
         encoding = "UTF-16-BE" if data[0] == 0 else "UTF-16-LE"
@@ -64,9 +62,7 @@ def decode(data: bytes) -> str:
 
 
 def _eight_bits(name: str) -> str:
-    """Return a declared codec's name if it is ASCII-compatible, otherwise "": the file must have been
-    re-encoded.
-    """
+    """Return a declared codec's name if it is ASCII-compatible, otherwise "": the file was re-encoded."""
     try:
         found = codecs.lookup(name)
         return "" if found.encode("<?xml")[0] != b"<?xml" else found.name
