@@ -10,7 +10,9 @@ import json
 import os
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
+
+T = TypeVar("T")
 
 
 class MountPoint(NamedTuple):
@@ -24,33 +26,33 @@ class Record:
     """The guard's crash recovery state. It is saved on every change, which does not block on a tmpfs."""
 
     def __init__(self, path: Path) -> None:
-        """Lock and load the record. This blocks until the previous guard has exited."""
+        """Lock and load the record. This blocks until the previous guard has exited.
+
+        Malformed members and entries are skipped one by one, so that the others are still cleaned up.
+        """
         self._path = path
         self._lock = -1
         with suppress(OSError):
             self._lock = os.open(path.with_suffix(".lock"), os.O_WRONLY | os.O_CREAT, 0o600)
             fcntl.flock(self._lock, fcntl.LOCK_EX)
-        self.groups = ""
+        known = _read(path)
+        self.groups = _member(known, "groups", str, "")
         """The path of the cgroup that contains the components' processes."""
-        self.addresses: list[str] = []
+        self.addresses = [one for one in _member(known, "addresses", list, []) if isinstance(one, str)]
         self.cleanups: dict[str, tuple[list[str], dict[str, str]]] = {}
         """The cleanup command and its environment for each component."""
-        self.last: list[str] = []
+        for component, cleanup in _member(known, "endings", dict, {}).items():
+            match cleanup:
+                case [list(argv), dict(env)] if argv and _are_strings([*argv, *env.values()]):
+                    self.cleanups[component] = argv, env
+        last = _member(known, "last", list, [])
+        self.last = [one for one in last if isinstance(one, str) and one in self.cleanups]
         """The components whose cleanup command runs after everything else has stopped."""
-        self.mounts: list[MountPoint] = []
+        points = _member(known, "mounts", list, [])
+        self.mounts = [MountPoint(*one) for one in points if _are_strings(one) and len(one) == 2]
         """The file systems, in the order in which they were mounted."""
-        self.lease = float("-inf")
+        self.lease = _member(known, "lease", float, float("-inf"))
         """The time at which the lease for the mounts expires."""
-        with suppress(OSError, ValueError):
-            known = json.loads(path.read_bytes())
-            self.groups = str(known["groups"])
-            self.addresses = [str(address) for address in known["addresses"]]
-            self.cleanups = {
-                str(component): (argv, env) for component, (argv, env) in known["endings"].items()
-            }
-            self.last = [str(component) for component in known.get("last", ())]
-            self.mounts = [MountPoint(*point) for point in known.get("mounts", ())]
-            self.lease = float(known.get("lease", self.lease))
 
     def save(self) -> None:
         """Replace the record file atomically. Raises OSError."""
@@ -85,3 +87,20 @@ class Record:
     def remove(self) -> None:
         with suppress(OSError):
             self._path.unlink()
+
+
+def _read(path: Path) -> object:
+    """Return the file's JSON value with all numbers as floats, or None if it is unreadable."""
+    with suppress(OSError, ValueError, RecursionError):
+        return json.loads(path.read_bytes(), parse_int=float)
+    return None
+
+
+def _member(known: object, name: str, kind: type[T], default: T) -> T:
+    """Return a member of the JSON object `known`, or `default` if it is missing or of another type."""
+    value = known.get(name) if isinstance(known, dict) else None
+    return value if isinstance(value, kind) else default
+
+
+def _are_strings(values: object) -> bool:
+    return isinstance(values, list) and all(isinstance(value, str) for value in values)
