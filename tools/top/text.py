@@ -26,7 +26,7 @@ NUMERIC = frozenset(
 )
 """Columns that are aligned to the right."""
 
-JSON_LOCK_STATES: Final = {"waiting": "waits", "orphaned": "left it behind", "held": "has it"}
+JSON_LOCK_STATES: Final = {"waiting": "waits", "orphan": "left it behind", "held": "has it"}
 """The values that --json gives for the lock states. Scripts match them, so they must not change."""
 
 
@@ -229,7 +229,7 @@ def lock_rows(reading: Reading) -> list[tuple[str, ...]]:
             lock.mode.name.lower(),
             printable(reading.label(lock.node)),
             str(lock.pid),
-            "waiting" if lock.waits else "orphaned" if lock.left_behind else "held",
+            "waiting" if lock.waits else "orphan" if lock.left_behind else "held",
             ago(reading.clock - lock.since),
         )
         for lock in reading.waiting.locks

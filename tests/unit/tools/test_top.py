@@ -232,7 +232,7 @@ def test_json_keeps_the_released_lock_states() -> None:
     for lock in locks:
         lock.name, lock.mode.name = b"job", "EXCLUSIVE"
     now = replace(reading(0, ONE), waiting=ServiceSnapshot(locks))
-    assert [row[4] for row in top_text.lock_rows(now)] == ["held", "waiting", "orphaned"]
+    assert [row[4] for row in top_text.lock_rows(now)] == ["held", "waiting", "orphan"]
     document = json.loads(json.dumps(top_text.as_json(timeline_of(now))))
     assert [row["state"] for row in document["locks"]] == ["has it", "waits", "left it behind"]
 
