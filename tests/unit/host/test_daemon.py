@@ -159,11 +159,15 @@ def test_children_do_not_inherit_lock(tmp_path: Path) -> None:
     lock = NodeLock(str(tmp_path))
     lock.acquire()
     with subprocess.Popen(["sleep", "60"], close_fds=False) as child:
-        lock.release()
-        again = NodeLock(str(tmp_path))
-        again.acquire()
-        again.release()
-        child.kill()
+        try:
+            lock.release()
+            again = NodeLock(str(tmp_path))
+            again.acquire()
+            assert child.poll() is None
+            assert Path(again.path).read_text() == f"{os.getpid()}\n"
+            again.release()
+        finally:
+            child.kill()
 
 
 def test_lock_in_missing_directory_is_an_error(tmp_path: Path) -> None:
