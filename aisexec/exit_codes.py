@@ -42,3 +42,12 @@ class ExitCode(IntEnum):
     """The statistics map cannot be created."""
     PLOAD = 99
     """A load test (pload) has finished."""
+
+
+class FatalError(Exception):
+    """An error with which the daemon exits. `text` says what is wrong and what to do."""
+
+    def __init__(self, text: str, exit_code: ExitCode) -> None:
+        super().__init__(text)
+        self.text = text
+        self.exit_code = exit_code

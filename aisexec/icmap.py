@@ -247,11 +247,6 @@ class Icmap:
         self._keys.add(key)
         self._size += len(key) + ENTRY_SIZE
 
-    def delete_prefix(self, prefix: str) -> None:
-        """Remove every key that starts with `prefix`."""
-        for key in self.keys(prefix):
-            self.delete(key)
-
     def adjust(self, key: str, step: int) -> None:
         """Add `step` to an integer, wrapping around. Raise MapError NOT_EXIST, or INVALID_PARAM for other
         types.
@@ -270,10 +265,6 @@ class Icmap:
     def protect(self, key: str, *, prefix: bool = False) -> None:
         """Make a key, or with `prefix` all keys that start with it, read-only for clients."""
         (self._read_only_prefixes if prefix else self._read_only).add(key)
-
-    def unprotect(self, key: str, *, prefix: bool = False) -> None:
-        """Remove a rule that `protect()` added."""
-        (self._read_only_prefixes if prefix else self._read_only).discard(key)
 
     def is_read_only(self, key: str) -> bool:
         """Return whether the key, which need not exist, is read-only for clients."""

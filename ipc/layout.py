@@ -16,7 +16,7 @@ structure.  Padding is written as zeros and ignored when read.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import cached_property
 from importlib import import_module
 from typing import Annotated, Any, Generic, TypeVar, cast
@@ -211,22 +211,6 @@ class Layout(Generic[T]):
     def pack_into(self, buffer: bytearray | memoryview, offset: int, value: T) -> None:
         """Write the structure at `offset` of a writable buffer."""
         self.struct.pack_into(buffer, offset, *self._leaves(cast("tuple[Any, ...]", value)))
-
-    def describe(self, buffer: Buffer, offset: int = 0) -> Iterator[tuple[int, str, object]]:
-        """Yield (offset, dotted field name, value) for every leaf field, for dumps."""
-        value = self.unpack(buffer, offset)
-        yield from self._describe(cast("tuple[Any, ...]", value), offset, "")
-
-    def _describe(
-        self, value: tuple[Any, ...], base: int, prefix: str
-    ) -> Iterator[tuple[int, str, object]]:
-        for field, item in zip(self.fields, value, strict=True):
-            if isinstance(field.kind, Nested):
-                yield from field.kind.layout._describe(
-                    item, base + field.offset, f"{prefix}{field.name}."
-                )
-            else:
-                yield base + field.offset, prefix + field.name, item
 
 
 def _compile(parameter: str, expression: str, names: dict[str, Any]) -> Callable[[Any], Any]:

@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from aisexec_ipc.errors import CsError
+from aisexec_ipc.layouts.calls import pack_request
 from aisexec_ipc.layouts.clm import (
     ANY_NUMBER,
     CLM_NODE_GET_ASYNC_REQUEST,
@@ -37,7 +38,7 @@ from aisexec_ipc.layouts.clm import (
     ClmTrackRequest,
     unpack_notifications,
 )
-from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.quorum import Track
 from aisexec_ipc.waiting import Waiter
 from libais._clm_types import Change, Node, NodeFound, Notification, View, to_node, to_view
@@ -117,7 +118,7 @@ class Handle(ServiceHandle[Event]):
         Raises NotExistError if changes are not being tracked.
         """
         what = "saClmClusterTrackStop"
-        answer = self._request(what, _head(ClmRequest.TRACK_STOP))
+        answer = self._request(what, pack_request(ClmRequest.TRACK_STOP))
         self._stopped_at = self._unpack(what, CLM_TRACK_STOP_RESPONSE, answer).last_number
 
     def cluster_node_get(self, nodeid: int = LOCAL_NODE_ID) -> Node:
@@ -159,7 +160,3 @@ class Handle(ServiceHandle[Event]):
                 self.track(self, event)
         elif self.node_get is not None:
             self.node_get(self, event)
-
-
-def _head(identifier: int) -> bytes:
-    return REQUEST_HEADER.pack(RequestHeader(identifier, REQUEST_HEADER.size))

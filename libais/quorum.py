@@ -16,7 +16,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from aisexec_ipc.layouts.headers import REQUEST_HEADER, RESPONSE_HEADER, RequestHeader
+from aisexec_ipc.layouts.calls import pack_request
+from aisexec_ipc.layouts.headers import RESPONSE_HEADER
 from aisexec_ipc.layouts.quorum import (
     GETQUORATE_RESPONSE,
     GETTYPE_RESPONSE,
@@ -126,7 +127,7 @@ class Handle(ContextHandle[Event]):
 
     def _negotiate_model(self) -> QuorumType:
         if self.model == QuorumModel.V0:
-            request = _head(QuorumRequest.GETTYPE)
+            request = pack_request(QuorumRequest.GETTYPE)
         else:
             request = MODEL_GETTYPE_REQUEST.pack(
                 ModelGettypeRequest(QuorumRequest.MODEL_GETTYPE, MODEL_GETTYPE_REQUEST.size, self.model)
@@ -141,7 +142,7 @@ class Handle(ContextHandle[Event]):
     def getquorate(self) -> bool:
         """Return whether this node's partition is quorate (quorum_getquorate(3))."""
         what = "quorum_getquorate"
-        answer = self._request(what, _head(QuorumRequest.GETQUORATE))
+        answer = self._request(what, pack_request(QuorumRequest.GETQUORATE))
         return bool(self._unpack(what, GETQUORATE_RESPONSE, answer).quorate)
 
     def trackstart(self, flags: Track = Track.CURRENT | Track.CHANGES) -> None:
@@ -156,7 +157,7 @@ class Handle(ContextHandle[Event]):
 
     def trackstop(self) -> None:
         """Stop receiving events (quorum_trackstop(3)).  This succeeds even if nothing is being tracked."""
-        self._request("quorum_trackstop", _head(QuorumRequest.TRACKSTOP))
+        self._request("quorum_trackstop", pack_request(QuorumRequest.TRACKSTOP))
 
     def _decode(self, message: bytes) -> Event:
         identifier = RESPONSE_HEADER.unpack(message).id
@@ -178,7 +179,3 @@ class Handle(ContextHandle[Event]):
                 self.notify(self, event)
         elif self.nodelist is not None:
             self.nodelist(self, event)
-
-
-def _head(identifier: int) -> bytes:
-    return REQUEST_HEADER.pack(RequestHeader(identifier, REQUEST_HEADER.size))

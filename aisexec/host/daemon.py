@@ -9,18 +9,13 @@ from typing import Final, NoReturn
 
 import gevent.os
 
-from aisexec.exit_codes import ExitCode
+from aisexec.exit_codes import ExitCode, FatalError
 
 UMASK: Final = 0o027
 
 
-class DaemonError(Exception):
+class DaemonError(FatalError):
     """The process cannot go into the background."""
-
-    def __init__(self, text: str, exit_code: ExitCode) -> None:
-        super().__init__(text)
-        self.text = text
-        self.exit_code = exit_code
 
 
 class Startup:

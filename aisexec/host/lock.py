@@ -7,18 +7,13 @@ import os
 from pathlib import Path
 from typing import Final
 
-from aisexec.exit_codes import ExitCode
+from aisexec.exit_codes import ExitCode, FatalError
 
 LOCK_FILE: Final = "aisexec.lock"
 
 
-class LockError(Exception):
+class LockError(FatalError):
     """A lock is held by another process or cannot be created. `text` says by which process, or why."""
-
-    def __init__(self, text: str, exit_code: ExitCode) -> None:
-        super().__init__(text)
-        self.text = text
-        self.exit_code = exit_code
 
 
 class NodeLock:

@@ -12,7 +12,7 @@ import os
 import struct
 from typing import Final
 
-from aisexec.exit_codes import ExitCode
+from aisexec.exit_codes import ExitCode, FatalError
 from aisexec.totem.limits import RING_SEQ_BEGIN_MAX, RING_SEQ_SKIP
 
 JOURNAL_FOLDER: Final = "journal"
@@ -28,13 +28,8 @@ _FLAGS: Final = os.O_CLOEXEC | os.O_NONBLOCK
 """O_NONBLOCK keeps a FIFO in the file's place from blocking the start."""
 
 
-class StateError(Exception):
+class StateError(FatalError):
     """The state directory or a file in it cannot be used.  `text` says what to do."""
-
-    def __init__(self, text: str, exit_code: ExitCode) -> None:
-        super().__init__(text)
-        self.text = text
-        self.exit_code = exit_code
 
 
 def _reason(error: OSError) -> str:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from aisexec.exit_codes import ExitCode
+from aisexec.exit_codes import FatalError
 from aisexec.net._transport import FrameCounts, FrameTransport
 from aisexec.net.knet.settings import KnetSettings
 from aisexec.net.settings import NetworkSettings
@@ -24,13 +24,8 @@ Received = tuple[bytes, str]
 """A frame and its sender's address as text, for logs."""
 
 
-class NetError(Exception):
+class NetError(FatalError):
     """The transport cannot be started.  `text` says what is wrong and what to do about it."""
-
-    def __init__(self, text: str, exit_code: ExitCode) -> None:
-        super().__init__(text)
-        self.text = text
-        self.exit_code = exit_code
 
 
 class LinkChange(Enum):

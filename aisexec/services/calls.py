@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 from aisexec.services.base import Client, Context, Request
 from aisexec_ipc.layout import ShortBufferError
 from aisexec_ipc.layouts.calls import BadMessageError, Call
+from aisexec_ipc.layouts.sa import SaName, name_of
 
 P = TypeVar("P")
 
@@ -38,3 +39,11 @@ def with_client_state(
             context.close(client.id, f"bad request: {error}")
 
     return handle
+
+
+def requested_name(name: SaName) -> bytes:
+    """Return the bytes of a name in a client's request. Raises BadMessageError if it is too long."""
+    try:
+        return name_of(name)
+    except ValueError as error:
+        raise BadMessageError(str(error)) from None

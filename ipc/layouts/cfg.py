@@ -276,7 +276,7 @@ class Interface(NamedTuple):
 def pack_ring_status(interfaces: Sequence[Interface], error: CsError | int = CsError.OK) -> bytes:
     """Encode the 10272-byte response to RING_STATUS_GET.  Raises ValueError if the data does not fit."""
     if len(interfaces) > RING_INTERFACES:
-        raise ValueError(f"{len(interfaces)} interfaces, at most {RING_INTERFACES} fit")
+        raise ValueError(f"{len(interfaces)} interfaces exceed the limit of {RING_INTERFACES}")
     head = RingStatusResponse(CfgResponse.RING_STATUS_GET, RING_STATUS_RESPONSE_SIZE, error, len(interfaces))
     names = b"".join(_terminated(interface.name, INTERFACE_NAME_SIZE) for interface in interfaces)
     statuses = b"".join(_terminated(interface.status, INTERFACE_STATUS_SIZE) for interface in interfaces)
@@ -288,7 +288,7 @@ def unpack_ring_status(message: Buffer) -> tuple[Interface, ...]:
     """Decode the response to RING_STATUS_GET.  Raises BadMessageError or ShortBufferError."""
     head = RING_STATUS_RESPONSE.unpack(message)
     if head.interface_count > RING_INTERFACES:
-        raise BadMessageError(f"{head.interface_count} interfaces, at most {RING_INTERFACES} fit")
+        raise BadMessageError(f"{head.interface_count} interfaces exceed the limit of {RING_INTERFACES}")
     if len(message) < RING_STATUS_RESPONSE_SIZE:
         raise BadMessageError(f"ring status of {len(message)} bytes, {RING_STATUS_RESPONSE_SIZE} are needed")
     names = RING_STATUS_RESPONSE.size

@@ -448,7 +448,7 @@ def unpack_vectors(message: Buffer, start: int, count: int) -> tuple[list[tuple[
     """
     at = start + count * CKPT_VECTOR.size
     if at > len(message):
-        raise BadMessageError(f"{count} vectors in a message of {len(message)} bytes")
+        raise BadMessageError(f"a message of {len(message)} bytes cannot hold {count} I/O vectors")
     vectors = []
     for index in range(count):
         vector = CKPT_VECTOR.unpack(message, start + index * CKPT_VECTOR.size)

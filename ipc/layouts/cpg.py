@@ -31,7 +31,6 @@ MEMBERSHIP_LIST_MAX = 384
 # 1 MiB - 1024: a constant of the client library, cpg_max_atomic_msgsize_get(3).
 ATOMIC_MESSAGE_MAX = 1024 * 1024 - 1024
 # The C library's limit.  A message above DELIVER_MAX would stall the receivers.
-ZERO_COPY_MESSAGE_MAX = 1024 * 1024
 ZERO_COPY_PATH_SIZE = 128
 ZERO_COPY_PREFIX = "corosync_zerocopy-"
 

@@ -18,7 +18,6 @@ WideU32 = Annotated[int, "I4x"]
 
 RING_NAME_SIZE = 4096
 CONNECT_ID = -1
-DISCONNECT_ID = -3
 CONNECTION_TYPE_SHM = 1
 
 

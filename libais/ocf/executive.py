@@ -24,7 +24,7 @@ from libais._handle import ServiceHandle
 from libais._sa_types import packed_name
 from libais.errors import NotExistError
 
-PATIENCE = 5.0
+TIMEOUT = 5.0
 """The timeout in seconds for connecting and for nodes to synchronise.  The command fails after it."""
 
 RESTART = 2
@@ -38,8 +38,8 @@ class Executive(ServiceHandle[Any]):
 
     def __init__(self) -> None:
         """Connect to the daemon.  Raises CsException at once if it is not running."""
-        super().__init__(SERVICE_NAME, retry_for=0.0, connect_timeout=PATIENCE, waiter=None)
-        self.retry_for = PATIENCE
+        super().__init__(SERVICE_NAME, retry_for=0.0, connect_timeout=TIMEOUT, waiter=None)
+        self.retry_for = TIMEOUT
 
     def read(self, name: str, node: str, scope: Scope) -> str | None:
         """Return an attribute's value, or None if it does not exist."""

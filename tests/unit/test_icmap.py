@@ -178,8 +178,6 @@ def test_read_only_applies_only_to_clients(map: Icmap) -> None:
             call()
         assert refused(error) is CsError.ACCESS
     map.client_set("totem.version_of_mine", u8(1))
-    map.unprotect("totem.version")
-    map.client_delete("totem.version")
 
 
 def test_client_memory_is_limited(map: Icmap, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -212,13 +210,6 @@ def test_provided_values_are_computed_on_read(map: Icmap) -> None:
     assert map.keys("count.") == ["count.rx"]
     map.delete("count.rx")
     assert notified == [TrackEvent.ADD, TrackEvent.DELETE]
-
-
-def test_delete_prefix(map: Icmap) -> None:
-    for key in ("nodelist.node.0.name", "nodelist.node.1.name", "nodelist2"):
-        map.set(key, text("x"))
-    map.delete_prefix("nodelist.")
-    assert map.keys() == ["nodelist2"]
 
 
 def test_untrack_keeps_order_of_remaining_tracks(map: Icmap) -> None:

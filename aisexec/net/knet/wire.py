@@ -86,4 +86,3 @@ class Probe(NamedTuple):
 PROBE = Layout(Probe, order=ORDER)
 
 SEQ_MAX: Final = 65535
-PAYLOAD_ROOM: Final = DATA.size

@@ -257,7 +257,7 @@ def unpack_heads(body: bytes) -> Iterator[Head]:
         name = payload(body, at, fields[-2])
         at += len(name)
         if len(name) > NAME_MAX or not -1.0 <= fields[7] <= _IDLE_MAX:
-            raise BadMessageError(f"invalid head: name of {len(name)} bytes, idle time {fields[7]} s")
+            raise BadMessageError(f"checkpoint name size {len(name)} or idle time {fields[7]} s is invalid")
         entries = payload(body, at, fields[-1] * _COUNT.size)
         at += len(entries)
         change = QuorateChange(*_QUORATE_CHANGE.unpack(payload(body, at, _QUORATE_CHANGE.size)))

@@ -62,7 +62,7 @@ from aisexec_ipc.layouts.ckpt import (
     CkptOpenFlag,
     CkptRequest,
 )
-from aisexec_ipc.layouts.sa import name_of
+from aisexec_ipc.layouts.sa import SaName, name_of
 
 # Operations on sections are the hot path, so their header is decoded without building an OperationHeader.
 _op_head = CKPT_OP.struct.unpack_from
@@ -461,14 +461,7 @@ class Ckpt(Service):
         if result.agreed is None:
             self._outbox.decide({kept.head.id: kept.head.version for kept in result.kept})
         mark = self._ring_seq
-        adopt(
-            self.registry,
-            result,
-            nodeid=here,
-            members=aisexec_members,
-            mark=mark,
-            now=self.context.now,
-        )
+        adopt(self.registry, result, nodeid=here, members=aisexec_members, mark=mark, now=self.context.now)
         self._log_conflicts(result.warnings)
         self._redirect(result.moved)
         yield False
@@ -524,7 +517,7 @@ class Ckpt(Service):
 
 
 def _size(function: int) -> int:
-    """Bytes that an operation has at least: its head, and the request if there is one behind it."""
+    """Return the minimum size of an operation: its header, and the client's request if it has one."""
     if function in BARE:
         return CKPT_OP.size
     return CKPT_OP.size + CALLS[CkptRequest(function)].request.size
@@ -538,8 +531,8 @@ def _last(moved: Mapping[CheckpointId, CheckpointId], ident: CheckpointId) -> Ch
     return ident
 
 
-def _name_in(name: object) -> bytes:
+def _name_in(name: SaName) -> bytes:
     try:
-        return name_of(name)  # type: ignore[arg-type]
+        return name_of(name)
     except ValueError as error:
         raise AnomalyError(str(error)) from None

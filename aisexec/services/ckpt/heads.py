@@ -93,8 +93,3 @@ def all_heads(
             yield head_of(checkpoint.previous, now, checkpoint.id if other else NO_CHECKPOINT)
     for tombstone in sorted(tombstones, key=lambda one: one.id):
         yield head_of_tombstone(tombstone)
-
-
-def without_idle_time(head: Head) -> Head:
-    """Return the head without its idle time, which differs even between nodes that agree."""
-    return head._replace(idle=0.0)

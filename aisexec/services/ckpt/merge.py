@@ -65,7 +65,7 @@ class MergeResult(NamedTuple):
     warnings: list[str]
     """Log lines about the data that was lost."""
     agreed: Mapping[CheckpointId, Opens] | None = None
-    """Set if all nodes already had identical, complete copies. It holds the open counts, the only news."""
+    """The open counts, if all nodes have identical, complete copies and nothing else needs merging."""
 
 
 class _Candidate(NamedTuple):
@@ -95,7 +95,7 @@ def merge(
             if head_id in chosen:
                 result.moved[owner] = head_id
     for ident in sorted(live.keys() - chosen.keys() - result.moved.keys()):
-        name = next((c.head.name for c in live[ident]), b"")
+        name = live[ident][0].head.name
         result.warnings.append(f"Checkpoint {_shown(name)} is lost: no remaining node has a complete copy")
     durable = {head.id for group in groups for head in group.heads if head.flags & DURABLE}
     for ident in durable & chosen.keys():

@@ -55,8 +55,8 @@ def _data_at(message: bytes, start: int, size: int) -> Buffer:
     return memoryview(message)[start : start + size]
 
 
-def _check_size(checkpoint: Checkpoint, old: int, new: int, growth: int = 0) -> CsError:
-    """Check that a section may go from `old` to `new` bytes while the request adds `growth` to others."""
+def _size_error(checkpoint: Checkpoint, old: int, new: int, growth: int = 0) -> CsError | None:
+    """Return why a section cannot go from `old` to `new` bytes while others grow by `growth`, or None."""
     attributes = checkpoint.attributes
     if new > attributes.max_section_size:
         return CsError.INVALID_PARAM
@@ -65,7 +65,7 @@ def _check_size(checkpoint: Checkpoint, old: int, new: int, growth: int = 0) -> 
             return CsError.NO_RESOURCES
         if checkpoint.used + growth + new - old > attributes.checkpoint_size:
             return CsError.NO_SPACE
-    return CsError.OK
+    return None
 
 
 def _replace(checkpoint: Checkpoint, section: Section, data: Buffer, revision: int, time: int) -> None:
@@ -86,18 +86,14 @@ def overwrite(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, 
     section = checkpoint.sections.get(key)
     if section is None:
         return NOT_EXIST
-    if error := _refusal(_check_size(checkpoint, section.size, max(total, data_size))):
-        return error
+    if error := _size_error(checkpoint, section.size, max(total, data_size)):
+        return error, 0
     data = _data_at(message, start, data_size)
     if checkpoint.snapshots:
         section = checkpoint.replaced(key)
     _replace(checkpoint, section, data, next_revision(0, nodeid, serial), time)
     checkpoint.changed(nodeid, serial, time)
     return DONE
-
-
-def _refusal(error: CsError, detail: int = 0) -> Result | None:
-    return None if error is CsError.OK else (error, detail)
 
 
 def write(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time: int) -> Result:
@@ -110,8 +106,8 @@ def write(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time
             if section is None:
                 return NOT_EXIST
             end = offset + max(total, data_size)
-            if end > section.size and (error := _refusal(_check_size(checkpoint, section.size, end))):
-                return error
+            if end > section.size and (error := _size_error(checkpoint, section.size, end)):
+                return error, 0
             data = _data_at(message, _ONE_END + id_size, data_size)
             if checkpoint.snapshots:
                 section = checkpoint.replaced(key)
@@ -122,8 +118,8 @@ def write(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: int, time
     vectors, at = unpack_vectors(message, AT + CKPT_VECTORS_REQUEST.size, count)
     if sum(vector.data_size for vector, _ in vectors) > len(message) - at:
         raise BadMessageError(f"write of {len(message)} bytes announces more data than that")
-    if error := _unwritable(checkpoint, vectors):
-        return error
+    if refusal := _unwritable(checkpoint, vectors):
+        return refusal
     for vector, key in vectors:
         # A view would keep the other vectors' data in memory with it.
         data = bytes(_data_at(message, at, vector.data_size))
@@ -144,8 +140,8 @@ def _unwritable(checkpoint: Checkpoint, vectors: list[tuple[CkptVector, bytes]])
             return CsError.NOT_EXIST, index
         old = sizes.get(key, section.size)
         new = max(old, vector.data_offset + max(vector.total_size, vector.data_size))
-        if error := _refusal(_check_size(checkpoint, old, new, growth), index):
-            return error
+        if error := _size_error(checkpoint, old, new, growth):
+            return error, index
         sizes[key] = new
         growth += new - old
     return None
@@ -198,8 +194,8 @@ def section_create(checkpoint: Checkpoint, message: bytes, nodeid: int, serial: 
         return CsError.NO_RESOURCES, 0
     if len(sections) >= attributes.max_sections:
         return CsError.NO_SPACE, 0
-    if error := _refusal(_check_size(checkpoint, 0, max(head.total_size, head.data_size))):
-        return error
+    if error := _size_error(checkpoint, 0, max(head.total_size, head.data_size)):
+        return error, 0
     checkpoint.next_section = number
     section = Section(b"", 0, head.expiration_time)
     _replace(checkpoint, section, data, next_revision(0, nodeid, serial), time)

@@ -112,7 +112,7 @@ class Persistence(BasePersistence):
         return self._service.accepts_changes
 
     def may_read(self) -> bool:
-        """Return True if the local copy has been the cluster's current state at some time since start-up."""
+        """Return True if clients may read: the local copy was up to date at some time since start-up."""
         return self._was_writable
 
     def waits(self, checkpoint: Checkpoint, client: int) -> bool:
@@ -139,7 +139,7 @@ class Persistence(BasePersistence):
             for key, offset, size in touched(function, message, detail):
                 self._write_part(checkpoint, key, offset, size)
             self._changed[checkpoint.id] = checkpoint
-        self._count(checkpoint)
+        checkpoint.changed_at = self._service.changed()
 
     def overwritten(self, checkpoint: Checkpoint, key: bytes) -> None:
         """Journal an overwrite, like `on_applied`. The fast path calls this outside ring changes only."""
@@ -155,9 +155,6 @@ class Persistence(BasePersistence):
             return
         if self._service.journal is not None:
             self._changed[checkpoint.id] = checkpoint
-        self._count(checkpoint)
-
-    def _count(self, checkpoint: Checkpoint) -> None:
         checkpoint.changed_at = self._service.changed()
 
     def add(self, checkpoint: Checkpoint) -> None:
@@ -173,7 +170,7 @@ class Persistence(BasePersistence):
         if self._service.journal is not None and self._service.is_writable:
             self._forget(checkpoint.id)
         if not self._outbox.transitional and self._service.is_writable:
-            self._count(checkpoint)
+            checkpoint.changed_at = self._service.changed()
 
     # Answers.
 

@@ -20,7 +20,6 @@ from aisexec_ipc.layouts.ckpt import (
     CKPT_CHECKPOINT_REQUEST,
     CKPT_ITERATION_INITIALIZE_REQUEST,
     CKPT_ITERATION_INITIALIZE_RESPONSE,
-    CKPT_ITERATION_REQUEST,
     CKPT_READ_RESPONSE,
     CKPT_READ_RESULT,
     CKPT_STATUS_RESPONSE,
@@ -92,8 +91,10 @@ class Queries:
         elif len(user.iterations) >= CKPT_ITERATIONS_PER_CLIENT_MAX:
             error = CsError.NO_RESOURCES
         else:
-            keys = _chosen(checkpoint, chosen, request.expiration_time)
-            error = CsError.NO_RESOURCES if _too_many(user, keys) else CsError.OK
+            time = request.expiration_time
+            keys.extend(key for key, one in checkpoint.sections.items() if chosen(one.expiration, time))
+            unvisited = len(keys) + sum(len(iteration.keys) for iteration in user.iterations.values())
+            error = CsError.NO_RESOURCES if unvisited > CKPT_ITERATION_SECTIONS_MAX else CsError.OK
         if error is CsError.OK:
             user.last_iteration = number = user.last_iteration % 0xFFFFFFFF + 1
             user.iterations[number] = Iteration(request.checkpoint, keys)
@@ -110,7 +111,8 @@ class Queries:
             key = iteration.keys.popleft()
             section = checkpoint.sections.get(key)
             if section is not None:
-                found.append((_descriptor(section, key), key))
+                times = section.expiration, section.last_update
+                found.append((CkptSection(*times, section.size, CkptSectionState.VALID, len(key)), key))
         if found:
             self._context.respond(user.id, pack_sections(found))
         else:
@@ -120,12 +122,6 @@ class Queries:
 def requested_checkpoint(message: bytes) -> int:
     """Return the handle number of a request that has no other field."""
     return CKPT_CHECKPOINT_REQUEST.unpack(message).checkpoint
-
-
-def requested_iteration(message: bytes) -> tuple[int, int]:
-    """Return the iteration number and section count of an ITERATION_NEXT or ITERATION_FINALIZE."""
-    request = CKPT_ITERATION_REQUEST.unpack(message)
-    return request.iteration, request.section_count
 
 
 def _read_response(error: CsError, index: int, count: int, size: int) -> bytes:
@@ -139,21 +135,6 @@ def _bytes_of(section: Section, vector: CkptVector, room: int) -> Buffer:
     if vector.data_offset == 0 and size >= section.size:
         return section.data
     return memoryview(section.data)[vector.data_offset : vector.data_offset + size]
-
-
-def _chosen(checkpoint: Checkpoint, chosen: Callable[[int, int], bool], time: int) -> deque[bytes]:
-    return deque(key for key, section in checkpoint.sections.items() if chosen(section.expiration, time))
-
-
-def _too_many(user: User, keys: deque[bytes]) -> bool:
-    open_ones = sum(len(iteration.keys) for iteration in user.iterations.values())
-    return open_ones + len(keys) > CKPT_ITERATION_SECTIONS_MAX
-
-
-def _descriptor(section: Section, key: bytes) -> CkptSection:
-    return CkptSection(
-        section.expiration, section.last_update, section.size, CkptSectionState.VALID, len(key)
-    )
 
 
 _CHOSEN: dict[int, Callable[[int, int], bool]] = {

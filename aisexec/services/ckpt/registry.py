@@ -10,9 +10,10 @@ from collections.abc import Callable
 from aisexec.services.ckpt.heads import Tombstone
 from aisexec.services.ckpt.limits import CKPT_TOMBSTONES_MAX
 from aisexec.services.ckpt.messages import CheckpointId
-from aisexec.services.ckpt.state import Checkpoint, Table, default_section
+from aisexec.services.ckpt.state import Checkpoint, Section, Table
 from aisexec_ipc.errors import CsError
 from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag, CkptOpenFlag
+from aisexec_ipc.layouts.sa import TIME_END
 
 
 class Registry:
@@ -58,7 +59,7 @@ class Registry:
         checkpoint = Checkpoint(ident, name, attributes)
         checkpoint.version = {ident.nodeid: ident.serial}
         if attributes.max_sections == 1:
-            checkpoint.sections[b""] = default_section()
+            checkpoint.sections[b""] = Section(b"", 0, TIME_END)  # the default section
             self.sections += 1
         self.table.add(checkpoint)
         return checkpoint

@@ -12,11 +12,7 @@ from aisexec.services.calls import request_table, with_client_state
 from aisexec.services.ckpt.limits import CKPT_QUEUE_BYTES_MAX, CKPT_QUEUE_MAX, Limits
 from aisexec.services.ckpt.outbox import Outbox
 from aisexec.services.ckpt.persistence import Persistence
-from aisexec.services.ckpt.queries import (
-    Queries,
-    requested_checkpoint,
-    requested_iteration,
-)
+from aisexec.services.ckpt.queries import Queries, requested_checkpoint
 from aisexec.services.ckpt.registry import Registry, check_attributes
 from aisexec.services.ckpt.state import Checkpoint
 from aisexec.services.ckpt.user import Handle, Pending, User
@@ -25,7 +21,9 @@ from aisexec_ipc.layout import ShortBufferError
 from aisexec_ipc.layouts.calls import BadMessageError, pack_response
 from aisexec_ipc.layouts.ckpt import (
     CALLS,
+    CKPT_CHECKPOINT_REQUEST,
     CKPT_ITERATION_INITIALIZE_REQUEST,
+    CKPT_ITERATION_REQUEST,
     CKPT_OPEN_EVENT,
     CKPT_OPEN_REQUEST,
     CKPT_OVERWRITE_REQUEST,
@@ -59,9 +57,6 @@ OPEN_FLAGS = int(CkptOpenFlag.READ | CkptOpenFlag.WRITE | CkptOpenFlag.CREATE | 
 """All valid open flags. This is an int, because the complement of an IntFlag omits unknown bits."""
 
 _DONE = {number: pack_response(number, CsError.OK) for number in CkptRequest}
-_WRITTEN = CKPT_WRITE_RESPONSE.pack(
-    CkptWriteResponse(CkptRequest.WRITE, CKPT_WRITE_RESPONSE.size, CsError.OK, 0)
-)
 _overwrite_head = CKPT_OVERWRITE_REQUEST.struct.unpack_from
 _one_vector = ONE_VECTOR.unpack_from
 _ONE_SIZE = ONE_VECTOR.size
@@ -82,8 +77,7 @@ class Requests:
         self.persistence: Persistence | None = None
         """None if no checkpoint can be durable on this node."""
         self.deferred = 0
-        queries = Queries(context)
-        self._queries = queries
+        self._queries = queries = Queries(context)
         self._handlers: dict[int, Handler] = {
             CkptRequest.CHECKPOINT_OPEN: self._open,
             CkptRequest.CHECKPOINT_OPEN_ASYNC: self._open,
@@ -183,7 +177,6 @@ class Requests:
     # Clients.
 
     def connected(self, client: Client) -> None:
-        """Register a new connection."""
         self.users[client.id] = User(client.id)
 
     def disconnected(self, client: Client) -> None:
@@ -282,9 +275,7 @@ class Requests:
             self._refuse(user, message, CsError.NOT_EXIST)
         elif complete and handle.checkpoint.incoming is not None:
             self._defer(user, handle.checkpoint, message)
-        elif handle.checkpoint.durable and not self._admits(user, handle.checkpoint, message, flags & _WRITE):
-            return None
-        else:
+        elif not handle.checkpoint.durable or self._admits(user, handle.checkpoint, message, flags & _WRITE):
             return handle.checkpoint
         return None
 
@@ -321,14 +312,14 @@ class Requests:
             self._submit(user, checkpoint, message)
 
     def _synchronize(self, user: User, message: bytes) -> None:
-        number = CKPT_SYNCHRONIZE_REQUEST.unpack(message).checkpoint if _is_async(message) else None
-        number = requested_checkpoint(message) if number is None else number
-        checkpoint = self._opened(user, message, number, CkptOpenFlag.WRITE)
+        is_async = REQUEST_HEADER.unpack(message).id == CkptRequest.SYNCHRONIZE_ASYNC
+        layout = CKPT_SYNCHRONIZE_REQUEST if is_async else CKPT_CHECKPOINT_REQUEST
+        checkpoint = self._opened(user, message, layout.unpack(message).checkpoint, CkptOpenFlag.WRITE)
         if checkpoint is None:
             return
         if checkpoint.attributes.creation_flags & CkptCreationFlag.WR_ALL_REPLICAS:
             self._refuse(user, message, CsError.BAD_OPERATION)
-        elif _is_async(message):
+        elif is_async:
             self._context.respond(user.id, _DONE[CkptRequest.SYNCHRONIZE_ASYNC])
             self._outbox.submit(Pending(user, CkptRequest.SYNCHRONIZE_ASYNC, checkpoint, message))
         else:
@@ -345,18 +336,17 @@ class Requests:
         return handle
 
     def _iteration_next(self, user: User, message: bytes) -> None:
-        number, wanted = requested_iteration(message)
-        iteration = user.iterations.get(number)
+        request = CKPT_ITERATION_REQUEST.unpack(message)
+        iteration = user.iterations.get(request.iteration)
         if iteration is None:
             self._refuse(user, message, CsError.BAD_HANDLE)
             return
         checkpoint = self._opened(user, message, iteration.checkpoint)
         if checkpoint is not None:
-            self._queries.iteration_next(user, iteration, checkpoint, wanted)
+            self._queries.iteration_next(user, iteration, checkpoint, request.section_count)
 
     def _iteration_finalize(self, user: User, message: bytes) -> None:
-        number, _ = requested_iteration(message)
-        known = user.iterations.pop(number, None)
+        known = user.iterations.pop(CKPT_ITERATION_REQUEST.unpack(message).iteration, None)
         self._refuse(user, message, CsError.OK if known is not None else CsError.BAD_HANDLE)
 
     def _grows(self, checkpoint: Checkpoint, key: bytes, size: int) -> bool:
@@ -478,14 +468,13 @@ def _name(name: SaName) -> bytes | None:
         return None
 
 
-def _is_async(message: bytes) -> bool:
-    return bool(REQUEST_HEADER.unpack(message).id == CkptRequest.SYNCHRONIZE_ASYNC)
-
-
 def _write_response(error: CsError, index: int) -> bytes:
     return CKPT_WRITE_RESPONSE.pack(
         CkptWriteResponse(CkptRequest.WRITE, CKPT_WRITE_RESPONSE.size, error, index)
     )
+
+
+_WRITTEN = _write_response(CsError.OK, 0)
 
 
 def _response(function: int, error: CsError, detail: int | bytes) -> bytes:

@@ -9,7 +9,6 @@ from aisexec.services.ckpt.messages import CheckpointId, Version
 from aisexec.services.precedence import NEVER, QuorateChange
 from aisexec_ipc.layout import Buffer
 from aisexec_ipc.layouts.ckpt import CkptAttributes, CkptCreationFlag
-from aisexec_ipc.layouts.sa import TIME_END
 
 # Plain ints are faster than flags.
 _COLLOCATED = int(CkptCreationFlag.COLLOCATED)
@@ -92,7 +91,7 @@ class Checkpoint(CheckpointState):
         """The number at which the search for the next generated section id starts."""
         self.version = {}
         self.quorate_change = NEVER
-        """The newest change made under quorum, updated when quorum or the ring ends: see `quorum.Quorum`."""
+        """The newest change made under quorum. `Quorum` updates it on quorum loss and at a ring change."""
         self.last_update = 0
         self.opens: dict[int, int] = {}
         """The open count on each node."""
@@ -142,11 +141,6 @@ class Checkpoint(CheckpointState):
         """Record an applied operation in the version and the time of the last update."""
         self.version[nodeid] = serial
         self.last_update = time
-
-
-def default_section() -> Section:
-    """Return the section that a checkpoint with max_sections 1 has from its creation."""
-    return Section(b"", 0, TIME_END)
 
 
 class Table:

@@ -20,7 +20,6 @@ except ImportError:
 
 from aisexec.services.base import AnomalyError, Context
 from aisexec.services.ckpt import codec
-from aisexec.services.ckpt.heads import without_idle_time
 from aisexec.services.ckpt.limits import CKPT_HEADS_PER_VISIT, CKPT_PART_BYTES, CKPT_SYNC_BYTES_MAX
 from aisexec.services.ckpt.merge import Group, MergeResult, merge
 from aisexec.services.ckpt.messages import (
@@ -93,7 +92,8 @@ class Exchange:
         some = list(islice(heads, CKPT_HEADS_PER_VISIT))
         self._own_heads += some
         for head in some:
-            chained = self._hash + codec.pack_head(without_idle_time(head))
+            # The idle time differs even between nodes that agree.
+            chained = self._hash + codec.pack_head(head._replace(idle=0.0))
             self._hash = blake2b(chained, digest_size=codec.HASH_SIZE).digest()
             self._changes_hash.update(codec.pack_quorate_change(head.quorate_change))
             self._all_complete &= head.flags & (COMPLETE | DELETED) != 0 and head.replaced_by == NO_CHECKPOINT

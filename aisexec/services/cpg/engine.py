@@ -270,7 +270,7 @@ class Cpg(Service):
         request = MCAST_REQUEST.unpack(message)
         body = payload(message, MCAST_REQUEST.size, request.msglen)
         if len(body) > DELIVER_MAX:
-            raise BadMessageError(f"multicast of {len(body)} bytes, receivers take {DELIVER_MAX}")
+            raise BadMessageError(f"multicast of {len(body)} bytes exceeds the limit {DELIVER_MAX}")
         if cpg.may_send():
             self._multicast(cpg, body, request.guarantee)
 
@@ -376,7 +376,7 @@ class Cpg(Service):
         receivers = self._receivers(nodeid, group)
         if receivers:
             if mcast.msglen > DELIVER_MAX:
-                raise AnomalyError(f"multicast of {mcast.msglen} bytes, receivers take {DELIVER_MAX}")
+                raise AnomalyError(f"multicast of {mcast.msglen} bytes exceeds the limit {DELIVER_MAX}")
             body = payload(message, CPG_MCAST.size, mcast.msglen)
             head = pack_deliver(group, nodeid, mcast.pid, len(body))
             self.context.event_to_all(receivers, head, body)
@@ -392,7 +392,7 @@ class Cpg(Service):
             return
         if receivers:
             if mcast.fraglen > PARTIAL_DELIVER_MAX:
-                raise AnomalyError(f"fragment of {mcast.fraglen} bytes, receivers take {PARTIAL_DELIVER_MAX}")
+                raise AnomalyError(f"fragment of {mcast.fraglen} bytes exceeds {PARTIAL_DELIVER_MAX}")
             body = payload(message, CPG_PARTIAL_MCAST.size, mcast.fraglen)
             head = pack_partial_deliver(group, nodeid, mcast.pid, mcast.msglen, len(body), mcast.type)
             listed = (cpg for cpg in self._groups[group] if cpg.receives())

@@ -57,7 +57,6 @@ class Connections:
         return iter(self.by_client.values())
 
     def connect(self, client: Client) -> None:
-        """Create the state of a new connection."""
         self.by_client[client.id] = Connection(client, self.budget, self.limits, self._lost_notice)
 
     def disconnect(self, client: Client) -> list[ChannelKey]:
@@ -77,8 +76,7 @@ class Connections:
 
     def close(self, channel: OpenChannel) -> ChannelKey:
         """Close a channel handle, and return the channel's key."""
-        self.listening[channel.channel].pop(channel, None)
-        self._prune(channel.channel)
+        self._stop_listening(channel)
         channel.conn.close(channel)
         self._opens[channel.channel] -= 1
         assert self._opens[channel.channel] >= 0, "a channel handle was closed twice"
@@ -100,8 +98,7 @@ class Connections:
         """Remove a subscription, which must exist."""
         channel.conn.unsubscribe(channel, subscription)
         if not channel.subscriptions:
-            self.listening[channel.channel].pop(channel, None)
-            self._prune(channel.channel)
+            self._stop_listening(channel)
 
     def has_subscribers(self, key: ChannelKey) -> bool:
         """Return whether any local client subscribes to the channel."""
@@ -139,9 +136,10 @@ class Connections:
     def _lost_notice(self) -> Event:
         return lost_notice(self._context.nodeid, self._context.wall_time)
 
-    def _prune(self, key: ChannelKey) -> None:
-        if not self.listening[key]:
-            del self.listening[key]
+    def _stop_listening(self, channel: OpenChannel) -> None:
+        self.listening[channel.channel].pop(channel, None)
+        if not self.listening[channel.channel]:
+            del self.listening[channel.channel]
 
 
 def _delivery(waiting: Waiting) -> tuple[bytes, bytes, bytes]:

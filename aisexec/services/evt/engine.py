@@ -260,14 +260,12 @@ class Evt(Service):
                     self._expiry.on_ended_event_returned()
                 elif self._retain(copy.key, event, copy.left):
                     self.connections.deliver(copy.key, event, retained=True, late=True)
-        self._part_delivered(nodeid)
+        if nodeid == self.context.nodeid:
+            self._transfer.on_delivered()
 
     def _on_forget(self, nodeid: int, message: bytes) -> None:
         """Remove events that were cleared or expired in another partition."""
         self._remove_events(codec.unpack_ids(message))
-        self._part_delivered(nodeid)
-
-    def _part_delivered(self, nodeid: int) -> None:
         if nodeid == self.context.nodeid:
             self._transfer.on_delivered()
 

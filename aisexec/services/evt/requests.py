@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from aisexec.limits import LOG_INTERVAL
 from aisexec.services.base import Client, Context, Request
-from aisexec.services.calls import request_table, with_client_state
+from aisexec.services.calls import request_table, requested_name, with_client_state
 from aisexec.services.evt.channels import Channels
 from aisexec.services.evt.codec import pack_channel_message, pack_publish
 from aisexec.services.evt.connection import Connection, OpenChannel
@@ -48,7 +48,6 @@ from aisexec_ipc.layouts.evt import (
     pack_event_tail,
     unpack_filters,
 )
-from aisexec_ipc.layouts.sa import SaName, name_of
 from aisexec_ipc.ratelimit import RateLimit
 
 Handler = Callable[[Connection, bytes], None]
@@ -149,7 +148,7 @@ class EvtRequests:
 
     def _begin_open(self, conn: Connection, message: bytes, request: EvtRequest) -> CsError:
         wanted = EVT_OPEN_REQUEST.unpack(message)
-        name = _name(wanted.name)
+        name = requested_name(wanted.name)
         client = conn.client.id
         opening = [p.number for p in self._pending.values() if p.client == client and p.number]
         if wanted.flags & ~OPEN_FLAGS:
@@ -240,7 +239,7 @@ class EvtRequests:
         )
 
     def _on_unlink(self, conn: Connection, message: bytes) -> None:
-        name = _name(EVT_UNLINK_REQUEST.unpack(message).name)
+        name = requested_name(EVT_UNLINK_REQUEST.unpack(message).name)
         pending = Pending(conn.client.id, EvtRequest.CHANNEL_UNLINK)
         key = ChannelKey(name, 0)
         error = self._submit(pending, lambda token: Unlink(token, key)) if name else CsError.INVALID_PARAM
@@ -411,10 +410,3 @@ class EvtRequests:
         """Log, at a limited rate, that `limit` was reached. `text` says what was refused."""
         if self._warnings.allow(limit, self.context.now) is not None:
             self.context.log(LOG_WARNING, f"{text}: limit {limit} is reached")
-
-
-def _name(name: SaName) -> bytes:
-    try:
-        return name_of(name)
-    except ValueError as error:
-        raise BadMessageError(str(error)) from None

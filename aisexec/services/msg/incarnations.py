@@ -7,7 +7,7 @@ own range of serial numbers.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from aisexec.services.msg.limits import MSG_INCARNATIONS_MAX
@@ -33,15 +33,12 @@ def united(known: Iterable[Incarnations]) -> dict[int, tuple[SerialRange, ...]]:
     return {nodeid: tuple(_joined(sorted(some)))[-MSG_INCARNATIONS_MAX:] for nodeid, some in found.items()}
 
 
-def _joined(incarnations: Iterable[SerialRange]) -> Iterator[SerialRange]:
+def _joined(ranges: Iterable[SerialRange]) -> list[SerialRange]:
     """Join overlapping ranges, which belong to one incarnation. The input must be sorted."""
-    current: SerialRange | None = None
-    for one in incarnations:
-        if current is None or one.first > current.last:
-            if current is not None:
-                yield current
-            current = one
+    joined: list[SerialRange] = []
+    for one in ranges:
+        if joined and one.first <= joined[-1].last:
+            joined[-1] = SerialRange(joined[-1].first, max(joined[-1].last, one.last))
         else:
-            current = SerialRange(current.first, max(current.last, one.last))
-    if current is not None:
-        yield current
+            joined.append(one)
+    return joined

@@ -60,7 +60,7 @@ class Merger:
         return self._messages.merge(self._queues, self._moved)
 
     def was_read(self, queue: Key, stored: bytes, removal: Key) -> bool:
-        """Return whether another partition may have delivered a message, unaware of this node's `removal`."""
+        """Return whether a partition that lacks our `removal` may have given the message to a reader."""
         if not self.is_authoritative and queue in self._queues and self._queues[queue].durable:
             return not self.authority_applied(*removal)
         return self._messages.is_dropped(queue, stored, removal)
@@ -150,13 +150,9 @@ def _merged_queue(key: Key, holders: Sequence[Partition], now: float) -> Queue:
     return queue
 
 
-def _first_opener(one: Opener | None, other: Opener | None) -> Opener | None:
+def _first_opener(*openers: Opener | None) -> Opener | None:
     """Return the opener that keeps a queue. Rule: the client that opened it first wins."""
-    return min(
-        (opener for opener in (one, other) if opener is not None),
-        key=lambda opener: (opener.time, opener.key),
-        default=None,
-    )
+    return min(filter(None, openers), key=lambda opener: (opener.time, opener.key), default=None)
 
 
 def _one_for_each_name(queues: Iterable[Queue]) -> tuple[dict[Key, Queue], dict[Key, Key]]:

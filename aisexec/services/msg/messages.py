@@ -175,7 +175,7 @@ class Content(NamedTuple):
 
 
 class Contents(NamedTuple):
-    """Transfers messages to the nodes that have only placeholders. The positions are those of `ring_seq`."""
+    """Carries messages to nodes that have only placeholders. Positions are numbered as in ring `ring_seq`."""
 
     ring_seq: int
     contents: Iterable[Content]

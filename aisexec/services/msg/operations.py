@@ -7,7 +7,6 @@ from aisexec.services.msg import messages as m
 from aisexec.services.msg.capacity import Capacity
 from aisexec.services.msg.expiry import Expiry
 from aisexec.services.msg.items import MSG_STORED
-from aisexec.services.msg.persistence import Answer, Persistence
 from aisexec.services.msg.queue import Queue
 from aisexec.services.msg.requests import Requests
 from aisexec.services.msg.table import AwaitedReply, Table
@@ -36,7 +35,7 @@ class Operations:
         self._context = context
         self._table = table
         self._calls = calls
-        self._persistence: Persistence | None = calls.persistence
+        self._persistence = calls.persistence
         self._expiry = expiry
         self._transfer = transfer
         self.capacity = capacity
@@ -81,7 +80,10 @@ class Operations:
             else:
                 self._calls.done(key.serial, result, purged)
 
-        self._answer(changes, key.serial, answer)
+        if self._persistence is None or self._persistence.changes == changes:
+            answer(False)
+        else:
+            self._persistence.wait(key.serial, answer)
 
     def _open(self, key: Key, time: int, operation: m.Open) -> tuple[CsError, Queue | None]:
         name, pid, flags, attributes = operation
@@ -238,13 +240,6 @@ class Operations:
     @property
     def _changes(self) -> int:
         return 0 if self._persistence is None else self._persistence.changes
-
-    def _answer(self, changes: int, serial: int, answer: Answer) -> None:
-        """Answer now, or after the commit if durable queues have changed since the count was `changes`."""
-        if self._persistence is None or self._persistence.changes == changes:
-            answer(False)
-        else:
-            self._persistence.wait(serial, answer)
 
     def _notify(self) -> None:
         """Report the group changes and threshold crossings that the table has collected."""

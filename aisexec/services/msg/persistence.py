@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from typing import ClassVar, Final, NamedTuple
 
 from aisexec.services.base import Context
@@ -55,14 +56,12 @@ class WrittenArea:
         """Position of the first message in the queue."""
 
 
+@dataclass(slots=True)
 class WrittenQueue:
     """A queue as the journal has it: its attributes and its messages."""
 
-    __slots__ = ("areas", "head")
-
-    def __init__(self, head: bytes, areas: list[WrittenArea]) -> None:
-        self.head = head
-        self.areas = areas
+    head: bytes
+    areas: list[WrittenArea]
 
 
 class Persistence(BasePersistence):

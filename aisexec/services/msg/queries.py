@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from itertools import islice
+from itertools import chain, islice
 
 from aisexec.services.base import Context
 from aisexec.services.msg.items import MSG_STORED, content_of
@@ -71,7 +71,8 @@ class Queries:
         """Send a client one page of a queue's messages without removing them."""
         shown: list[bytes] = []
         size = 0
-        for item in islice(_messages(queue), request.skip, request.skip + MSG_BROWSED_MAX):
+        messages = chain.from_iterable(area.messages for area in queue.areas)
+        for item in islice(messages, request.skip, request.skip + MSG_BROWSED_MAX):
             shown.append(_browsed(item, request.data_bytes))
             size += len(shown[-1])
             if size >= MSG_BROWSED_BYTES_MAX:
@@ -106,11 +107,6 @@ def oldest(queue: Queue) -> int:
 
 def _close_time(queue: Queue) -> int:
     return 0 if queue.opener is not None else queue.close_time
-
-
-def _messages(queue: Queue) -> Iterator[bytes]:
-    for area in queue.areas:
-        yield from area.messages
 
 
 def _browsed(item: bytes, limit: int) -> bytes:

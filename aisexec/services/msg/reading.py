@@ -108,7 +108,7 @@ class Reading:
         return self._readers.get(opener.key.serial)
 
     def begin(self, serial: int, conn: Connection, notice: bytes) -> None:
-        """Create the reader of a newly opened queue. `notice` is sent for each message, unless empty."""
+        """Create the reader of a newly opened queue. Its client gets `notice`, if any, for each message."""
         queue = self._opened(serial)  # a merge may have closed it while the open was being committed
         if queue is None:
             return
@@ -273,7 +273,7 @@ class Reading:
 
         Taken messages from the old ring that are still undelivered will be ignored.
         """
-        self._taken = {key: reader for key, reader in self._taken.items() if reader.is_ahead}
+        self.prune_taken()
         return not self._taken or self._context.multicast([self._pack(0, list(self._taken.values()))])
 
     def _pack(self, serial: int, readers: Sequence[Reader]) -> bytes:
@@ -348,16 +348,11 @@ class Reading:
             if queue is None:
                 self.end(serial)
             else:
-                self._rebind(reader, queue)
+                reader.queue, reader.next = queue, [area.first for area in queue.areas]
+                reader.reported = tuple(reader.next)
         for one in again:
             self._take_again(one)
         self.serve_all()
-
-    def _rebind(self, reader: Reader, queue: Queue) -> None:
-        """Attach a reader to its queue as it is after a merge."""
-        reader.queue = queue
-        reader.next = [area.first for area in queue.areas]
-        reader.reported = tuple(reader.next)
 
     def serve_all(self, *, is_complete: bool = True) -> None:
         """Serve all waiting calls. Notifications are sent only if `is_complete`: no content is missing."""

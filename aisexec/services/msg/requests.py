@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from aisexec.services.base import Client, Context, Request
-from aisexec.services.calls import request_table, with_client_state
+from aisexec.services.calls import request_table, requested_name, with_client_state
 from aisexec.services.msg.codec import Function, pack_operation, pack_send
 from aisexec.services.msg.connection import Connection, Opened
 from aisexec.services.msg.limits import MSG_CALLS_MAX, MSG_TRACKS_MAX, Limits
@@ -74,7 +74,7 @@ from aisexec_ipc.layouts.msg import (
     MsgRequest,
     MsgThresholdsResponse,
 )
-from aisexec_ipc.layouts.sa import NAME_MAX, SaName, name_of
+from aisexec_ipc.layouts.sa import NAME_MAX
 
 OPEN_FLAGS = int(
     MsgOpenFlag.CREATE | MsgOpenFlag.RECEIVE_CALLBACK | MsgOpenFlag.EMPTY | MsgOpenFlag.DURABLE
@@ -101,7 +101,7 @@ class Pending(NamedTuple):
     conn: Connection
     request: int
     number: int = 0
-    """The queue handle of an open, the invocation of an asynchronous send, or a request's sender id."""
+    """The queue handle (open), the invocation (asynchronous send) or the sender id (send and receive)."""
     silent: bool = False
     """True if the client did not ask for a delivery notification."""
 
@@ -181,7 +181,6 @@ class Requests:
     # Connections.
 
     def connected(self, client: Client) -> None:
-        """Create the state of a new connection."""
         self.connections[client.id] = Connection(client)
 
     def disconnected(self, client: Client) -> None:
@@ -291,7 +290,7 @@ class Requests:
 
     def _on_open(self, conn: Connection, message: bytes) -> None:
         request = MSG_OPEN_REQUEST.unpack(message)
-        name = _name(request.name)
+        name = requested_name(request.name)
         durable = self._is_durable(name, request.open_flags)
         error = self._check_open(conn, request, name)
         if error is CsError.OK and durable:
@@ -376,7 +375,7 @@ class Requests:
         """Handle a request whose only argument is a name: unlink, purge or group delete."""
         request = MSG_NAME_REQUEST.unpack(message)
         operation = _NAMED[MsgRequest(request.id)]
-        self.submit(operation(_name(request.name)), Pending(conn, request.id))
+        self.submit(operation(requested_name(request.name)), Pending(conn, request.id))
 
     def _on_retention_time_set(self, conn: Connection, message: bytes) -> None:
         request = MSG_RETENTION_REQUEST.unpack(message)
@@ -416,7 +415,7 @@ class Requests:
 
     def _on_group_create(self, conn: Connection, message: bytes) -> None:
         request = MSG_GROUP_CREATE_REQUEST.unpack(message)
-        name, groups = _name(request.name), self._table.groups
+        name, groups = requested_name(request.name), self._table.groups
         if not name or request.policy not in tuple(MsgPolicy):
             self._answer(conn, request.id, CsError.INVALID_PARAM)
         elif name not in groups and len(groups) >= self.limits.groups:
@@ -427,18 +426,18 @@ class Requests:
     def _on_group_member(self, conn: Connection, message: bytes) -> None:
         request = MSG_MEMBER_REQUEST.unpack(message)
         kind = GroupInsert if request.id == MsgRequest.GROUP_INSERT else GroupRemove
-        operation = kind(_name(request.group), _name(request.queue), self.limits.queues_per_group)
-        self.submit(operation, Pending(conn, request.id))
+        group, queue = requested_name(request.group), requested_name(request.queue)
+        self.submit(kind(group, queue, self.limits.queues_per_group), Pending(conn, request.id))
 
     def _on_group_track(self, conn: Connection, message: bytes) -> None:
-        name = _name(MSG_TRACK_REQUEST.unpack(message).name)
+        name = requested_name(MSG_TRACK_REQUEST.unpack(message).name)
         if len(conn.tracks) >= MSG_TRACKS_MAX and name not in conn.tracks:
             self._answer(conn, MsgRequest.GROUP_TRACK, CsError.NO_RESOURCES)
         else:
             self.tracking.track(conn, message, name)
 
     def _on_group_track_stop(self, conn: Connection, message: bytes) -> None:
-        error, number = self.tracking.stop(conn, _name(MSG_NAME_REQUEST.unpack(message).name))
+        error, number = self.tracking.stop(conn, requested_name(MSG_NAME_REQUEST.unpack(message).name))
         self._answer_number(conn, MsgRequest.GROUP_TRACK_STOP, error, number)
 
     # Messages.
@@ -541,12 +540,12 @@ class Requests:
             error = CsError.TRY_AGAIN
         elif request.id == MsgRequest.REPLY_ASYNC and not request.flags and not self._may_merge:
             error = CsError.OK if request.sender_id in self._table.awaited else CsError.NOT_EXIST
-        if error is CsError.OK and request.id == MsgRequest.REPLY_ASYNC:
-            conn.in_flight += 1
-            self._answer(conn, request.id, CsError.OK)
         if error is not CsError.OK:
             self._answer(conn, request.id, error)
             return
+        if request.id == MsgRequest.REPLY_ASYNC:
+            conn.in_flight += 1
+            self._answer(conn, request.id, CsError.OK)
         pending = Pending(conn, request.id, request.invocation, not request.flags)
         self._submit_message(pending, Function.REPLY, 0, request.sender_id, about, tail)
 
@@ -613,7 +612,7 @@ class Requests:
     # Queries.
 
     def _on_status_get(self, conn: Connection, message: bytes) -> None:
-        queue = self._table.names.get(_name(MSG_NAME_REQUEST.unpack(message).name))
+        queue = self._table.names.get(requested_name(MSG_NAME_REQUEST.unpack(message).name))
         if queue is None:
             self._answer(conn, MsgRequest.STATUS_GET, CsError.NOT_EXIST)
         else:
@@ -642,7 +641,7 @@ class Requests:
 
     def _on_browse(self, conn: Connection, message: bytes) -> None:
         request = MSG_BROWSE_REQUEST.unpack(message)
-        queue = self._table.names.get(_name(request.name))
+        queue = self._table.names.get(requested_name(request.name))
         if queue is None:
             self._answer(conn, MsgRequest.BROWSE, CsError.NOT_EXIST)
         else:
@@ -651,10 +650,3 @@ class Requests:
     def _waiting_for(self, queue: Queue) -> int:
         reader = self.reading.of(queue)
         return 0 if reader is None else len(reader.waiting)
-
-
-def _name(name: SaName) -> bytes:
-    try:
-        return name_of(name)
-    except ValueError as error:
-        raise BadMessageError(str(error)) from None

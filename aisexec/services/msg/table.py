@@ -78,7 +78,7 @@ class Table:
         self.absent = 0
         """The number of placeholders: queued messages whose contents have not arrived yet."""
         self.unlinked: dict[Key, None] = {}
-        """Tombstones of the youngest unlinked queues, oldest first."""
+        """Tombstones of unlinked queues, in order of the queues' creation. Only the last ones are kept."""
         self.moved: dict[Key, Key] = {}
         """Redirections from merged queues to the existing queue of the same name, oldest first."""
         self.synchronised = True
@@ -230,7 +230,7 @@ class Table:
         self.refused.append(key)
 
     def certain_error(self, name: bytes, priority: int, size: int) -> CsError:
-        """Return the error that such a send would get even if all queues were empty, or OK."""
+        """Return the error that a send with these arguments would get even with empty queues, or OK."""
         group, queue = self.groups.get(name), self.names.get(name)
         if group is None and queue is None:
             return CsError.NOT_EXIST

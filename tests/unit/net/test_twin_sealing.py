@@ -77,7 +77,7 @@ def test_batch_output_matches_single_frames(algorithm: str) -> None:
     assert one[1].counter == other[1].counter
 
 
-def traffic(nodes: Nodes, draw: random.Random, heard: list[bytes]) -> list[bytes]:
+def traffic(nodes: Nodes, draw: random.Random, earlier_frames: list[bytes]) -> list[bytes]:
     """Return a batch for node 2: valid, replayed, corrupt and misdirected frames, and new sessions."""
     batch = []
     for _ in range(draw.randrange(1, 90)):
@@ -87,19 +87,19 @@ def traffic(nodes: Nodes, draw: random.Random, heard: list[bytes]) -> list[bytes
         elif kind < 0.04:
             head = HEADER.unpack(nodes[source].seal(b"", nodes.now))
             batch.append(HEADER.pack(head._replace(purpose=9)) + bytes(16))
-        elif kind < 0.1 and heard:
-            damaged = bytearray(draw.choice(heard))
+        elif kind < 0.1 and earlier_frames:
+            damaged = bytearray(draw.choice(earlier_frames))
             damaged[draw.randrange(len(damaged))] ^= 1 << draw.randrange(8)
             batch.append(bytes(damaged[: draw.choice((len(damaged), len(damaged), 20))]))
-        elif kind < 0.2 and heard:
-            batch.append(draw.choice(heard))
+        elif kind < 0.2 and earlier_frames:
+            batch.append(draw.choice(earlier_frames))
         elif kind < 0.21:
             batch.append(nodes[source]._seal(Purpose.HANDSHAKE, 2, draw.randbytes(48)))
         else:
             target = draw.choice((0, 0, 2, 3))
-            heard.append(nodes[source].seal(draw.randbytes(draw.randrange(100)), nodes.now, target))
-            batch.append(heard[-1])
-    del heard[:-300]
+            earlier_frames.append(nodes[source].seal(draw.randbytes(draw.randrange(100)), nodes.now, target))
+            batch.append(earlier_frames[-1])
+    del earlier_frames[:-300]
     return batch
 
 
@@ -132,12 +132,12 @@ def test_random_traffic_matches_single_frame_sealer(seed: int) -> None:
     nodes, twin = Nodes(seed=seed), Nodes(seed=seed)[2]
     draw = random.Random(seed)
     receiver = Batches(nodes, 2)
-    heard: list[bytes] = []
+    earlier_frames: list[bytes] = []
     answers: list[bytes] = []
     seen: Counter[bytes | Verdict] = Counter()
     taken = 0
     for _ in range(80):
-        batch = answers + traffic(nodes, draw, heard)
+        batch = answers + traffic(nodes, draw, earlier_frames)
         results = [twin.open(datagram, nodes.now) for datagram in batch]
         frames = [result for result in results if isinstance(result, bytes)]
         assert receiver.open(batch) == frames

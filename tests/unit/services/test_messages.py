@@ -154,7 +154,7 @@ class Shadow:
         self.executive.services = known
         self.executive.sync = Sync(self.executive, list(known.values()))
         self.executive.start(0.0)
-        self.said: list[int] = []
+        self.sent_ids: list[int] = []
 
     def play(
         self, ring: RingId, members: tuple[int, ...], trans: tuple[int, ...], script: list[Sent]
@@ -179,7 +179,7 @@ class Shadow:
             return  # triggered by a client or an operator
         assert self.totem.sent, f"node {self.nodeid} sent {ident:#x}, ours nothing"
         assert meaning(*self.totem.sent.popleft()) == meaning(group, body)
-        self.said.append(ident if group == messages.GROUP_SERVICES else -1 - ident)
+        self.sent_ids.append(ident if group == messages.GROUP_SERVICES else -1 - ident)
 
     def _do(self, call: Callable[..., None], *args: object) -> None:
         call(*args)
@@ -233,9 +233,9 @@ def test_ring_formation_messages_match_corosync(name: str, nodeid: int) -> None:
             shadow.play(ring, members, trans, scripts.get(ring, []))
         last.update(dict.fromkeys(members, ring))
     # At the least one whole synchronisation: service build, five barriers' worth of services.
-    assert shadow.said.count(-2) >= 1
-    assert shadow.said.count(-1) >= 4
-    assert shadow.said.count(messages.exec_id(5, 0)) >= 3
+    assert shadow.sent_ids.count(-2) >= 1
+    assert shadow.sent_ids.count(-1) >= 4
+    assert shadow.sent_ids.count(messages.exec_id(5, 0)) >= 3
     assert not shadow.totem.sent
 
 
@@ -270,11 +270,11 @@ def test_membership_change_messages_match_corosync(
             shadows[n].play(ring, members, trans, scripts[ring])
         last.update(dict.fromkeys(members, ring))
     for n in nodeids:
-        assert shadows[n].said.count(messages.exec_id(2, 5)) >= 1
-        assert shadows[n].said.count(messages.exec_id(5, 0)) >= 2
+        assert shadows[n].sent_ids.count(messages.exec_id(2, 5)) >= 1
+        assert shadows[n].sent_ids.count(messages.exec_id(5, 0)) >= 2
         assert not shadows[n].totem.sent
     if member is not None:
-        assert messages.exec_id(2, 2) in shadows[2].said
+        assert messages.exec_id(2, 2) in shadows[2].sent_ids
         tables = [list(s.executive.services[2].processes) for s in shadows.values()]  # type: ignore[attr-defined]
         assert tables == [[(2, member.pid, b"gA")]] * 3
 

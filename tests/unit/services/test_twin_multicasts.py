@@ -35,7 +35,7 @@ class Context(StageContext):
         self.node = node
 
     def event(self, client: int, *parts: Buffer) -> None:
-        self.node.said()
+        self.node.take_sent()
         super().event(client, *parts)
 
 
@@ -69,7 +69,7 @@ class Node:
         head = PACKET_HEAD.struct.pack(0, 0, 0, 0, 1) + len(whole).to_bytes(2, "little")
         self.assembly.packet(nodeid, head + whole)
 
-    def said(self) -> list[tuple[int, bytes]]:
+    def take_sent(self) -> list[tuple[int, bytes]]:
         """Return each client's events, in order."""
         batches, self.context.batches.opened = self.context.batches.opened, []
         self.cpg.multicasts.batch = None
@@ -127,7 +127,7 @@ def test_cpg_clients_get_the_same_events(seed: int) -> None:
             continue
         for node in pair:
             node.packet(nodeid, message)
-    assert pair[0].said() == pair[1].said()
+    assert pair[0].take_sent() == pair[1].take_sent()
     assert pair[0].anomalies == pair[1].anomalies
     assert pair[0].context.events
 
@@ -157,7 +157,7 @@ def test_evs_clients_get_the_same_events(seed: int) -> None:
                 node.evs.requests()[EvsRequest.JOIN].handler(client, request)
         for node in pair:
             node.packet(nodeid, message)
-    assert pair[0].said() == pair[1].said()
+    assert pair[0].take_sent() == pair[1].take_sent()
     assert pair[0].anomalies == pair[1].anomalies > 0
     assert len(pair[0].context.events) > len(clients)
 

@@ -16,7 +16,6 @@ from aisexec.config.problems import Problem, Problems
 
 from .reading import UnreadableError
 
-RELATIONS: Final = ("with", "after")
 WIDTH: Final = 110
 _PLACE: Final = re.compile(r",? (?:\(first defined )?at amf\.conf:\d+\)?")
 """Matches line references in messages. They are removed, because commenting out services shifts the lines."""

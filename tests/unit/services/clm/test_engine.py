@@ -78,7 +78,7 @@ class Node:
         answer = CLM_NODE_GET_RESPONSE.unpack(self.ask(CLM_NODE_GET_REQUEST.pack(request)))
         return answer.error, answer.node
 
-    def told(self) -> list[list[tuple[int, int]]]:
+    def notices(self) -> list[list[tuple[int, int]]]:
         """Return the notifications that the client has received since the last call."""
         events, self.context.events = self.context.events, []
         return [
@@ -134,23 +134,23 @@ class Cluster:
                 for receiver in members:
                     self.nodes[receiver].clm.messages()[NODE_INFO].handler(sender, message)
 
-    def told(self, nodeid: int) -> list[list[tuple[int, int]]]:
-        return self.nodes[nodeid].told()
+    def notices(self, nodeid: int) -> list[list[tuple[int, int]]]:
+        return self.nodes[nodeid].notices()
 
 
 def test_joins_and_leaves_are_reported() -> None:
     cluster = Cluster()
     cluster.start(1, 2)
     first = cluster.ring(1, 2)
-    assert cluster.told(1) == [[(1, ClmChange.JOINED), (2, ClmChange.JOINED)]]
+    assert cluster.notices(1) == [[(1, ClmChange.JOINED), (2, ClmChange.JOINED)]]
     cluster.start(3)
     second = cluster.ring(1, 2, 3)
     assert cluster.nodes[3].joined_in == {1: first, 2: first, 3: second}
-    assert cluster.told(1) == [[(3, ClmChange.JOINED), (1, ClmChange.NO_CHANGE), (2, ClmChange.NO_CHANGE)]]
+    assert cluster.notices(1) == [[(3, ClmChange.JOINED), (1, ClmChange.NO_CHANGE), (2, ClmChange.NO_CHANGE)]]
     cluster.ring(1, 3)
-    assert cluster.told(1) == [[(2, ClmChange.LEFT), (1, ClmChange.NO_CHANGE), (3, ClmChange.NO_CHANGE)]]
+    assert cluster.notices(1) == [[(2, ClmChange.LEFT), (1, ClmChange.NO_CHANGE), (3, ClmChange.NO_CHANGE)]]
     cluster.ring(1, 3)
-    assert cluster.told(1) == []  # a new ring with the same members
+    assert cluster.notices(1) == []  # a new ring with the same members
 
 
 def test_node_description() -> None:
@@ -172,11 +172,11 @@ def test_quick_restart_is_reported_as_leave_and_join() -> None:
     cluster = Cluster()
     cluster.start(1, 2)
     cluster.ring(1, 2)
-    cluster.told(1)
+    cluster.notices(1)
     cluster.start(2)
     cluster.nodes[1].came_from = [1]
     view = cluster.ring(1, 2)
-    assert cluster.told(1) == [[(2, ClmChange.LEFT), (2, ClmChange.JOINED), (1, ClmChange.NO_CHANGE)]]
+    assert cluster.notices(1) == [[(2, ClmChange.LEFT), (2, ClmChange.JOINED), (1, ClmChange.NO_CHANGE)]]
     assert cluster.nodes[1].joined_in[2] == view
 
 
@@ -187,11 +187,11 @@ def test_partition_with_the_oldest_daemon_keeps_its_view_numbers() -> None:
     cluster.ring(1, 2)
     cluster.ring(3, 4)
     for nodeid in (1, 3):
-        cluster.told(nodeid)
+        cluster.notices(nodeid)
     merged = cluster.ring(1, 2, 3, 4)
     assert cluster.nodes[1].joined_in == {1: merged, 2: merged, 3: first, 4: first}
-    assert [nodeid for nodeid, change in cluster.told(3)[0] if change == ClmChange.JOINED] == [1, 2]
-    assert [nodeid for nodeid, change in cluster.told(1)[0] if change == ClmChange.JOINED] == [3, 4]
+    assert [nodeid for nodeid, change in cluster.notices(3)[0] if change == ClmChange.JOINED] == [1, 2]
+    assert [nodeid for nodeid, change in cluster.notices(1)[0] if change == ClmChange.JOINED] == [3, 4]
 
 
 def test_corosync_nodes_have_the_same_description_everywhere() -> None:
@@ -209,13 +209,13 @@ def test_aborted_synchronisation_leaves_no_state() -> None:
     cluster = Cluster()
     cluster.start(1, 2)
     cluster.ring(1, 2)
-    cluster.told(1)
+    cluster.notices(1)
     clm = cluster.nodes[1].clm
     clm.sync_init([1], [1, 3], RingId(1, 1000))
     clm.messages()[NODE_INFO].handler(3, info(clm, 3))
     clm.sync_abort()
     cluster.ring(1, 2)
-    assert cluster.told(1) == []
+    assert cluster.notices(1) == []
 
 
 def test_full_send_queue_only_delays_synchronisation() -> None:
@@ -234,7 +234,7 @@ def test_name_change_is_announced_at_once() -> None:
     cluster = Cluster()
     cluster.start(1, 2)
     view = cluster.ring(1, 2)
-    cluster.told(2)
+    cluster.notices(2)
     node = cluster.nodes[1]
     old = node.context.options
     node.context.options = replace(old, names={1: "renamed"})
@@ -246,7 +246,7 @@ def test_name_change_is_announced_at_once() -> None:
     node.context.room = 1
     node.clm.on_token_passed()
     cluster.exchange([1, 2])
-    assert cluster.told(2) == [[(1, ClmChange.RECONFIGURED), (2, ClmChange.NO_CHANGE)]]
+    assert cluster.notices(2) == [[(1, ClmChange.RECONFIGURED), (2, ClmChange.NO_CHANGE)]]
     renamed = cluster.nodes[2].get(1)[1]
     assert (renamed.name.value[:7], renamed.initial_view_number) == (b"renamed", view)
 
@@ -257,20 +257,20 @@ def test_track_flags() -> None:
     cluster.ring(1, 2)
     node = cluster.nodes[1]
     everybody = [(1, ClmChange.NO_CHANGE), (2, ClmChange.NO_CHANGE)]
-    node.told()
+    node.notices()
     assert node.track(Track.CURRENT) == (CsError.OK, 2, everybody)
     assert node.track(Track.CURRENT, room=2) == (CsError.OK, 2, everybody)
     assert node.track(Track.CURRENT | Track.CHANGES_ONLY, room=1) == (CsError.NO_SPACE, 2, [])
     assert node.track(Track.CURRENT, room=0) == (CsError.OK, 2, [])
-    assert node.told() == [everybody]
+    assert node.notices() == [everybody]
     for wrong in (0, 8, Track.CHANGES | Track.CHANGES_ONLY):
         assert node.track(wrong)[0] == CsError.BAD_FLAGS
     cluster.ring(1)  # the refused calls have not changed the tracking mode
-    assert node.told() == [[(2, ClmChange.LEFT), (1, ClmChange.NO_CHANGE)]]
+    assert node.notices() == [[(2, ClmChange.LEFT), (1, ClmChange.NO_CHANGE)]]
     assert node.track(Track.CHANGES_ONLY) == (CsError.OK, 1, [])
     cluster.ring(1, 2)
     last = CLM_TRACK_EVENT.unpack(node.context.events[-1][1]).number
-    assert node.told() == [[(2, ClmChange.JOINED)]]
+    assert node.notices() == [[(2, ClmChange.JOINED)]]
     stop = REQUEST_HEADER.pack(RequestHeader(ClmRequest.TRACK_STOP, REQUEST_HEADER.size))
     answers = [CLM_TRACK_STOP_RESPONSE.unpack(node.ask(stop)) for _ in range(2)]
     assert [(answer.error, answer.last_number) for answer in answers] == [
@@ -278,7 +278,7 @@ def test_track_flags() -> None:
         (CsError.NOT_EXIST, last),
     ]
     cluster.ring(1)
-    assert node.told() == []
+    assert node.notices() == []
 
 
 def info(clm: Clm, nodeid: int, address_length: int = 8) -> bytes:

@@ -295,13 +295,13 @@ def test_alarms_with_the_same_callback_are_shared_at_the_limit() -> None:
 
 def test_a_change_is_packed_once_for_all_tracks() -> None:
     stage = Stage()
-    told: list[tuple[Buffer, ...]] = []
-    stage.context.event = lambda client, *parts: told.append(parts)  # type: ignore[method-assign]
+    events: list[tuple[Buffer, ...]] = []
+    stage.context.event = lambda client, *parts: events.append(parts)  # type: ignore[method-assign]
     for inst in (7, 8):
         stage.ask(CmapRequest.TRACK_ADD, stage.track(b"some.key", bits=7, inst=inst))
     stage.context.map.set("some.key", u8(1))
     stage.context.map.set("some.key", u8(2))
-    seen = [cmap.unpack_notification(b"".join(parts)) for parts in told]
+    seen = [cmap.unpack_notification(b"".join(parts)) for parts in events]
     one, two = (cmap.StoredValue(ValueType.U8, bytes([number])) for number in (1, 2))
     none = cmap.StoredValue(0, b"")
     assert seen == [
@@ -310,8 +310,8 @@ def test_a_change_is_packed_once_for_all_tracks() -> None:
         cmap.Notification(8, b"some.key", 2, two, one),
         cmap.Notification(7, b"some.key", 2, two, one),
     ]
-    assert told[0][2] is told[1][2]
-    assert told[2][2] is told[3][2]
+    assert events[0][2] is events[1][2]
+    assert events[2][2] is events[3][2]
 
 
 def test_keys_fixed_at_run_time_are_read_only() -> None:

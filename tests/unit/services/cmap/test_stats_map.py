@@ -161,33 +161,33 @@ def test_prefix_track_needs_both_add_and_delete(bits: TrackEvent) -> None:
 
 def test_trackers_see_connections_added_and_deleted() -> None:
     stage = Stage()
-    told: list[Change] = []
-    stage.map.track("stats.ipcs.", BOTH | PREFIX, told.append)
-    stage.map.track("stats.srp.", BOTH | PREFIX, told.append)
+    changes: list[Change] = []
+    stage.map.track("stats.ipcs.", BOTH | PREFIX, changes.append)
+    stage.map.track("stats.srp.", BOTH | PREFIX, changes.append)
     prefix = stage.connect(3, requests=1)
-    assert [change.key for change in told] == [f"{prefix}.{name}" for name in CONNECTION_KEYS]
-    assert {change.event for change in told} == {ADD}
-    told.clear()
+    assert [change.key for change in changes] == [f"{prefix}.{name}" for name in CONNECTION_KEYS]
+    assert {change.event for change in changes} == {ADD}
+    changes.clear()
     stage.disconnect(3)
-    assert {change.event for change in told} == {DELETE}
-    assert all(change.old == change.new for change in told)
+    assert {change.event for change in changes} == {DELETE}
+    assert all(change.old == change.new for change in changes)
 
 
 def test_tracked_value_is_polled() -> None:
     stage = Stage()
-    told: list[Change] = []
-    track = stage.map.track("stats.srp.mcast_tx", MODIFY, told.append)
-    stage.map.track("stats.srp.none", MODIFY, told.append)
+    changes: list[Change] = []
+    track = stage.map.track("stats.srp.mcast_tx", MODIFY, changes.append)
+    stage.map.track("stats.srp.none", MODIFY, changes.append)
     stage.context.pass_time(STATS_INTERVAL)
-    assert told == []
+    assert changes == []
     stage.numbers.numbers["stats.srp.mcast_tx"] = 11
     stage.context.pass_time(STATS_INTERVAL)
     stage.context.pass_time(STATS_INTERVAL)
-    assert [(change.event, change.new and change.new.number) for change in told] == [(MODIFY, 11)]
+    assert [(change.event, change.new and change.new.number) for change in changes] == [(MODIFY, 11)]
     stage.map.untrack(track)
     stage.numbers.numbers["stats.srp.mcast_tx"] = 12
     stage.context.pass_time(STATS_INTERVAL)
-    assert len(told) == 1
+    assert len(changes) == 1
 
 
 def test_nothing_is_polled_without_tracks() -> None:

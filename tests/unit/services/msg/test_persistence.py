@@ -16,7 +16,7 @@ from aisexec_ipc.layouts.msg import PRIORITIES, MsgAttributes, MsgMessage, MsgOp
 class Service:
     """A writable durable service whose journal is a dictionary."""
 
-    goes_on, stored, position = True, 0, 0
+    is_writable, stored, position = True, 0, 0
 
     def __init__(self):
         self.entries, self.journal = {}, self

@@ -87,7 +87,7 @@ class Stage:
     def beat(self) -> None:
         self.map.set(SAM + "last_updated", u64(self.computer.nanoseconds()))
 
-    def said(self, words: str) -> bool:
+    def has_logged(self, words: str) -> bool:
         return any(words in line for line in self.context.lines)
 
 
@@ -123,7 +123,7 @@ def test_shorter_timeout_applies_at_once_and_an_invalid_one_is_reverted() -> Non
     for wrong in (u32(1), u32(121), text("5"), u64(5)):
         stage.map.set(TIMEOUT_KEY, wrong)
         assert stage.map.get(TIMEOUT_KEY) == u32(2)
-    assert stage.said("out of range (2..120)")
+    assert stage.has_logged("out of range (2..120)")
 
 
 def test_device_with_a_fixed_timeout_is_fed_by_that() -> None:
@@ -131,7 +131,7 @@ def test_device_with_a_fixed_timeout_is_fed_by_that() -> None:
     stage.dog.trained = False
     stage.dog.timeout = 10
     stage.wd.start()
-    assert stage.said("Could not change the Watchdog timeout from 10 to 6 seconds")
+    assert stage.has_logged("Could not change the Watchdog timeout from 10 to 6 seconds")
     stage.wait(20)
     assert stage.dog.fed == [0.0, 5.0, 10.0, 15.0, 20.0]
 
@@ -150,7 +150,7 @@ def test_failure_to_open_the_device_is_logged(error: OSError) -> None:
     stage = Stage(start=False)
     stage.computer.error = error
     stage.wd.start()
-    assert stage.said("/dev/watchdog")
+    assert stage.has_logged("/dev/watchdog")
     assert stage.context.alarms.next() == inf
 
 
@@ -161,11 +161,11 @@ def test_missed_heartbeat_stops_the_feeding(recovery: str) -> None:
     for _ in range(20):
         stage.wait(0.9)
         stage.beat()
-    assert not stage.said("failed!")
+    assert not stage.has_logged("failed!")
     silent_since = stage.context.now
     stage.wait(20)
-    assert stage.said(f'{recovery} resource "4711" failed!')
-    assert stage.said("NOT tickling the watchdog!")
+    assert stage.has_logged(f'{recovery} resource "4711" failed!')
+    assert stage.has_logged("NOT tickling the watchdog!")
     assert stage.dog.fed[-1] <= silent_since + 3 + 2.5
 
 
@@ -177,7 +177,7 @@ def test_other_recoveries(recovery: str, ended: list[bool]) -> None:
     stage.beat()
     stage.wait(30)
     assert stage.computer.ended == ended
-    assert stage.said(f'{recovery} resource "4711" failed!')
+    assert stage.has_logged(f'{recovery} resource "4711" failed!')
 
 
 def test_stopped_or_deleted_process_is_not_a_failure() -> None:
@@ -192,7 +192,7 @@ def test_stopped_or_deleted_process_is_not_a_failure() -> None:
     for key in list(stage.map.keys(SAM)):
         stage.map.delete(key)
     stage.wait(60)
-    assert not stage.said("failed!")
+    assert not stage.has_logged("failed!")
     assert stage.dog.fed[-1] > stage.context.now - 3.1
 
 
@@ -202,17 +202,17 @@ def test_resource_that_reports_failed_has_failed() -> None:
     stage.beat()
     stage.map.set(SAM + "state", text("failed"))
     stage.wait(7)
-    assert stage.said("NOT tickling")
+    assert stage.has_logged("NOT tickling")
 
 
 def test_without_a_recovery_nothing_is_watched() -> None:
     stage = Stage()
     stage.map.set("resources.system.memory_used.state", text("failed"))
     stage.wait(100)
-    assert not stage.said("failed!")
+    assert not stage.has_logged("failed!")
     stage.map.set("resources.system.memory_used.recovery", text("watchdog"))
     stage.wait(10)
-    assert stage.said('watchdog resource "memory_used" failed!')
+    assert stage.has_logged('watchdog resource "memory_used" failed!')
 
 
 def test_resources_of_the_configuration_are_found_at_the_start() -> None:
@@ -221,7 +221,7 @@ def test_resources_of_the_configuration_are_found_at_the_start() -> None:
     stage.wd.start()
     stage.beat()
     stage.wait(30)
-    assert stage.said("NOT tickling")
+    assert stage.has_logged("NOT tickling")
 
 
 def test_resources_are_limited_and_invalid_keys_are_harmless() -> None:
@@ -229,7 +229,7 @@ def test_resources_are_limited_and_invalid_keys_are_harmless() -> None:
     for n in range(WATCHED_RESOURCES_MAX + 50):
         stage.map.set(f"resources.process.{n}.recovery", text("quit"))
         stage.map.set(f"resources.process.{n}.state", text("running"))
-    assert stage.said(f"limit of {WATCHED_RESOURCES_MAX} resources reached")
+    assert stage.has_logged(f"limit of {WATCHED_RESOURCES_MAX} resources reached")
     stage.map.set("resources.process.1.poll_period", text("often"))
     stage.map.set("resources.process.1.last_updated", text("never"))
     stage.map.set("resources.process.2.state", u32(1))
@@ -237,7 +237,7 @@ def test_resources_are_limited_and_invalid_keys_are_harmless() -> None:
     stage.map.set("resources.process.state", text("x"))
     stage.map.set("resources.process.1.2.3.state", text("x"))
     stage.wait(30)
-    assert stage.said('quit resource "1" failed!')
+    assert stage.has_logged('quit resource "1" failed!')
 
 
 def test_a_resource_whose_other_keys_would_be_too_long_is_not_watched() -> None:
@@ -245,4 +245,4 @@ def test_a_resource_whose_other_keys_would_be_too_long_is_not_watched() -> None:
     key = f"resources.process.{'x' * 226}.state"
     stage.map.client_set(key, text("running"))
     assert stage.map.get(key) == text("running")
-    assert stage.said("is not watched: its other keys would be too long")
+    assert stage.has_logged("is not watched: its other keys would be too long")
