@@ -6,6 +6,7 @@ import pytest
 
 from aisexec.journal.recovery import recover
 from aisexec.services.ckpt.records import PREFIX
+from aisexec.sim.checkers.registry import ALL
 from aisexec.sim.cluster.disk import BLOCK_FAULTS
 from aisexec.sim.cluster.run import Simulation
 from aisexec.sim.plans.plan import parse
@@ -50,10 +51,14 @@ def test_node_that_lost_its_last_block_recovers_from_its_peers(reads_as: str, se
         acknowledged.update(checkpoints(1))
         assert acknowledged != checkpoints(3)
         nodes[1].disk.lose_block(reads_as)
+        simulation.network.history.disks_lost.add(1)
 
     simulation.network.at(6.0, lose_block)
     result = simulation.run()
     assert result.what == ""
+    assert checkpoints(1) == checkpoints(2) == checkpoints(3) == acknowledged
+    simulation.network.end()
+    for check in ALL:
+        check(result.history)
     reports = [mark for _, mark in result.history.marks if "The journal is damaged" in mark.text]
     assert [mark.incarnation for mark in reports] == [(1, 1)]
-    assert checkpoints(1) == checkpoints(2) == checkpoints(3) == acknowledged
