@@ -1,8 +1,9 @@
 # make demo        run three nodes on this machine: the ring forms, splits and heals
 # make quick       unit tests; needs no root
 # make test        tests of every feature; as root also with real nodes in network namespaces
-# make test-long   the long matrices and timing tests, which `make test` leaves out
-# make test-all    `make test`, then `make test-long`
+# make test-long   the timing tests and long simulations, which `make test` leaves out
+# make test-matrix the remaining combinations of scenarios, transports and real nodes (root)
+# make test-all    `make test`, `make test-long` and `make test-matrix`
 # make coverage    line coverage, also as HTML in build/coverage/html
 # make lint        ruff and mypy --strict
 # make sim         ten thousand simulated clusters, and large rings (minutes)
@@ -37,8 +38,8 @@ library = libais/lib/libais.so.1
 library_sources = $(wildcard libais/src/* libais/ocf/*.c libais/include/*.h libais/include/*/*.h ipc/*.h \
 	ipc/layouts/*.py) ipc/guard.c ipc/ring.c ipc/ring_files.c ipc/semaphore.c
 
-.PHONY: demo quick test test-long test-all coverage sim promises fuzz sanitize bench quorum libais examples \
-	lint drop-in soak neighbours install uninstall deb rpm wheels clean
+.PHONY: demo quick test test-long test-matrix test-all coverage sim promises fuzz sanitize bench quorum \
+	libais examples lint drop-in soak neighbours install uninstall deb rpm wheels clean
 
 # Arguments for pytest, as in: make test TESTS="tests/unit -k ring"
 TESTS ?=
@@ -56,10 +57,14 @@ test: bootstrap-test $(VENV)/.stamp $(library)
 	@$(bin)/python -m pytest $(or $(strip $(TESTS)),$(call parallel,$(WORKERS)))
 
 test-long: bootstrap-test $(VENV)/.stamp $(library)
-	@$(bin)/python -m pytest --all -m more $(or $(strip $(TESTS)),$(call parallel,4))
+	@$(bin)/python -m pytest --all -m "more and not matrix" $(or $(strip $(TESTS)),$(call parallel,4))
+
+test-matrix: bootstrap-test $(VENV)/.stamp $(library)
+	@$(bin)/python -m pytest --all -m matrix $(or $(strip $(TESTS)),$(call parallel,2))
 
 test-all: test
 	@$(MAKE) --no-print-directory test-long
+	@$(MAKE) --no-print-directory test-matrix
 
 # Only the test processes are traced. Tests with real nodes would add nothing, so they are left out.
 coverage: bootstrap-lint $(VENV)/.stamp $(library)

@@ -31,8 +31,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config):
     gc.set_threshold(*GC_THRESHOLDS)
-    # Hypothesis is deterministic and has no deadline, except with --all, where it tries new inputs.
-    if not config.getoption("--all"):
+    # This profile is deterministic and has no deadline. With --hypothesis-profile=default, inputs are new.
+    if not config.getoption("--hypothesis-profile"):
         settings.load_profile("ci")
     # A shell's background job ignores these signals, and the tests' processes would inherit that.
     for number in (signal.SIGINT, signal.SIGQUIT):

@@ -247,7 +247,6 @@ def mixed_cluster(new_cluster: NewCluster, old: Path, old_nodes: Sequence[int]) 
     return cluster
 
 
-@pytest.mark.more
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster) -> None:
     old = released(FIRST)
@@ -264,7 +263,6 @@ def test_outdated_node_that_joins_is_told_to_exit(new_cluster: NewCluster) -> No
     assert (done.communicate(timeout=TIMEOUT)[0], done.returncode) == ("", 0)
 
 
-@pytest.mark.more
 @pytest.mark.timeout(BUILD_TIMEOUT + 120)
 def test_new_node_exits_and_leaves_an_outdated_cluster_running(new_cluster: NewCluster) -> None:
     cluster = mixed_cluster(new_cluster, released(FIRST), [1, 2])

@@ -25,7 +25,9 @@ from tools.lab import Host
 
 ROOT = Path(__file__).parents[2]
 TIMEOUT = 20.0
-"""The timeout for a process to start or exit, in seconds."""
+"""The timeout for a program to answer or exit, in seconds."""
+START_TIMEOUT = 60.0
+"""The timeout for a daemon to start, in seconds. Running daemons have real-time priority and can delay it."""
 RESTART_TOKEN = 5000
 """The token timeout in milliseconds for tests in which a daemon must restart within its lease. The lease is
 then 12 s, which is enough on a busy machine."""
@@ -88,7 +90,7 @@ class Node(ABC):
         self.launch()
         wait_until(
             lambda: self.log.mark() > self.started_at or not self.running,
-            TIMEOUT,
+            START_TIMEOUT,
             lambda: f"{self} logs\n{self.output()}",
         )
         assert self.running, f"{self} exited\n{self.output()}"

@@ -1,4 +1,4 @@
-"""Decides which tests belong to `make quick`, which to `make test`, and which only to `make test-all`."""
+"""Decides which tests belong to `make quick`, `make test`, `make test-long` and `make test-matrix`."""
 
 from __future__ import annotations
 
@@ -32,6 +32,10 @@ SHORT_SEEDS = 3
 """In the `SEEDED` folders, a case whose `seed` parameter is this or higher is a long test."""
 
 
+REAL_NODES = ("tests/cluster/", "tests/peer/", "tests/quorum/")
+"""In these folders, a test whose source marks it `more` belongs to `make test-matrix` and not to CI."""
+
+
 class Long(NamedTuple):
     """Selects long tests in the files that match the pattern `files`."""
 
@@ -52,6 +56,7 @@ LONG = (
     # Tests that wait for many timeouts, of features that shorter tests also cover.
     Long("tests/cluster/test_chaos.py"),
     Long("tests/cluster/test_restarts.py", "maintenance"),
+    Long("tests/cluster/test_upgrade.py", "outdated"),
     Long("tests/peer/test_knet.py", r"\[ssa-passive\]"),
     Long("tests/fuzz/test_targets.py", r"\[totem_(operational|recovery)\]"),
     # Matrices.
@@ -60,7 +65,7 @@ LONG = (
     Long("tests/sim/test_connectivity.py", keep_first=True),
     Long("tests/sim/test_rehearsal.py", keep_first=True),
 )
-"""The long tests that do not carry the mark `more` themselves."""
+"""The tests of `make test-long` that do not carry the mark `more` themselves."""
 
 UNMATCHED = pytest.StashKey[list[Long]]()
 """The entries of `LONG` whose files were collected but which selected no test."""
@@ -80,10 +85,12 @@ def seed_of(item: pytest.Item) -> int:
 
 
 def mark_long(items: Sequence[pytest.Item]) -> list[Long]:
-    """Add the mark `more` to the long tests, and return the entries of `LONG` that selected none."""
+    """Add the marks `more` and `matrix`, and return the entries of `LONG` that selected no test."""
     by_file: dict[str, list[pytest.Item]] = {}
     for item in items:
         by_file.setdefault(item.nodeid.partition("::")[0], []).append(item)
+        if item.nodeid.startswith(REAL_NODES) and item.get_closest_marker("more"):
+            item.add_marker(pytest.mark.matrix)
         if item.nodeid.startswith(SEEDED) and seed_of(item) >= SHORT_SEEDS:
             item.add_marker(pytest.mark.more)
     unmatched = []

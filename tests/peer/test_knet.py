@@ -19,7 +19,9 @@ from tests.conftest import NewCluster, need, variant
 from tests.harness import scenarios
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings, encryption
+from tests.harness.inside import inside
 from tests.harness.node import TIMEOUT
+from tests.harness.quorum_transcript import flush_ring
 from tests.harness.scenarios import Group, wait_traffic
 from tests.harness.wait import wait_until
 from tools.bench.executives import cpu_seconds
@@ -276,11 +278,19 @@ def test_key_and_cipher_are_changed_under_load(new_cluster: NewCluster, tmp_path
     assert cluster.wait_formed() == ring
 
 
+def finish_key_change(cluster: Cluster) -> None:
+    """Wait until each node's phase messages have been delivered, because corosync cannot overlap changes."""
+    for node in cluster.nodes.values():
+        with inside(node):
+            flush_ring()
+
+
 def check_change(cluster: Cluster, group: Group, nodeid: int, cipher: str) -> None:
     """Reload from this node and assert that the new key or cipher causes no gap in traffic."""
     began, mark = time.monotonic(), cluster[3].log.mark()
     reload(cluster, nodeid)
     cluster[3].log.wait_for(f"switched to the new key: nss/{cipher}/sha256", TIMEOUT, mark)
+    finish_key_change(cluster)
     wait_traffic(group.programs.values(), 300)
     times = [event.time for event in group[3].history().events if event.kind == "D" and event.time > began]
     assert max(later - earlier for earlier, later in itertools.pairwise(times)) < SILENCE
@@ -316,8 +326,8 @@ def memory_holds(pid: int, secret: bytes) -> bool:
 
 
 def test_encryption_is_switched_on_and_off(new_cluster: NewCluster, tmp_path: Path) -> None:
-    need("ssa")
-    cluster = new_cluster("ssa", Settings(transport="knet"))
+    """corosync drops sealed pings until it encrypts too, so its ping timeout must outlast our reload."""
+    cluster = new_cluster("ssa", Settings(transport="knet", totem={"token": 3000}))
     ring = cluster.start()
     group = Group(cluster, tmp_path)
     group.send_all(0, 1, 2000, pause_us=1000)
@@ -328,6 +338,7 @@ def test_encryption_is_switched_on_and_off(new_cluster: NewCluster, tmp_path: Pa
             node.configuration.write_text(text.replace("totem {\n", "totem {\n" + added))
         reload(cluster, 1)
         cluster[3].log.wait_for(f"switched to the new key: {how}", TIMEOUT)
+        finish_key_change(cluster)
         wait_traffic(group.programs.values(), 300)
     group.stop_sending()
     group.finish()

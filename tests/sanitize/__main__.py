@@ -91,7 +91,7 @@ def commands(copy: Path, *, short: bool, rest: Sequence[str]) -> list[list[str]]
     if rest:
         return [*found, [*pytest, *rest]]
     tests = [str(path) for pattern in (SHORT if short else LONG) for path in sorted(copy.glob(pattern))]
-    fewer = ["--seeds-below", str(SHORT_TWIN_SEEDS)] if short else ["--all"]
+    fewer = ["--seeds-below", str(SHORT_TWIN_SEEDS)] if short else ["--all", "--hypothesis-profile=default"]
     found.append([*pytest, "--deselect", MEMORY, *fewer, *tests])
     if short:
         found.append([*pytest, "tests/fuzz/test_targets.py", "-k", " or ".join(SHORT_TARGETS)])
