@@ -119,7 +119,7 @@ PLANTED_FAULTS: dict[str, tuple[str, object, str, object]] = {
     "no window": ("totem_receive_run", sort_queue.SortQueue, "in_range", lambda self, seq: True),
     "any request ordinary": ("cpg_intake", cpg_intake, "ordinary", trusting_intake),
     "any group heard": ("cpg_multicasts", cpg_multicasts, "exec_name", lambda group: group.value),
-    "events written twice": ("ipc_event_batch", ipc_event_batch, "in_one_go", twice),
+    "events written twice": ("ipc_event_batch", ipc_event_batch, "at_once", twice),
     "tokens overlooked": ("turn_frames", turn_frames, "is_token", lambda frame: False),
     "events unread": ("ipc_client", Decoder, "decode", lambda self, message: message[100_000]),
 }

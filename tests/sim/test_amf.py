@@ -82,7 +82,7 @@ def test_service_that_fails_everywhere_is_retried_with_backoff(cluster):
     assert len(starts(cluster, begin + 700)) <= 12
     first, *places = cluster.why("web")
     assert first == "web is not active on any node."
-    assert places[0].startswith("alpha (first choice): it has failed: program exited with status 1; tried")
+    assert places[0].startswith("alpha (first choice): it has failed: program exited with status 1; retry")
     assert all(re.search("tried again after 600 s, [0-9]+ (s|min) ago$", place) for place in places)
     cluster.node("beta").guard.inject("fail", "web", 0)
     assert cluster.order(Operation.REPAIRED, "web/beta") == "OK"

@@ -142,7 +142,7 @@ def test_node_with_too_many_unit_failures_gets_no_work_until_repaired():
     fail(0)
     assert "one (first choice): active" in cluster.why("second")
     fail(2)
-    assert any("gets no work" in line for line in cluster.why("first"))
+    assert any("has failed" in line for line in cluster.why("first"))
     assert cluster.order(Operation.REPAIRED, "alpha") == "OK"
     cluster.pass_time(0.5)
     assert "one (first choice): standby (a is broken)" in cluster.why("first")

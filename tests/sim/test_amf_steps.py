@@ -129,7 +129,7 @@ def test_failover_waits_for_an_agents_stop():
     assert cluster.order(Operation.SI_SWAP, "db", "beta") == "OK"
     cluster.pass_time(15)
     assert cluster.log.read() == on("alpha", "+", agents)
-    assert any("pgsql cannot be ended" in line for line in cluster.why("db"))
+    assert any("pgsql cannot be stopped" in line for line in cluster.why("db"))
     assert cluster.wait(lambda: cluster.running("db", "pgsql") == ["beta"], 20)
     assert cluster.log.read() == on("alpha", "-", agents[::-1]) + on("beta", "+", agents)
 
@@ -215,7 +215,7 @@ def test_with_and_after_colocate_and_order_services():
     assert cluster.runs("shop", "alpha")
     assert events() == ["beta+db", "beta+app", "alpha+shop"]
     cluster.pass_time(0.5)
-    assert cluster.order(Operation.SI_SWAP, "app", "alpha") == "db is not there"
+    assert cluster.order(Operation.SI_SWAP, "app", "alpha") == "db does not run on that node"
     assert [(row.label, row.note) for row in cluster.what_if("beta")] == [("db", "gamma"), ("app", "gamma")]
     assert cluster.order(Operation.SI_SWAP, "db", "gamma") == "OK"
     assert cluster.runs("app", "gamma")

@@ -131,7 +131,7 @@ def test_slow_disk_never_holds_half_of_a_change(monkeypatch: pytest.MonkeyPatch)
             assert all(section.last_update == one.last_update for section in one.sections.values())
         carry_out(step, done)
 
-    monkeypatch.setattr(disk, "carry_out", probe)
+    monkeypatch.setattr(disk, "perform", probe)
     assert not simulation.run().what
     assert sum(size > COMMIT_BYTES_MAX // 2 for size in sizes) > 1
 

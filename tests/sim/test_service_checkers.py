@@ -308,7 +308,7 @@ def holding(record: Snapshot, content: Any) -> Corruption:
     return instead(record, record._replace(content=content))
 
 
-def refused_and(*, goes_on: bool) -> Corruption:
+def refused_and(*, is_writable: bool) -> Corruption:
     """Return a change after which a durable checkpoint contains a write that was refused."""
 
     def change(history: History) -> None:
@@ -317,9 +317,9 @@ def refused_and(*, goes_on: bool) -> Corruption:
             if isinstance(record, Snapshot) and record.service == "ckpt":
                 content = record.content
                 durable = {ident: one._replace(durable=True) for ident, one in content.checkpoints.items()}
-                content = content._replace(checkpoints=durable, goes_on=goes_on)
+                content = content._replace(checkpoints=durable, is_writable=is_writable)
                 history.records[place] = record._replace(content=content)
-        if goes_on:
+        if is_writable:
             instead(READ)(history)
 
     return change
@@ -385,7 +385,7 @@ def after_a_power_cut(message: int) -> Corruption:
 
 def emptied_by_a_power_cut(history: History) -> None:
     """Make queues durable, and leave node 2 without messages at the end."""
-    holding(MSG_END, queues(goes_on=True))(history)
+    holding(MSG_END, queues(is_writable=True))(history)
     history.keys = {msg.power.DURABLE: text("*")}
 
 
@@ -431,7 +431,7 @@ def unknown_to_a_newcomer(history: History) -> None:
 
 OTHER_TAKER = Answered(4.41, B, 81, 3, OK, ())
 NOT_WHOLE = ServiceSnapshot(
-    {CHECKPOINT: CKPT_END[B].content.checkpoints[CHECKPOINT]._replace(whole=False)}, {}, 0
+    {CHECKPOINT: CKPT_END[B].content.checkpoints[CHECKPOINT]._replace(complete=False)}, {}, 0
 )
 OVERDUE = CheckpointSnapshot("db", False, ATTRIBUTES._replace(retention_duration=TIME_END), {}, True,
                          {b"a": SectionSnapshot(b"", SECOND)})  # fmt: skip
@@ -470,8 +470,8 @@ BAD: list[tuple[str, Checker, Corruption]] = [
     ("forgotten", ckpt.quorum.check, under_quorum(1)),
     ("gone with the power", ckpt.power.check, after_a_power_cut(1)),
     ("refused and done", ckpt.once.check, instead(WRITTEN, WRITTEN._replace(error=CsError.NOT_EXIST))),
-    ("refused and read", ckpt.once.check, refused_and(goes_on=False)),
-    ("refused and there for good", ckpt.once.check, refused_and(goes_on=True)),
+    ("refused and read", ckpt.once.check, refused_and(is_writable=False)),
+    ("refused and there for good", ckpt.once.check, refused_and(is_writable=True)),
     ("done twice", ckpt.once.check, holding(CKPT_END[B], TWICE)),
     ("made up", ckpt.merging.check, holding(IN_STEP[B], checkpoints(4, {}, {}))),
     ("replaced before", ckpt.merging.check,

@@ -90,7 +90,7 @@ def test_the_violation_is_marked_where_it_shows() -> None:
     assert text.splitlines().index(line) > text.splitlines().index(lines_with(text, "T 1.9")[0])
     assert "\n           *** VIOLATION of virtual synchrony: 1 <did> & 2 did not ***\n" in text
     assert "FAILED: virtual synchrony" in text
-    assert "Delivered(at=7.0, life=(1, 0), sender=1, message=4)" in text
+    assert "Delivered(at=7.0, incarnation=(1, 0), sender=1, message=4)" in text
 
 
 def test_crash_is_shown_with_its_traceback() -> None:

@@ -24,8 +24,8 @@ HARD_ERRORS: Final = (2, 3, 4, 5, 6, 126, 127)
 """The exit statuses which mean that the resource does not run and cannot be started on this node."""
 
 MEANINGS: Final[Mapping[int, str]] = {
-    0: "it runs", 1: "failed", 2: "invalid parameter", 3: "unimplemented action", 4: "insufficient permissions",
-    5: "not installed", 6: "not configured", 7: "it does not run",
+    0: "it runs", 1: "failed", 2: "invalid parameter", 3: "unimplemented action",
+    4: "insufficient permissions", 5: "not installed", 6: "not configured", 7: "it does not run",
     8: "it runs as promoted", 9: "it failed as promoted", 190: "it runs", 191: "it runs as promoted",
 }  # fmt: skip
 EXIT_REASON: Final = "ocf-exit-reason:"

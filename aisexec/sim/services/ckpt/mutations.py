@@ -96,7 +96,7 @@ def _ckpt_quorum_ignored() -> Patches:
 @mutation("ckpt-answers-at-the-break", "changes are acknowledged in a transitional configuration",
           "checkpoint quorum", profile="merges")  # fmt: skip
 def _ckpt_answers_at_the_break() -> Patches:
-    return [(ckpt.Ckpt, "configuration", lambda self, change: self._quorum.end())]
+    return [(ckpt.Ckpt, "on_configuration", lambda self, change: self._quorum.end())]
 
 
 @mutation("durable-answers-early", "durable changes are acknowledged before they are on any disk",

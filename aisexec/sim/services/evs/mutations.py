@@ -38,7 +38,7 @@ def _evs_no_transitional() -> Patches:
         if not change.transitional:
             tell(self, change)
 
-    return [(evs.Evs, "configuration", skip)]
+    return [(evs.Evs, "on_configuration", skip)]
 
 
 @mutation("evs-answers-twice", "joins and leaves are answered twice", "answers")
