@@ -15,6 +15,8 @@ from tests.harness.browser import Browser
 from tests.harness.cluster import Cluster
 from tests.harness.config_file import Settings
 
+pytestmark = [pytest.mark.alone, pytest.mark.more]
+
 URL = "http://127.0.0.1:9674/"
 SOON = 2.0
 """Seconds allowed for a change in the daemon to appear on the page."""
