@@ -2,7 +2,7 @@
 # make quick       unit tests; needs no root
 # make test        tests of every feature; as root also with real nodes in network namespaces
 # make test-long   the timing tests and long simulations, which `make test` leaves out
-# make test-matrix the remaining combinations of scenarios, transports and real nodes (root)
+# make test-matrix the remaining combinations of scenarios, transports, nodes and planted faults
 # make test-all    `make test`, `make test-long` and `make test-matrix`
 # make coverage    line coverage, also as HTML in build/coverage/html
 # make lint        ruff and mypy --strict

@@ -1,4 +1,7 @@
-"""Decides which tests belong to `make quick`, `make test`, `make test-long` and `make test-matrix`."""
+"""Decides which tests belong to `make quick`, `make test`, `make test-long` and `make test-matrix`.
+
+Tests that are marked `more` in their source form the matrix, which CI leaves out.
+"""
 
 from __future__ import annotations
 
@@ -32,9 +35,6 @@ SHORT_SEEDS = 3
 """In the `SEEDED` folders, a case whose `seed` parameter is this or higher is a long test."""
 
 
-REAL_NODES = ("tests/cluster/", "tests/peer/", "tests/quorum/")
-"""In these folders, a test whose source marks it `more` belongs to `make test-matrix` and not to CI."""
-
 
 class Long(NamedTuple):
     """Selects long tests in the files that match the pattern `files`."""
@@ -65,7 +65,7 @@ LONG = (
     Long("tests/sim/test_connectivity.py", keep_first=True),
     Long("tests/sim/test_rehearsal.py", keep_first=True),
 )
-"""The tests of `make test-long` that do not carry the mark `more` themselves."""
+"""With the further seeds, these are the tests of `make test-long`."""
 
 UNMATCHED = pytest.StashKey[list[Long]]()
 """The entries of `LONG` whose files were collected but which selected no test."""
@@ -89,7 +89,7 @@ def mark_long(items: Sequence[pytest.Item]) -> list[Long]:
     by_file: dict[str, list[pytest.Item]] = {}
     for item in items:
         by_file.setdefault(item.nodeid.partition("::")[0], []).append(item)
-        if item.nodeid.startswith(REAL_NODES) and item.get_closest_marker("more"):
+        if item.get_closest_marker("more"):
             item.add_marker(pytest.mark.matrix)
         if item.nodeid.startswith(SEEDED) and seed_of(item) >= SHORT_SEEDS:
             item.add_marker(pytest.mark.more)
